@@ -132,7 +132,7 @@ impl Control {
     ) -> Arc<Self> {
         let settings = &shared.settings;
         let xauth = xauth::proxy(&settings.product_name, &settings.product_auth, &model.token);
-        let routes = RouteState::new(!settings.backend_primary_only);
+        let routes = RouteState::new(settings.reads_replicas());
         let control = Arc::new(Self {
             metrics: Metrics::new(shared.clone()),
             leases: leases::LeaseManager::new(&model.proxy_addr, shared.origin),
@@ -370,7 +370,7 @@ impl Control {
         stats.online = self.is_online();
         stats.closed = self.closed.load(Ordering::Relaxed);
         stats.sentinels = self.sentinels();
-        stats.backend.primary_only = self.settings().backend_primary_only;
+        stats.backend.primary_only = !self.settings().reads_replicas();
         stats.stall_fence = self.settings().ha_hold.duration() >= fence::HOLD_MIN;
         stats.stalls = self.shared.fence.stalls();
         stats.table_revision = Some(self.route_state().fence().announced());

@@ -8,6 +8,7 @@ mod read;
 mod tls;
 mod validate;
 
+use codis_core::guard::Reads;
 use codis_core::units::{ByteSize, TimeSpan};
 use codis_runtime::peer::Login;
 use serde::Serialize;
@@ -206,6 +207,8 @@ codis_runtime::settings! {
         ha_cache_alone: bool = false => boolean(),
         /// Reads need a lease too.
         ha_read_lease: bool = false => boolean(),
+        /// A read returns only what the in-sync set has.
+        proxy_read_ack: bool = false => boolean(),
         /// JSON reports: the URL that the overview is posted to.
         #[serde(serialize_with = "without_login")]
         metrics_report_server: String => any_text(),
@@ -262,6 +265,20 @@ impl Settings {
     pub fn server_login(&self) -> Login {
         let (user, password) = (&self.product_auth_user, &self.product_auth_pass);
         Login::of_product(user, password, &self.product_auth)
+    }
+
+    /// Returns what the proxy promises about reads.
+    pub const fn reads(&self) -> Reads {
+        match (self.proxy_read_ack, self.ha_read_lease) {
+            (true, _) => Reads::Confirmed,
+            (false, true) => Reads::Leased,
+            (false, false) => Reads::Unleased,
+        }
+    }
+
+    /// Returns true if reads may go to replicas.
+    pub const fn reads_replicas(&self) -> bool {
+        !self.backend_primary_only && !self.proxy_read_ack
     }
 
     /// Returns true if clients are users of `proxy_acl_file`.

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use codis_core::epoch::Epoch;
+use codis_core::guard::Lease;
 use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet};
 use codis_core::lease::{Answer, Claim, Leases, WritePermit};
 use codis_core::paths::{monitor_name, monitored_group};
@@ -257,6 +258,13 @@ impl LeaseManager {
         let state = self.state();
         let short = state.shown.iter().filter(|(_, lease)| lease.is_short());
         short.map(|(group, _)| *group).collect()
+    }
+
+    /// Returns the groups that may be written without an in-sync set.
+    pub(super) fn groups_without_set(&self) -> impl Iterator<Item = u32> {
+        let now = self.origin.elapsed().as_micros() as u64;
+        let shown = self.state().shown.clone().into_iter();
+        shown.filter_map(move |(group, it)| (it.state(now) == Lease::Held).then_some(group))
     }
 
     /// Returns the lease state of each group: `held`, `lost`, `stale` (lost because the slot table

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use codis_core::api::Problem;
+use codis_core::guard::Reads;
 use codis_core::resp::encode_command;
 use codis_core::time::Time;
 use codis_runtime::tls;
@@ -88,13 +89,16 @@ impl Control {
 
     fn findings(&self) -> Vec<Finding> {
         let (now, masters, leases) = (self.uptime(), self.masters(), self.leases.words());
-        let reads_need_lease = self.settings().ha_read_lease;
+        let reads_need_lease = self.settings().reads() != Reads::Unleased;
         let mut findings = self.judge().judge(now, &masters, &leases, reads_need_lease);
         for group in self.leases.short_groups() {
             let text = "fewer replicas are in sync than ha_min_sync requires (NOREPLICAS)";
             findings.push(finding("noreplicas", group, text.to_owned(), &[]));
         }
         let has_cause = !findings.is_empty();
+        if self.settings().proxy_read_ack {
+            findings.extend(self.leases.groups_without_set().map(judge::no_set));
+        }
         let clients = self.shared.alive.load(Ordering::Relaxed);
         findings.extend(judge::full(clients, self.settings().proxy_max_clients));
         let refusals = self.shared.refusals.since(now.before(REFUSAL_SHOWN));

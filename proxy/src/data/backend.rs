@@ -19,4 +19,5 @@ mod reroute;
 pub mod retry;
 pub(crate) mod rights;
 pub(crate) mod scripts;
+mod settle;
 pub mod write_acks;

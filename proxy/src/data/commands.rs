@@ -31,6 +31,7 @@ use codis_core::command::{
 
 pub(crate) use self::call::{Action, Call, ClientState, Connection, Destination, Environment};
 use crate::data::jobs::blocking::Form;
+use crate::data::jobs::keyspace::members::Scan;
 use crate::data::reply::{self, Outcome};
 use crate::data::routing::split::Kind;
 use crate::data::stats::counters::{COMMAND_BAD, COMMAND_UNKNOWN};
@@ -104,6 +105,7 @@ impl Call<'_> {
             Handling::Local(local) => self.local(local, command),
             _ if !self.client.authenticated => Action::answer(reply::NO_AUTH),
             _ if self.lacks_pin(self.client.db) => Action::refuse(self.not_pinned()),
+            Handling::Forward if Scan::is(command) => self.scan_members(command),
             Handling::Forward => self.forward(command),
             Handling::Unblocked => match command::block_option(self) {
                 None => self.forward(command),

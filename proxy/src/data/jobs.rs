@@ -6,6 +6,7 @@
 
 pub(crate) mod across;
 mod awaited;
+mod binding;
 pub(crate) mod blocking;
 pub(crate) mod keyspace;
 pub(crate) mod messages;
@@ -23,6 +24,7 @@ use bytes::Bytes;
 use codis_core::resp::ReplyScanner;
 
 pub(crate) use self::awaited::{Order, To};
+use self::binding::{Binding, rebinding};
 pub(crate) use self::task::Task;
 use crate::data::backend::link::REPLY_LIMITS;
 use crate::data::reply::{Failure, Outcome, Reply};

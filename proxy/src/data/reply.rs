@@ -110,6 +110,10 @@ pub(crate) const NO_EXCLUSIVE: Bytes = Bytes::from_static(
 pub(crate) const PIN_CHANGED: Bytes = Bytes::from_static(
     b"-TRYAGAIN the database was pinned or unpinned; the request was not executed\r\n",
 );
+/// A request was bound to a connection that it can no longer take. It was not executed.
+pub(crate) const REBOUND: Bytes = Bytes::from_static(
+    b"-ERR handle response, backend conn failure, the connection to the master keeps changing\r\n",
+);
 /// A script beyond the limit of the script cache.
 pub const SCRIPT_TOO_LARGE: Bytes =
     Bytes::from_static(b"-ERR handle request, script is larger than 4 MiB\r\n");
@@ -179,6 +183,22 @@ pub fn outcome_unknown(reason: &str) -> Bytes {
     error(&format!(
         "ERR handle response, backend conn failure, outcome of the write is unknown: {reason}"
     ))
+}
+
+/// A request that has changed nothing, and whose reply a failover could contradict.
+pub(crate) fn unconfirmed(reason: &str) -> Bytes {
+    backend_failure(&format!("the reply is not confirmed: {reason}"))
+}
+
+/// Returns true for the error of a write that may have been executed.
+pub(crate) fn may_have_run(error: &[u8]) -> bool {
+    error.starts_with(outcome_unknown("").trim_ascii_end())
+        || error.starts_with(b"-NOREPLICAS the master has executed")
+}
+
+/// Returns true for a null reply of either protocol.
+pub(crate) fn is_null(reply: &[u8]) -> bool {
+    matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
 }
 
 /// A write that too few replicas had in time.

@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use codis_core::command::Access;
+use codis_core::guard::Effect;
 use codis_core::resp::Protocol;
 use codis_core::slot::SlotId;
 
@@ -111,8 +112,37 @@ pub trait Composite: Debug {
         false
     }
 
+    /// Returns true if its requests cannot block a server, whatever their commands.
+    fn is_cheap(&self) -> bool {
+        false
+    }
+
+    /// Returns what one of its requests does at the server.
+    fn effect(&self, access: Access) -> Effect {
+        match effect(access, self.is_routed() && self.acknowledges()) {
+            Effect::Write if self.accepts_unconfirmed() => Effect::Pop,
+            effect => effect,
+        }
+    }
+
+    /// Returns true if one of its requests may be sent on the link with this number. Otherwise the
+    /// request fails without being sent.
+    fn launches_on(&self, _link: u64) -> bool {
+        true
+    }
+
     /// Frees the replies that it keeps, because the client has gone.
     fn discard_replies(&self) {}
+}
+
+/// `is_final` is true if the reply is what a client learns about the keys of the request's slots.
+pub(crate) const fn effect(access: Access, is_final: bool) -> Effect {
+    match (access, is_final) {
+        (Access::Write, true) => Effect::Write,
+        (Access::Write, false) => Effect::Relay,
+        (Access::Read | Access::ReadMaster, true) => Effect::Read,
+        (Access::Read | Access::ReadMaster, false) => Effect::Inspect,
+    }
 }
 
 /// Receives the reply to a request of the proxy itself.
@@ -221,9 +251,24 @@ impl Request {
         matches!(self.origin, Origin::Internal(_))
     }
 
-    /// Returns true if a server's reply is delivered even if the write cannot be confirmed.
-    pub(crate) fn accepts_unconfirmed(&self) -> bool {
-        self.composite().is_some_and(Composite::accepts_unconfirmed)
+    /// Returns what it does at the server.
+    #[inline]
+    pub(crate) fn effect(&self) -> Effect {
+        match &self.origin {
+            Origin::Client(_) => effect(self.access, self.slot.is_some()),
+            Origin::Composite(whole, _) => whole.effect(self.access),
+            Origin::Internal(_) => effect(self.access, false),
+        }
+    }
+
+    /// Forbids sending it again once it has been sent.
+    pub(crate) const fn forbid_repeat(&mut self) {
+        self.attempts = u8::MAX;
+    }
+
+    /// Returns true after [`Request::forbid_repeat`].
+    pub(crate) const fn is_unrepeatable(&self) -> bool {
+        self.attempts == u8::MAX
     }
 
     /// Returns true if slots route it, so that another backend could answer it as well.

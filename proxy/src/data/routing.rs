@@ -7,7 +7,6 @@
 
 pub mod broadcast;
 pub mod dispatch;
-pub(crate) mod lines;
 pub mod migrate;
 pub mod parking;
 pub mod split;

@@ -72,6 +72,8 @@ pub struct Session {
     leaving: Cell<bool>,
     /// The ticket of a parked request that later requests must not overtake.
     pub(crate) parked: Cell<Option<u64>>,
+    /// Its last blocking command found an element without waiting.
+    pub(crate) had_element: Cell<bool>,
     /// The client has closed its side while a job runs.
     hung_up: Cell<bool>,
     /// The number of reasons why the client may stay silent.
@@ -122,6 +124,7 @@ impl Session {
             killed: Cell::new(false),
             leaving: Cell::new(false),
             parked: Cell::new(None),
+            had_element: Cell::new(false),
             hung_up: Cell::new(false),
             listening: Cell::new(0),
             job_waker: RefCell::default(),

@@ -7,6 +7,7 @@ pub mod drained;
 pub mod fence;
 pub mod held;
 pub(crate) mod holders;
+pub(crate) mod lines;
 pub mod pubsub;
 pub mod scripts;
 pub mod tls_port;
@@ -24,6 +25,7 @@ use tokio::sync::{Notify, watch};
 use crate::data::shared::drained::Drained;
 use crate::data::shared::fence::Fence;
 use crate::data::shared::holders::Holders;
+use crate::data::shared::lines::Lines;
 use crate::data::shared::pubsub::PubSub;
 use crate::data::shared::scripts::Scripts;
 use crate::data::shared::tls_port::TlsPort;
@@ -62,6 +64,8 @@ pub struct Shared {
     pub alive: AtomicUsize,
     /// Clients that wait in a blocking command.
     pub blocked: AtomicUsize,
+    /// The order in which they are served.
+    pub(crate) lines: Lines,
     /// A server has been found to support RESP3.
     pub(super) knows_resp3: AtomicBool,
     /// The lowest Redis version that a server has reported to `HELLO`: major, then minor.
@@ -172,6 +176,7 @@ impl Shared {
             tls_port: None,
             alive: AtomicUsize::new(0),
             blocked: AtomicUsize::new(0),
+            lines: Lines::default(),
             knows_resp3: AtomicBool::new(false),
             version: Mutex::default(),
             lacks_resp3: AtomicBool::new(false),

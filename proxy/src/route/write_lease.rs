@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use codis_core::guard::Lease;
 use codis_core::in_sync::InSyncSet;
 use codis_core::lease::WritePermit;
 
@@ -102,9 +103,32 @@ impl WriteLease {
         now < self.until.load(Ordering::Acquire)
     }
 
+    /// Returns what the lease permits at `now`.
+    #[inline]
+    pub fn state(&self, now: u64) -> Lease {
+        // In this order: the set is stored before the lease begins.
+        match (self.lasts(now), self.in_sync()) {
+            (true, None) => Lease::Held,
+            (true, Some(set)) if set.is_short() => Lease::HeldWithShortSet,
+            (true, Some(_)) => Lease::HeldWithSet,
+            (false, _) if self.is_outdated() => Lease::Outdated,
+            (false, _) => Lease::Missing,
+        }
+    }
+
+    /// Returns the time since the epoch began.
+    pub(crate) const fn age(&self, now: u64) -> u64 {
+        now.saturating_sub(self.began)
+    }
+
     /// Whether the group had another master less than `span` ago.
     pub const fn is_new(&self, now: u64, span: u64) -> bool {
         self.is_next && now.saturating_sub(self.began) < span
+    }
+
+    /// Returns when the lease expires, or has expired.
+    pub(crate) fn expiry(&self) -> u64 {
+        self.until.load(Ordering::Acquire)
     }
 
     /// Returns the time since the lease expired.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use codis_bed::relay::Relay;
 use codis_core::api::{ProxyStats, Slot};
 use codis_core::epoch::Epoch;
 use codis_core::mastership::Mastership;
@@ -194,4 +195,12 @@ impl Fixture {
 pub fn pipeline(client: &mut Client, lines: &[&str]) -> Vec<String> {
     client.send_raw((lines.join("\r\n") + "\r\n").as_bytes());
     lines.iter().map(|_| client.read().text()).collect()
+}
+
+/// Starts a proxy that reaches `server` through a relay.
+pub fn behind_relay(settings: Settings, server: &Server) -> (Fixture, Relay) {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let relay = Relay::over(listener, &server.addr());
+    let slots: Vec<_> = (0..1024).map(|id| slot(id, 1, &relay.addr, 0)).collect();
+    (Fixture::serving(settings, &slots), relay)
 }

@@ -2,6 +2,7 @@
 
 use codis_bed::condition::{Condition, Entered};
 use codis_bed::process::{Signal, peer};
+use codis_proxy::settings::Settings;
 
 use super::harness::{Client, Fixture, Server, Text, free_port, patient, wait_for};
 use super::leases::follow;
@@ -13,6 +14,14 @@ const NAME: &str = "codis-demo-1";
 
 /// Starts a proxy under `"sync"`, and waits until the replica confirms its writes.
 fn in_sync(master: &Server, replica: &Server) -> (Fixture, Vec<Sentinel>) {
+    in_sync_with(patient(), master, replica)
+}
+
+pub fn in_sync_with(
+    settings: Settings,
+    master: &Server,
+    replica: &Server,
+) -> (Fixture, Vec<Sentinel>) {
     let lines =
         format!("sentinel lease-milliseconds {NAME} 1500\nsentinel write-ack-sync {NAME} yes");
     let sentinels = Vec::from([(); 3].map(|()| Sentinel::start_ours(NAME, master, &lines)));
@@ -21,7 +30,7 @@ fn in_sync(master: &Server, replica: &Server) -> (Fixture, Vec<Sentinel>) {
             std::net::TcpStream::connect(sentinel.addr()).is_ok()
         });
     }
-    let fixture = Fixture::online(patient(), &[master]);
+    let fixture = Fixture::online(settings, &[master]);
     follow(&fixture, &sentinels, "held");
     let mut client = fixture.client();
     wait_for("the replica is a member", || {

@@ -50,7 +50,17 @@ fn keys_on_two_groups_are_refused_and_the_remedies_work() {
     assert_eq!(exec(&mut client, &["SELECT 1", &set_a, &set_b]), "OK OK OK");
     assert_eq!(client.text(&["MGET", &a, &b]), "1 1");
     assert_eq!(client.text(&["MOVE", &a, "2"]), "1");
+    servers[1].run(&[
+        "EVAL",
+        "redis.call('SELECT', 2) redis.call('RPUSH', 'q', 'job')",
+        "0",
+    ]);
+    let mut consumer = fixture.client();
+    consumer.text(&["SELECT", "1"]);
+    consumer.send(&["BLPOP", "q", "0"]);
+    super::blocking::blocked_in(&fixture, 1);
     assert_eq!(client.text(&["SWAPDB", "1", "2"]), "OK");
+    assert_eq!(consumer.read().text(), "q job");
     assert_eq!(client.text(&["MGET", &a, &b]), "1 (nil)");
     let apart = client.text(&["MOVE", &a, "0"]);
     assert!(
@@ -139,6 +149,10 @@ fn a_hold_lets_a_watch_finish_that_has_just_begun() {
         let table = fixture.proxy().control.shared.table.load();
         table.any_held()
     };
+    let script = servers[0].run(&["SCRIPT", "LOAD", "return 7"]).text();
+    let lines = format!(
+        "EXISTS {a}\r\nHSCAN {a} 0\r\nMULTI\r\nINCR {a}\r\nEVALSHA {script} 1 {a}\r\nEXEC\r\n"
+    );
     wait_for("a transaction finishes inside a hold", || {
         fixture.route(&a, 1, &servers[0], 0, false);
         assert_eq!(client.text(&["WATCH", &a]), "OK");
@@ -147,13 +161,14 @@ fn a_hold_lets_a_watch_finish_that_has_just_begun() {
             while !is_held() {
                 std::thread::yield_now();
             }
-            client.send_raw(format!("EXISTS {a}\r\nMULTI\r\nINCR {a}\r\nEXEC\r\n").as_bytes());
+            client.send_raw(lines.as_bytes());
         });
         let has_finished = !quiet(&mut client) && servers[0].run(&["DEL", &a]).text() == "1";
         fixture.route(&a, 1, &servers[0], 0, false);
-        let replies = [(); 4].map(|()| client.read().text());
+        let replies = [(); 6].map(|()| client.read().text());
         servers[0].run(&["DEL", &a]);
-        has_finished && replies == ["0", "OK", "QUEUED", "1"]
+        assert_eq!((&*replies[0], replies[1].trim()), ("0", "0"));
+        has_finished && replies[2..] == ["OK", "QUEUED", "QUEUED", "1 7"]
     });
 }
 
@@ -251,6 +266,48 @@ fn a_transaction_brings_its_scripts() {
     servers[0].run(&["SCRIPT", "FLUSH"]);
     let commands = [&format!("INCR {a}")[..], &format!("EVALSHA {name} 1 {a}")];
     assert_eq!(exec(&mut client, &commands), "1 7");
+}
+
+#[test]
+fn a_transaction_runs_only_with_all_of_its_code() {
+    const LIBRARY: &str = "#!lua name=l\nredis.register_function('f', function() return 8 end)";
+    let (servers, fixture, [a, b]) = two_groups(Settings {
+        proxy_multi: Multi::Split,
+        ..patient()
+    });
+    let other = Fixture::online(patient(), &servers.each_ref());
+    let mut client = fixture.client();
+    let shared = other.client().text(&["SCRIPT", "LOAD", "return 6"]);
+    servers[1].run(&["SCRIPT", "FLUSH"]);
+    let own = servers[0].run(&["SCRIPT", "LOAD", "return 7"]).text();
+    servers[0].run(&["FUNCTION", "LOAD", LIBRARY]);
+    let mut call = |line: String| exec(&mut client, &[&format!("INCR {a}"), &line]);
+    assert_eq!(call(format!("EVALSHA {shared} 1 {b}")), "1 6");
+    assert_eq!(call(format!("EVALSHA {own} 1 {a}")), "2 7");
+    assert_eq!(call(format!("FCALL f 1 {a}")), "3 8");
+    fixture.client().text(&["EVAL", "no Lua", "0"]);
+    let broken = servers[0].run(&["EVAL", "return redis.sha1hex('no Lua')", "0"]);
+    for (line, cause) in [
+        (format!("EVALSHA {own} 1 {b}"), "because of: NOSCRIPT "),
+        (
+            format!("EVALSHA {} 1 {a}", broken.text()),
+            "because of: NOSCRIPT ",
+        ),
+        (
+            format!("FCALL f 1 {b}"),
+            "because of: ERR Function not found",
+        ),
+    ] {
+        let reply = call(line);
+        assert!(
+            reply.starts_with("-EXECABORT") && reply.contains(cause),
+            "{reply}"
+        );
+    }
+    client.text(&["WATCH", &a]);
+    let missing = [&format!("INCR {a}")[..], &format!("FCALL g 1 {a}")];
+    assert!(exec(&mut client, &missing).starts_with("-EXECABORT"));
+    assert_eq!(client.text(&["GET", &a]), "3");
 }
 
 #[test]

@@ -100,11 +100,16 @@ pub async fn run_all(proxy: &str, version: &str, masters: [&Server; 2]) {
     assert!(cache.read().text().starts_with("invalidate"));
 }
 
-/// Returns a client that waits for the list `{low}queue` at one of the masters.
-pub async fn blocked(proxy: &str, masters: [&Server; 2]) -> Client {
+/// Returns a client that waits for the list `{low}queue`.
+pub async fn blocked(proxy: &str) -> Client {
     let mut client = Client::connect(proxy);
     client.send(&["BLPOP", "{low}queue", "0"]);
-    let blocks = |master: &&Server| master.info("blocked_clients") != "0";
-    until("the client blocks", async || masters.iter().any(blocks)).await;
+    let mut observer = Client::connect(proxy);
+    let mut blocks = || {
+        observer
+            .text(&["INFO", "proxy"])
+            .contains("blocked_clients:1")
+    };
+    until("the client blocks", async || blocks()).await;
     client
 }

@@ -10,6 +10,8 @@ use std::time::Duration;
 use codis_core::api::Problem;
 use codis_core::time::Time;
 
+use crate::data::backend::lease::NO_SET;
+
 /// How long a lease may be missing: all proxies lose it briefly at each change of master.
 const LEASE_GRACE: Duration = Duration::from_millis(1500);
 /// How long the answer of a sentinel counts.
@@ -201,6 +203,11 @@ pub fn full(clients: usize, max: usize) -> Option<Finding> {
     let text =
         || format!("new clients are refused: raise proxy_max_clients ({max}), or add a proxy");
     (clients >= max).then(|| finding("proxy-full", 0, text(), BOTH))
+}
+
+/// Returns the finding for a group whose reads cannot be confirmed.
+pub fn no_set(group: u32) -> Finding {
+    finding("read-ack", group, format!("reads fail: {NO_SET}"), BOTH)
 }
 
 /// Creates a finding that says that writes fail.

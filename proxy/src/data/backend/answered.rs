@@ -1,16 +1,19 @@
-//! A write that its master has answered, and whose reply is kept until replicas have it.
+//! A request that its master has answered, and whose reply is kept until it is confirmed.
 
-use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use codis_core::command::Access;
+use codis_core::guard::{self, Effect, Fallback, Hazards};
 
-use super::pool::Backends;
+use super::loss;
+use super::settle::answer_of;
 use crate::data::reply::{self, Reply};
-use crate::data::request::{Composite, Outcome, Request};
+use crate::data::request::{Outcome, Request};
 use crate::data::session::local::Local;
 use crate::route::{BackendId, Hold, Table};
 
+/// An expensive read that has taken this long may have caused the failover.
+const SUSPECT_AFTER: Duration = Duration::from_millis(500);
 /// A reply up to this size is stored inline, without an allocation.
 const SHORT_BYTES_MAX: usize = 30;
 
@@ -31,6 +34,13 @@ impl Kept {
         Self::Short(short, bytes.len() as u8)
     }
 
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Short(bytes, len) => &bytes[..usize::from(*len)],
+            Self::Long(bytes) => bytes,
+        }
+    }
+
     /// Bytes that the session is charged for.
     fn long_len(&self) -> usize {
         match self {
@@ -40,7 +50,7 @@ impl Kept {
     }
 }
 
-/// A write that its master has answered, with its withheld reply.
+/// A request that its master has answered, with its withheld reply.
 #[derive(Debug)]
 pub(crate) struct Answered {
     pub request: Request,
@@ -72,61 +82,68 @@ impl Answered {
     pub fn confirm(&self, master: &str) {
         self.charge(false);
         let reply = match &self.reply {
-            Kept::Short(bytes, len) => Reply::Slice(&bytes[..usize::from(*len)]),
+            Kept::Short(..) => Reply::Slice(self.reply.bytes()),
             Kept::Long(bytes) => Reply::Shared(bytes.clone()),
         };
         self.request.finish_from(master, reply, Outcome::Answered);
     }
 
-    /// Delivers an error instead.
-    pub fn fail(self, master: &str, error: Bytes) {
-        if self.request.accepts_unconfirmed() {
-            return self.confirm(master);
+    /// Resolves a reply that cannot be confirmed. Returns the request if it is to be sent again.
+    #[must_use]
+    pub fn give_up(self, local: &Local, master: &str, reason: &str) -> Option<Request> {
+        let fallback = self.fallback();
+        if fallback == Fallback::Repeat {
+            self.charge(false);
+            return Some(loss::again(local, self.request, true));
         }
+        local
+            .counters()
+            .unknown
+            .add((fallback == Fallback::Unknown).into());
+        self.fail(master, reason, || reply::outcome_unknown(reason));
+        None
+    }
+
+    /// Like [`Answered::give_up`], but a read fails instead of being repeated.
+    pub fn abandon(mut self, local: &Local, master: &str, reason: &str) {
+        self.request.forbid_repeat();
+        let _never = self.give_up(local, master, reason);
+    }
+
+    /// Ends the request without a confirmation. `unknown` is the error if it has changed data.
+    pub fn fail(self, master: &str, reason: &str, unknown: impl FnOnce() -> Bytes) {
+        let error = match self.fallback() {
+            Fallback::Deliver => return self.confirm(master),
+            Fallback::Repeat | Fallback::Fail => reply::unconfirmed(reason),
+            Fallback::Unknown => unknown(),
+        };
         self.charge(false);
         self.request
             .finish_from(master, Reply::Shared(error), Outcome::Failed);
     }
 
-    /// Reports to the client that the write may or may not survive.
-    pub fn give_up(self, local: &Local, master: &str, reason: &str) {
-        local.counters().unknown.add(1);
-        self.fail(master, reply::outcome_unknown(reason));
-    }
-}
-
-impl Backends {
-    /// Returns true if the replies to writes on `server` wait for its replicas.
-    pub(crate) fn confirms_writes(self: &Rc<Self>, server: BackendId) -> bool {
-        self.write_acks(server).is_some() || self.has_set(server)
-    }
-
-    /// Delivers the reply to a request that `server` has run as a step of a composite, once the
-    /// replicas have the write.
-    pub(crate) fn confirm(self: &Rc<Self>, server: BackendId, request: Request, reply: Bytes) {
-        let acks = self.write_acks(server);
-        let conn = self.conn(server, request.db, request.lane);
-        if conn.marks.concerns(&request, &reply) {
-            let end = conn.state.borrow().taken;
-            conn.keep_marked(self, (request, end), Reply::Shared(reply));
-        } else if let Some(acks) = acks.filter(|it| it.concerns(&request, &reply)) {
-            acks.keep(request, Reply::Shared(reply));
-        } else {
-            request.finish(Reply::Shared(reply), Outcome::Answered);
-        }
+    fn fallback(&self) -> Fallback {
+        let request = &self.request;
+        let was_slow = self.since.saturating_sub(request.since) > SUSPECT_AFTER.as_micros() as u64;
+        let hazards = Hazards {
+            is_overtaken: !loss::may_repeat(request),
+            is_suspect: was_slow && loss::may_block(request),
+        };
+        let answer = answer_of(self.reply.bytes());
+        guard::fallback(request.effect(), Some(answer), hazards)
     }
 }
 
 /// Returns true if a reply acknowledges a write of a client. An error promises nothing.
 #[inline]
 pub(crate) fn is_promise(request: &Request, reply: &[u8]) -> bool {
-    request.access == Access::Write
-        && request.is_routed()
-        && reply.first() != Some(&b'-')
-        && request.composite().is_none_or(Composite::acknowledges)
+    matches!(
+        request.effect(),
+        Effect::Write | Effect::Pop | Effect::Claim
+    ) && reply.first() != Some(&b'-')
 }
 
-/// Returns true if `next` no longer lets `backend` acknowledge a write.
+/// Returns true if `next` no longer lets `backend` confirm a reply.
 pub(crate) fn is_cut(request: &Request, backend: BackendId, next: &Table) -> bool {
     request.any_slot(|slot| {
         let route = next.route(slot);

@@ -13,6 +13,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Waker;
 
+use codis_core::guard::cursor::Process;
+
 pub(crate) use self::life::run;
 use super::loss::Flight;
 use super::marks::Marks;
@@ -61,6 +63,10 @@ pub(crate) struct State {
     /// The ids of those sessions.
     pub unleased_sessions: HashSet<u64>,
     pub flight: VecDeque<Flight>,
+    /// Distinguishes the present link from all others of the worker.
+    pub link_number: u64,
+    /// The server's process, once a job has asked for it on the present link.
+    pub process: Option<Process>,
     /// Bytes copied into the link's buffer, and bytes written from it.
     pub taken: u64,
     pub sent: u64,
@@ -129,6 +135,8 @@ impl Conn {
             unleased: WaitQueue::default(),
             unleased_sessions: HashSet::new(),
             flight: VecDeque::new(),
+            link_number: 0,
+            process: None,
             taken: 0,
             sent: 0,
             local,
@@ -336,6 +344,7 @@ impl State {
     pub(crate) fn begin_link(&mut self, id: PeerId, now: u64) {
         self.link = LinkState::Up;
         self.peer_id = Some(id);
+        (self.link_number, self.process) = (self.local.next_ticket(), None);
         self.ended = None;
         self.stalled = false;
         self.overdue = false;

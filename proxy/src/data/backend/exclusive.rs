@@ -1,29 +1,26 @@
-//! Connections that serve one client at a time, for `WATCH` and blocking commands.
+//! Connections that serve one client at a time, for `WATCH` and `WAIT`.
 //!
-//! They bypass the queues of the shared connections, so their user has to keep the same rules: it
-//! sends only when [`Backends::is_ready`], counts the request as in flight with an [`InFlight`],
-//! and has a write confirmed through a shared connection to the same server process.
+//! They bypass the queues of the shared connections, but not their rules: a client's request is
+//! sent only with a [`Ticket`], which also settles its reply.
+
+mod ticket;
+mod wait;
 
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use codis_core::command::Access;
 use codis_core::resp::Protocol;
 use codis_core::slot::SlotId;
 use slotmap::{DefaultKey, SlotMap};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 
+pub(crate) use self::ticket::{InFlight, Ticket};
 use super::dial::Endpoint;
-use super::lease::Permit;
 use super::plain::Plain;
 use super::pool::Backends;
 use super::{retry, rights};
-use crate::data::reply::{Outcome, Reply};
-use crate::data::request::{Lane, Origin, ReplyHandler, Request, raw};
 use crate::route::BackendId;
 
 /// The name of these connections in `CLIENT LIST`. A copy unblocks them at its target.
@@ -51,8 +48,6 @@ struct Server {
 #[derive(Debug)]
 struct Connection {
     plain: Plain,
-    /// Its `CLIENT ID`. Servers before Redis 5 have none.
-    id: Option<u64>,
     db: u16,
     protocol: Protocol,
     /// Its last user may have left watched keys.
@@ -63,7 +58,7 @@ struct Connection {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Share {
     All,
-    /// Three quarters, so that clients that block for hours cannot starve `WATCH`.
+    /// Three quarters, so that clients in a long `WAIT` cannot starve `WATCH`.
     Most,
 }
 
@@ -124,19 +119,18 @@ impl Reservation {
         };
         let mut plain = Plain::open(&self.backends, to).await?;
         let named = plain.call(&["CLIENT", "SETNAME", NAME]).await?;
-        let id = plain.call(&["CLIENT", "ID"]).await?;
-        // A missing right or a busy server is not an old server: neither proxy nor copier could
-        // recall the client.
-        for (command, reply) in [("client|setname", &named), ("client|id", &id)] {
-            if rights::is_denial(reply) || !retry::is_final(reply) {
-                let settings = self.backends.settings();
-                return Err(rights::explain(settings, &address, command, reply));
-            }
+        // A missing right or a busy server is not an old server: a copy could not unblock it.
+        if rights::is_denial(&named) || !retry::is_final(&named) {
+            let settings = self.backends.settings();
+            return Err(rights::explain(
+                settings,
+                &address,
+                "client|setname",
+                &named,
+            ));
         }
-        let id = std::str::from_utf8(&id).ok();
         Ok(Connection {
             plain,
-            id: id.and_then(|id| id.strip_prefix(':')?.trim_end().parse().ok()),
             db,
             protocol,
             is_watching: false,
@@ -149,20 +143,6 @@ impl Reservation {
 pub(crate) struct Exclusive {
     connection: Connection,
     reservation: Reservation,
-}
-
-impl Deref for Exclusive {
-    type Target = Plain;
-
-    fn deref(&self) -> &Plain {
-        &self.connection.plain
-    }
-}
-
-impl DerefMut for Exclusive {
-    fn deref_mut(&mut self) -> &mut Plain {
-        &mut self.connection.plain
-    }
 }
 
 impl Exclusive {
@@ -184,36 +164,20 @@ impl Exclusive {
     }
 
     async fn expect_success(&mut self, args: &[&str]) -> Result<(), String> {
-        match self.call(args).await?.strip_prefix(b"-") {
+        match self.connection.plain.call(args).await?.strip_prefix(b"-") {
             Some(error) => Err(String::from_utf8_lossy(error).trim().to_owned()),
             None => Ok(()),
         }
     }
 
-    /// Returns true if the server has `CLIENT UNBLOCK`.
-    pub const fn can_unblock(&self) -> bool {
-        self.connection.id.is_some()
+    /// Returns true if the server has neither sent anything unread nor closed the connection.
+    pub fn is_quiet(&self) -> bool {
+        self.connection.plain.is_quiet()
     }
 
-    /// Sends `CLIENT UNBLOCK` for this connection on a shared one. The receiver gets true once the
-    /// server has answered. Until then the request could hit the next command of this connection.
-    pub fn unblock(&self, lane: Lane) -> oneshot::Receiver<bool> {
-        let (sender, receiver) = oneshot::channel();
-        let Reservation { backends, backend } = &self.reservation;
-        let is_known = backends.is_master(*backend);
-        if let Some(id) = self.connection.id.filter(|_| is_known) {
-            let raw = raw::encode(&["CLIENT", "UNBLOCK", &id.to_string()]);
-            let handler = Unblocked(RefCell::new(Some(sender)));
-            let request = Request {
-                origin: Origin::Internal(Some(Rc::new(handler))),
-                access: Access::ReadMaster,
-                is_patient: false,
-                ..Request::internal(raw, backends.local.now())
-            };
-            let conn = backends.conn(*backend, self.connection.db, lane);
-            conn.push(backends, request);
-        }
-        receiver
+    /// Gives up the request in flight, so that the kernel does not deliver it later.
+    pub fn abandon(&self) {
+        self.connection.plain.discard_unsent();
     }
 
     /// Like [`Exclusive::release`], for a connection that watches keys.
@@ -229,39 +193,6 @@ impl Exclusive {
             server.idle.push((backends.local.now(), self.connection));
         }
     }
-}
-
-#[derive(Debug)]
-struct Unblocked(RefCell<Option<oneshot::Sender<bool>>>);
-
-impl ReplyHandler for Unblocked {
-    fn on_reply(&self, reply: &[u8], _: Outcome) {
-        if let Some(sender) = self.0.take() {
-            let _ = sender.send(reply.starts_with(b":"));
-        }
-    }
-}
-
-/// A request in flight on an exclusive connection. A hold of its slots waits until it is dropped.
-#[derive(Debug)]
-pub(crate) struct InFlight {
-    backends: Rc<Backends>,
-    key: DefaultKey,
-}
-
-impl Drop for InFlight {
-    fn drop(&mut self) {
-        let pool = &self.backends.exclusive;
-        pool.in_flight.borrow_mut().remove(self.key);
-        self.backends.check_drained();
-    }
-}
-
-/// Identifies the server process behind a shared connection, as of the start of a write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Witness {
-    losses: u64,
-    void_to: u64,
 }
 
 impl Backends {
@@ -288,85 +219,11 @@ impl Backends {
         })
     }
 
-    /// Returns true if a request may be sent to a master now. Otherwise `changed` is notified when
-    /// it may.
-    pub(crate) fn is_ready(
-        self: &Rc<Self>,
-        backend: BackendId,
-        access: Access,
-        (db, lane): (u16, Lane),
-    ) -> bool {
-        self.local.tick();
-        let conn = self.conn(backend, db, lane);
-        conn.want();
-        let is_permitted = match self.permit(backend) {
-            Permit::All => true,
-            Permit::Reads => access != Access::Write,
-            Permit::Nothing => false,
-        };
-        is_permitted && conn.is_up() && !self.local.worker_fence.is_up()
-    }
-
-    /// Counts a request for `slots` as in flight.
-    pub(crate) fn in_flight(self: &Rc<Self>, slots: Rc<[SlotId]>) -> InFlight {
-        InFlight {
-            backends: self.clone(),
-            key: self.exclusive.in_flight.borrow_mut().insert(slots),
-        }
-    }
-
     /// Visits the slots of all requests in flight on exclusive connections.
     pub(super) fn each_exclusive_slot(&self, visit: impl FnMut(SlotId)) {
         let in_flight = self.exclusive.in_flight.borrow();
         let slots = in_flight.values().flat_map(|slots| slots.iter());
         slots.copied().for_each(visit);
-    }
-
-    /// Returns `None` if the shared connection to a master is down.
-    pub(crate) fn witness(
-        self: &Rc<Self>,
-        backend: BackendId,
-        (db, lane): (u16, Lane),
-    ) -> Option<Witness> {
-        let conn = self
-            .is_master(backend)
-            .then(|| self.conn(backend, db, lane))?;
-        conn.follow_set(self);
-        conn.is_up().then(|| Witness {
-            losses: conn.metrics.losses.get(),
-            void_to: conn.marks.void_to(),
-        })
-    }
-
-    /// Completes `request`, a write that an exclusive connection has run, once the replicas have
-    /// it. Returns false if the shared connection cannot vouch for it.
-    pub(crate) fn confirm_exclusive(
-        self: &Rc<Self>,
-        (backend, before): (BackendId, Witness),
-        request: Request,
-        reply: Bytes,
-    ) -> bool {
-        self.local.tick();
-        self.local.mark_busy();
-        let is_same = self.witness(backend, (request.db, request.lane)) == Some(before);
-        let is_cut = super::answered::is_cut(&request, backend, &self.table.borrow());
-        if !is_same || is_cut || !(self.has_set(backend) || self.may_write(backend)) {
-            return false;
-        }
-        if self.write_state(backend).1 {
-            self.note_write(backend);
-        }
-        let conn = self.conn(backend, request.db, request.lane);
-        if conn.marks.concerns(&request, &reply) {
-            // Any mark that is sent from now on follows the write.
-            let end = conn.marks.past_void(conn.state.borrow().taken);
-            conn.keep_marked(self, (request, end), Reply::Shared(reply));
-            conn.confirm_marked(self);
-        } else {
-            self.confirm(backend, request, reply);
-        }
-        self.ask_replicas();
-        true
     }
 
     /// Closes the connections that have long been unused, or lead to a former master.

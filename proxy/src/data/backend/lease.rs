@@ -1,82 +1,90 @@
-//! Requests that wait for a master's lease, while reads continue.
+//! Admits requests by a master's lease, and keeps those that have to wait for it.
 //!
-//! A write without a lease is set aside when its turn comes, together with its session's later
-//! requests, because clients rely on the order of their requests. Reads are set aside too if the
-//! slot table is outdated, or with `ha_read_lease`.
+//! A request that the lease does not permit is set aside when its turn comes, together with its
+//! session's later requests, because clients rely on the order of their requests. The rules are in
+//! [`codis_core::guard`].
 
 use std::collections::HashSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use codis_core::command::Access;
+use codis_core::guard::{Lease, Permit};
 
 use super::conn::{Conn, State};
 use super::pool::Backends;
 use crate::data::reply::{self, Reply};
 use crate::data::request::{Outcome, Request};
-use crate::route::{BackendId, WriteLease};
+use crate::route::BackendId;
 
-/// The reason in the error for a write without a lease.
-pub(crate) const REASON: &str =
+/// The reason in the error for a request without a lease.
+const REASON: &str =
     "no lease: more than half of the sentinels cannot be reached, or elect another master";
 
 /// The reason in the error for a request that the slot fence has stopped.
 const REASON_OUTDATED: &str =
     "no lease: the slot table of this proxy is outdated, and no dashboard has updated it";
 
+/// Why reads fail under a lease without an in-sync set.
+pub(crate) const NO_SET: &str = "proxy_read_ack needs the write mode \"sync\": run codis-admin \
+                                 write-ack sync, or set proxy_read_ack = false";
+
 /// The reply to a write while the in-sync set is smaller than `ha_min_sync`.
 const TOO_FEW: &str = "NOREPLICAS the group has fewer replicas in sync than ha_min_sync requires; \
                        the write was not executed";
+/// The reply to a confirmed read in that state.
+const TOO_FEW_TO_READ: &str = "NOREPLICAS the group has fewer replicas in sync than ha_min_sync \
+                               requires, so proxy_read_ack cannot confirm the read";
 
-/// Which client requests may be sent to a backend.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Permit {
-    All,
-    Reads,
-    Nothing,
+/// A request that may be sent now. A link sends nothing else for a client.
+#[derive(Debug)]
+pub(super) struct Admitted(Request);
+
+impl Admitted {
+    /// Admits a request of the proxy itself.
+    pub fn own(raw: Bytes, now: u64) -> Self {
+        Self(Request::internal(raw, now))
+    }
+
+    pub const fn request(&self) -> &Request {
+        &self.0
+    }
+
+    pub fn into_request(self) -> Request {
+        self.0
+    }
 }
 
-impl Permit {
-    fn forbids(self, request: &Request) -> bool {
-        match self {
-            Self::All => false,
-            Self::Reads => needs_lease(request),
-            Self::Nothing => !request.is_internal(),
-        }
-    }
-
-    /// Returns true if a reply that arrives now must not reach the client.
-    #[inline]
-    pub(crate) fn forbids_reply(self, request: &Request) -> bool {
-        request.access == Access::Write || (self == Self::Nothing && !request.is_internal())
-    }
+fn admits(permit: Permit, request: &Request) -> bool {
+    request.is_internal() || permit.admits(request.effect())
 }
 
 /// Returns true if a request of a client may change data.
-pub(crate) fn needs_lease(request: &Request) -> bool {
+pub(super) fn is_client_write(request: &Request) -> bool {
     request.access == Access::Write && !request.is_internal()
 }
 
 impl State {
-    /// Removes the next request that may be sent.
+    /// Removes the next request that may be sent. The queue has only requests whose slots are open
+    /// at this server: [`Backends::recall`] removes the others.
     #[inline]
-    pub(crate) fn take_next(&mut self, permit: Permit) -> Option<Request> {
-        if permit == Permit::All && self.unleased.is_empty() {
-            return self.queue.pop();
+    pub(super) fn take_next(&mut self, permit: Permit) -> Option<Admitted> {
+        if permit.admits_all() && self.unleased.is_empty() {
+            return self.queue.pop().map(Admitted);
         }
-        self.take_permitted(permit)
+        self.take_permitted(permit).map(Admitted)
     }
 
     #[cold]
     fn take_permitted(&mut self, permit: Permit) -> Option<Request> {
-        if permit == Permit::All {
+        if permit.admits_all() {
             self.release_unleased();
             return self.queue.pop();
         }
         while let Some(request) = self.queue.pop() {
             let session = request.session().map(|session| session.id);
             let is_behind = session.is_some_and(|id| self.unleased_sessions.contains(&id));
-            if !permit.forbids(&request) && !is_behind {
+            if admits(permit, &request) && !is_behind {
                 return Some(request);
             }
             self.unleased_sessions.extend(session);
@@ -107,35 +115,28 @@ impl Conn {
         let (now, limit) = (backends.local.now(), backends.lease_wait(self.backend));
         let permit = backends.permit(self.backend);
         let late = state.take_queue(|request| {
-            permit.forbids(request) && now.saturating_sub(request.since) > limit
+            !admits(permit, request) && now.saturating_sub(request.since) > limit
         });
         drop(state);
         for request in late {
-            request.finish(
-                Reply::Shared(backends.refusal(self.backend)),
-                Outcome::Failed,
-            );
+            let refusal = refusal(permit.lease, &request);
+            request.finish(Reply::Shared(refusal), Outcome::Failed);
         }
     }
 }
 
+/// Returns the error for a request that a lease has kept back.
+fn refusal(lease: Lease, request: &Request) -> Bytes {
+    match lease {
+        Lease::Outdated => reply::backend_failure(REASON_OUTDATED),
+        Lease::HeldWithShortSet if request.access == Access::Write => reply::error(TOO_FEW),
+        Lease::HeldWithShortSet => reply::error(TOO_FEW_TO_READ),
+        Lease::Held => reply::backend_failure(NO_SET),
+        Lease::Missing | Lease::HeldWithSet => reply::backend_failure(REASON),
+    }
+}
+
 impl Backends {
-    /// Returns true if writes may be sent to a backend.
-    #[inline]
-    pub(crate) fn may_write(&self, backend: BackendId) -> bool {
-        let table = self.table.borrow();
-        let lease = table.lease(backend);
-        lease.is_none_or(|lease| self.permit_of(lease) == Permit::All)
-    }
-
-    /// Returns true if the last lease of a backend has an in-sync set.
-    pub(crate) fn has_set(&self, backend: BackendId) -> bool {
-        let table = self.table.borrow();
-        table
-            .lease(backend)
-            .is_some_and(|it| it.in_sync().is_some())
-    }
-
     /// Records that writes are waiting for the member at `index` of a backend's in-sync set.
     pub(crate) fn note_late(&self, backend: BackendId, index: usize) {
         if let Some(lease) = self.table.borrow().lease(backend) {
@@ -146,47 +147,35 @@ impl Backends {
         }
     }
 
-    /// Returns which requests may be sent to a backend.
+    /// Returns what may be done at a backend now.
     #[inline]
     pub(crate) fn permit(&self, backend: BackendId) -> Permit {
         let table = self.table.borrow();
-        table
-            .lease(backend)
-            .map_or(Permit::All, |it| self.permit_of(it))
-    }
-
-    #[inline]
-    fn permit_of(&self, lease: &WriteLease) -> Permit {
-        if lease.lasts(self.local.now()) {
-            if lease.is_short() {
-                Permit::Reads
-            } else {
-                Permit::All
-            }
-        } else if lease.is_outdated() || self.settings().ha_read_lease {
-            Permit::Nothing
-        } else {
-            Permit::Reads
-        }
-    }
-
-    /// Returns the error for a request that a backend's lease has kept back.
-    fn refusal(&self, backend: BackendId) -> Bytes {
-        match self.table.borrow().lease(backend) {
-            Some(lease) if lease.is_outdated() => reply::backend_failure(REASON_OUTDATED),
-            Some(lease) if lease.is_short() => reply::error(TOO_FEW),
-            Some(_) | None => reply::backend_failure(REASON),
-        }
-    }
-
-    /// Returns which requests may be sent to a backend, and whether no client has written to it as
-    /// a master yet.
-    #[inline]
-    pub(crate) fn write_state(&self, backend: BackendId) -> (Permit, bool) {
-        let table = self.table.borrow();
         let lease = table.lease(backend);
-        let state = |lease: &WriteLease| (self.permit_of(lease), !lease.is_used());
-        lease.map_or((Permit::All, false), state)
+        Permit {
+            lease: lease.map_or(Lease::Held, |it| it.state(self.local.now())),
+            reads: self.settings().reads(),
+        }
+    }
+
+    /// Returns the reason if reads fail at a backend because its group has no in-sync set.
+    pub(crate) fn lacks_set(&self, backend: BackendId) -> Option<&'static str> {
+        let permit = self.permit(backend);
+        (permit.lease == Lease::Held && !permit.admits_all()).then_some(NO_SET)
+    }
+
+    /// Returns the permit for each master.
+    pub(crate) fn permits(&self) -> impl Iterator<Item = (BackendId, Permit)> {
+        let all = (0..self.table.borrow().addresses.len() as u32).map(BackendId);
+        let masters = all.filter(|backend| self.is_master(*backend));
+        masters.map(|backend| (backend, self.permit(backend)))
+    }
+
+    /// Returns true if no client has written to a backend since it became a master.
+    #[inline]
+    pub(super) fn awaits_first_write(&self, backend: BackendId) -> bool {
+        let table = self.table.borrow();
+        table.lease(backend).is_some_and(|it| !it.is_used())
     }
 
     /// Records a client's first write to a master.
@@ -217,9 +206,13 @@ impl Backends {
     /// Returns how long requests may wait for a lease: the hold, or 0 once the lease has been
     /// missing for so long that waiting is pointless.
     pub(crate) fn lease_wait(&self, backend: BackendId) -> u64 {
-        let table = self.table.borrow();
-        let lacked = table.lease(backend).map(|it| it.lacked(self.local.now()));
-        if lacked.is_some_and(|lacked| lacked > self.shared.hold.hope_micros()) {
+        let (table, now) = (self.table.borrow(), self.local.now());
+        let lacked = table.lease(backend).map_or(now, |it| match it.state(now) {
+            // Only confirmed reads wait, for a set.
+            Lease::Held => it.age(now),
+            _ => it.lacked(now),
+        });
+        if lacked > self.shared.hold.hope_micros() {
             0
         } else {
             self.hold()
@@ -231,30 +224,9 @@ impl Backends {
         for conn in self.conns() {
             conn.confirm_marked(self);
             let mut state = conn.state.borrow_mut();
-            if !state.unleased.is_empty() && self.may_write(conn.backend) {
+            if !state.unleased.is_empty() && self.permit(conn.backend).lease.lasts() {
                 state.release_unleased();
             }
         }
     }
-}
-
-/// Answers a request whose lease ended before its reply arrived: by now another server may be the
-/// master, without this write. An error reply promises nothing, and is delivered unchanged.
-#[cold]
-pub(crate) fn answer_too_late(backends: &Backends, request: Request, reply: &[u8]) {
-    const LATE: &str = "the lease ended before the reply came";
-    if reply.first() == Some(&b'-') || request.accepts_unconfirmed() {
-        return request.finish(Reply::Slice(reply), Outcome::Answered);
-    }
-    if request.is_internal() {
-        // For a `WAIT` round, this fails the writes that it covers.
-        let reply = Reply::Shared(reply::error(&format!("ERR {LATE}")));
-        return request.finish(reply, Outcome::Answered);
-    }
-    if request.access != Access::Write {
-        return request.finish(Reply::Shared(reply::backend_failure(LATE)), Outcome::Failed);
-    }
-    backends.local.counters().unknown.add(1);
-    let reply = Reply::Shared(reply::outcome_unknown(LATE));
-    request.finish(reply, Outcome::Failed);
 }

@@ -9,10 +9,11 @@ use codis_core::resp::{Limits, ReplyScanner};
 
 use super::conn::{Conn, LinkState, State};
 use super::deadlines::PROBE;
-use super::lease::{self, Permit};
+use super::lease::{self, Admitted};
 use super::loss::Flight;
 use super::pool::Backends;
 use super::reply_limit::ReplyLimit;
+use super::settle::Rules;
 use super::{retry, rights};
 use crate::data::net::buffer;
 use crate::data::net::outgoing::{Outgoing, SHARE_BYTES_MIN};
@@ -131,7 +132,12 @@ impl Peer for Link {
     }
 
     fn end(self: Box<Self>, _: Next) {
-        self.conn.state.borrow_mut().end_link(self.reason);
+        let mut state = self.conn.state.borrow_mut();
+        if !state.flight.is_empty() {
+            // Otherwise the kernel would still deliver abandoned requests, minutes later.
+            self.stream.discard_unsent();
+        }
+        state.end_link(self.reason);
     }
 }
 
@@ -178,25 +184,24 @@ impl Link {
         if self.backends.local.worker_fence.is_up() {
             return;
         }
-        let permit = self.backends.permit(self.conn.backend);
-        self.conn.follow_set(&self.backends);
-        let mut has_write = false;
+        let rules = self.conn.rules(&self.backends);
+        let mut needs_mark = false;
         let mut state = self.conn.state.borrow_mut();
         let state = &mut *state;
         let now = self.backends.local.now();
         if std::mem::take(&mut state.is_probe_due) {
-            launch(&mut self.out, state, Request::internal(PROBE, now), now);
+            launch(&mut self.out, state, Admitted::own(PROBE, now), now);
         }
         while !state.stalled && self.out.len() < gathered_max && state.flight.len() < max {
-            let Some(request) = state.take_next(permit) else {
+            let Some(admitted) = state.take_next(rules.permit) else {
                 break;
             };
-            if !request.is_moot() {
-                has_write |= lease::needs_lease(&request);
-                launch(&mut self.out, state, request, now);
+            if !admitted.request().is_moot() {
+                needs_mark = needs_mark || rules.awaits_set(admitted.request());
+                launch(&mut self.out, state, admitted, now);
             }
         }
-        if let Some(mark) = self.conn.marks.next(has_write, state.taken) {
+        if let Some(mark) = self.conn.marks.next(needs_mark, state.taken) {
             self.out.copy(&mark);
             track(state, None, mark.len(), now);
         }
@@ -281,10 +286,14 @@ impl Link {
     /// Remembers why a server has refused to queue a command, and reports that for the aborted
     /// transaction. Returns true if the reply has been handled.
     #[inline(never)]
-    fn follow_transaction(&mut self, flight: &mut Flight, reply: Range<usize>) -> bool {
+    fn follow_transaction(
+        &mut self,
+        rules: Rules,
+        flight: &mut Flight,
+        reply: Range<usize>,
+    ) -> bool {
         let reply = &self.buf[reply];
         let cause = self.queue_error.take();
-        let is_aborted = |_: &mut Request| cause.is_some() && reply.starts_with(b"-EXECABORT ");
         if flight.request.is_none() {
             rights::note(self.backends.settings(), &self.conn.address, "", reply);
             // `+OK` is the reply to `MULTI`, so earlier errors belong to other requests.
@@ -296,15 +305,11 @@ impl Link {
             self.queue_error = cause.filter(|_| reply != b"+OK\r\n").or_else(error);
             return true;
         }
-        let Some((mut request, cause)) = flight.request.take_if(is_aborted).zip(cause) else {
+        let Some(cause) = cause.filter(|_| reply.starts_with(b"-EXECABORT ")) else {
             return false;
         };
         let aborted = Reply::Shared(reply::aborted(&cause));
-        if should_retry(&self.backends, &self.conn, &mut request, &cause) {
-            self.backends.refuse(request, aborted);
-        } else {
-            request.finish_from(&self.conn.address, aborted, Outcome::Answered);
-        }
+        answer(&self.backends, &self.conn, rules, flight, aborted);
         true
     }
 
@@ -312,8 +317,8 @@ impl Link {
     fn replies(&mut self) -> io::Result<()> {
         let mut at = 0;
         let mut replies = 0;
-        let (permit, mut awaits_write) = self.backends.write_state(self.conn.backend);
-        self.conn.follow_set(&self.backends);
+        let rules = self.conn.rules(&self.backends);
+        let mut awaits_write = self.backends.awaits_first_write(self.conn.backend);
         loop {
             let scanned = self.scanner.scan(&self.buf[at..]);
             let Some(len) = scanned.map_err(io::Error::other)? else {
@@ -333,26 +338,17 @@ impl Link {
                 ));
             };
             if (flight.request.is_none() || self.queue_error.is_some())
-                && self.follow_transaction(&mut flight, at..at + len)
+                && self.follow_transaction(rules, &mut flight, at..at + len)
             {
                 at += len;
                 continue;
             }
             if awaits_write
                 && self.buf[at] != b'-'
-                && flight.request.as_ref().is_some_and(lease::needs_lease)
+                && flight.request.as_ref().is_some_and(lease::is_client_write)
             {
                 self.backends.note_write(self.conn.backend);
                 awaits_write = false;
-            }
-            // For a write that waits for an in-sync set, the lease at its release counts.
-            let waits = |it: &Request| self.conn.marks.concerns(it, &self.buf[at..]);
-            if permit != Permit::All
-                && let Some(request) = flight
-                    .request
-                    .take_if(|it| permit.forbids_reply(it) && !waits(it))
-            {
-                lease::answer_too_late(&self.backends, request, &self.buf[at..at + len]);
             }
             if flight.request.is_some() {
                 if len >= SHARE_BYTES_MIN.max(self.read_bytes / SHARE_PART) {
@@ -360,16 +356,12 @@ impl Link {
                     at = 0;
                     let shared = self.buf.split_to(len).freeze();
                     buffer::release(&mut self.buf, len);
-                    answer(
-                        &self.backends,
-                        &self.conn,
-                        &mut flight,
-                        Reply::Shared(shared),
-                    );
+                    let reply = Reply::Shared(shared);
+                    answer(&self.backends, &self.conn, rules, &mut flight, reply);
                     continue;
                 }
                 let reply = Reply::Slice(&self.buf[at..at + len]);
-                answer(&self.backends, &self.conn, &mut flight, reply);
+                answer(&self.backends, &self.conn, rules, &mut flight, reply);
             }
             at += len;
         }
@@ -382,17 +374,21 @@ impl Link {
 
 /// Puts a request into the buffer. From now on it is in flight.
 #[inline]
-fn launch(out: &mut Outgoing, state: &mut State, request: Request, now: u64) {
+fn launch(out: &mut Outgoing, state: &mut State, admitted: Admitted, now: u64) {
+    let request = admitted.into_request();
+    if let Some(whole) = request.composite() {
+        if !whole.launches_on(state.link_number) {
+            return request.finish(Reply::Shared(reply::REBOUND), Outcome::Failed);
+        }
+        for _ in 0..whole.leading_replies() {
+            track(state, None, 0, now);
+        }
+    }
     let len = request.raw.len();
     if len < SHARE_BYTES_MIN {
         out.copy(&request.raw);
     } else {
         out.push(&request.raw.to_bytes());
-    }
-    if let Some(whole) = request.composite() {
-        for _ in 0..whole.leading_replies() {
-            track(state, None, 0, now);
-        }
     }
     track(state, Some(request), len, now);
 }
@@ -410,9 +406,15 @@ fn track(state: &mut State, request: Option<Request>, len: usize, now: u64) {
     });
 }
 
-/// Delivers a reply. If the server did not run the request because of its role or a missing script,
+/// Settles a reply. If the server did not run the request because of its role or a missing script,
 /// the request is retried instead, elsewhere or later.
-fn answer(backends: &Rc<Backends>, conn: &Conn, flight: &mut Flight, reply: Reply<'_>) {
+fn answer(
+    backends: &Rc<Backends>,
+    conn: &Conn,
+    rules: Rules,
+    flight: &mut Flight,
+    reply: Reply<'_>,
+) {
     let Some(request) = &mut flight.request else {
         return;
     };
@@ -423,24 +425,7 @@ fn answer(backends: &Rc<Backends>, conn: &Conn, flight: &mut Flight, reply: Repl
         }
         return;
     }
-    if backends.has_refused() {
-        backends.keep_order(request);
-    }
-    if conn.marks.concerns(request, reply.bytes()) {
-        if let Some(request) = flight.request.take() {
-            conn.keep_marked(backends, (request, flight.end), reply);
-        }
-        return;
-    }
-    if let Some(acks) = conn.acks.get()
-        && acks.concerns(request, reply.bytes())
-    {
-        if let Some(request) = flight.request.take() {
-            acks.keep(request, reply);
-        }
-        return;
-    }
-    request.finish_from(&conn.address, reply, Outcome::Answered);
+    conn.settle(backends, rules, flight, reply);
 }
 
 /// Returns true if the request is to be retried instead of failing with this error reply.

@@ -1,14 +1,17 @@
 //! Retries or fails the requests of a connection that cannot answer them.
 
+use std::collections::HashSet;
 use std::rc::Rc;
 
 use codis_core::command::Access;
+use codis_core::guard::Reads;
 
 use super::conn::{Conn, LinkState};
 use super::pool::Backends;
 use super::retry::{self, Sent, Verdict};
 use crate::data::reply::{self, Reply};
-use crate::data::request::{Outcome, Request};
+use crate::data::request::{Origin, Outcome, Request};
+use crate::data::session::local::Local;
 
 /// The limit on retries of a request that was at least partly sent. Otherwise a request that always
 /// makes the server close the link would break it forever.
@@ -36,10 +39,16 @@ impl Flight {
     }
 }
 
+/// Returns true if a read may be the reason why its server has stalled.
+pub(super) fn may_block(request: &Request) -> bool {
+    let is_cheap = matches!(&request.origin, Origin::Composite(it, _) if it.is_cheap());
+    !is_cheap && retry::may_block(&request.raw)
+}
+
 /// Classifies a request that was in flight, depending on whether its server is `stalled`.
 pub(crate) fn suspect(request: &Request, sent: Sent, stalled: bool) -> Sent {
     let is_read = request.access != Access::Write && request.is_routed();
-    if sent == Sent::Whole && stalled && is_read && retry::may_block(&request.raw) {
+    if sent == Sent::Whole && stalled && is_read && may_block(request) {
         Sent::Suspect
     } else {
         sent
@@ -47,15 +56,46 @@ pub(crate) fn suspect(request: &Request, sent: Sent, stalled: bool) -> Sent {
 }
 
 impl Conn {
+    /// Forbids repeating each unconfirmed read that a write of its client for the same slot has
+    /// followed within the first `sent` bytes of the link. Reads that need no lease promise no
+    /// order, and are always repeated.
+    pub(super) fn note_overtaken_reads(&self, backends: &Backends, sent: u64) {
+        if backends.settings().reads() == Reads::Unleased {
+            return;
+        }
+        let mut written = HashSet::new();
+        let mut visit = |request: &mut Request| {
+            let Some(session) = request.session().map(|it| it.id) else {
+                return;
+            };
+            if request.access == Access::Write {
+                request.any_slot(|slot| {
+                    written.insert((session, slot));
+                    false
+                });
+            } else if request.any_slot(|slot| written.contains(&(session, slot))) {
+                request.forbid_repeat();
+            }
+        };
+        let mut state = self.state.borrow_mut();
+        let newest_first = state.flight.iter_mut().rev();
+        for flight in newest_first.filter(|flight| flight.end <= sent) {
+            flight.request.iter_mut().for_each(&mut visit);
+        }
+        self.marks.for_each_newest_first(visit);
+    }
+
     /// Resolves the requests that were in flight when the link was lost. Those that may be retried
     /// return to the head of the queue, or go to another backend if this one does not own their
     /// slots.
     pub(crate) fn lost(&self, backends: &Rc<Backends>, reason: &str) {
         let now = backends.local.now();
         let is_replica = !backends.is_master(self.backend);
-        self.lose_marks(backends, reason);
+        let sent = self.state.borrow().sent;
+        self.note_overtaken_reads(backends, sent);
+        let mut again = self.lose_marks(backends, reason);
         let is_first;
-        let (flights, sent, overdue) = {
+        let (flights, overdue) = {
             let mut state = self.state.borrow_mut();
             state.release_unleased();
             is_first = !matches!(state.link, LinkState::Down(..));
@@ -69,14 +109,13 @@ impl Conn {
                 state.queue.restart_holds(now);
             }
             state.link = LinkState::Down(since, Rc::from(reason));
-            (std::mem::take(&mut state.flight), state.sent, state.overdue)
+            (std::mem::take(&mut state.flight), state.overdue)
         };
         if is_first && !is_replica {
             backends.note_loss(self.backend);
         }
         // A silent replica is abandoned long before it could be considered dead.
         let stalled = self.state.borrow().stalled && !is_replica;
-        let mut again = Vec::new();
         for mut flight in flights {
             let reached = match flight.reached(sent) {
                 Sent::Whole if overdue => Sent::Overdue,
@@ -133,24 +172,27 @@ impl Conn {
 /// should be retried, and otherwise sends an error to its client.
 pub(crate) fn give_up(
     backends: &Backends,
-    mut request: Request,
+    request: Request,
     sent: Sent,
     reason: &str,
 ) -> Option<Request> {
-    let counters = backends.local.counters();
-    let reply = match retry::on_loss(request.access, sent) {
-        Verdict::Again if request.is_routed() && request.attempts < ATTEMPTS_MAX => {
-            counters.retries.add(1);
-            request.since = backends.local.now();
-            request.attempts += u8::from(sent != Sent::Nothing);
-            return Some(request);
+    let is_overtaken = request.is_unrepeatable();
+    let reply = match retry::judge_loss(request.effect(), sent, is_overtaken) {
+        Verdict::Again if may_repeat(&request) => {
+            return Some(again(&backends.local, request, sent != Sent::Nothing));
         }
         Verdict::OutcomeUnknown if request.is_routed() => {
-            counters.unknown.add(1);
+            backends.local.counters().unknown.add(1);
+            if backends.has_refused() {
+                backends.keep_order(&request);
+            }
             reply::outcome_unknown(reason)
         }
         Verdict::Failed if sent == Sent::Suspect => reply::backend_failure(&format!(
             "the read was not retried because it may have blocked the master: {reason}"
+        )),
+        Verdict::Failed if is_overtaken => reply::backend_failure(&format!(
+            "the read was not retried because it could see a later write of this client: {reason}"
         )),
         Verdict::Again | Verdict::OutcomeUnknown | Verdict::Failed => {
             reply::backend_failure(reason)
@@ -158,4 +200,17 @@ pub(crate) fn give_up(
     };
     request.finish(Reply::Shared(reply), Outcome::Failed);
     None
+}
+
+/// Returns true if a request has a route and attempts left.
+pub(super) fn may_repeat(request: &Request) -> bool {
+    request.is_routed() && request.attempts < ATTEMPTS_MAX
+}
+
+/// Prepares a request for its next attempt.
+pub(super) fn again(local: &Local, mut request: Request, was_sent: bool) -> Request {
+    local.counters().retries.add(1);
+    request.since = local.now();
+    request.attempts += u8::from(was_sent);
+    request
 }

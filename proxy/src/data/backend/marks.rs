@@ -5,6 +5,7 @@
 //! number of bytes that it has sent. A member delivers the mark to its subscriber only after it has
 //! applied those writes. A reply is released when all members have delivered a mark behind it, and
 //! only while a lease lasts. So a write that waits through an election is judged by the next set.
+//! Reads wait in the same way with `proxy_read_ack`, or if their lease has ended meanwhile.
 //!
 //! A server matches each `PUBLISH` against all patterns of its subscribers. So a mark is a
 //! `SPUBLISH` once one of those has reached each member, which takes Redis 7 and the right to it.
@@ -19,15 +20,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use codis_core::command::Access;
 use codis_core::in_sync::{InSyncSet, LATE_AFTER};
 
 use self::subscriber::Subscriber;
-use super::answered::{self, Answered};
+use super::answered::Answered;
 use super::conn::Conn;
 use super::pool::Backends;
 use crate::data::reply::Reply;
 use crate::data::request::{Outcome, Request};
-use crate::route::{Table, WriteLease};
+use crate::route::WriteLease;
 
 /// Writes wait at least this long, however short `ha_hold` is: by then a hung member has been
 /// removed from the set.
@@ -94,10 +96,10 @@ impl Marks {
         }
     }
 
-    /// Returns true if the reply to a request has to wait for the set.
+    /// Returns true if the last lease had a set.
     #[inline]
-    pub fn concerns(&self, request: &Request, reply: &[u8]) -> bool {
-        self.is_on.get() && answered::is_promise(request, reply)
+    pub fn is_on(&self) -> bool {
+        self.is_on.get()
     }
 
     /// Returns the number of writes that wait.
@@ -112,6 +114,13 @@ impl Marks {
             .writes
             .iter()
             .for_each(|(_, write)| visit(&write.request));
+    }
+
+    /// Like [`Marks::for_each`], in reverse order.
+    pub fn for_each_newest_first(&self, visit: impl FnMut(&mut Request)) {
+        let mut state = self.state.borrow_mut();
+        let all = state.writes.iter_mut().rev();
+        all.map(|(_, write)| &mut write.request).for_each(visit);
     }
 
     /// Returns the position up to which writes cannot be confirmed.
@@ -132,12 +141,12 @@ impl Marks {
 
     /// Returns the mark to send after `taken` bytes of the link, if one is needed.
     #[inline]
-    pub(super) fn next(&self, has_write: bool, taken: u64) -> Option<Mark> {
+    pub(super) fn next(&self, is_awaited: bool, taken: u64) -> Option<Mark> {
         if !self.is_on.get() {
             return None;
         }
         let mut state = self.state.borrow_mut();
-        let is_due = std::mem::take(&mut state.is_due) || has_write;
+        let is_due = std::mem::take(&mut state.is_due) || is_awaited;
         if !is_due || state.subscribers.is_empty() {
             return None;
         }
@@ -196,7 +205,9 @@ impl Conn {
         {
             state.void_to = state.base + self.state.borrow().taken;
             drop(state);
-            self.give_up_marked(backends, |_| true, OTHER_MASTER);
+            for write in self.take_marked(|_| true) {
+                write.abandon(&backends.local, &self.address, OTHER_MASTER);
+            }
         }
     }
 
@@ -219,7 +230,7 @@ impl Conn {
         let write = Answered::new(request, reply, backends.local.now());
         if end <= state.void_to {
             drop(state);
-            return write.give_up(&backends.local, &self.address, OTHER_MASTER);
+            return write.abandon(&backends.local, &self.address, OTHER_MASTER);
         }
         state.writes.push_back((end, write));
     }
@@ -257,13 +268,18 @@ impl Conn {
         let confirmed = self.marks.state.borrow().confirmed();
         // No reply is kept meanwhile: that needs a turn of this connection.
         let mut writes = std::mem::take(&mut self.marks.state.borrow_mut().writes);
-        let count = writes.partition_point(|(end, _)| *end <= confirmed);
-        let (now, mut waited) = (backends.local.now(), 0);
+        // They are not sorted: a reply of another connection overtakes those in flight.
+        let count = writes.iter().take_while(|it| it.0 <= confirmed).count();
+        let (now, mut waited, mut written) = (backends.local.now(), 0, 0);
         // The proxy's own `proxy_write_ack` applies in addition.
         let counted = self.acks.get().filter(|acks| acks.is_on());
         for (_, write) in writes.drain(..count) {
-            waited += now.saturating_sub(write.since);
-            match counted {
+            let is_write = write.request.access == Access::Write;
+            if is_write {
+                waited += now.saturating_sub(write.since);
+                written += 1;
+            }
+            match counted.filter(|_| is_write) {
                 Some(acks) => acks.push(write),
                 None => write.confirm(&self.address),
             }
@@ -271,7 +287,7 @@ impl Conn {
         self.marks.state.borrow_mut().writes = writes;
         if count > 0 {
             let counters = backends.local.counters();
-            counters.ack_writes.add(count as u64);
+            counters.ack_writes.add(written);
             counters.ack_micros.add(waited);
             backends.ask_replicas();
             backends.check_drained();
@@ -320,40 +336,44 @@ impl Conn {
         let limit = backends.hold().max(WAIT_MIN.as_micros() as u64);
         if now.saturating_sub(oldest) > limit {
             let is_over = |write: &Answered| now.saturating_sub(write.since) > limit;
-            let count = self.give_up_marked(backends, is_over, TIMED_OUT);
-            backends.local.counters().ack_failures.add(count as u64);
+            for write in self.take_marked(is_over) {
+                let is_write = write.request.access == Access::Write;
+                backends.local.counters().ack_failures.add(is_write.into());
+                write.abandon(&backends.local, &self.address, TIMED_OUT);
+            }
         }
     }
 
-    /// Fails the writes whose slots have another master in `next`.
-    pub(crate) fn change_marked_over(&self, backends: &Backends, next: &Table, reason: &str) {
-        let is_cut = |write: &Answered| answered::is_cut(&write.request, self.backend, next);
-        self.give_up_marked(backends, is_cut, reason);
+    /// Abandons the replies for whose requests `is_cut` holds. Returns the reads to send again.
+    #[must_use]
+    pub(super) fn give_up_marked(
+        &self,
+        backends: &Backends,
+        is_cut: impl Fn(&Request) -> bool,
+        reason: &str,
+    ) -> Vec<Request> {
+        let lost = self.take_marked(|it| is_cut(&it.request)).into_iter();
+        lost.filter_map(|it| it.give_up(&backends.local, &self.address, reason))
+            .collect()
     }
 
-    /// The link is lost. A mark on the next one says nothing about the writes of this one.
-    pub(crate) fn lose_marks(&self, backends: &Backends, reason: &str) {
-        self.give_up_marked(backends, |_| true, reason);
+    /// The link is lost. A mark on the next one says nothing about the requests of this one.
+    /// Returns the reads to send again.
+    #[must_use]
+    pub(super) fn lose_marks(&self, backends: &Backends, reason: &str) -> Vec<Request> {
+        let again = self.give_up_marked(backends, |_| true, reason);
         let (mut state, conn) = (self.marks.state.borrow_mut(), self.state.borrow());
         state.base += conn.taken;
         if conn.closing {
             state.subscribers.clear();
         }
+        again
     }
 
-    fn give_up_marked(
-        &self,
-        backends: &Backends,
-        test: impl Fn(&Answered) -> bool,
-        reason: &str,
-    ) -> usize {
-        let writes = std::mem::take(&mut self.marks.state.borrow_mut().writes);
-        let (lost, kept): (VecDeque<_>, _) = writes.into_iter().partition(|it| test(&it.1));
-        self.marks.state.borrow_mut().writes = kept;
-        let count = lost.len();
-        for (_, write) in lost {
-            write.give_up(&backends.local, &self.address, reason);
-        }
-        count
+    fn take_marked(&self, test: impl Fn(&Answered) -> bool) -> Vec<Answered> {
+        let writes = &mut self.marks.state.borrow_mut().writes;
+        let (taken, kept): (VecDeque<_>, _) = writes.drain(..).partition(|it| test(&it.1));
+        *writes = kept;
+        taken.into_iter().map(|(_, write)| write).collect()
     }
 }

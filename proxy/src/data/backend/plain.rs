@@ -1,5 +1,7 @@
 //! A connection to a server that one task reads and writes by itself.
 
+use std::time::Duration;
+
 use bytes::{Bytes, BytesMut};
 use codis_core::resp::ReplyScanner;
 use codis_runtime::tls;
@@ -66,6 +68,11 @@ impl Plain {
     pub async fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Bytes, String> {
         self.send(&raw::encode(args)).await?;
         self.reply().await
+    }
+
+    /// Makes the kernel drop what it has not delivered when the connection is closed.
+    pub fn discard_unsent(&self) {
+        let _ = rustix::net::sockopt::set_socket_linger(self.stream.tcp(), Some(Duration::ZERO));
     }
 
     /// Returns true if the server has neither sent anything unread nor closed the connection.

@@ -28,12 +28,12 @@ const REFUSED_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub(super) struct Refused {
     request: Request,
     reply: Bytes,
+    outcome: Outcome,
 }
 
 impl Refused {
     fn deliver(self) {
-        self.request
-            .finish(Reply::Shared(self.reply), Outcome::Answered);
+        self.request.finish(Reply::Shared(self.reply), self.outcome);
     }
 }
 
@@ -50,14 +50,27 @@ impl Backends {
     /// Keeps a request that a server refused by role. When there is no room, or its hold is over,
     /// the refusal goes to the client.
     pub fn refuse(&self, request: Request, reply: Reply<'_>) {
+        self.keep_refused(request, reply, Outcome::Answered);
+    }
+
+    /// Keeps a read whose reply was not confirmed. If it is not retried, the client gets `error`.
+    pub(super) fn repeat_later(&self, request: Request, error: Bytes) {
+        self.keep_refused(request, Reply::Shared(error), Outcome::Failed);
+    }
+
+    fn keep_refused(&self, request: Request, reply: Reply<'_>, outcome: Outcome) {
         let mut waiting = self.refused.borrow_mut();
         let full = waiting.len() >= REFUSED_MAX || waiting.bytes() >= REFUSED_BYTES_MAX;
         if full || self.is_overdue(&request) {
             drop(waiting);
-            return request.finish(reply, Outcome::Answered);
+            return request.finish(reply, outcome);
         }
         let reply = reply.into_bytes();
-        waiting.push(Refused { request, reply });
+        waiting.push(Refused {
+            request,
+            reply,
+            outcome,
+        });
     }
 
     /// Records for the status that a server has refused a write.

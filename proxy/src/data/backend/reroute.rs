@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use codis_core::command::Access;
 use codis_core::slot::SlotId;
 
+use super::answered;
 use super::conn::{Conn, LinkState};
 use super::loss::{give_up, suspect};
 use super::pool::Backends;
@@ -22,15 +23,21 @@ use crate::route::{BackendId, Hold, SlotSet, Table};
 const REASON: &str = "the slot has a new master";
 
 impl Backends {
-    /// Follows `next` from now on.
-    pub(crate) fn set_table(&self, next: Arc<Table>) {
+    /// Follows `next` from now on. Returns the slots that have migrated away and back unseen.
+    pub(crate) fn set_table(&self, next: Arc<Table>) -> SlotSet {
         let before = self.table.replace(next.clone());
+        let mut returned = SlotSet::default();
         for (old, new) in before.routes.iter().zip(&next.routes) {
+            let was_settled = old.migration.is_none() && !old.wire.locked && old.wire.arrival != 0;
+            if was_settled && old.master == new.master && old.wire.arrival < new.wire.arrival {
+                returned.insert(new.wire.id);
+            }
             let stays = old.wire.backend_addr_group_id == new.wire.backend_addr_group_id;
             if stays && old.master.is_some() && old.master != new.master {
                 self.replaced.borrow_mut().insert(new.wire.id, next.version);
             }
         }
+        returned
     }
 
     /// Returns the version of the table in which the group of a slot last had a new master, or 0.
@@ -40,11 +47,12 @@ impl Backends {
     }
 
     /// Removes and returns the requests that must be routed again by the current table.
-    pub(crate) fn recall(&self) -> Vec<Request> {
+    /// `returned` is the result of [`Backends::set_table`].
+    pub(crate) fn recall(&self, returned: &SlotSet) -> Vec<Request> {
         let table = self.table.borrow().clone();
         let mut again = Vec::new();
         for conn in self.conns() {
-            self.change_over(&conn, &table, &mut again);
+            self.change_over(&conn, (&table, returned), &mut again);
         }
         self.close_unreferenced(&table, &mut again);
         again.extend(self.take_refused());
@@ -66,12 +74,23 @@ impl Backends {
         self.draining.get().is_some()
     }
 
-    fn change_over(&self, conn: &Conn, next: &Table, again: &mut Vec<Request>) {
+    fn change_over(
+        &self,
+        conn: &Conn,
+        (next, returned): (&Table, &SlotSet),
+        again: &mut Vec<Request>,
+    ) {
         let retired = !next.is_master(conn.backend);
         if let Some(acks) = conn.acks.get().filter(|_| conn.is_for_acks) {
             acks.change_over(next, REASON);
         }
-        conn.change_marked_over(self, next, REASON);
+        let has_returned = |it: &Request| it.any_slot(|slot| returned.contains(slot.get()));
+        let is_unconfirmable =
+            |it: &Request| has_returned(it) || answered::is_cut(it, conn.backend, next);
+        // A link that continues will still send what it has gathered.
+        let sent = conn.state.borrow().sent;
+        conn.note_overtaken_reads(self, if retired { sent } else { u64::MAX });
+        again.extend(conn.give_up_marked(self, is_unconfirmable, REASON));
         let mut given_up = Vec::new();
         {
             let mut state = conn.state.borrow_mut();
@@ -84,16 +103,16 @@ impl Backends {
                 }
                 again.push(request);
             }
-            let (sent, stalled) = (state.sent, state.stalled);
+            let stalled = state.stalled;
             for flight in &mut state.flight {
                 let reached = flight.reached(sent);
                 let cut = |request: &Request| {
-                    request.any_slot(|slot| is_cut(next, conn.backend, slot, request))
+                    has_returned(request)
+                        || request.any_slot(|slot| is_cut(next, conn.backend, slot, request))
                 };
                 if flight.request.as_ref().is_some_and(cut)
                     && let Some(request) = flight.request.take()
                 {
-                    // A link that continues will still send what it has gathered.
                     let reached = if retired { reached } else { Sent::Whole };
                     let reached = suspect(&request, reached, stalled);
                     given_up.push((request, reached));

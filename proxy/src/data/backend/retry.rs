@@ -1,16 +1,19 @@
 //! Decides whether a request may be retried: the rules of failover, without I/O.
 //!
 //! A client has three guarantees. A request that was never sent waits for the new master. A read is
-//! retried when the link broke, but not when the server was too slow, because that would repeat the
-//! work. A request that may have written is never sent twice: if its reply is lost, the client gets
-//! the error "outcome unknown".
+//! retried when the link broke, unless the server was too slow, or the read could see a later write
+//! of its client. A request that may have written is never sent twice: if its reply is lost, the
+//! client gets the error "outcome unknown".
 //!
 //! A slow read can block its master until the sentinels replace it, and would block the next one
 //! too. A server answers a whole batch at once and serves many connections, so the position of a
 //! request does not show whether it is the cause. Its command does: see [`may_block`].
 
 use codis_core::command::Access;
+use codis_core::guard::{self, Effect, Fallback, Hazards};
 use codis_core::resp::{Limits, RequestScanner};
+
+use crate::data::request;
 
 /// Reads that take constant or logarithmic time for each argument, besides copying the reply.
 const CHEAP_READS: &str = "DBSIZE EXISTS EXPIRETIME GEODIST GEOHASH GEOPOS GET GETBIT GETRANGE \
@@ -46,24 +49,49 @@ pub enum Verdict {
 
 /// Returns the verdict on a request whose connection can no longer answer.
 pub const fn on_loss(access: Access, sent: Sent) -> Verdict {
-    match (access, sent) {
-        (_, Sent::Nothing | Sent::Partly) | (Access::Read | Access::ReadMaster, Sent::Whole) => {
-            Verdict::Again
-        }
-        (Access::Read | Access::ReadMaster, Sent::Suspect | Sent::Overdue) => Verdict::Failed,
-        (Access::Write, Sent::Whole | Sent::Suspect | Sent::Overdue) => Verdict::OutcomeUnknown,
+    judge_loss(request::effect(access, true), sent, false)
+}
+
+/// Like [`on_loss`]. `is_overtaken` is [`Hazards::is_overtaken`].
+pub(super) const fn judge_loss(effect: Effect, sent: Sent, is_overtaken: bool) -> Verdict {
+    let is_suspect = match sent {
+        Sent::Nothing | Sent::Partly => return Verdict::Again,
+        Sent::Whole => false,
+        Sent::Suspect | Sent::Overdue => true,
+    };
+    let hazards = Hazards {
+        is_overtaken,
+        is_suspect,
+    };
+    match guard::fallback(effect, None, hazards) {
+        Fallback::Repeat => Verdict::Again,
+        Fallback::Fail => Verdict::Failed,
+        Fallback::Deliver | Fallback::Unknown => Verdict::OutcomeUnknown,
     }
 }
 
-/// Returns true unless the request is known to be too cheap to block a server.
-pub fn may_block(raw: &[u8]) -> bool {
-    let mut scanner = RequestScanner::new(Limits::default());
-    if !matches!(scanner.scan(raw), Ok(Some(_))) {
-        return true;
+/// Returns true unless all commands of the request are known to be too cheap to block a server.
+pub fn may_block(mut raw: &[u8]) -> bool {
+    loop {
+        let mut scanner = RequestScanner::new(Limits::default());
+        let Ok(Some(len)) = scanner.scan(raw) else {
+            return true;
+        };
+        let name = scanner.args().first().map(|name| &raw[name.clone()]);
+        let is_named =
+            |cheap: &str| name.is_some_and(|it| it.eq_ignore_ascii_case(cheap.as_bytes()));
+        if !CHEAP_READS
+            .split(' ')
+            .chain(["MULTI", "SELECT", "EXEC"])
+            .any(is_named)
+        {
+            return true;
+        }
+        raw = &raw[len..];
+        if raw.is_empty() {
+            return false;
+        }
     }
-    let name = scanner.args().first().map(|name| &raw[name.clone()]);
-    let is_named = |cheap: &str| name.is_some_and(|it| it.eq_ignore_ascii_case(cheap.as_bytes()));
-    !CHEAP_READS.split(' ').any(is_named)
 }
 
 /// Returns true if an error reply proves that the server did not run the command because of its
@@ -80,6 +108,16 @@ pub fn is_not_executed(reply: &[u8]) -> bool {
         .iter()
         .any(|refusal| reply.starts_with(refusal)),
     }
+}
+
+/// Returns true if a server has refused a command because it is full, busy, unable to save or short
+/// of replicas. Scripts use codes such as `BUSY` too, so the text must be the server's.
+pub(crate) fn is_out_of_service(reply: &[u8]) -> bool {
+    let has = |part: &[u8]| reply.windows(part.len()).any(|it| it == part);
+    reply.starts_with(b"-OOM command not allowed ")
+        || reply.starts_with(b"-MISCONF ")
+        || (reply.starts_with(b"-BUSY ") && has(b" is busy running a "))
+        || lacks_replicas(reply)
 }
 
 /// Returns true if a blocked command has ended because its master became a replica.
@@ -121,6 +159,16 @@ pub fn lacks_script(reply: &[u8]) -> bool {
         b"-NOSCRIPT No matching script.\r\n",
     ]
     .contains(&reply)
+}
+
+/// Returns true if an error reply says that a key has another type.
+pub(crate) fn is_wrong_type(reply: &[u8]) -> bool {
+    reply.starts_with(b"-WRONGTYPE ")
+}
+
+/// Returns true if a call of a function that exists names more keys than it has arguments.
+pub(crate) fn lacks_keys(reply: &[u8]) -> bool {
+    reply.starts_with(b"-ERR Number of keys")
 }
 
 /// Returns true if an error reply says that the server lacks or forbids a command.

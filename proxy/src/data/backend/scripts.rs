@@ -24,16 +24,20 @@ pub(super) struct KnownScripts {
     texts: Vec<Bytes>,
     /// Names for which nothing has to be sent.
     names: HashSet<Name>,
+    /// Names whose text the other proxies have been asked for.
+    asked: HashSet<Name>,
 }
 
 impl Backends {
     fn known_scripts(&self) -> RefMut<'_, KnownScripts> {
         let mut known = self.known_scripts.borrow_mut();
         let generation = self.shared.scripts.generation();
-        if known.generation != generation || known.texts.len().max(known.names.len()) > SEEN_MAX {
-            known.generation = generation;
-            known.texts.clear();
-            known.names.clear();
+        let sizes = [known.texts.len(), known.names.len(), known.asked.len()];
+        if known.generation != generation || sizes.iter().any(|len| *len > SEEN_MAX) {
+            *known = KnownScripts {
+                generation,
+                ..KnownScripts::default()
+            };
         }
         known
     }
@@ -142,7 +146,7 @@ pub(crate) fn load(text: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the name of the script that an `EVALSHA` request calls.
-pub(crate) fn called_script(raw: &[u8]) -> Option<&[u8]> {
+fn called_script(raw: &[u8]) -> Option<&[u8]> {
     let mut scanner = codis_core::resp::RequestScanner::new(Limits::default());
     scanner.scan(raw).ok()??;
     let [command, name, ..] = scanner.args() else {

@@ -261,11 +261,11 @@ impl WriteAcks {
         counters.ack_micros.add(waited);
         let needed = self.local.write_ack.get();
         let reply = reply::no_replicas(needed, settings.proxy_write_ack_timeout);
-        write.fail(&self.address, reply);
+        write.fail(&self.address, "too few replicas have answered", || reply);
     }
 
     fn unknown(&self, write: Answered, reason: &str) {
-        write.give_up(&self.local, &self.address, reason);
+        write.abandon(&self.local, &self.address, reason);
     }
 
     /// Fails the writes whose slots have another master in `next`.

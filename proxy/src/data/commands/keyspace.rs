@@ -4,6 +4,7 @@ use bytes::Bytes;
 use codis_core::command::{Command, Keyspace};
 
 use super::call::{Action, Call};
+use crate::data::jobs::keyspace::members::Scan;
 use crate::data::jobs::keyspace::visible::Listing;
 use crate::data::jobs::keyspace::wait::{self, Wait};
 use crate::data::jobs::keyspace::{keys, scan, writes};
@@ -50,6 +51,19 @@ impl Call<'_> {
             (Keyspace::DbSize, None) => self.run_job(|task, _| keys::size(task)),
             (Keyspace::RandomKey, None) => self.run_job(|task, _| keys::random_key(task)),
         }
+    }
+
+    /// `HSCAN`, `SSCAN` and `ZSCAN`.
+    #[inline(never)]
+    pub(super) fn scan_members(&mut self, command: Command) -> Action {
+        if let Err(error) = self.check_arity(command) {
+            return Action::answer(error);
+        }
+        self.barrier(|call| {
+            let slot = call.pin().unwrap_or_else(|| command.slot(call));
+            let scan = Scan(call.args().map(Bytes::copy_from_slice).collect());
+            Action::Run(Job::new(move |task| scan.run(task, slot)))
+        })
     }
 
     /// Refuses `FLUSHDB` and `FLUSHALL` unless they are allowed.

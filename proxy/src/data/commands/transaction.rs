@@ -15,8 +15,9 @@ use codis_core::slot::SlotId;
 
 use super::call::{Action, Call};
 use crate::data::jobs::Job;
+use crate::data::jobs::keyspace::members::Scan;
 use crate::data::jobs::keyspace::visible::Listing;
-use crate::data::jobs::transaction::{Remote, Step, Transaction, Watch};
+use crate::data::jobs::transaction::{Code, Need, Remote, Step, Transaction, Watch};
 use crate::data::reply::{self, Outcome};
 use crate::data::routing::split::Kind;
 use crate::data::shared::pubsub::names;
@@ -126,6 +127,12 @@ impl Call<'_> {
         };
         let watch = self.client.watch.clone();
         let watch = watch.filter(|watch| watch.delays(&self.env.table(), slot))?;
+        if Scan::is(command) {
+            let scan = Scan(self.args().map(Bytes::copy_from_slice).collect());
+            return Some(
+                self.run_job(move |task, _| async move { watch.scan(task, slot, scan).await }),
+            );
+        }
         Some(self.run_job(move |task, raw| async move { watch.read(&task, slot, raw).await }))
     }
 
@@ -223,7 +230,26 @@ impl Call<'_> {
             slots,
             split,
             listing: Listing::of(command),
+            need: self.need(command),
         })))
+    }
+
+    /// Returns what a command needs of the server process that runs it.
+    fn need(&self, command: Command) -> Option<Need> {
+        let name = || Bytes::copy_from_slice(self.get(1));
+        if command.handling() == Handling::Special(Special::Script(Script::Load)) {
+            // A later command of the transaction may call it.
+            self.env.see_script(self.get(2));
+        }
+        match command.name() {
+            "EVALSHA" | "EVALSHA_RO" => Some(Need::Code(Code::Script(name()))),
+            "FCALL" | "FCALL_RO" => Some(Need::Code(Code::Function(name()))),
+            _ if Scan::is(command) => {
+                let words = self.args().map(Bytes::copy_from_slice);
+                Some(Need::Cursor(Scan(words.collect())))
+            }
+            _ => None,
+        }
     }
 
     /// Returns the slots of a command that a server can run inside a transaction.

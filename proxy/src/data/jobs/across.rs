@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use codis_core::command::{Access, CrossSlot};
+use codis_core::guard::{Effect, Reads};
 use codis_core::resp::Value;
 use futures_util::future::try_join_all;
 
@@ -27,7 +28,7 @@ pub(crate) use self::plan::{Plan, TEMPORARY};
 use super::{Answer, Order, Task, To, encode};
 use crate::data::backend::{retry, rights};
 use crate::data::reply::{self, CROSS_GROUP_REMEDY, Failure};
-use crate::data::routing::lines::{Name, Place};
+use crate::data::shared::lines::{Place, Turn};
 use crate::data::stats::metrics::Refusal;
 use crate::route::BackendId;
 
@@ -151,18 +152,13 @@ pub(crate) async fn run(task: Task, plan: Plan) -> Answer {
     ))))
 }
 
-/// Lets the stores of one worker to one key run in turn, since they would only conflict. The wait
+/// Lets the stores of one proxy to one key run in turn, since they would only conflict. The wait
 /// is limited, because an earlier store may be waiting for a group that this one does not need.
 async fn wait_for_turn(task: &Task, destination: &Bytes) -> Place {
-    let name = Name {
-        db: task.db,
-        key: destination.clone(),
-        rivals: Bytes::from_static(b"stores"),
-    };
-    let ticket = task.router.local.next_ticket();
-    let place = task.router.lines.join(vec![name], ticket);
+    let (lines, rivals) = (&task.router.local.shared.lines, Bytes::from("stores"));
+    let place = lines.join(task.db, std::slice::from_ref(destination), Some(rivals));
     let turn = async {
-        while place.leading_keys().is_empty() {
+        while place.turns() != [Turn::First] {
             place.signal.notified().await;
         }
     };
@@ -286,17 +282,19 @@ impl Attempt<'_> {
             let to = To::master(&runner.slots);
             return Ok(task.send(to, Access::ReadMaster, request.clone()).await?);
         }
-        let order = Order {
-            accepts_unconfirmed: is_read,
-            ..Order::transaction(runner.to(), Access::Write, &commands)
-        };
+        let mut order = Order::transaction(runner.to(), Access::Write, &commands);
+        if is_read && task.router.local.settings.reads() == Reads::Unleased {
+            // The temporary keys are gone again, so the result counts without a confirmation.
+            order.effect = Effect::Pop;
+        }
         let answer = match watch {
             None => task.submit(order).await,
             Some(Watch { mut connection, .. }) => {
-                if task.master(&runner.slots, Access::Write).await? != runner.master {
+                let ticket = task.admit(&runner.slots, order.effect).await?;
+                if ticket.master() != runner.master {
                     return Err(Stop::Retry(None));
                 }
-                let answer = task.submit_on(&mut connection, &runner.slots, order).await;
+                let answer = task.submit_on(&mut connection, ticket, order).await;
                 if answer.is_ok() {
                     connection.release();
                 }
@@ -304,7 +302,7 @@ impl Attempt<'_> {
             }
         };
         let reply = match answer {
-            Err(Failure(error, _)) if is_read && is_unknown(&error) => Err(Stop::Retry(None)),
+            Err(Failure(error, _)) if is_read && is_unconfirmed(&error) => Err(Stop::Retry(None)),
             answer => answer.map_err(Stop::from),
         }?;
         if matches!(&reply[..], b"*-1\r\n" | b"_\r\n") {
@@ -338,7 +336,10 @@ fn results(reply: &Bytes) -> Result<Vec<Value>, Stop> {
     }
 }
 
-/// Returns true for the error of a write that may have been executed.
-fn is_unknown(error: &[u8]) -> bool {
-    error.starts_with(reply::outcome_unknown("").trim_ascii_end())
+/// Returns true for the error of a request whose reply was lost or not confirmed.
+fn is_unconfirmed(error: &[u8]) -> bool {
+    let starts = [reply::outcome_unknown(""), reply::unconfirmed("")];
+    starts
+        .iter()
+        .any(|it| error.starts_with(it.trim_ascii_end()))
 }

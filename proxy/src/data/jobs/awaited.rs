@@ -5,12 +5,13 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use codis_core::command::Access;
+use codis_core::guard::Effect;
 use codis_core::slot::SlotId;
 use tokio::sync::oneshot;
 
-use super::{Answer, Task};
+use super::{Answer, Binding, Task};
 use crate::data::reply::{self, Failure, Outcome, Reply};
-use crate::data::request::{Composite, Origin, Request};
+use crate::data::request::{self, Composite, Origin, Request};
 use crate::data::routing::dispatch::{Rejection, Target, fail_removed};
 use crate::data::session::Session;
 use crate::data::session::memory::STEP_BYTES;
@@ -62,19 +63,38 @@ pub(crate) struct Order {
     /// The number of commands before the last one, whose replies are dropped. For a transaction
     /// that is `MULTI` and the queued commands.
     pub leading: usize,
-    /// See [`Composite::accepts_unconfirmed`].
-    pub accepts_unconfirmed: bool,
+    /// What it does at the server.
+    pub effect: Effect,
+    /// The connection that it must take, if an earlier reply has to hold for it.
+    pub(super) binding: Option<Binding>,
+    /// It cannot block a server, whatever its command.
+    pub(super) is_cheap: bool,
 }
 
 impl Order {
     pub fn new(to: impl Into<To>, access: Access, raw: Bytes) -> Self {
+        let to = to.into();
         Self {
-            to: to.into(),
+            effect: request::effect(access, matches!(to, To::Slots(_))),
+            to,
             access,
             raw,
             leading: 0,
-            accepts_unconfirmed: false,
+            binding: None,
+            is_cheap: false,
         }
+    }
+
+    /// Returns the same request, for the connection of `binding` only.
+    pub(super) fn bound(self, binding: &Binding) -> Self {
+        let binding = Some(binding.clone());
+        Self { binding, ..self }
+    }
+
+    /// Returns the same request, which is known not to block a server.
+    pub(super) fn cheap(self) -> Self {
+        let is_cheap = true;
+        Self { is_cheap, ..self }
     }
 
     /// Wraps encoded commands in `MULTI` and `EXEC`. The reply is that of `EXEC`.
@@ -231,7 +251,15 @@ impl Composite for Awaited {
         self.order.leading
     }
 
-    fn accepts_unconfirmed(&self) -> bool {
-        self.order.accepts_unconfirmed
+    fn effect(&self, _: Access) -> Effect {
+        self.order.effect
+    }
+
+    fn is_cheap(&self) -> bool {
+        self.order.is_cheap
+    }
+
+    fn launches_on(&self, link: u64) -> bool {
+        self.order.binding.as_ref().is_none_or(|it| it.takes(link))
     }
 }

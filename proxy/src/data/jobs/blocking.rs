@@ -1,15 +1,13 @@
 //! Blocking reads: `BLPOP` and the like, `XREAD` and `XREADGROUP` with `BLOCK`.
 //!
-//! If one group has all keys, the client blocks at its master ([`at_server`]), which serves the
-//! clients of all proxies in order. With keys on several groups, or without a free connection, it
-//! waits in the proxy ([`in_proxy`]). Either way the wait continues through failovers and
-//! migrations, and delays neither.
+//! The client waits in the proxy, so a proxy that is lost has nothing at a server that could take
+//! an element. Each [`attempt`] is an ordinary request, so the wait continues through failovers and
+//! migrations, and delays neither. [`turns`] decides when the next attempt is due.
 
-mod at_server;
-mod in_proxy;
+mod attempt;
 mod request;
+mod turns;
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -21,18 +19,20 @@ use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 use tokio::time::{Instant, sleep_until};
 
+use self::attempt::Cause;
 pub(crate) use self::request::{Blocked, Form};
-use super::{Answer, Task, encode};
-use crate::data::backend::retry;
+use super::{Answer, Order, Task, encode};
 use crate::data::reply::{self, Failure};
-use crate::data::routing::lines::Place;
 use crate::data::shared::Shared;
+use crate::data::shared::lines::{Place, Turn};
 use crate::data::stats::metrics::Refusal;
 
 const TOO_MANY: Bytes = Bytes::from_static(
     b"-ERR too many blocked clients: retry later, use another proxy, or raise \
       proxy_max_blocked\r\n",
 );
+/// The keys of one command. Each takes memory while it waits, and a request in each attempt.
+const KEYS_MAX: usize = 16_384;
 /// Streams whose last entry is read at the same time.
 const TAILS_AT_ONCE: usize = 64;
 /// Runs a command with one key although the server is full. Needs Redis 7.
@@ -54,18 +54,26 @@ impl Drop for Counted {
 struct Waiter {
     task: Task,
     request: Blocked,
+    place: Place,
     /// The slots of all keys, without repetitions.
     slots: Rc<[SlotId]>,
     deadline: Option<Instant>,
-    /// The command has waited at a server, or found no element, so a timeout is a true answer.
+    /// An attempt has found all keys empty, so a timeout is a true answer.
     was_empty: bool,
     /// Why the last attempt has failed.
     failure: Option<Failure>,
+    /// It is set once the client has had to wait.
     counted: Option<Counted>,
-    /// Its place among the clients that wait in the proxy. It stays there once it has one.
-    place: Option<Place>,
+    /// Why the next attempt is made.
+    cause: Cause,
+    /// The attempts in a row that have left a key to an earlier client, and not tried later keys.
+    deferrals: u32,
+    /// The notices in a row after which the element was gone.
+    losses: u32,
+    /// When it may next ask the other proxies to yield.
+    plea_at: Instant,
     /// Doubles each time that the masters are too slow to track its keys.
-    arm_backoff: Cell<u32>,
+    arm_backoff: u32,
 }
 
 /// Runs a blocking command.
@@ -75,6 +83,7 @@ pub(crate) async fn run(task: Task, request: Blocked) -> Answer {
         task.session.kill();
         return Ok(task.null_array());
     }
+    check_size(&request)?;
     let _listening = task.session.listen();
     let pins = &task.table().pins.clone();
     let mut slots: Vec<SlotId> = request
@@ -86,24 +95,31 @@ pub(crate) async fn run(task: Task, request: Blocked) -> Answer {
     slots.dedup();
     let is_malformed = slots.is_empty();
     slots.extend(is_malformed.then(|| pins.slot_of(task.db, b"")));
+    let lines = &task.router.local.shared.lines;
     let mut waiter = Waiter {
+        place: lines.join(task.db, request.sources(), request.rivals()),
         deadline: request.timeout.map(|timeout| Instant::now() + timeout),
         slots: slots.into(),
+        cause: if task.session.had_element.take() {
+            Cause::Backlog
+        } else {
+            Cause::Arrival
+        },
         task,
         request,
         was_empty: false,
         failure: None,
         counted: None,
-        place: None,
-        arm_backoff: Cell::new(1),
+        deferrals: 0,
+        losses: 0,
+        plea_at: Instant::now(),
+        arm_backoff: 1,
     };
-    if waiter.task.table().common_master(&waiter.slots).is_none() {
-        waiter.check_size()?;
-    }
     Box::pin(waiter.resolve_tails()).await?;
     // A client that has already closed its side may still read, as with `nc`.
     if is_malformed || waiter.task.session.is_ending() {
-        let reply = Box::pin(waiter.try_once()).await?;
+        let turns = vec![Turn::Passing; waiter.request.sources().len()];
+        let reply = Box::pin(waiter.attempt(&turns, Cause::Arrival)).await?;
         return reply.map_or_else(|| waiter.give_up(), Ok);
     }
     let answer = waiter.wait().await;
@@ -112,28 +128,41 @@ pub(crate) async fn run(task: Task, request: Blocked) -> Answer {
     answer
 }
 
+fn check_size(request: &Blocked) -> Result<(), Failure> {
+    if request.keys().len() <= KEYS_MAX {
+        return Ok(());
+    }
+    Err(Failure::refused(reply::error(&format!(
+        "ERR too many keys: a blocking command may have {KEYS_MAX}; divide it among several clients"
+    ))))
+}
+
 impl Waiter {
     async fn wait(&mut self) -> Answer {
+        let task = self.task.clone();
         loop {
-            self.task.check_pins()?;
-            let reply = match Box::pin(self.block_at_server()).await? {
-                at_server::Step::Reply(reply) => Some(reply),
-                at_server::Step::Again => None,
-                at_server::Step::Impossible => self.wait_in_proxy().await?,
-            };
-            if let Some(reply) = reply {
-                (self.place, self.counted) = (None, None);
-                if self.task.session.has_hung_up() && Box::pin(self.put_back(&reply)).await {
+            task.check_pins()?;
+            if let Some(reply) = self.take_turn().await? {
+                let has_waited = self.counted.take().is_some();
+                // It keeps its place meanwhile, so the next client gets this element.
+                if task.session.has_hung_up() && Box::pin(self.put_back(&reply)).await {
                     return self.give_up();
+                }
+                if !reply.starts_with(b"-") {
+                    task.session.had_element.set(!has_waited);
+                    self.place.note_served();
                 }
                 return Ok(reply);
             }
-            let is_over = self.deadline.is_some_and(|it| Instant::now() >= it);
             let is_known = self.was_empty || self.failure.is_some();
-            if self.task.session.is_ending() || (is_over && is_known) {
+            if task.session.is_ending() || (self.is_over() && is_known) {
                 return self.give_up();
             }
         }
+    }
+
+    fn is_over(&self) -> bool {
+        self.deadline.is_some_and(|it| Instant::now() >= it)
     }
 
     /// Ends the wait without an element.
@@ -144,12 +173,6 @@ impl Waiter {
         }
         let failure = self.failure.take().filter(|_| !self.was_empty);
         failure.map_or_else(|| Ok(self.task.null_array()), Err)
-    }
-
-    /// Returns true if a server refuses another attempt because it is full, busy or the like. On
-    /// one server, that does not end the wait of a client that is already blocked.
-    fn outlasts(&self, reply: &[u8]) -> bool {
-        self.was_empty && (Refusal::of(reply).is_some() || retry::is_not_executed(reply))
     }
 
     /// Waits for the timeout, or for the end of the session.
@@ -166,15 +189,16 @@ impl Waiter {
         }
     }
 
-    /// Counts the client as blocked. Returns false at the limit.
-    fn count(&mut self) -> bool {
-        let shared = &self.task.router.local.shared;
-        let add = |count| (count < shared.settings.proxy_max_blocked).then_some(count + 1);
-        let ordering = Ordering::Relaxed;
-        if self.counted.is_none() && shared.blocked.fetch_update(ordering, ordering, add).is_ok() {
+    /// Counts the client as blocked. Fails at the limit.
+    fn count(&mut self) -> Result<(), Failure> {
+        if self.counted.is_none() {
+            let (shared, ordering) = (&self.task.router.local.shared, Ordering::Relaxed);
+            let add = |count| (count < shared.settings.proxy_max_blocked).then_some(count + 1);
+            let added = shared.blocked.fetch_update(ordering, ordering, add);
+            added.map_err(|_| Failure::refused(TOO_MANY))?;
             self.counted = Some(Counted(shared.clone()));
         }
-        self.counted.is_some()
+        Ok(())
     }
 
     fn slot_of(&self, key: &[u8]) -> SlotId {
@@ -197,7 +221,8 @@ impl Waiter {
         for streams in Vec::from_iter(tails).chunks(TAILS_AT_ONCE) {
             let ask = |(key, _): &(Bytes, _)| {
                 let raw = encode(&[b"XREVRANGE", &key[..], b"+", b"-", b"COUNT", b"1"]);
-                self.task.send(self.slot_of(key), Access::ReadMaster, raw)
+                let order = Order::new(self.slot_of(key), Access::ReadMaster, raw);
+                self.submit_in_time(&self.task, order)
             };
             let asked: Vec<_> = streams.iter().map(ask).collect();
             for ((_, numbers), answer) in streams.iter().zip(asked) {

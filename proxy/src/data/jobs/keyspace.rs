@@ -5,6 +5,7 @@ mod cursor;
 pub(crate) mod info;
 mod key_list;
 pub(crate) mod keys;
+pub(crate) mod members;
 mod owners;
 pub(crate) mod scan;
 pub(crate) mod survey;

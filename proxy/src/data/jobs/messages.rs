@@ -9,6 +9,7 @@ use std::iter::once;
 
 use bytes::Bytes;
 use codis_core::command::Access;
+use codis_core::guard::Effect;
 use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 use tokio::sync::OwnedMutexGuard;
@@ -31,7 +32,8 @@ pub(crate) async fn publish(task: Task, slot: SlotId, raw: Bytes) -> Answer {
     await_receivers(&task).await;
     let _turn = admit(&task, slot, once(&raw)).await?;
     let order = Order {
-        accepts_unconfirmed: true,
+        // Like an element, the message has left the server whatever its replicas confirm.
+        effect: Effect::Pop,
         ..Order::new(To::master(&[slot]), Access::Write, raw.clone())
     };
     let reply = task.submit(order).await?;

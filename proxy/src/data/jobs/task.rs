@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use codis_core::command::Access;
+use codis_core::guard::Effect;
 use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{Answer, Changes, Order};
-use crate::data::backend::exclusive::{Exclusive, Share};
+use super::{Answer, Changes, Order, To};
+use crate::data::backend::exclusive::{Exclusive, InFlight, Share, Ticket};
 use crate::data::backend::pool::Backends;
 use crate::data::reply::{self, Failure};
 use crate::data::request::Lane;
@@ -24,6 +25,8 @@ use crate::route::{BackendId, Hold, Table};
 const RECHECK: Duration = Duration::from_secs(1);
 /// A job waits at least this long for a master, however short `ha_hold` is.
 const HOLD_MIN: Duration = Duration::from_secs(1);
+
+const UNREACHABLE: &str = "the master cannot be reached, or the proxy has no lease for it";
 
 /// The handle of a job in progress. Requests go to database `db`, in the protocol of `lane`.
 #[derive(Clone, Debug)]
@@ -110,15 +113,17 @@ impl Task {
         table.common_master(slots).map(Some).ok_or_else(apart)
     }
 
-    /// Returns the master of `slots` if an exclusive connection may send to it now.
-    pub fn ready_master(
+    /// Admits a request for `slots` to an exclusive connection, if that is possible now. See
+    /// [`Backends::admit`] for `earlier`.
+    pub fn try_admit(
         &self,
-        slots: &[SlotId],
-        access: Access,
-    ) -> Result<Option<BackendId>, Failure> {
+        slots: &Rc<[SlotId]>,
+        effect: Effect,
+        earlier: Option<&InFlight>,
+    ) -> Result<Option<Ticket>, Failure> {
         self.check_pins()?;
-        let is_ready = |it: &BackendId| self.backends().is_ready(*it, access, (self.db, self.lane));
-        Ok(self.open_master(slots)?.filter(is_ready))
+        let shared = (self.db, self.lane);
+        Ok(self.backends().admit((slots, effect), shared, earlier))
     }
 
     /// Returns the reply for a timeout or a conflict.
@@ -131,19 +136,22 @@ impl Task {
         self.router.local.shared.hold.duration().max(HOLD_MIN)
     }
 
-    /// Waits for [`Task::ready_master`], as long as a request on a shared connection would.
-    pub async fn master(&self, slots: &[SlotId], access: Access) -> Result<BackendId, Failure> {
+    /// Waits for [`Task::try_admit`], as long as a request on a shared connection would.
+    pub async fn admit(&self, slots: &Rc<[SlotId]>, effect: Effect) -> Result<Ticket, Failure> {
         let began = Instant::now();
         loop {
-            if let Some(master) = self.ready_master(slots, access)? {
-                return Ok(master);
+            if let Some(ticket) = self.try_admit(slots, effect, None)? {
+                return Ok(ticket);
             }
             let (limit, error) = match self.open_master(slots)? {
                 None => (
                     Duration::from_micros(self.router.wait_limit()),
                     reply::SLOT_LOCKED,
                 ),
-                Some(_) => (self.hold(), unreachable()),
+                Some(master) => {
+                    let reason = self.backends().lacks_set(master).unwrap_or(UNREACHABLE);
+                    (self.hold(), reply::backend_failure(reason))
+                }
             };
             if timeout_at(began + limit, self.changed()).await.is_err() {
                 return Err(Failure::failed(error));
@@ -151,20 +159,20 @@ impl Task {
         }
     }
 
-    /// Returns an exclusive connection to the master of `slots`, at a moment at which a request
-    /// may be sent on it.
-    pub async fn exclusive(&self, slots: &[SlotId], access: Access) -> Result<Exclusive, Failure> {
+    /// Returns an exclusive connection to the master of `slots`, and a ticket for a `WATCH`.
+    pub async fn exclusive(&self, slots: &Rc<[SlotId]>) -> Result<(Exclusive, Ticket), Failure> {
         let deadline = Instant::now() + self.hold();
         loop {
-            let master = self.master(slots, access).await?;
+            let master = self.admit(slots, Effect::Inspect).await?.master();
             let error = match self.backends().reserve(master, Share::All) {
                 Some(reservation) => {
                     let connect = reservation.connect(self.db, self.lane.protocol);
                     match self.unless_cut(master, slots, connect).await {
-                        Ok(it) if self.ready_master(slots, access)? == Some(master) => {
-                            return Ok(it);
-                        }
                         Ok(connection) => {
+                            let ticket = self.try_admit(slots, Effect::Inspect, None)?;
+                            if let Some(ticket) = ticket.filter(|it| it.master() == master) {
+                                return Ok((connection, ticket));
+                            }
                             connection.release();
                             continue;
                         }
@@ -214,59 +222,27 @@ impl Task {
     }
 
     /// Runs an order on an exclusive connection, with the guarantees of [`Task::submit`] except for
-    /// retries. The master must be ready. After an error the connection is unusable.
+    /// retries. After an error the connection is unusable.
     pub async fn submit_on(
         &self,
         connection: &mut Exclusive,
-        slots: &Rc<[SlotId]>,
-        order: Order,
+        ticket: Ticket,
+        mut order: Order,
     ) -> Answer {
-        let (backends, master) = (self.backends(), connection.backend());
-        let witness = backends.witness(master, (self.db, self.lane));
-        let in_flight = backends.in_flight(slots.clone());
-        let exchange = exchange(connection, &order);
-        let reply = self.unless_cut(master, slots, exchange).await;
-        let is_write = order.access == Access::Write;
-        let lost = |reason: &str| {
-            if !is_write {
-                return Failure::failed(reply::backend_failure(reason));
+        let (master, slots) = (ticket.master(), ticket.slots());
+        (order.to, order.effect) = (To::Slots(slots.clone()), ticket.effect());
+        let sent = ticket.send(connection, &order.raw, order.leading);
+        let executed = self.unless_cut(master, &slots, sent).await;
+        let executed = executed.map_err(|reason| {
+            connection.abandon();
+            if order.access != Access::Write {
+                return Failure::failed(reply::backend_failure(&reason));
             }
             self.router.local.counters().unknown.add(1);
-            Failure::failed(reply::outcome_unknown(reason))
-        };
-        let reply = reply.map_err(|reason| lost(&reason))?;
-        if !is_write || reply.starts_with(b"-") || is_null(&reply) {
-            return Ok(reply);
-        }
+            Failure::failed(reply::outcome_unknown(&reason))
+        })?;
         let (request, answer) = self.request(order);
-        if !witness.is_some_and(|it| backends.confirm_exclusive((master, it), request, reply)) {
-            return Err(lost(
-                "the lease or the connection ended before the reply came",
-            ));
-        }
-        drop(in_flight);
+        executed.settle(request);
         answer.await
     }
-}
-
-/// Sends an order, and returns its last reply.
-async fn exchange(connection: &mut Exclusive, order: &Order) -> Result<Bytes, String> {
-    connection.send(&order.raw).await?;
-    let mut cause = None;
-    for _ in 0..order.leading {
-        let reply = connection.reply().await?;
-        cause = cause.or(reply.starts_with(b"-").then_some(reply));
-    }
-    let reply = connection.reply().await?;
-    let cause = cause.filter(|_| reply.starts_with(b"-EXECABORT "));
-    Ok(cause.map_or(reply, |cause| reply::aborted(&cause)))
-}
-
-/// Returns true for a null reply of either protocol.
-pub(super) fn is_null(reply: &[u8]) -> bool {
-    matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
-}
-
-fn unreachable() -> Bytes {
-    reply::backend_failure("the master cannot be reached, or the proxy has no lease for it")
 }

@@ -125,7 +125,7 @@ impl Cache {
     pub fn write<'a>(&self, db: u16, keys: impl Iterator<Item = &'a [u8]>, place: u64) {
         for key in keys.map(Bytes::copy_from_slice) {
             let master = self.master(db, &key);
-            if master.is_some_and(|master| self.remove(&(master, key.clone()))) {
+            if master.is_none_or(|master| self.remove(&(master, key.clone()))) {
                 self.backlog.borrow_mut().defer(key, place);
             }
         }
@@ -159,11 +159,14 @@ impl Cache {
         self.backlog.borrow_mut().defer_reads(head);
     }
 
-    /// Returns the master that notices every change of a key. A migrating slot has none.
+    /// Returns the master that notices every change of a key. There is none while its slot is
+    /// migrating, or the proxy has no lease.
     fn master(&self, db: u16, key: &[u8]) -> Option<BackendId> {
         let table = self.caches.backends.table.borrow();
         let route = table.route(table.pins.slot_of(db, key));
-        route.master.filter(|_| route.migration.is_none())
+        let is_leased = |master: &BackendId| self.caches.backends.permit(*master).lease.lasts();
+        let master = route.master.filter(is_leased);
+        master.filter(|_| route.migration.is_none())
     }
 
     fn arm(self: &Rc<Self>, master: BackendId, keys: Vec<Bytes>) {

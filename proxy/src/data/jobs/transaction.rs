@@ -5,17 +5,21 @@
 //! command that the server refuses aborts all of them.
 
 mod block;
+mod code;
 mod watch;
 
 use bytes::Bytes;
 use codis_core::command::Access;
 use codis_core::resp::write_array;
 use codis_core::slot::SlotId;
+use futures_util::future::join_all;
 
-use self::block::{Block, Piece};
+use self::block::{Block, Piece, Prepared};
+pub(crate) use self::code::Code;
 pub(crate) use self::watch::Watch;
+use super::keyspace::members::Scan;
 use super::keyspace::visible::Listing;
-use super::{Answer, Task, encode, messages};
+use super::{Answer, Task, encode, messages, rebinding};
 use crate::data::reply::{self, Failure};
 use crate::data::routing::split::{Kind, Split};
 
@@ -43,6 +47,16 @@ pub(crate) struct Remote {
     pub split: Option<Kind>,
     /// The shape of its reply, if that lists keys or servers.
     pub listing: Option<Listing>,
+    pub need: Option<Need>,
+}
+
+/// What a command needs of the server process that runs it.
+#[derive(Debug)]
+pub(crate) enum Need {
+    /// The process must have this code.
+    Code(Code),
+    /// The cursor must be that of the process.
+    Cursor(Scan),
 }
 
 /// A transaction that is about to run.
@@ -113,13 +127,17 @@ impl Transaction {
             run_split(&task.collecting(), pieces, self.home, &mut replies).await?;
         } else if watch.is_some() || !pieces.is_empty() {
             let block = Block::new(&task, pieces);
-            let reply = match watch {
+            let ran = match watch {
                 Some(watch) => watch.commit(&task, &block).await,
-                None => task.submit(block.order(&task, &[], self.home)).await,
+                None => {
+                    let slots = block.slots(&[], self.home);
+                    rebinding(async || block.prepare(&task, &slots).await?.submit(&task).await)
+                        .await
+                }
             };
-            let reply = reply.map_err(not_executed)?;
-            let Some(elements) = block.elements(&reply) else {
-                return Ok(reply);
+            let ran = ran.map_err(not_executed)?;
+            let Some(elements) = block.elements(&ran) else {
+                return Ok(ran.reply);
             };
             for (piece, element) in elements {
                 replies.record(piece, element);
@@ -163,6 +181,7 @@ fn divide(step: usize, command: Remote, is_split: bool, pieces: &mut Vec<Piece>)
         let command = Remote {
             raw: split.encode(part),
             slots: vec![slot],
+            need: None,
             ..command
         };
         pieces.push(Piece {
@@ -203,11 +222,17 @@ async fn run_split(
     let (mut has_run, mut failure) = (pieces.is_empty(), None);
     for round in 0..=REGROUPINGS_MAX {
         let blocks = Block::by_group(task, std::mem::take(&mut pieces));
-        let submit = |block: &Block| task.submit(block.order(task, &[], home));
-        let answers: Vec<_> = blocks.iter().map(submit).collect();
+        let prepare = async |block: &Block| block.prepare(task, &block.slots(&[], home)).await;
+        let prepared = join_all(blocks.iter().map(prepare)).await;
+        let mut failures = prepared.iter().filter_map(|it| it.as_ref().err());
+        if let Some(missing) = failures.find(|it| !has_run && code::is_missing(it)) {
+            return Err(missing.clone());
+        }
+        let submit = async |prepared: Result<Prepared, _>| prepared?.submit(task).await;
+        let answers = join_all(prepared.into_iter().map(submit)).await;
         for (block, answer) in blocks.into_iter().zip(answers) {
-            let error = match answer.await {
-                Ok(reply) => match block.elements(&reply) {
+            let error = match answer {
+                Ok(ran) => match block.elements(&ran) {
                     Some(elements) => {
                         has_run = true;
                         elements
@@ -215,9 +240,9 @@ async fn run_split(
                             .for_each(|(piece, it)| replies.record(piece, it));
                         continue;
                     }
-                    None => Failure(reply, reply::Outcome::Answered),
+                    None => Failure(ran.reply, reply::Outcome::Answered),
                 },
-                Err(error) if error.0 == reply::cross_group() && round < REGROUPINGS_MAX => {
+                Err(error) if is_misrouted(&error) && round < REGROUPINGS_MAX => {
                     pieces.extend(block.pieces);
                     continue;
                 }
@@ -233,6 +258,11 @@ async fn run_split(
     failure
         .filter(|_| !has_run)
         .map_or(Ok(()), |it| Err(not_executed(it)))
+}
+
+/// Returns true if a block was not sent because its slots or its connection have changed.
+fn is_misrouted(Failure(error, _): &Failure) -> bool {
+    *error == reply::cross_group() || *error == reply::REBOUND
 }
 
 /// Reports a refusal by the proxy as Redis reports a transaction that has not run.

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use rustix::io::{Errno, retry_on_intr};
@@ -134,6 +135,11 @@ impl Stream {
             Transport::Plain => in_kernel,
             Transport::Tls(tls) => in_kernel + tls.borrow_mut().unsent(),
         }
+    }
+
+    /// Makes the kernel drop what it has not delivered when the socket is closed.
+    pub(crate) fn discard_unsent(&self) {
+        let _ = rustix::net::sockopt::set_socket_linger(self, Some(Duration::ZERO));
     }
 
     /// The address that the peer has dialled; none for a Unix socket.

@@ -1,12 +1,18 @@
 //! The socket of one link: it connects, writes the hub's commands, and reports what arrives.
+//!
+//! A process that ends resets a connection with unread data, and so does a firewall. To distinguish
+//! them, each link has a *witness*: a second subscriber that never sends anything afterwards.
+//! Only the server's side can end its stream.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
+use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use codis_core::guard::gaps::Ending;
 use codis_core::resp::{Limits, ReplyScanner, encode_command};
 use codis_runtime::tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
@@ -16,11 +22,17 @@ use tokio::task::AbortHandle;
 use super::links::LinkId;
 use crate::data::backend::dial::{connect, read_reply};
 use crate::data::backend::rights;
+use crate::data::request::raw;
 use crate::data::shared::pubsub::message::Frame;
+use crate::data::shared::pubsub::names;
 use crate::settings::Settings;
 
 /// How long the connect and the handshake may take.
 const OPEN_MAX: Duration = Duration::from_secs(5);
+/// The link and its witness have ended together if they end within this time.
+const WITNESS_SPAN: Duration = Duration::from_millis(250);
+/// The pause before a witness reconnects.
+const WITNESS_PAUSE: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 32 * 1024;
 
 /// What a connection reports to the hub.
@@ -28,7 +40,7 @@ const READ_BYTES: usize = 32 * 1024;
 pub(super) enum Event {
     Opened { is_master: bool },
     Frames(Vec<Frame>),
-    Lost(String),
+    Lost(String, Ending),
 }
 
 /// The task ends when this value is dropped.
@@ -69,8 +81,8 @@ impl Connection {
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
-            let Err(reason) = run(&to, &settings, &commands, &reporter).await;
-            reporter.send(Event::Lost(reason)).await;
+            let (reason, ending) = run(&to, &settings, &commands, &reporter).await;
+            reporter.send(Event::Lost(reason, ending)).await;
         });
         Self {
             address,
@@ -97,16 +109,80 @@ async fn run(
     settings: &Settings,
     outbox: &Outbox,
     reporter: &Reporter,
-) -> Result<Infallible, String> {
+) -> (String, Ending) {
     let opened = tokio::time::timeout(OPEN_MAX, open(address, settings)).await;
-    let (stream, is_master) = opened.map_err(|_| "i/o timeout")??;
+    let (stream, is_master) = match opened.unwrap_or_else(|_| Err("i/o timeout".to_owned())) {
+        Ok(opened) => opened,
+        Err(reason) => return (reason, Ending::Broken),
+    };
     reporter.send(Event::Opened { is_master }).await;
     let (reader, writer) = tokio::io::split(stream);
     let on_error = |reply: &[u8]| rights::note(settings, address, "the subscription", reply);
+    let witness = Witness::default();
+    let served = async {
+        let Err(error) = read(reader, reporter, on_error).await;
+        let is_closed = is_end(&error) || witness.has_ended().await;
+        let ending = if is_closed {
+            Ending::Closed
+        } else {
+            Ending::Broken
+        };
+        (error.to_string(), ending)
+    };
     tokio::select! {
-        lost = read(reader, reporter, on_error) => lost,
-        lost = write(writer, outbox) => lost,
+        lost = served => lost,
+        never = write(writer, outbox) => match never {},
+        never = witness.run(address, settings) => match never {},
     }
+}
+
+fn is_end(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::UnexpectedEof
+}
+
+#[derive(Debug, Default)]
+struct Witness {
+    ended_at: Cell<Option<Instant>>,
+    ended: Notify,
+}
+
+impl Witness {
+    async fn run(&self, address: &str, settings: &Settings) -> Infallible {
+        loop {
+            let Err(error) = listen(address, settings).await;
+            if is_end(&error) {
+                self.ended_at.set(Some(Instant::now()));
+                self.ended.notify_waiters();
+            }
+            tokio::time::sleep(WITNESS_PAUSE).await;
+        }
+    }
+
+    /// Returns true if the server's side has just closed it, or does so shortly.
+    async fn has_ended(&self) -> bool {
+        let is_recent = |at: Instant| at.elapsed() < WITNESS_SPAN;
+        self.ended_at.get().is_some_and(is_recent)
+            || tokio::time::timeout(WITNESS_SPAN, self.ended.notified())
+                .await
+                .is_ok()
+    }
+}
+
+/// As a subscriber, the witness is exempt from `timeout` and `CLIENT KILL TYPE normal`, like the
+/// link.
+async fn listen(address: &str, settings: &Settings) -> io::Result<Infallible> {
+    let mut stream = connect(address, settings).await.map_err(io::Error::other)?;
+    let (login, mut buf) = (settings.server_login(), BytesMut::new());
+    let subscribe = vec!["SUBSCRIBE", names::WITNESS];
+    for command in login.command().into_iter().chain([subscribe]) {
+        stream.send(&raw::encode(&command)).await?;
+        let reply = read_reply(&mut stream, &mut buf).await;
+        if reply.map_err(io::Error::other)?.starts_with(b"-") {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+    }
+    while stream.read(&mut [0; 64]).await? > 0 {}
+    Err(io::ErrorKind::UnexpectedEof.into())
 }
 
 /// Authenticates, and turns keyspace notifications on. Returns whether the server is a master.
@@ -148,18 +224,17 @@ async fn read(
     mut reader: ReadHalf<Stream>,
     reporter: &Reporter,
     on_error: impl Fn(&[u8]),
-) -> Result<Infallible, String> {
+) -> io::Result<Infallible> {
     let (mut buf, mut scanner) = (BytesMut::new(), ReplyScanner::new(Limits::default()));
     loop {
         if buf.capacity() - buf.len() < READ_BYTES / 4 {
             buf.reserve(READ_BYTES);
         }
-        let read = reader.read_buf(&mut buf).await;
-        if read.map_err(|error| error.to_string())? == 0 {
-            return Err("EOF".to_owned());
+        if reader.read_buf(&mut buf).await? == 0 {
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "EOF"));
         }
         let mut frames = Vec::new();
-        while let Some(len) = scanner.scan(&buf).map_err(|error| error.to_string())? {
+        while let Some(len) = scanner.scan(&buf).map_err(io::Error::other)? {
             scanner.reset();
             let frame = Frame::parse(buf.split_to(len).freeze());
             if let Frame::Reply(Some(error)) = &frame {
@@ -174,7 +249,7 @@ async fn read(
     }
 }
 
-async fn write(mut writer: WriteHalf<Stream>, outbox: &Outbox) -> Result<Infallible, String> {
+async fn write(mut writer: WriteHalf<Stream>, outbox: &Outbox) -> Infallible {
     loop {
         outbox.filled.notified().await;
         let unsent = outbox.unsent.take();

@@ -12,12 +12,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use codis_core::command::Channels;
+use codis_core::guard::gaps::{Outage, PROBE_PERIOD, stops_subscribers};
+use codis_core::time::Time;
 use codis_core::topology::PROMOTED_CHANNEL;
 use tokio::sync::{mpsc, oneshot};
 
 use super::connection::{Connection, Event, Reporter};
-use super::links::{Change, Commands, Effect, LinkId, Links};
+use super::links::{Change, Commands, Effect, LinkId, Links, outage_limit};
 use super::peers::Peers;
+use crate::data::backend::pool::Backends;
 use crate::data::backend::retry;
 use crate::data::reply;
 use crate::data::routing::dispatch::Router;
@@ -47,6 +50,7 @@ enum Waiter {
 #[derive(Debug)]
 pub(crate) struct Hub {
     shared: Arc<Shared>,
+    backends: Rc<Backends>,
     links: Links,
     connections: HashMap<LinkId, Connection>,
     reports: mpsc::Sender<(LinkId, Event)>,
@@ -57,8 +61,10 @@ pub(crate) struct Hub {
     /// The servers whose failure has been logged.
     failed: HashSet<Arc<str>>,
     refusals: LogLimit,
-    /// When idle links are probed next.
+    /// When the links are probed next, and the leases checked.
     probe_at: u64,
+    /// The time without a lease that reads need.
+    unleased: Outage,
     /// When to unsubscribe again from the topics that a busy server has kept.
     leftovers: Option<(u64, HashSet<Topic>)>,
 }
@@ -76,6 +82,7 @@ impl Hub {
         let shared = router.local.shared.clone();
         let mut hub = Self {
             shared: shared.clone(),
+            backends: router.backends.clone(),
             links: Links::new(),
             connections: HashMap::new(),
             reports,
@@ -85,6 +92,7 @@ impl Hub {
             failed: HashSet::new(),
             refusals: LogLimit::default(),
             probe_at: 0,
+            unleased: Outage::default(),
             leftovers: None,
         };
         loop {
@@ -109,7 +117,7 @@ impl Hub {
                             hub.handle_event(id, event);
                         }
                     }
-                    hub.handle_timeout();
+                    hub.handle_timeout().await;
                 }
             }
         }
@@ -123,26 +131,24 @@ impl Hub {
         self.shared.hold.duration().as_micros() as u64
     }
 
-    fn probe_period(&self) -> Option<u64> {
-        let period = self.shared.settings.backend_ping_period.duration();
-        let has_clients = self.shared.pubsub.clients.load(Ordering::Relaxed) > 0;
-        (has_clients && !period.is_zero()).then_some(period.as_micros() as u64)
+    fn has_clients(&self) -> bool {
+        self.shared.pubsub.clients.load(Ordering::Relaxed) > 0
     }
 
     fn poll_timeout(&self) -> Option<u64> {
-        let probe = self.probe_period().map(|_| self.probe_at);
+        let is_watching = self.has_clients() || self.unleased != Outage::default();
+        let probe = is_watching.then_some(self.probe_at);
         let links = self.links.poll_timeout(self.hold());
         let leftovers = self.leftovers.as_ref().map(|it| it.0);
         links.into_iter().chain(probe).chain(leftovers).min()
     }
 
-    fn handle_timeout(&mut self) {
+    async fn handle_timeout(&mut self) {
         let now = self.now();
         self.links.handle_timeout(now, self.hold());
-        if let Some(period) = self.probe_period().filter(|_| now >= self.probe_at) {
-            // A host that has restarted resets the connection only when it receives something.
-            self.probe_at = now + period;
-            self.unsubscribe(Vec::new(), None);
+        if now >= self.probe_at {
+            self.probe_at = now + PROBE_PERIOD.as_micros() as u64;
+            self.probe(Time::from_millis(now / 1000)).await;
         }
         if let Some((_, topics)) = self.leftovers.take_if(|it| now >= it.0) {
             let counts = self.shared.pubsub.counts();
@@ -150,6 +156,23 @@ impl Hub {
             let unused = topics.into_iter().filter(is_unused).collect();
             drop(counts);
             self.unsubscribe(unused, None);
+        }
+    }
+
+    /// A link that carries no messages shows no failure, and a missing lease causes no event.
+    async fn probe(&mut self, now: Time) {
+        if !self.has_clients() {
+            return self.unleased.end();
+        }
+        self.unsubscribe(Vec::new(), None);
+        self.backends.local.tick();
+        let unleased = self.backends.permits().find(|it| stops_subscribers(it.1));
+        let limit = outage_limit(self.hold());
+        if self.unleased.observe(now, unleased.is_some(), limit)
+            && let Some((master, _)) = unleased
+        {
+            let address = self.backends.table.borrow().address(master).clone();
+            self.report_gap(&address, "the proxy has no lease").await;
         }
     }
 
@@ -265,11 +288,11 @@ impl Hub {
                 }
                 self.links.received(now, id, frames);
             }
-            Event::Lost(reason) => {
+            Event::Lost(reason, ending) => {
                 if self.failed.insert(address.clone()) {
                     tracing::info!(backend, reason, "no subscriber connection: reconnecting");
                 }
-                self.links.lost(now, id);
+                self.links.lost(now, id, ending);
             }
         }
     }
@@ -299,7 +322,10 @@ impl Hub {
                     self.finish(number, refusal).await;
                 }
                 Effect::Refused(Change::Subscribe(client)) => {
-                    tracing::warn!(client, "a server refuses a confirmed subscription: closing");
+                    tracing::warn!(
+                        client,
+                        "a server has missed a confirmed subscription: closing"
+                    );
                     for inbox in &self.inboxes {
                         let _ = inbox.send(Delivery::Revoked(client)).await;
                     }

@@ -6,22 +6,27 @@
 
 mod pipeline;
 mod receive;
+mod shares;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use codis_core::guard::gaps::{Ending, Outage};
+use codis_core::time::Time;
 
 pub(super) use self::pipeline::{Change, Commands};
 use self::pipeline::{Pipeline, Purpose};
+use self::shares::{Share, masters};
 use crate::data::shared::pubsub::message::Message;
 use crate::route::{SlotSet, Table};
 
-/// Confirmations do not wait for a server that has been silent for this long.
+/// Neither confirmations nor a new master wait for a server that has been silent for this long.
 const SILENCE_MAX: u64 = 2_000_000;
-/// How long a new master's messages wait for the marker, or for a silent old master.
+/// How long a new master's messages wait for the marker.
 const SWITCH_MAX: u64 = 250_000;
 /// How long a replica stays subscribed after a vote.
 const CANDIDACY: u64 = 30_000_000;
@@ -43,8 +48,8 @@ pub(super) enum Effect {
     Gap(Arc<str>, &'static str),
     /// The wait with this number is over, perhaps with a server's error reply.
     Done(u64, Option<Bytes>),
-    /// A server has refused a subscription that was confirmed while the server was silent, or the
-    /// end of subscriptions that it can end later.
+    /// A server has refused or only now begun a subscription that was confirmed while the server
+    /// was silent. Or it has refused the end of subscriptions that it can end later.
     Refused(Change),
 }
 
@@ -66,19 +71,7 @@ enum State {
     /// The first attempt to connect is in progress.
     Connecting,
     Up,
-    /// `since` is cleared once the outage has been reported as a gap.
-    Down {
-        since: Option<u64>,
-    },
-}
-
-/// What the table says about a master.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Share {
-    group: u32,
-    owned: SlotSet,
-    /// The held slots of all groups. A marker may have assigned one to this master already.
-    locked: SlotSet,
+    Down,
 }
 
 #[derive(Debug)]
@@ -100,6 +93,10 @@ struct Link {
     /// When it last sent something, or began to owe an answer.
     active_at: u64,
     is_silent: bool,
+    /// The time for which it has been down, or has owed an answer without sending anything.
+    outage: Outage,
+    /// How its last connection has ended.
+    ending: Ending,
     /// Why messages may be missing by the time that it is connected.
     gap: Option<&'static str>,
     /// The messages since the marker of a promotion, and their size.
@@ -112,14 +109,20 @@ impl Link {
         match self.state {
             State::Connecting => true,
             State::Up => self.ponged < self.pinged,
-            State::Down { .. } => false,
+            State::Down => false,
         }
+    }
+
+    /// Returns the gap, if any, for a former master whose connection has ended.
+    fn gap_at_end(&self) -> Option<Effect> {
+        let is_gap = self.ending.is_gap() && !self.share.owned.is_empty();
+        is_gap.then(|| Effect::Gap(self.address.clone(), "it was replaced while out of reach"))
     }
 
     /// Returns the last `PING` that no longer waits for this link.
     const fn confirmed(&self) -> u64 {
         match (self.state, self.role) {
-            (State::Down { .. }, _) => u64::MAX,
+            (State::Down, _) => u64::MAX,
             (_, Role::Successor { .. }) => 0,
             _ if self.is_silent => u64::MAX,
             _ => self.ponged,
@@ -138,35 +141,18 @@ pub(super) struct Links {
     changes: VecDeque<(u64, Option<Bytes>)>,
     /// Waits for the links that have never answered.
     connects: Vec<u64>,
+    /// A change has been confirmed, so clients rely on links that do not exist yet.
+    has_confirmed: bool,
     effects: VecDeque<Effect>,
 }
 
-/// Returns the servers that have slots or are about to receive some.
-fn masters(table: &Table) -> BTreeMap<&str, Share> {
-    let slots = || table.routes.iter().map(|route| &route.wire);
-    let locked = slots().filter(|it| it.locked).map(|it| it.id).collect();
-    let empty = Share {
-        locked,
-        ..Share::default()
-    };
-    let mut all = BTreeMap::new();
-    for slot in slots() {
-        // During the hold, the target is still receiving the copy.
-        let has_arrived = !slot.locked || slot.migrate_from.is_empty();
-        let owners = [
-            (&slot.backend_addr, slot.backend_addr_group_id, has_arrived),
-            (&slot.migrate_from, slot.migrate_from_group_id, true),
-        ];
-        for (address, group, owns) in owners {
-            let share = all.entry(address.as_str()).or_insert(empty);
-            share.group = group;
-            if owns {
-                share.owned.insert(slot.id);
-            }
-        }
-    }
-    all.remove("");
-    all
+const fn time(micros: u64) -> Time {
+    Time::from_origin(Duration::from_micros(micros))
+}
+
+/// Returns how long subscribers stay connected while they may be missing messages.
+pub(super) fn outage_limit(hold: u64) -> Duration {
+    Duration::from_micros(hold.max(SILENCE_MAX))
 }
 
 impl Links {
@@ -177,6 +163,7 @@ impl Links {
             counter: 0,
             changes: VecDeque::new(),
             connects: Vec::new(),
+            has_confirmed: false,
             effects: VecDeque::new(),
         }
     }
@@ -216,7 +203,8 @@ impl Links {
             if share.group != 0 && replaced.contains(&share.group) {
                 self.succeed(now, address, share);
             } else {
-                self.add(now, address, Role::Master, share, None);
+                let gap = self.has_confirmed.then_some(receive::LATE);
+                self.add(now, address, Role::Master, share, gap);
             }
         }
         self.table = table;
@@ -279,7 +267,7 @@ impl Links {
         share: Share,
         gap: Option<&'static str>,
     ) {
-        let link = Link {
+        let mut link = Link {
             address: address.into(),
             role,
             state: State::Connecting,
@@ -292,10 +280,13 @@ impl Links {
             refused: 0,
             active_at: now,
             is_silent: false,
+            outage: Outage::default(),
+            ending: Ending::Broken,
             gap,
             kept: None,
             retry: RETRY.0,
         };
+        link.outage.begin(time(now));
         self.connect(link, 0);
     }
 
@@ -313,6 +304,7 @@ impl Links {
         if !link.owes_answer() {
             link.active_at = now;
         }
+        link.outage.begin(time(now));
         self.counter += 1;
         link.pinged = self.counter;
         let number = link.pinged.to_string();
@@ -327,8 +319,7 @@ impl Links {
         let purpose = Purpose::Change(number, change);
         // A retiring link delays the change until it ends, which further PINGs would postpone.
         // A link that is connecting sends the commands later, so that a refusal finds its change.
-        let is_used =
-            |link: &Link| !matches!(link.state, State::Down { .. }) && link.role != Role::Retiring;
+        let is_used = |link: &Link| link.state != State::Down && link.role != Role::Retiring;
         let mut used = Vec::new();
         for (id, link) in self.all.iter_mut().filter(|(_, link)| is_used(link)) {
             link.pipeline.push(commands, &purpose);
@@ -336,7 +327,7 @@ impl Links {
         }
         for (id, is_overfull) in used {
             if is_overfull {
-                self.lost(now, id);
+                self.lost(now, id, Ending::Broken);
             } else {
                 self.ping(now, id);
             }
@@ -358,37 +349,37 @@ impl Links {
     pub fn poll_timeout(&self, hold: u64) -> Option<u64> {
         let deadlines = self.all.values().flat_map(|link| {
             let of_role = match link.role {
-                Role::Master => None,
+                Role::Master => {
+                    let deadline = link.outage.deadline(outage_limit(hold));
+                    deadline.map(|at| at.since_origin().as_micros() as u64)
+                }
                 Role::Candidate { until } => Some(until),
                 Role::Successor { until } => link.kept.is_none().then_some(until),
-                Role::Retiring => Some(link.active_at + SWITCH_MAX),
+                Role::Retiring => Some(link.active_at + SILENCE_MAX),
             };
-            let of_state = match link.state {
-                State::Down { since } if link.role == Role::Master => since.map(|at| at + hold),
-                _ if link.owes_answer() && !link.is_silent => Some(link.active_at + SILENCE_MAX),
-                _ => None,
-            };
-            [of_role, of_state]
+            let is_awaited = link.owes_answer() && !link.is_silent;
+            [of_role, is_awaited.then_some(link.active_at + SILENCE_MAX)]
         });
         deadlines.flatten().min()
     }
 
     pub fn handle_timeout(&mut self, now: u64, hold: u64) {
-        let mut ended = Vec::new();
+        let mut broken = Vec::new();
         for (id, link) in &mut self.all {
-            let silence = now.saturating_sub(link.active_at);
-            link.is_silent |= link.owes_answer() && silence >= SILENCE_MAX;
-            let gap = match (link.role, link.state) {
-                (Role::Master, State::Down { since: Some(at) }) if now >= at + hold => {
-                    link.state = State::Down { since: None };
-                    "the master cannot be reached"
+            let is_silent = now.saturating_sub(link.active_at) >= SILENCE_MAX;
+            link.is_silent |= link.owes_answer() && is_silent;
+            let gap = match link.role {
+                Role::Master if link.outage.take_due(time(now), outage_limit(hold)) => {
+                    // A new connection recovers sooner than the retransmissions of this one.
+                    broken.extend((link.state == State::Up).then_some(*id));
+                    "the master does not answer"
                 }
-                (Role::Successor { until }, _) if now >= until && link.kept.is_none() => {
+                Role::Successor { until } if now >= until && link.kept.is_none() => {
                     link.role = Role::Master;
                     receive::UNANNOUNCED
                 }
-                (Role::Retiring, _) if silence >= SWITCH_MAX => {
-                    ended.push(*id);
+                Role::Retiring if is_silent => {
+                    broken.push(*id);
                     continue;
                 }
                 _ => continue,
@@ -396,7 +387,9 @@ impl Links {
             self.effects
                 .push_back(Effect::Gap(link.address.clone(), gap));
         }
-        ended.into_iter().for_each(|id| drop(self.remove(id)));
+        for id in broken {
+            self.lost(now, id, Ending::Broken);
+        }
         self.settle(now);
     }
 
@@ -415,7 +408,9 @@ impl Links {
             Role::Retiring => link.state != State::Up || !link.owes_answer(),
         };
         while let Some((&id, _)) = self.all.iter().find(|(_, link)| is_done(link)) {
-            self.remove(id);
+            let unread = |link: &Link| link.role == Role::Retiring && link.state != State::Up;
+            let gap = self.remove(id).filter(unread);
+            self.effects.extend(gap.and_then(|it| it.gap_at_end()));
         }
         let retiring = self.all.values().filter(|it| it.role == Role::Retiring);
         let retiring: Vec<u32> = retiring.map(|link| link.share.group).collect();
@@ -435,6 +430,13 @@ impl Links {
         let confirmed = self.all.values().map(Link::confirmed).min();
         let confirmed = confirmed.unwrap_or(u64::MAX);
         let count = self.changes.partition_point(|it| it.0 < confirmed);
+        if count > 0 {
+            self.has_confirmed = true;
+            let unopened = self.all.values_mut();
+            for link in unopened.filter(|it| it.state == State::Connecting) {
+                link.gap.get_or_insert(receive::LATE);
+            }
+        }
         let done = self.changes.drain(..count);
         let done = done.map(|(number, refusal)| Effect::Done(number, refusal));
         self.effects.extend(done);

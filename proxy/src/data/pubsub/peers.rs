@@ -1,8 +1,9 @@
 //! Questions that one proxy asks all others, through the servers' own pub/sub.
 //!
 //! Both directions are RESP arrays. A question is `asker number verb argument...`, and an answer
-//! is `answerer number value...`. A proxy listens from its first subscriber or script on; until
-//! then it has nothing to contribute. An unknown verb is answered without values.
+//! is `answerer number value...`. A proxy listens from its first subscriber, script or blocked
+//! consumer on; until then it has nothing to contribute. An unknown verb is answered without
+//! values.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
@@ -18,6 +19,7 @@ use tokio::sync::{oneshot, watch};
 use crate::data::reply::{self, Outcome};
 use crate::data::request::{Lane, Origin, ReplyHandler, Request};
 use crate::data::routing::dispatch::{Head, Router};
+use crate::data::shared::lines::Plea;
 use crate::data::shared::pubsub::message::Message;
 use crate::data::shared::pubsub::names;
 use crate::data::shared::pubsub::publication::Publication;
@@ -49,6 +51,14 @@ impl Question {
             Self::Subscribers { names, .. } => ("numsub", &names[..]),
             Self::Script(hash) => ("script", std::slice::from_ref(hash)),
             Self::FlushScripts => ("script-flush", &[][..]),
+            Self::Yield(plea) => {
+                let numbers = [plea.digest, plea.losses, plea.micros];
+                return [
+                    &["yield".into()],
+                    &numbers.map(|it| it.to_string().into())[..],
+                ]
+                .concat();
+            }
             Self::Load(messages) => {
                 let words = messages.iter().flat_map(|it| {
                     let verb = if it.is_shard { "spublish" } else { "publish" };
@@ -69,6 +79,14 @@ impl Question {
             }),
             (b"script", [hash]) => Some(Self::Script(hash.clone())),
             (b"script-flush", []) => Some(Self::FlushScripts),
+            (b"yield", [digest, losses, micros]) => {
+                let number = |word: &Bytes| std::str::from_utf8(word).ok()?.parse().ok();
+                Some(Self::Yield(Plea {
+                    digest: number(digest)?,
+                    losses: number(losses)?,
+                    micros: number(micros)?,
+                }))
+            }
             (b"load", words) => {
                 let message = |[verb, channel, bytes]: &[Bytes; 3]| {
                     Some(Publication {
@@ -222,6 +240,10 @@ impl Peers {
                 shared.scripts.clear();
                 Vec::new()
             }
+            Question::Yield(plea) => {
+                shared.lines.remember(plea);
+                Vec::new()
+            }
             Question::Load(messages) => {
                 vec![shared.pubsub.counts().load(&messages).to_string().into()]
             }
@@ -286,7 +308,8 @@ mod tests {
             let subscribers = Question::Subscribers { is_shard, names };
             let load = Question::Load(vec![Publication::new(is_shard, &hash, b"m").owned(); 2]);
             let script = Question::Script(hash.into());
-            for question in [subscribers, load, script, Question::FlushScripts] {
+            let plea = Question::Yield(Plea { digest: u32::MAX, losses: 2, micros: 0 });
+            for question in [subscribers, load, script, plea, Question::FlushScripts] {
                 let mut payload = Vec::new();
                 encode_command(&mut payload, &question.words());
                 let words = decode(&payload.into()).unwrap();

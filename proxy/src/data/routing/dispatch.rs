@@ -12,7 +12,6 @@ use bytes::Bytes;
 use codis_core::command::Access;
 use codis_core::slot::SlotId;
 
-use super::lines::Lines;
 use super::migrate::queues::Queues;
 use super::together;
 use crate::data::backend::conn::Conn;
@@ -71,7 +70,6 @@ pub struct Router {
     pub(super) parked: RefCell<WaitQueue>,
     /// Requests for migrating slots.
     pub(super) queues: RefCell<Queues>,
-    pub(crate) lines: Lines,
     /// The number of jobs in progress. A job may outlive its session.
     pub(crate) jobs: Cell<usize>,
 }
@@ -89,7 +87,6 @@ impl Router {
             local,
             parked: RefCell::default(),
             queues: RefCell::default(),
-            lines: Lines::default(),
             jobs: Cell::new(0),
         })
     }
@@ -98,10 +95,10 @@ impl Router {
     /// any new request is read.
     pub(crate) fn apply(self: &Rc<Self>, next: Arc<Table>) {
         let before = self.backends.table.borrow().clone();
-        self.backends.set_table(next.clone());
+        let returned = self.backends.set_table(next.clone());
         let mut again = self.take_opened(&next);
         again.extend(self.take_queues());
-        again.extend(self.backends.recall());
+        again.extend(self.backends.recall(&returned));
         // The slot of such a request is no longer that of its keys.
         let is_repinned = |it: &Request| before.pins.slot(it.db) != next.pins.slot(it.db);
         if before.pins != next.pins {

@@ -79,7 +79,8 @@ impl BufferPool {
 
     /// Takes back empty buffers.
     pub fn take_back(&self, mut busy: Box<Busy>) {
-        debug_assert_eq!(busy.part_bytes, 0, "a part of a command without one");
+        // A job can end while a reply that it no longer needs is waiting for replicas.
+        busy.part_bytes = 0;
         let mut kept = self.busy.borrow_mut();
         if kept.len() < KEPT_MAX {
             busy.ring.trim();
@@ -106,5 +107,19 @@ impl BufferPool {
         if intake.buf.capacity() <= READ_KEPT_MAX {
             *self.intake.borrow_mut() = Some(intake);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_session_is_not_charged_for_an_abandoned_reply() {
+        let pool = BufferPool::default();
+        let mut busy = pool.lend(0);
+        busy.part_bytes = 68;
+        pool.take_back(busy);
+        assert_eq!(pool.lend(0).reply_bytes(), 0);
     }
 }

@@ -22,6 +22,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use self::message::Message;
 use self::names::Topic;
 use self::publication::Publication;
+use super::lines::Plea;
 use crate::data::reply;
 
 /// The memory that the names of all subscriptions of a proxy may take.
@@ -126,6 +127,8 @@ pub(crate) enum Question {
     FlushScripts,
     /// The bytes that a server would queue for the proxy: see [`Counts::load`].
     Load(Vec<Publication>),
+    /// A request to leave the next element of a key to the asking proxy.
+    Yield(Plea),
 }
 
 /// What the other proxies have answered.

@@ -139,6 +139,11 @@ impl Scripts {
         Some(text)
     }
 
+    /// Returns a script that a server has accepted.
+    pub(crate) fn find_loaded(&self, name: &[u8]) -> Option<Bytes> {
+        Some(self.kept().all.get(&parse_name(name)?)?.1.clone())
+    }
+
     /// Returns a script that was seen, and is not loaded.
     pub(crate) fn find_seen(&self, name: &Name) -> Option<Bytes> {
         self.kept().find_seen(name).cloned()

@@ -34,17 +34,28 @@ pub fn is_refusal(reply: &Value) -> bool {
     REFUSALS.iter().any(is_documented) && text.contains("codis-admin db pin")
 }
 
+/// If the proxy has aborted a transaction for lack of code, returns a request whose reply shows
+/// that this code is missing, and that reply. Redis would run the other commands.
+pub fn missing_code(queued: &[Command], reply: &Value) -> Option<(Vec<String>, Value)> {
+    let cause = reply.as_error()?;
+    let cause = cause.strip_prefix("EXECABORT Transaction discarded because of: ")?;
+    let called = |name: &str| Some(&queued.iter().find(|it| it.name() == name)?.words[1]);
+    if cause.starts_with("NOSCRIPT ") {
+        let request = Command::new(&format!("SCRIPT EXISTS {}", called("EVALSHA")?));
+        return Some((request.words, Value::array([Value::Integer(0)])));
+    }
+    called("FCALL").filter(|_| cause == "ERR Function not found")?;
+    Some((Command::new("FUNCTION LIST").words, Value::array([])))
+}
+
 /// Compares the replies to `command`. For `EXEC`, `queued` has the commands of the transaction.
 pub fn is_same(command: &Command, queued: &[Command], got: &Value, expected: &Value) -> bool {
     if got == expected {
         return true;
     }
     if is_unwell(expected) {
-        // The proxy queues a transaction and answers `PING` by itself, finds some mistakes first,
-        // and sends no pop for empty keys on several groups.
-        let is_own = matches!(got.text().as_str(), "QUEUED" | "PONG");
-        let is_empty_pop = got.is_null() && command.groups().count_ones() > 1;
-        return is_own || is_empty_pop || got.as_error().is_some();
+        // The proxy queues a transaction and answers `PING` itself, and finds some mistakes first.
+        return matches!(got.text().as_str(), "QUEUED" | "PONG") || got.as_error().is_some();
     }
     match (command.name(), got, expected) {
         // The proxy names the error that a server has returned in place of `QUEUED`.

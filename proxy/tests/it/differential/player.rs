@@ -8,7 +8,7 @@ use codis_core::resp::{Value, encode_command};
 
 use super::sessions::{CONNECTIONS, Command, Step, WORKERS};
 use super::{Kind, Sides, compare};
-use crate::harness::{Client, SOON, Server, Text};
+use crate::harness::{Client, SOON, Text};
 
 /// The argument of the `PING` whose reply follows all that a subscriber has to receive.
 const MARKER: &str = "marker";
@@ -22,9 +22,8 @@ pub struct Player<'a> {
     sides: &'a Sides,
     kind: Kind,
     connections: Vec<Connection>,
-    /// Connections for `INFO` and `CLIENT LIST`: to the reference, and to each group.
+    /// A connection to the reference, for `CLIENT LIST`.
     observer: Client,
-    groups: Vec<Client>,
     state: Option<Condition>,
     entered: Vec<Entered>,
     /// The requests so far, with the replies of the proxies.
@@ -66,7 +65,6 @@ impl<'a> Player<'a> {
             kind,
             connections: (0..CONNECTIONS).map(connect).collect(),
             observer: sides.reference.client(),
-            groups: sides.groups.iter().map(Server::client).collect(),
             state: None,
             entered: Vec::new(),
             transcript: String::new(),
@@ -134,13 +132,8 @@ impl<'a> Player<'a> {
         if self.connections[index].blocked.is_none() {
             return Ok(());
         }
-        if self.kind == Kind::Sharded && read.groups().count_ones() > 1 {
-            let mut proxy = self.sides.proxies[index % 2].client();
-            return self.until(|_| blocked_clients(&mut proxy) == 1, read);
-        }
-        let are_all_blocked =
-            |it: &mut Self| it.groups.iter_mut().map(blocked_clients).sum::<usize>() == waiters;
-        self.until(are_all_blocked, read)
+        let mut proxy = self.sides.proxies[index % 2].client();
+        self.until(|_| blocked_clients(&mut proxy) == waiters, read)
     }
 
     /// Compares the replies of the waiters that the reference has served.
@@ -266,7 +259,9 @@ impl Connection {
             };
         let is_aborted = self.has_failed_watch && got.text().starts_with("-EXECABORT");
         let is_across = kind == Kind::Sharded && groups.count_ones() > 1 && self.queued.is_none();
+        let missing = compare::missing_code(self.queued.as_deref().unwrap_or_default(), got);
         let is_refused = is_aborted
+            || missing.is_some()
             || (may_be_refused && compare::is_refusal(got))
             || (is_across && compare::is_refused_transfer(command, got));
         let substitute = match (is_refused, name, &self.queued) {
@@ -281,6 +276,10 @@ impl Connection {
         };
         send(&mut self.reference, &[substitute]);
         let expected = self.reference.read();
+        if let Some((words, proof)) = missing {
+            let words: Vec<&str> = words.iter().map(String::as_str).collect();
+            same(&"the missing code", &proof, &self.reference.run(&words))?;
+        }
         let queued = self.queued.as_deref().unwrap_or_default();
         if !is_refused && !compare::is_same(command, queued, got, &expected) {
             return same(command, got, &expected);

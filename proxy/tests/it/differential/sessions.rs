@@ -10,7 +10,7 @@ use super::templates::{self, CONTENTS, WAITS};
 use super::{GROUPS, Kind};
 
 /// Connections that run commands; the subscribers follow them. Even ones use the first proxy.
-pub const WORKERS: usize = 4;
+pub const WORKERS: usize = 6;
 pub const CONNECTIONS: usize = WORKERS + 3;
 const SCENES: usize = 60;
 /// Hash tags of slots on all three groups. The first two are on the same group.
@@ -218,6 +218,9 @@ impl Draw {
         let waits = &WAITS[self.one_of(&[0, 0, 1, 2])];
         let mut connections: Vec<_> = (0..WORKERS).collect();
         self.rng.shuffle(&mut connections);
+        // Waiters are served in order only within one proxy.
+        let proxy = connections[0] % 2;
+        connections.sort_by_key(|connection| connection % 2 != proxy);
         let select = self.fill("SELECT $d").to_string();
         connections.iter().for_each(|it| self.send(*it, &[&select]));
         self.keys = [self.key(waits.kind), self.key(waits.kind)];
@@ -225,12 +228,11 @@ impl Draw {
             self.keys[1] = key(self.tags[0], waits.kind, 2);
         }
         let (feeder, empty) = (connections[3], self.fill("DEL $1 $2"));
-        // Waiters for several groups are served in order only within one proxy.
-        let (count, reads) = if self.kind == Kind::Sharded && empty.groups().count_ones() > 1 {
-            (1, waits.anywhere.to_vec())
+        let count = self.rng.within(1..=3) as usize;
+        let reads = if self.kind == Kind::Sharded && empty.groups().count_ones() > 1 {
+            waits.anywhere.to_vec()
         } else {
-            let count = self.rng.within(1..=3) as usize;
-            (count, [waits.anywhere, waits.on_one_group].concat())
+            [waits.anywhere, waits.on_one_group].concat()
         };
         if self.rng.percent(75) {
             self.steps.push(Step::Pipeline(feeder, vec![empty]));

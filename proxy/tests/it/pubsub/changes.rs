@@ -1,12 +1,14 @@
 //! Subscribers while masters, connections and slots change.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use codis_bed::process::Signal;
 use codis_core::api::Slot;
 use codis_core::slot::SlotId;
 
 use super::{messages, subscriber};
-use crate::harness::{Client, Fixture, Server, Text, elected, patient, slot, wait_for};
+use crate::harness::{Client, Fixture, Server, Text, elected, patient, settings, slot, wait_for};
 use crate::leases::{follow, sentinels};
 use crate::locks::metric;
 use crate::sentinels::Sentinel;
@@ -43,7 +45,7 @@ fn check_stream(proxies: &[Fixture; 2], change: impl FnOnce()) {
             if is_last {
                 return count;
             }
-            std::thread::sleep(std::time::Duration::from_millis(1));
+            std::thread::sleep(Duration::from_millis(1));
         }
     };
     let count = std::thread::scope(|scope| {
@@ -111,6 +113,37 @@ fn subscribers_are_closed_when_messages_may_be_missing() {
     assert_eq!(other.text(&["PUBLISH", "c", "again"]), "1");
     assert_eq!(messages(&mut client), ["message c again"]);
     assert_eq!(metric(&fixture, "pubsub_gaps_total"), 2);
+}
+
+#[test]
+fn subscribers_are_closed_while_a_master_stays_silent() {
+    let master = Server::start(&[]);
+    let fixture = Fixture::online(settings(), &[&master]);
+    let mut client = subscriber(&fixture, "SUBSCRIBE c");
+    master.signal(Signal::STOP);
+    assert!(client.try_read().is_none());
+    assert_eq!(metric(&fixture, "pubsub_gaps_total"), 1);
+}
+
+#[test]
+fn subscribers_survive_a_crash_that_resets_their_link() {
+    let (mut master, replica) = (Server::start(&[]), Server::start(&[]));
+    replica.follow(&master);
+    let sentinels = sentinels(&master, 1);
+    let [fixture, _] = proxies(&master, &sentinels);
+    let mut client = subscriber(&fixture, "SUBSCRIBE c");
+    wait_for("the witness listens", || {
+        let count = master.run(&["PUBSUB", "NUMSUB", "codis:pubsub:witness"]);
+        count.text().ends_with(" 1")
+    });
+    // The master dies with an unread request.
+    master.signal(Signal::STOP);
+    let mut other = fixture.client();
+    other.send(&["SUBSCRIBE", "d"]);
+    assert!(other.is_silent_for(Duration::from_millis(50)));
+    master.kill();
+    assert_eq!(fixture.client().text(&["PUBLISH", "c", "held"]), "1");
+    assert_eq!(client.read().text(), "message c held");
 }
 
 /// The form of a slot in the hold of its migration from group 1 to group 2.

@@ -66,7 +66,9 @@ pub(crate) async fn run(backends: Rc<Backends>, conn: Rc<Conn>) {
         }
     }
     conn.show_acks(&backends, Some("closed"));
-    conn.lose_marks(&backends, "closed");
+    for request in conn.lose_marks(&backends, "closed") {
+        backends.reroute(request);
+    }
 }
 
 /// Returns true if a loss should be logged. A certificate error is logged even if the link is

@@ -25,13 +25,27 @@ impl Backends {
         searches.contains(&name)
     }
 
-    async fn search(self: Rc<Self>, name: Name) {
+    /// Asks for the text of a script that a server has, once, and without waiting.
+    pub(crate) fn learn_script(self: &Rc<Self>, name: Name) {
+        if self.known_scripts().asked.insert(name) {
+            self.search_script(name);
+        }
+    }
+
+    /// Returns the text of a script if another proxy has it, and keeps it.
+    pub(crate) async fn fetch_script(&self, name: Name) -> Option<Bytes> {
         let question = Question::Script(Bytes::copy_from_slice(&name));
         let answers = self.shared.pubsub.ask(question).await.unwrap_or_default();
+        let text = answers.received.into_iter().flatten().next()?;
+        self.shared.scripts.keep(&name, text.clone());
+        Some(text)
+    }
+
+    async fn search(self: Rc<Self>, name: Name) {
+        let text = self.fetch_script(name).await;
         self.script_searches.borrow_mut().remove(&name);
         self.local.tick();
-        if let Some(text) = answers.received.into_iter().flatten().next() {
-            self.shared.scripts.keep(&name, text);
+        if text.is_some() {
             return self.sweep_refused();
         }
         self.deliver_refusals(|request| {

@@ -5,17 +5,17 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use codis_core::command::Access;
+use codis_core::guard::Effect;
 use codis_core::resp::Value;
 use codis_core::slot::SlotId;
+use futures_util::future::{join_all, try_join_all};
 
 use super::plan::Plan;
 use super::{Stop, results};
 use crate::data::backend::exclusive::Exclusive;
 use crate::data::jobs::{Order, Task, To, encode};
-use crate::data::reply::{self, Failure};
+use crate::data::reply::Failure;
 use crate::route::BackendId;
-
-const EMPTY_TRANSACTION: &[u8] = b"*1\r\n$5\r\nMULTI\r\n*1\r\n$4\r\nEXEC\r\n";
 
 /// The keys of a request that one master has.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl Group {
             let slot = SlotId::of_key(key);
             let master = match masters.get(&slot) {
                 Some(master) => *master,
-                None => task.master(&[slot], Access::ReadMaster).await?,
+                None => task.admit(&Rc::from([slot]), Effect::Read).await?.master(),
             };
             masters.insert(slot, master);
             let (slots, keys) = found.entry(master).or_default();
@@ -128,55 +128,45 @@ impl<'a> Watch<'a> {
             let mut words = vec![&b"WATCH"[..]];
             words.extend(sources.chain(&group.destination).map(|key| &key[..]));
             if words.len() > 1 {
-                let connection = task.exclusive(&group.slots, Access::ReadMaster).await?;
+                let (connection, _) = task.exclusive(&group.slots).await?;
                 if connection.backend() != group.master {
                     return Err(Stop::Retry(None));
                 }
                 watches.push(Self { group, connection });
-                requests.push(encode(&words));
+                requests.push(Order::new(group.to(), Access::ReadMaster, encode(&words)));
             }
         }
-        for (watch, request) in watches.iter_mut().zip(requests) {
-            watch.send(task, &request).await?;
+        let requests = watches.iter_mut().zip(requests);
+        let replies = requests.map(|(watch, order)| watch.call(task, Effect::Inspect, order));
+        let mut replies = try_join_all(replies).await?.into_iter();
+        match replies.find(|reply| reply.starts_with(b"-")) {
+            Some(error) => Err(Stop::refused_by_server(error)),
+            None => Ok(watches),
         }
-        for watch in &mut watches {
-            let reply = watch.reply(task).await?;
-            if reply.starts_with(b"-") {
-                return Err(Stop::refused_by_server(reply));
-            }
-        }
-        Ok(watches)
     }
 
     /// Ends the watches, and fails unless all keys are unchanged and still at these servers.
-    pub async fn verify(task: &Task, mut watches: Vec<Self>) -> Result<(), Stop> {
-        for watch in &mut watches {
-            watch.send(task, EMPTY_TRANSACTION).await?;
-        }
-        let mut verdict = Ok(());
-        for mut watch in watches {
-            let (group, began) = (watch.group, watch.reply(task).await?);
-            let reply = watch.reply(task).await?;
-            if began != reply::OK || reply.starts_with(b"-") {
+    pub async fn verify(task: &Task, watches: Vec<Self>) -> Result<(), Stop> {
+        let verify = async |mut watch: Self| {
+            let group = watch.group;
+            let order = Order::transaction(group.to(), Access::ReadMaster, &[]);
+            let reply = watch.call(task, Effect::Read, order).await?;
+            if reply.starts_with(b"-") {
                 return Err(Stop::Retry(None));
             }
             watch.connection.release();
             if reply != b"*0\r\n"[..] || task.is_cut(group.master, &group.slots) {
-                verdict = Err(Stop::Retry(Some(group.master)));
+                return Err(Stop::Retry(Some(group.master)));
             }
-        }
-        verdict
+            Ok(())
+        };
+        let verdicts = join_all(watches.into_iter().map(verify)).await;
+        verdicts.into_iter().collect()
     }
 
-    async fn send(&mut self, task: &Task, request: &[u8]) -> Result<(), Stop> {
-        let (group, sent) = (self.group, self.connection.send(request));
-        let sent = task.unless_cut(group.master, &group.slots, sent).await;
-        sent.map_err(|_| Stop::Retry(None))
-    }
-
-    async fn reply(&mut self, task: &Task) -> Result<Bytes, Stop> {
-        let (group, reply) = (self.group, self.connection.reply());
-        let reply = task.unless_cut(group.master, &group.slots, reply).await;
-        reply.map_err(|_| Stop::Retry(None))
+    async fn call(&mut self, task: &Task, effect: Effect, order: Order) -> Result<Bytes, Stop> {
+        let ticket = task.admit(&self.group.slots, effect).await?;
+        let answer = task.submit_on(&mut self.connection, ticket, order).await;
+        answer.map_err(|_| Stop::Retry(None))
     }
 }

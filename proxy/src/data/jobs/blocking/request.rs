@@ -1,11 +1,15 @@
 //! The arguments of a blocking command, and the requests that are derived from them.
 
+#[cfg(test)]
+mod tests;
+
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use codis_core::command::{self, Access, Blocking, Command};
+use codis_core::guard::Effect;
 use codis_core::resp::Value;
 
 use crate::data::jobs::encode;
@@ -17,6 +21,11 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// The options of a stream read with which only a write can make it ready, and their lengths.
 const PASSIVE_OPTIONS: [(&str, usize); 4] =
     [("GROUP", 3), ("COUNT", 2), ("BLOCK", 2), ("NOACK", 1)];
+
+/// A key that never exists.
+const ABSENT: Bytes = Bytes::from_static(b"codis:tmp:absent");
+/// An id after which no consumer has pending entries.
+const LAST_ID: Bytes = Bytes::from_static(b"18446744073709551615-0");
 
 /// The syntax of a blocking command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,33 +100,62 @@ impl Blocked {
         matches!(self.form, Form::Streams { .. })
     }
 
-    /// Returns true if one command can try several keys without blocking.
-    pub(super) const fn tries_all_keys(&self) -> bool {
+    /// Returns true for `XREADGROUP`.
+    pub(super) fn reads_group(&self) -> bool {
+        self.reads_streams() && self.access == Access::Write
+    }
+
+    /// Returns what an attempt does at the server.
+    pub(super) fn effect(&self) -> Effect {
+        let is_noack = |word: &Bytes| word.eq_ignore_ascii_case(b"NOACK");
+        match self.form {
+            _ if self.access != Access::Write => Effect::Read,
+            Form::Streams { .. } if self.option_names().any(is_noack) => Effect::Pop,
+            Form::Streams { .. } => Effect::Claim,
+            Form::Pop(_) if self.is_move() => Effect::Claim,
+            Form::Pop(_) => Effect::Pop,
+        }
+    }
+
+    /// Returns the reply to `TYPE` for a key that it can take from.
+    pub(super) const fn source_type(&self) -> &'static str {
+        use Blocking::{BzPopMax, BzPopMin, BzmPop};
+        match self.form {
+            Form::Pop(BzPopMax | BzPopMin | BzmPop) => "+zset\r\n",
+            Form::Pop(_) => "+list\r\n",
+            Form::Streams { .. } => "+stream\r\n",
+        }
+    }
+
+    /// Returns true if the form that does not block also takes a list of keys.
+    const fn tries_all_keys(&self) -> bool {
         self.is_move() || matches!(self.form, Form::Pop(Blocking::BlmPop | Blocking::BzmPop))
     }
 
     /// Returns true if it may become ready without a write: it has `CLAIM`, or an unknown option.
     pub(super) fn needs_polling(&self) -> bool {
+        self.option_names().any(|word| option_len(word).is_none())
+    }
+
+    /// Iterates over the names of a stream read's options, up to the first unknown one.
+    fn option_names(&self) -> impl Iterator<Item = &Bytes> {
         let options = self.args.get(1..self.keys.start.saturating_sub(1));
         let mut rest = options.filter(|_| self.reads_streams()).unwrap_or_default();
-        while let Some(word) = rest.first() {
-            let is_it = |it: &&(&str, usize)| word.eq_ignore_ascii_case(it.0.as_bytes());
-            let Some((_, len)) = PASSIVE_OPTIONS.iter().find(is_it) else {
-                return true;
-            };
-            rest = rest.get(*len..).unwrap_or_default();
-        }
-        false
+        std::iter::from_fn(move || {
+            let name = rest.first()?;
+            let next = option_len(name).and_then(|len| rest.get(len..));
+            rest = next.unwrap_or_default();
+            Some(name)
+        })
     }
 
     /// Returns a short name for the clients that compete with this one for an element of a key;
     /// `None` if an element serves all of them.
     pub(super) fn rivals(&self) -> Option<Bytes> {
-        use Blocking::{BzPopMax, BzPopMin, BzmPop};
+        let reads_new = || self.args[self.keys.end..].iter().all(|id| id == ">");
         match self.form {
-            Form::Pop(BzPopMax | BzPopMin | BzmPop) => Some(Bytes::from_static(b"z")),
-            Form::Pop(_) => Some(Bytes::from_static(b"l")),
-            Form::Streams { .. } if self.access == Access::Write => {
+            Form::Pop(_) => Some(self.source_type().into()),
+            Form::Streams { .. } if self.reads_group() && reads_new() => {
                 let options = &self.args[..self.keys.start];
                 let group = options.get(codis_core::command::group_option(&self.args[..])? + 1)?;
                 let is_claim = |word: &Bytes| word.eq_ignore_ascii_case(b"CLAIM");
@@ -173,17 +211,32 @@ impl Blocked {
         }
     }
 
-    /// Encodes the command that pops from some keys without blocking. That is one key unless it
-    /// [tries all](Self::tries_all_keys). Its name lacks the `B`.
-    pub(super) fn encode_pop(&self, keys: Range<usize>) -> Bytes {
+    /// Encodes the command that pops from the source with this number, without blocking.
+    pub(super) fn encode_pop(&self, source: usize) -> Bytes {
+        self.encode_pop_from(&self.keys()[source..=source + usize::from(self.is_move())])
+    }
+
+    /// Encodes the same pop from a key that does not exist. It changes nothing, but the server
+    /// checks its arguments, and whether it accepts such a command now.
+    pub(super) fn encode_trial(&self) -> Bytes {
+        self.encode_pop_from(&[ABSENT; 2][..=usize::from(self.is_move())])
+    }
+
+    /// The name of the command lacks the `B`.
+    fn encode_pop_from(&self, keys: &[Bytes]) -> Bytes {
         let (mut args, mut rest) = (vec![self.args[0].slice(1..)], &self.args[self.keys.end..]);
         if matches!(self.form, Form::Pop(Blocking::BlmPop | Blocking::BzmPop)) {
-            args.push(keys.len().to_string().into());
+            args.push("1".into());
         } else {
             rest = &rest[..rest.len().saturating_sub(1)];
         }
-        args.extend(self.keys()[keys].iter().chain(rest).cloned());
+        args.extend(keys.iter().chain(rest).cloned());
         encode(&args)
+    }
+
+    /// Returns ids with which `XREADGROUP` takes no entry, but checks and creates its consumer.
+    pub(super) fn trial_ids(&self) -> Vec<Bytes> {
+        vec![LAST_ID; self.keys.len()]
     }
 
     /// Converts a reply to [`Self::encode_pop`] that is not null. Returns `None` for no element.
@@ -223,6 +276,11 @@ impl Blocked {
         args.extend(values);
         Some(args)
     }
+}
+
+fn option_len(name: &Bytes) -> Option<usize> {
+    let is_it = |it: &&(&str, usize)| name.eq_ignore_ascii_case(it.0.as_bytes());
+    PASSIVE_OPTIONS.iter().find(is_it).map(|(_, len)| *len)
 }
 
 fn text(value: &Value) -> Option<Bytes> {
@@ -270,120 +328,5 @@ fn milliseconds(text: Option<&str>) -> Result<Duration, Bytes> {
         )),
         Some(Err(_)) => Err(reply::error("ERR timeout is negative")),
         Some(Ok(ms)) => Ok(Duration::from_millis(ms)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use codis_core::command::Handling;
-    use codis_core::rng::SplitMix64;
-
-    use super::*;
-
-    fn parse(line: &str) -> Option<Result<Blocked, Bytes>> {
-        let args: Vec<Bytes> = line.split(' ').map(|it| it.to_owned().into()).collect();
-        let command = command::lookup(&args[0]).unwrap();
-        let form = match command.handling() {
-            Handling::Blocking(kind) => Form::Pop(kind),
-            _ => Form::Streams {
-                option: command::block_option(&args[..])?,
-            },
-        };
-        command
-            .takes(args.len())
-            .then(|| Blocked::parse(form, command, args))
-    }
-
-    fn valid(line: &str) -> Blocked {
-        parse(line).unwrap().unwrap()
-    }
-
-    fn request(line: &str) -> Bytes {
-        encode(&line.split(' ').collect::<Vec<_>>())
-    }
-
-    #[test]
-    fn a_command_has_a_form_that_does_not_block() {
-        for (line, keys, immediate) in [
-            ("BRPOP a b c 1.5", 1..2, "RPOP b"),
-            ("bzpopmin a 0", 0..1, "zpopmin a"),
-            ("BLMOVE a b LEFT RIGHT 0", 0..2, "LMOVE a b LEFT RIGHT"),
-            ("BRPOPLPUSH a b 0", 0..2, "RPOPLPUSH a b"),
-            (
-                "BLMPOP 0 3 a b c LEFT COUNT 2",
-                1..3,
-                "LMPOP 2 b c LEFT COUNT 2",
-            ),
-        ] {
-            assert_eq!(valid(line).encode_pop(keys), request(immediate));
-        }
-        let read = valid("XREAD BLOCK 5 COUNT 1 STREAMS a b c 1 2 3");
-        let immediate = read.streams(&read.options()).encode_for(&[0, 2]);
-        assert_eq!(immediate, request("XREAD COUNT 1 STREAMS a c 1 3"));
-        assert!(!read.needs_transaction() && !read.needs_polling());
-        assert!(valid("XREAD BLOCK 0 BLOCK 5 STREAMS a 1").needs_transaction());
-        assert!(valid("XREADGROUP GROUP g c BLOCK 5 CLAIM 9 STREAMS a >").needs_polling());
-        assert!(!valid("XREADGROUP GROUP claim c BLOCK 5 NOACK STREAMS a >").needs_polling());
-        assert_eq!(
-            valid("BRPOP a 1.5").timeout,
-            Some(Duration::from_millis(1500))
-        );
-        assert_eq!(valid("BRPOP a 1e18").timeout, None);
-        assert!(parse("BRPOP a -1").unwrap().is_err());
-        for timeout in ["1e-400", "1e400", "inf"] {
-            assert!(parse(&format!("BRPOP a {timeout}")).unwrap().is_err());
-        }
-        assert_eq!(valid("BRPOP a +0.0e5").timeout, None);
-        let twice = valid("XREADGROUP GROUP a c GROUP b GROUP BLOCK 0 STREAMS k >");
-        let once = valid("XREADGROUP GROUP b c BLOCK 0 STREAMS k >");
-        assert_eq!(twice.rivals(), once.rivals());
-    }
-
-    #[test]
-    fn popped_elements_return_to_where_they_were() {
-        for (line, reply, undo) in [
-            ("BRPOP k 0", "*2\r\n$1\r\nk\r\n$1\r\nv\r\n", "RPUSH k v"),
-            (
-                "BZPOPMIN k 0",
-                "*3\r\n$1\r\nk\r\n$1\r\nm\r\n,2.5\r\n",
-                "ZADD k NX 2.5 m",
-            ),
-            (
-                "BLMPOP 0 1 k LEFT COUNT 2",
-                "*2\r\n$1\r\nk\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n",
-                "LPUSH k b a",
-            ),
-        ] {
-            let words = valid(line).undo(&reply.into()).unwrap();
-            assert_eq!(encode(&words), request(undo));
-        }
-        assert_eq!(valid("BRPOPLPUSH a b 0").undo(&"$1\r\nv\r\n".into()), None);
-    }
-
-    #[test]
-    fn random_arguments_cause_no_panic() {
-        let names = "BLPOP BLMPOP BZMPOP BLMOVE BRPOPLPUSH BZPOPMAX XREAD XREADGROUP";
-        let words = "0 1 2 -1 nan $ > k BLOCK STREAMS GROUP LEFT COUNT";
-        let [names, words] = [names, words].map(|all| all.split(' ').collect::<Vec<_>>());
-        let (mut rng, mut parsed) = (SplitMix64::new(1), 0);
-        for _ in 0..20_000 {
-            let mut line = vec![*rng.pick(&names).unwrap()];
-            for _ in 0..rng.below(8) {
-                line.push(*rng.pick(&words).unwrap());
-            }
-            if let Some(Ok(blocked)) = parse(&line.join(" ")) {
-                parsed += 1;
-                assert!(blocked.tails().len() <= blocked.sources().len());
-                blocked.rivals();
-                blocked.needs_polling();
-                let (count, options) = (blocked.keys().len(), blocked.options());
-                if count > 0 && blocked.reads_streams() {
-                    assert_eq!(blocked.streams(&options).ids.len(), count);
-                } else if count > 0 {
-                    blocked.encode_pop(0..count);
-                }
-            }
-        }
-        assert!(parsed > 1000, "{parsed}");
     }
 }

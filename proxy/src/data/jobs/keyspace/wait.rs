@@ -15,18 +15,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::survey::masters;
 use super::{accepted, bad_reply, owners, parse, parse_number};
 use crate::data::backend::exclusive::{Exclusive, Share};
-use crate::data::backend::write_acks::MARKS;
-use crate::data::jobs::{Answer, Task, encode};
+use crate::data::jobs::{Answer, Task};
 use crate::data::reply::{self, Failure};
 use crate::route::BackendId;
 
-/// Reaches the append-only file, and not only the replicas.
-const MARK_FOR_AOF: &[&[&str]] = &[
-    &["MULTI"],
-    &["SET", "codis:tmp:wait", ""],
-    &["DEL", "codis:tmp:wait"],
-    &["EXEC"],
-];
 /// A master that has not answered this long after the timeout counts as having no replicas.
 const GRACE: Duration = Duration::from_secs(1);
 /// The pause between attempts to get a connection.
@@ -121,16 +113,15 @@ impl Wait {
     ) -> Result<Vec<i64>, Failure> {
         let mut connection = connect(task, master).await?;
         if self.has_written {
-            mark(&mut connection, self.wanted().count() > 1).await?;
+            let is_for_aof = self.wanted().count() > 1;
+            accepted(connection.mark(is_for_aof).await.map_err(lost))?;
         }
-        let mut args = self.args.clone();
+        let (timeout, wanted) = self.args[1..].split_last().ok_or_else(bad_reply)?;
         loop {
-            if let (Some(deadline), Some(last)) = (deadline, args.last_mut()) {
-                let left = deadline.saturating_duration_since(Instant::now());
-                *last = (left.as_millis() + 1).to_string().into();
-            }
-            connection.send(&encode(&args)).await.map_err(lost)?;
-            let counts = match parse(connection.reply().await.map_err(lost))? {
+            let left = deadline.map(|it| it.saturating_duration_since(Instant::now()));
+            let left = left.map(|it| (it.as_millis() + 1).to_string().into());
+            let reply = connection.wait(wanted, left.unwrap_or_else(|| timeout.clone()));
+            let counts = match parse(reply.await.map_err(lost))? {
                 Value::Integer(count) => Some(vec![count]),
                 other => other
                     .as_array()
@@ -144,21 +135,6 @@ impl Wait {
             }
         }
     }
-}
-
-/// Sends the first mark that the server accepts. One that is full or cannot save refuses the mark
-/// for the append-only file; it then confirms a later offset, which proves no less.
-async fn mark(connection: &mut Exclusive, is_for_aof: bool) -> Answer {
-    let mut last = None;
-    for words in MARK_FOR_AOF.iter().filter(|_| is_for_aof) {
-        last = Some(connection.call(words).await.map_err(lost)?);
-    }
-    for words in MARKS {
-        if last.as_ref().is_none_or(|reply| reply.starts_with(b"-")) {
-            last = Some(connection.call(&words).await.map_err(lost)?);
-        }
-    }
-    accepted(last.ok_or_else(bad_reply))
 }
 
 async fn connect(task: &Task, master: BackendId) -> Result<Exclusive, Failure> {

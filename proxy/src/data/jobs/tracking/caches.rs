@@ -1,4 +1,4 @@
-//! The tracking clients of one worker: their common memory limit, and changes of routes.
+//! The tracking clients of one worker: their common memory limit, and changes of routes and leases.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -6,13 +6,15 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use codis_core::guard::gaps::{CACHE_GRACE, Outage};
+use codis_core::time::Time;
 use tokio::task::AbortHandle;
 
 use super::Cache;
 use super::feed::Feed;
 use crate::data::backend::pool::Backends;
 use crate::data::stats::log_limit::LogLimit;
-use crate::route::{Route, Table};
+use crate::route::{BackendId, Route, Table};
 
 thread_local! {
     static CACHES: RefCell<Weak<Caches>> = const { RefCell::new(Weak::new()) };
@@ -28,7 +30,7 @@ pub(super) struct Caches {
     /// The estimated memory of all tracked keys.
     pub bytes: Cell<usize>,
     warnings: LogLimit,
-    _watcher: Background,
+    _watchers: [Background; 2],
 }
 
 /// Caches by the ids of their sessions.
@@ -51,7 +53,10 @@ impl Caches {
             feeds: RefCell::default(),
             bytes: Cell::new(0),
             warnings: LogLimit::default(),
-            _watcher: Background::spawn(watch(caches.clone(), backends.clone(), table)),
+            _watchers: [
+                Background::spawn(watch(caches.clone(), backends.clone(), table)),
+                Background::spawn(watch_leases(caches.clone())),
+            ],
         });
         CACHES.set(Rc::downgrade(&caches));
         caches
@@ -133,6 +138,34 @@ async fn watch(caches: Weak<Caches>, backends: Rc<Backends>, mut seen: Arc<Table
         }
         seen = table;
         backends.changed.notified().await;
+    }
+}
+
+/// Flushes all caches once when a lease stays missing: keys may be changing at another master.
+async fn watch_leases(caches: Weak<Caches>) {
+    // By master and expiry, since a lease can come and go between two checks. `None` once flushed.
+    let mut outages = BTreeMap::<(BackendId, Option<u64>), Option<Outage>>::new();
+    loop {
+        tokio::time::sleep(CACHE_GRACE / 2).await;
+        let Some(caches) = caches.upgrade() else {
+            return;
+        };
+        let backends = &caches.backends;
+        backends.local.tick();
+        let now = Time::from_millis(backends.local.now() / 1000);
+        let mut earlier = std::mem::take(&mut outages);
+        for (master, _) in backends.permits().filter(|(_, it)| !it.lease.lasts()) {
+            let key = (
+                master,
+                backends.table.borrow().lease(master).map(|it| it.expiry()),
+            );
+            let mut outage = earlier.remove(&key).unwrap_or(Some(Outage::default()));
+            let is_due = |it: &mut Outage| it.observe(now, true, CACHE_GRACE);
+            if outage.take_if(is_due).is_some() {
+                caches.members.flush();
+            }
+            outages.insert(key, outage);
+        }
     }
 }
 

@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use codis_core::command::Access;
+use codis_core::guard::cursor::Process;
 use codis_core::slot::SlotId;
 
-use super::Remote;
-use crate::data::backend::scripts;
-use crate::data::jobs::{Order, Task, elements, encode};
+use super::{Need, Remote, code};
+use crate::data::jobs::keyspace::members::Scan;
+use crate::data::jobs::{Binding, Order, Task, To, elements, encode};
+use crate::data::reply::Failure;
+use crate::route::BackendId;
 
 /// Stands for a reply that is missing in that of `EXEC`.
 pub(super) const BAD_REPLY: Bytes = Bytes::from_static(b"-ERR handle response, bad EXEC resp\r\n");
@@ -26,9 +29,40 @@ pub(super) struct Piece {
 #[derive(Debug)]
 pub(super) struct Block {
     pub pieces: Vec<Piece>,
-    /// What is sent between `MULTI` and `EXEC`, each with the index of its piece. The others are
-    /// `SELECT`s, the last of which restores the database of the connection.
+    /// What is sent for them, each with the index of its piece. The others are `SELECT`s, the last
+    /// of which restores the database of the connection.
     commands: Vec<(Option<usize>, Bytes)>,
+}
+
+/// A block as a request for one server process.
+#[derive(Debug)]
+pub(super) struct Prepared {
+    pub order: Order,
+    pub preamble: Preamble,
+}
+
+/// What is needed to read the reply to a [`Prepared`] block.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Preamble {
+    /// The number of scripts that it loads first.
+    loads: usize,
+    /// The process whose cursors it uses.
+    process: Option<Process>,
+}
+
+/// The reply to `EXEC`.
+#[derive(Debug)]
+pub(super) struct Ran {
+    pub reply: Bytes,
+    pub preamble: Preamble,
+}
+
+impl Prepared {
+    /// Runs it on a shared connection.
+    pub async fn submit(self, task: &Task) -> Result<Ran, Failure> {
+        let (preamble, reply) = (self.preamble, task.submit(self.order).await?);
+        Ok(Ran { reply, preamble })
+    }
 }
 
 impl Block {
@@ -69,41 +103,66 @@ impl Block {
         }
     }
 
-    /// Returns its slots and the `watched` ones.
-    pub fn slots(&self, watched: &[SlotId]) -> Vec<SlotId> {
+    /// Returns its slots and the `watched` ones, or `home` if there are none.
+    pub fn slots(&self, watched: &[SlotId], home: SlotId) -> Vec<SlotId> {
         let own = self.pieces.iter().flat_map(|piece| &piece.command.slots);
-        let all: BTreeSet<SlotId> = own.chain(watched).copied().collect();
+        let mut all: BTreeSet<SlotId> = own.chain(watched).copied().collect();
+        all.extend(all.is_empty().then_some(home));
         all.into_iter().collect()
     }
 
-    /// Returns the request. It first loads the scripts that it calls: after `NOSCRIPT` it could not
-    /// be repeated, since its other commands have run.
-    pub fn order(&self, task: &Task, watched: &[SlotId], home: SlotId) -> Order {
-        let mut slots = self.slots(watched);
-        if slots.is_empty() {
-            slots.push(home);
+    /// Returns the request for the master of `slots`, once that is known to meet all needs.
+    pub async fn prepare(&self, task: &Task, slots: &[SlotId]) -> Result<Prepared, Failure> {
+        self.prepare_at(task, slots, None).await
+    }
+
+    /// Like [`Block::prepare`]. If there is a `server`, the checks go there, past any hold.
+    pub async fn prepare_at(
+        &self,
+        task: &Task,
+        slots: &[SlotId],
+        server: Option<BackendId>,
+    ) -> Result<Prepared, Failure> {
+        let to = || server.map_or_else(|| To::master(slots), To::Server);
+        let needs = || self.pieces.iter().filter_map(|it| it.command.need.as_ref());
+        let binding = Binding::default();
+        let mut process = None;
+        if needs().any(|need| matches!(need, Need::Cursor(_))) {
+            process = Some(Box::pin(task.process(&to(), &binding)).await?);
         }
-        let commands: Vec<Bytes> = self.commands.iter().map(|it| it.1.clone()).collect();
-        let mut order = Order::transaction(slots, self.access(), &commands);
-        let known = &task.router.local.shared.scripts;
-        let called = commands
-            .iter()
-            .filter_map(|raw| scripts::called_script(raw));
-        let texts: BTreeMap<_, _> = called.filter_map(|name| known.find(name)).collect();
-        if !texts.is_empty() {
-            let mut raw: Vec<u8> = texts.values().flat_map(|it| scripts::load(it)).collect();
-            raw.extend_from_slice(&order.raw);
-            order.raw = raw.into();
-            order.leading += texts.len();
-        }
-        order
+        let called = needs().filter_map(|need| match need {
+            Need::Code(code) => Some(code),
+            Need::Cursor(_) => None,
+        });
+        let mut commands = code::provide(task, to, called.collect(), &binding).await?;
+        let loads = commands.len();
+        commands.extend(self.commands.iter().map(|(index, raw)| {
+            let need = index.and_then(|it| self.pieces[it].command.need.as_ref());
+            match (need, process) {
+                (Some(Need::Cursor(scan)), Some(process)) => scan.encode(process),
+                _ => raw.clone(),
+            }
+        }));
+        let mut order = Order::transaction(slots.to_vec(), self.access(), &commands);
+        order.binding = binding.is_bound().then_some(binding);
+        let preamble = Preamble { loads, process };
+        Ok(Prepared { order, preamble })
     }
 
     /// Returns the reply of each piece, or `None` if the transaction has not run.
-    pub fn elements(&self, reply: &Bytes) -> Option<Vec<(&Piece, Bytes)>> {
-        let replies = self.commands.iter().zip(elements(reply)?);
-        let of_piece =
-            |((index, _), reply): (&(Option<usize>, _), _)| Some((&self.pieces[(*index)?], reply));
+    pub fn elements(&self, ran: &Ran) -> Option<Vec<(&Piece, Bytes)>> {
+        let Preamble { loads, process } = ran.preamble;
+        let replies = elements(&ran.reply)?.into_iter().skip(loads);
+        let of_piece = |((index, _), reply): (&(Option<usize>, _), _)| {
+            let piece = &self.pieces[(*index)?];
+            Some(match (&piece.command.need, process) {
+                (Some(Need::Cursor(_)), Some(process)) => {
+                    (piece, Scan::page(process, reply).unwrap_or_else(|it| it.0))
+                }
+                _ => (piece, reply),
+            })
+        };
+        let replies = self.commands.iter().zip(replies);
         Some(replies.filter_map(of_piece).collect())
     }
 }

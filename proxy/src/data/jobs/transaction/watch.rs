@@ -11,12 +11,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use codis_core::command::Access;
+use codis_core::guard::Effect;
 use codis_core::slot::SlotId;
 
-use super::block::Block;
-use crate::data::backend::exclusive::{Exclusive, InFlight};
+use super::block::{Block, Preamble, Prepared, Ran};
+use crate::data::backend::exclusive::{Exclusive, InFlight, Ticket};
 use crate::data::backend::retry;
-use crate::data::jobs::{Answer, Order, Task};
+use crate::data::jobs::keyspace::members::Scan;
+use crate::data::jobs::{Answer, Binding, Order, Task, rebinding};
 use crate::data::reply::{self, Failure};
 use crate::route::{Hold, Table};
 
@@ -50,47 +52,27 @@ struct Active {
 
 /// Counts the slots of a client's first `WATCH` as in flight, until it is dropped or expires.
 #[derive(Debug)]
-struct Grace {
-    slots: Rc<[SlotId]>,
-    in_flight: Rc<RefCell<Option<InFlight>>>,
-}
+struct Grace(Rc<RefCell<Option<InFlight>>>);
 
 impl Grace {
-    /// The slots must be open.
-    fn begin(task: &Task, slots: Rc<[SlotId]>) -> Self {
-        let in_flight = task.backends().in_flight(slots.clone());
-        let in_flight = Rc::new(RefCell::new(Some(in_flight)));
+    fn begin(ticket: &Ticket) -> Self {
+        let in_flight = Rc::new(RefCell::new(Some(ticket.extend())));
         let expires = Rc::downgrade(&in_flight);
         tokio::task::spawn_local(async move {
             tokio::time::sleep(GRACE).await;
             drop(expires.upgrade().map(|in_flight| in_flight.take()));
         });
-        Self { slots, in_flight }
+        Self(in_flight)
     }
 
     /// Returns true if a hold of this slot is waiting for the watch.
     fn delays(&self, table: &Table, slot: SlotId) -> bool {
-        table.route(slot).hold == Hold::Held
-            && self.slots.contains(&slot)
-            && self.in_flight.borrow().is_some()
+        let in_flight = self.0.borrow();
+        table.route(slot).hold == Hold::Held && in_flight.as_ref().is_some_and(|it| it.covers(slot))
     }
 }
 
 impl Active {
-    /// Returns true if a request for `slots` may be sent although some of them are held.
-    fn may_finish(&self, task: &Task, slots: &[SlotId], access: Access) -> bool {
-        let (table, master) = (task.table(), self.connection.backend());
-        let passes = |slot: &SlotId| {
-            table.route(*slot).hold == Hold::Open || self.grace.delays(&table, *slot)
-        };
-        slots.iter().all(passes)
-            && table.common_master(slots) == Some(master)
-            && task.check_pins().is_ok()
-            && task
-                .backends()
-                .is_ready(master, access, (task.db, task.lane))
-    }
-
     /// Returns true if the server has seen every change of the keys.
     fn is_intact(&self, task: &Task) -> bool {
         let table = task.table();
@@ -106,33 +88,32 @@ impl Active {
             && self.connection.is_quiet()
     }
 
-    /// Waits until a request for `slots` and the watched ones may be sent. Returns false if the
-    /// watch is broken.
-    async fn prepare(
+    /// Admits a request for `slots` and the watched ones. Returns `None` if the watch is broken.
+    async fn admit(
         &mut self,
         task: &Task,
         slots: &[SlotId],
-        access: Access,
-    ) -> Result<bool, Failure> {
+        effect: Effect,
+    ) -> Result<Option<Ticket>, Failure> {
         if !self.is_intact(task) {
-            return Ok(false);
+            return Ok(None);
         }
-        let all: Vec<SlotId> = self.arrivals.keys().chain(slots).copied().collect();
+        let all: Rc<[SlotId]> = self.arrivals.keys().chain(slots).copied().collect();
         let master = self.connection.backend();
         let watched = &all[..self.arrivals.len()];
         let adapted = self.connection.adapt(task.db, task.lane.protocol);
         if task.unless_cut(master, watched, adapted).await.is_err() {
-            return Ok(false);
+            return Ok(None);
         }
-        let ready = if self.may_finish(task, &all, access) {
-            Ok(master)
-        } else {
-            task.master(&all, access).await
+        let passed = task.try_admit(&all, effect, self.grace.0.borrow().as_ref());
+        let ticket = match passed {
+            Ok(Some(ticket)) => Ok(ticket),
+            Ok(None) | Err(_) => task.admit(&all, effect).await,
         };
         if !self.is_intact(task) {
-            return Ok(false);
+            return Ok(None);
         }
-        ready.map(|_| true)
+        ticket.map(Some)
     }
 }
 
@@ -166,46 +147,81 @@ impl Watch {
 
     /// Runs a read for a slot whose hold is waiting for this watch.
     pub async fn read(&self, task: &Task, slot: SlotId, raw: Bytes) -> Answer {
+        match self.try_read(task, slot, raw.clone()).await {
+            Some(reply) => Ok(reply),
+            None => task.send(slot, Access::ReadMaster, raw).await,
+        }
+    }
+
+    /// Like [`Watch::read`], for a page of a key's members.
+    pub async fn scan(&self, task: Task, slot: SlotId, scan: Scan) -> Answer {
+        if let Some(master) = task.table().route(slot).master
+            && let Ok(process) = task.process(&master.into(), &Binding::default()).await
+            && let Some(reply) = self.try_read(&task, slot, scan.encode(process)).await
+        {
+            return Scan::page(process, reply);
+        }
+        scan.run(task, slot).await
+    }
+
+    /// Runs a read on the watch's connection. Returns `None` if the watch is broken.
+    async fn try_read(&self, task: &Task, slot: SlotId, raw: Bytes) -> Option<Bytes> {
         let order = Order::new(slot, Access::ReadMaster, raw);
         let mut state = self.0.take();
         let mut reply = None;
         if let State::Active(active) = &mut state {
-            let slots = Rc::from([slot]);
-            if active.prepare(task, &slots, order.access).await == Ok(true) {
-                let connection = &mut active.connection;
-                reply = task.submit_on(connection, &slots, order.clone()).await.ok();
+            if let Ok(Some(ticket)) = active.admit(task, &[slot], Effect::Read).await {
+                let answer = task.submit_on(&mut active.connection, ticket, order);
+                reply = answer.await.ok();
             }
             if reply.is_none() {
                 state = State::Conflict;
             }
         }
         self.0.replace(state);
-        match reply {
-            Some(reply) => Ok(reply),
-            None => task.submit(order).await,
-        }
+        reply
     }
 
     /// Runs a transaction unless a watched key may have changed, and returns the reply to `EXEC`.
-    pub(super) async fn commit(&self, task: &Task, block: &Block) -> Answer {
+    pub(super) async fn commit(&self, task: &Task, block: &Block) -> Result<Ran, Failure> {
+        let conflict = || Ran {
+            reply: task.null_array(),
+            preamble: Preamble::default(),
+        };
         let mut active = match self.0.take() {
             State::Active(active) => active,
-            State::Empty | State::Conflict => return Ok(task.null_array()),
+            State::Empty | State::Conflict => return Ok(conflict()),
             State::Failed(Failure(cause, _)) => return Err(Failure::refused(cause)),
         };
         let watched: Vec<SlotId> = active.arrivals.keys().copied().collect();
-        let slots: Rc<[SlotId]> = block.slots(&watched).into();
-        if !active.prepare(task, &slots, block.access()).await? {
-            return Ok(task.null_array());
-        }
-        let order = block.order(task, &watched, SlotId::default());
-        let reply = task
-            .submit_on(&mut active.connection, &slots, order)
-            .await?;
+        let slots = block.slots(&watched, SlotId::default());
+        // If the watch is intact afterwards, its own process has answered the checks.
+        let is_awaited = |slot: &SlotId| active.grace.delays(&task.table(), *slot);
+        let server = || {
+            watched
+                .iter()
+                .any(is_awaited)
+                .then(|| active.connection.backend())
+        };
+        let prepared = rebinding(async || block.prepare_at(task, &slots, server()).await).await;
+        let Prepared { order, preamble } = match prepared {
+            Err(_) if !active.is_intact(task) => return Ok(conflict()),
+            prepared => prepared?,
+        };
+        let is_read = order.effect == Effect::Read;
+        let Some(ticket) = active.admit(task, &slots, order.effect).await? else {
+            return Ok(conflict());
+        };
+        let reply = match task.submit_on(&mut active.connection, ticket, order).await {
+            Err(_) if is_read => return Ok(conflict()),
+            answer => answer?,
+        };
         active.connection.release();
         let cause = reply.strip_prefix(reply::ABORTED.as_bytes());
-        let is_demoted = cause.is_some_and(|it| retry::is_not_executed(&[b"-", it].concat()));
-        Ok(if is_demoted { task.null_array() } else { reply })
+        if cause.is_some_and(|it| retry::is_not_executed(&[b"-", it].concat())) {
+            return Ok(conflict());
+        }
+        Ok(Ran { reply, preamble })
     }
 }
 
@@ -223,27 +239,28 @@ async fn watch(
     slots: Rc<[SlotId]>,
     raw: Bytes,
 ) -> Result<State, Failure> {
-    let access = Access::ReadMaster;
-    let mut active = match active {
-        Some(mut active) => {
-            if !active.prepare(task, &slots, access).await? {
-                return Ok(State::Conflict);
-            }
-            active
+    let (mut active, ticket) = match active {
+        Some(mut active) => match active.admit(task, &slots, Effect::Inspect).await? {
+            Some(ticket) => (active, ticket),
+            None => return Ok(State::Conflict),
+        },
+        None => {
+            let (connection, ticket) = task.exclusive(&slots).await?;
+            let active = Active {
+                connection,
+                arrivals: BTreeMap::new(),
+                pins: BTreeMap::new(),
+                grace: Grace::begin(&ticket),
+            };
+            (Box::new(active), ticket)
         }
-        None => Box::new(Active {
-            connection: task.exclusive(&slots, access).await?,
-            arrivals: BTreeMap::new(),
-            pins: BTreeMap::new(),
-            grace: Grace::begin(task, slots.clone()),
-        }),
     };
     let table = task.table();
     let arrival = |slot: &SlotId| (*slot, table.route(*slot).wire.arrival);
     active.arrivals.extend(slots.iter().map(arrival));
     active.pins.insert(task.db, table.pins.slot(task.db));
-    let order = Order::new(slots.to_vec(), access, raw);
-    match task.submit_on(&mut active.connection, &slots, order).await {
+    let order = Order::new(slots.to_vec(), Access::ReadMaster, raw);
+    match task.submit_on(&mut active.connection, ticket, order).await {
         Ok(reply) if reply == reply::OK => Ok(State::Active(active)),
         Ok(error) if !retry::is_not_executed(&error) => {
             Err(Failure(error, reply::Outcome::Answered))

@@ -2,16 +2,18 @@
 
 use bytes::Bytes;
 use codis_core::command::Channels;
+use codis_core::guard::gaps::Ending;
 use codis_core::topology::PROMOTED_CHANNEL;
 
 use super::pipeline::{Pipeline, Purpose};
-use super::{Change, Commands, Effect, Link, LinkId, Links, RETRY, Role, State};
+use super::{Change, Commands, Effect, Link, LinkId, Links, RETRY, Role, State, time};
 use crate::data::backend::retry;
 use crate::data::shared::pubsub::message::{Frame, Message};
 use crate::data::shared::pubsub::names::{self, Notification};
 use crate::route::Table;
 
 pub(super) const UNANNOUNCED: &str = "the proxy was not subscribed at its promotion";
+pub(super) const LATE: &str = "it had slots before the proxy was subscribed there";
 const RECONNECTED: &str = "the connection was lost";
 /// The messages of a promoted replica that may wait until the proxy adopts it.
 const KEPT_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -67,9 +69,9 @@ impl Links {
         if link.role == Role::Master {
             if !is_master {
                 // It would repeat the messages of another server.
-                return self.lost(now, id);
+                return self.lost(now, id, Ending::Broken);
             }
-            let gap = link.gap.take();
+            let gap = link.gap.take().filter(|_| !link.share.owned.is_empty());
             let gap = gap.map(|reason| Effect::Gap(link.address.clone(), reason));
             self.effects.extend(gap);
         }
@@ -81,14 +83,21 @@ impl Links {
     }
 
     /// Handles the end of a connection, or a failed attempt to open one.
-    pub fn lost(&mut self, now: u64, id: LinkId) {
-        if let Some(mut link) = self.remove(id).filter(|it| it.role != Role::Retiring) {
+    pub fn lost(&mut self, now: u64, id: LinkId, ending: Ending) {
+        let Some(mut link) = self.remove(id) else {
+            return;
+        };
+        if link.state == State::Up {
+            link.ending = ending;
+        }
+        if link.role == Role::Retiring {
+            self.effects.extend(link.gap_at_end());
+        } else {
             if matches!(link.role, Role::Successor { .. }) {
                 link.role = Role::Master;
             }
-            if !matches!(link.state, State::Down { .. }) {
-                link.state = State::Down { since: Some(now) };
-            }
+            link.state = State::Down;
+            link.outage.begin(time(now));
             (link.pinged, link.ponged, link.kept) = (0, 0, None);
             link.gap = link.gap.or(Some(RECONNECTED));
             link.changes.clear();
@@ -107,13 +116,17 @@ impl Links {
                 break;
             };
             (link.active_at, link.is_silent) = (now, false);
-            let is_intact = match frame {
-                Frame::Reply(error) => self.answered(now, id, error),
-                Frame::Message(message) => self.take(id, message),
+            link.outage.end();
+            let ending = match frame {
+                Frame::Reply(error) => (!self.answered(now, id, error)).then_some(Ending::Broken),
+                Frame::Message(message) => (!self.take(id, message)).then_some(Ending::Drained),
             };
-            if !is_intact {
-                return self.lost(now, id);
+            if let Some(ending) = ending {
+                return self.lost(now, id, ending);
             }
+        }
+        if let Some(link) = self.all.get_mut(&id).filter(|it| it.owes_answer()) {
+            link.outage.begin(time(now));
         }
         self.settle(now);
     }
@@ -129,6 +142,17 @@ impl Links {
                 link.pong(number);
                 // A retiring link ends here, and a confirmation precedes later messages.
                 self.settle(now);
+            }
+            (Some(Purpose::Change(number, change @ Change::Subscribe(_))), None) => {
+                let is_confirmed = self.changes.front().is_none_or(|it| it.0 > number);
+                let is_delivered =
+                    !matches!(link.role, Role::Candidate { .. }) || link.kept.is_some();
+                if is_confirmed
+                    && is_delivered
+                    && std::mem::replace(&mut link.refused, number) != number
+                {
+                    self.effects.push_back(Effect::Refused(change));
+                }
             }
             (Some(Purpose::Opening | Purpose::Change(..)), None) => {}
             (Some(Purpose::Opening), Some(error)) => {

@@ -231,14 +231,51 @@ fn an_old_master_is_not_read_beyond_the_replicated_marker() {
 }
 
 #[test]
-fn a_frozen_master_delays_its_successor_briefly() {
+fn a_master_that_is_replaced_while_silent_is_a_gap() {
     let mut world = World::with_candidate();
     world.publish("b", PROMOTED_CHANNEL, "");
     world.fill(slot(0, 1, "b", 2));
     world.publish("b", "c", "1");
     assert_eq!(world.seen(), "");
-    world.pass(SWITCH_MAX);
-    assert_eq!(world.seen(), "1");
+    world.pass(SILENCE_MAX);
+    assert_eq!(world.seen(), "gap 1");
+}
+
+#[test]
+fn a_failover_is_a_gap_unless_the_server_has_closed_the_link() {
+    for (ending, seen) in [(Ending::Closed, "1"), (Ending::Broken, "gap 1")] {
+        let mut world = World::with_candidate();
+        world.links.lost(0, world.id("a"), ending);
+        world.links.lost(0, world.id("a"), Ending::Broken);
+        world.publish("b", PROMOTED_CHANNEL, "");
+        world.publish("b", "c", "1");
+        world.fill(slot(0, 1, "b", 2));
+        assert_eq!(world.seen(), seen);
+    }
+}
+
+#[test]
+fn a_silent_link_is_a_gap_after_the_hold() {
+    let mut world = World::new();
+    let id = world.id("a");
+    world.change(Change::Unsubscribe([].into()));
+    world.pass(SILENCE_MAX);
+    assert_eq!(world.seen(), "done");
+    world.pass(HOLD - SILENCE_MAX);
+    assert_eq!(world.seen(), "gap");
+    assert_ne!(world.id("a"), id, "it reconnects");
+}
+
+#[test]
+fn a_subscription_that_a_master_begins_after_its_confirmation_is_closed() {
+    let mut world = World::new();
+    world.change(Change::Subscribe(7));
+    world.pass(SILENCE_MAX);
+    world.pong("a");
+    assert_eq!(world.seen(), "done close 7");
+    world.fill(slot(1, 2, "b", 1));
+    world.open("b", true);
+    assert_eq!(world.seen(), "gap");
 }
 
 #[test]
@@ -254,15 +291,16 @@ fn a_promotion_without_its_marker_is_a_gap() {
 }
 
 #[test]
-fn a_lost_link_is_a_gap_after_the_hold_and_when_it_returns() {
+fn a_lost_link_is_a_gap_after_each_hold_and_when_it_returns() {
     let mut world = World::new();
-    world.links.lost(0, world.id("a"));
+    world.links.lost(0, world.id("a"), Ending::Closed);
     world.change(Change::Subscribe(1));
     assert_eq!(world.seen(), "done");
-    world.pass(HOLD);
-    world.links.lost(HOLD, world.id("a"));
-    assert_eq!(world.links.poll_timeout(HOLD), None);
-    assert_eq!(world.seen(), "gap");
+    for _ in 0..2 {
+        world.pass(HOLD);
+        world.links.lost(world.now, world.id("a"), Ending::Broken);
+        assert_eq!(world.seen(), "gap");
+    }
     world.open("a", true);
     assert_eq!(world.seen(), "gap");
 }

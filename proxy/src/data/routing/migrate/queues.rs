@@ -286,11 +286,8 @@ impl Router {
         }
     }
 
-    /// A server has run the request. A write may have to wait for its replicas.
+    /// A server has run the request. Its reply may have to wait for replicas.
     fn end_at(self: &Rc<Self>, job: &Rc<Job>, server: BackendId, reply: Bytes) {
-        if !self.backends.confirms_writes(server) {
-            return self.end(job, reply, Outcome::Answered);
-        }
         if let Some(request) = self.detach(job) {
             self.queues.borrow_mut().leave(&request);
             self.backends.confirm(server, request, reply);

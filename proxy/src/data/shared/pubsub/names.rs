@@ -12,6 +12,8 @@ use crate::data::reply;
 pub(crate) const ASK: &str = "codis:pubsub:ask";
 /// A proxy receives answers on this channel, followed by its id.
 pub(crate) const ANSWER: &str = "codis:pubsub:answer:";
+/// Nothing is published here: its subscribers only notice the end of their connection.
+pub(crate) const WITNESS: &str = "codis:pubsub:witness";
 /// The dashboard publishes `gained 12,13` here, at a target whose copy of these slots is complete,
 /// and `lost 12,13` before it deletes their old keys.
 pub(crate) const SLOTS: &str = "codis-transfer:slots";
