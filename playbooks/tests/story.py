@@ -73,6 +73,14 @@ def write():
         raise Failed("the other proxy does not have the key")
 
 
+def read_leases():
+    """new proxies need a lease for reads; one gets an older file, which later runs must keep"""
+    for host in ("codis04", "codis05"):
+        ssh(host, "grep -x 'ha_read_lease = true' /etc/codis/proxy.toml")
+    ssh("codis04", "sed -i /^ha_read_lease/d /etc/codis/proxy.toml && sync && systemctl restart codis-proxy")
+    wait_until("the proxy is back", lambda: Connection(PROXIES[0]).call("GET", "story") == "kept")
+
+
 def cut_power():
     """the power of a master, a sentinel and a proxy is cut at once"""
     before = masters()
@@ -198,10 +206,10 @@ def check_modes():
         raise Failed("a check installed a package")
 
 
-SHORT = [install, write, cut_power, restore_power, again]
+SHORT = [install, write, read_leases, cut_power, restore_power, again]
 WHOLE = [
-    check_bare, install, again, open_ports, write, cut_power, again_without_hosts, restore_power, again,
-    upgrade, drill, replace_host, again_after_upgrade, save_and_restore,
+    check_bare, install, again, open_ports, write, read_leases, cut_power, again_without_hosts, restore_power,
+    again, upgrade, drill, replace_host, again_after_upgrade, save_and_restore,
     check_modes, add_group,
 ]
 

@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::programs::Programs;
+use codis_core::guard::Reads;
 use codis_core::write_ack::WriteAck;
 
 use crate::conf::files;
@@ -39,8 +40,9 @@ pub struct Settings {
     pub has_spare: bool,
     /// `proxy_write_ack` of the product.
     pub write_ack: WriteAck,
-    /// `ha_read_lease` of the proxies.
-    pub has_read_lease: bool,
+    /// `ha_read_lease` and `proxy_read_ack` of the proxies. A release without these keys ignores
+    /// them with a warning.
+    pub reads: Reads,
     /// `proxy_allow_flush` of the proxies.
     pub allows_flush: bool,
     /// Whether a new product gets the pinned databases 1 to 15.
@@ -57,7 +59,7 @@ impl Default for Settings {
             leader_lease: Duration::from_secs(10),
             has_spare: false,
             write_ack: WriteAck::default(),
-            has_read_lease: false,
+            reads: Reads::Leased,
             allows_flush: false,
             pins_databases: false,
             uses_server_start: false,
@@ -202,9 +204,11 @@ impl Planner {
             let cache = self.data_dir(member).join("proxy.routes");
             spec = spec.set("ha_cache", cache.display());
         }
-        if self.settings.has_read_lease {
-            spec = spec.set_flag("ha_read_lease", true);
-        }
+        spec = match self.settings.reads {
+            Reads::Unleased => spec.set_flag("ha_read_lease", false),
+            Reads::Leased => spec.set_flag("ha_read_lease", true),
+            Reads::Confirmed => spec.set_flag("proxy_read_ack", true),
+        };
         if self.settings.allows_flush {
             spec = spec.set_flag("proxy_allow_flush", true);
         }
@@ -244,6 +248,20 @@ impl Planner {
 mod tests {
     use super::*;
     use crate::layout::Net;
+
+    #[test]
+    fn reads_need_a_lease_by_default() {
+        let state = tempfile::tempdir().unwrap();
+        let (layout, programs) = (
+            Layout::six_hosts(Net::STANDARD),
+            Programs::in_dir("/nowhere"),
+        );
+        let proxy = layout.proxies().next().unwrap().clone();
+        let planner = Planner::new(layout, programs, state.path().into(), Settings::default());
+        planner.plan(&proxy).unwrap();
+        let text = fs::read_to_string(planner.dir(&proxy).join("proxy.toml")).unwrap();
+        assert!(text.lines().any(|line| line == "ha_read_lease = true"));
+    }
 
     #[test]
     fn a_server_keeps_what_it_rewrote_and_a_proxy_does_not() {

@@ -10,6 +10,16 @@
   diff: false
   when: codis_proxy_acl_file | length > 0
 
+# Reads that need a lease fail without a majority of the sentinels, so an upgrade must not turn that on.
+- name: Check whether the proxy has been set up without read leases
+  ansible.builtin.shell: |
+    ! grep -qs '^ha_read_lease *= *true' /etc/codis/proxy.toml &&
+      { grep -qs '^# Written by the playbook' /etc/codis/proxy.toml || systemctl is-enabled --quiet codis-proxy; }
+  register: proxy_reads_unleased
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
 - name: Write the settings
   ansible.builtin.template:
     src: proxy.toml.j2
