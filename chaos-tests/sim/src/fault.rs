@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use codis_sentinel_proto::{Command, Effect, PingReply};
 
+use crate::net::Host;
 use crate::plan::{Blow, Refusal};
 
 pub use draw::{draw, one_master_each};
@@ -173,6 +174,8 @@ pub enum Hosts {
     Mask(u64),
     /// The current master of a group.
     Master(usize),
+    /// The current master of a group, and another host.
+    MasterAnd(usize, Host),
 }
 
 /// Which server.

@@ -168,7 +168,8 @@ impl Keyspace {
     }
 }
 
-fn raise(versions: &mut BTreeMap<Key, u64>, key: Key, value: u64) {
+/// Records a version of a key, if it is the newest.
+pub fn raise(versions: &mut BTreeMap<Key, u64>, key: Key, value: u64) {
     let newest = versions.entry(key).or_default();
     *newest = value.max(*newest);
 }

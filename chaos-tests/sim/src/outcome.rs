@@ -98,6 +98,16 @@ pub struct Stats {
     pub large_losses: u64,
     /// Times that an operator deleted keys from a group that had swept them before.
     pub leftovers: u64,
+    /// Jobs that consumers received.
+    pub jobs: u64,
+    /// Messages that subscribers received.
+    pub received: u64,
+    /// Transactions that called a script whose text their proxy lacked.
+    pub checked_calls: u64,
+    /// Scans that were completed.
+    pub scans: u64,
+    /// The longest time that subscribers lacked a message and stayed connected.
+    pub gap_max: Duration,
     /// From the end of the faults to agreement, at most.
     pub settle_max: Duration,
     /// How long the run took on its own clock.
@@ -156,14 +166,20 @@ impl Stats {
         self.small_losses += other.small_losses;
         self.large_losses += other.large_losses;
         self.leftovers += other.leftovers;
+        self.jobs += other.jobs;
+        self.received += other.received;
+        self.checked_calls += other.checked_calls;
+        self.scans += other.scans;
+        self.gap_max = self.gap_max.max(other.gap_max);
         self.last.extend_from_slice(&other.last);
         self.settle_max = self.settle_max.max(other.settle_max);
         self.virtual_time += other.virtual_time;
     }
 
-    /// Returns the figures as headers and cells, in three tables: for all runs, for those with
-    /// undisturbed failovers, and for those with clients. A table that does not apply is empty.
-    pub fn tables(&self) -> [Vec<(&'static str, String)>; 3] {
+    /// Returns the figures as headers and cells, in four tables: for all runs, and for those with
+    /// undisturbed failovers, with clients, and with applications. A table that does not apply is
+    /// empty.
+    pub fn tables(&self) -> [Vec<(&'static str, String)>; 4] {
         let all = vec![
             ("faults", self.faults.to_string()),
             ("crashes", self.crashes.to_string()),
@@ -177,7 +193,18 @@ impl Stats {
         ];
         let timed = (!self.last.is_empty()).then(|| self.undisturbed());
         let served = (self.requests > 0).then(|| self.served());
-        [all, timed.unwrap_or_default(), served.unwrap_or_default()]
+        let apps = (self.jobs > 0).then(|| self.apps());
+        [Some(all), timed, served, apps].map(Option::unwrap_or_default)
+    }
+
+    fn apps(&self) -> Vec<(&'static str, String)> {
+        vec![
+            ("jobs", self.jobs.to_string()),
+            ("received", self.received.to_string()),
+            ("checked calls", self.checked_calls.to_string()),
+            ("scans", self.scans.to_string()),
+            ("gap max", millis(self.gap_max)),
+        ]
     }
 
     fn served(&self) -> Vec<(&'static str, String)> {

@@ -6,6 +6,7 @@ mod product;
 use std::ops::Range;
 use std::time::Duration;
 
+use codis_core::guard::Reads;
 use codis_core::paths::monitor_name;
 use codis_sentinel_proto::settings::WriteCheck;
 use codis_topom::mover::Limits;
@@ -52,8 +53,8 @@ pub struct Plan {
     pub limits: Limits,
     /// `master-wait-milliseconds` of all groups; zero is off.
     pub master_wait: Duration,
-    /// `ha_read_lease`.
-    pub reads_need_lease: bool,
+    /// `ha_read_lease` and `proxy_read_ack`.
+    pub reads: Reads,
     /// The site of each process but the store: the physical host that it shares with others.
     pub sites: Vec<usize>,
     /// The site that does not return with the others when the faults end.
@@ -192,7 +193,7 @@ impl Plan {
                 slots_of_pair: 1,
             },
             master_wait: Duration::ZERO,
-            reads_need_lease: false,
+            reads: Reads::Unleased,
             sites: Vec::new(),
             gone: None,
             wishes: Vec::new(),
@@ -361,6 +362,11 @@ impl Plan {
     /// Whether `proxy_write_ack` is `sync`.
     pub fn has_sets(&self) -> bool {
         self.profile.parts() == Parts::InSync
+    }
+
+    /// Whether applications share keys, and use queues, scripts, scans, pub/sub and caches.
+    pub const fn has_apps(&self) -> bool {
+        matches!(self.profile, Profile::Apps | Profile::Confirmed)
     }
 
     /// Whether a proxy is one of Codis 3.2.

@@ -93,6 +93,11 @@ pub enum Profile {
     Outage,
     /// With an in-sync set: sentinels crash and stall, their disks fail, and messages are lost.
     Quorum,
+    /// With an in-sync set: applications use queues, scripts, scans, pub/sub and caches, while
+    /// proxies are cut off with a master or from it.
+    Apps,
+    /// The same with `proxy_read_ack`.
+    Confirmed,
 }
 
 impl Profile {
@@ -184,6 +189,7 @@ impl Profile {
             Self::Behind | Self::Members => weights::BEHIND,
             Self::Power | Self::Outage => weights::POWER,
             Self::Quorum => weights::QUORUM,
+            Self::Apps | Self::Confirmed => weights::APPS,
         }
     }
 }
@@ -263,6 +269,8 @@ impl Parts {
                 Profile::Members,
                 Profile::Outage,
                 Profile::Quorum,
+                Profile::Apps,
+                Profile::Confirmed,
             ],
         }
     }

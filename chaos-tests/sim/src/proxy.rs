@@ -1,9 +1,10 @@
-//! A model of a proxy, as far as migrations depend on it: routes, waiting requests and requests in
-//! flight, fills that wait for those, the term, the order of fills, and the stall fence
-//! (docs/design/0007).
+//! A model of a proxy: routes, waiting requests and requests in flight, fills that wait for those,
+//! the term, the order of fills, and the stall fence (docs/design/0007).
 
 mod kept;
 mod leases;
+mod links;
+mod op;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::api::Slot;
+use codis_core::guard::Reads;
 use codis_core::in_sync::Member;
 use codis_core::lease::Claim;
 use codis_core::records::Term;
@@ -20,6 +22,9 @@ use codis_topom::dashboard::ProxyFigures;
 
 pub use self::leases::Cache;
 use self::leases::Keeper;
+pub use self::links::Push;
+pub use self::op::{Found, Kind, Leg, Op, Reply};
+use self::requests::Request;
 use crate::keyspace::Key;
 use crate::plan::SLOTS;
 use crate::sabotage::Sabotage;
@@ -35,39 +40,6 @@ const STALL_MIN: Duration = Duration::from_millis(2500);
 /// The sender of a call: a dashboard, its life, and the call's id.
 pub type From = (usize, u64, u64);
 
-/// A request of a client.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Op {
-    /// Unique among all requests.
-    pub id: u64,
-    pub client: usize,
-    pub key: Key,
-    /// The value to write, or none to read.
-    pub write: Option<u64>,
-}
-
-/// What a client gets for its request.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Reply {
-    /// The value now.
-    Done(Option<u64>),
-    /// A value that was read without a lease: it may be stale.
-    Unleased,
-    /// The request was not executed.
-    Failed,
-    /// The request may have been executed, or may still be.
-    Unknown,
-}
-
-/// What a proxy sends to a server.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Leg {
-    /// Move the key from here to that group.
-    Tag { to: Server },
-    /// Run the request.
-    Run,
-}
-
 /// An effect of a proxy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Do {
@@ -82,10 +54,18 @@ pub enum Do {
         /// This proxy is known to serve by routes that no dashboard has confirmed.
         excused: bool,
     },
-    /// Waits for the mark behind a write at a member of the in-sync set.
+    /// Waits for the mark behind a request at a member of the in-sync set.
     Await(Op, Member),
     /// Sends a reply to a client.
     Tell(Op, Reply),
+    /// Opens a link to a server, in place of the last one.
+    Subscribe(Server),
+    /// Sends a numbered probe on a link.
+    Probe(Server, u64),
+    /// Passes a message to its subscribers.
+    Message(u64),
+    /// Reports a gap to its subscribers.
+    CloseSubscribers,
     /// Sends claims to a sentinel, at this time.
     Claim(usize, Time, Vec<(u32, Claim)>),
     /// Registers again with the dashboard, which then sends all slots.
@@ -94,20 +74,6 @@ pub enum Do {
     List,
     /// Requests a timer at this time.
     Wake(Time),
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum At {
-    Parked,
-    Tagging { from: Server, to: Server },
-    Running { to: Server, is_leased: bool },
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Request {
-    op: Op,
-    until: Time,
-    at: At,
 }
 
 #[derive(Debug)]
@@ -136,7 +102,7 @@ pub struct Proxy {
     held: BTreeSet<u16>,
     fills: VecDeque<Fill>,
     requests: BTreeMap<u64, Request>,
-    /// The writes among them that were sent under an in-sync set.
+    /// Those among them that were sent under an in-sync set.
     kept: BTreeMap<u64, kept::Kept>,
     armed: bool,
     stalls: u64,
@@ -152,8 +118,15 @@ pub struct Proxy {
     lied: BTreeSet<u16>,
     /// The product has sentinels, so epochs order the masters of a group.
     pub has_sentinels: bool,
-    /// `ha_read_lease`.
-    pub reads_need_lease: bool,
+    /// `ha_read_lease` and `proxy_read_ack`.
+    pub reads: Reads,
+    /// It has subscribers, and clients with a cache.
+    pub has_links: bool,
+    links: links::Links,
+    /// What its clients have cached, and from which server.
+    pub cached: BTreeMap<Key, (Option<u64>, Server)>,
+    /// The scripts whose text it has.
+    scripts: BTreeSet<usize>,
     keeper: Keeper,
     out: Vec<Do>,
 }
@@ -187,7 +160,11 @@ impl Proxy {
             lies: false,
             lied: BTreeSet::new(),
             has_sentinels: false,
-            reads_need_lease: false,
+            reads: Reads::Unleased,
+            has_links: false,
+            links: links::Links::default(),
+            cached: BTreeMap::new(),
+            scripts: BTreeSet::new(),
             keeper: Keeper::default(),
             out: Vec::new(),
         }
@@ -296,6 +273,7 @@ impl Proxy {
         self.run_fills(now);
         self.run_kept(now);
         self.keep_leases(now);
+        self.run_links(now);
         self.run_requests(now);
         self.next_wake();
         std::mem::take(&mut self.out)
@@ -427,14 +405,14 @@ impl Proxy {
     }
 
     fn next_wake(&mut self) {
-        let parked = self.requests.values().filter(|it| it.at == At::Parked);
+        let parked = self.requests.values().filter_map(Request::deadline);
         let drains = self.fills.iter().filter_map(|fill| fill.draining.as_ref());
         let fence = self.fence.map(|(_, until)| until);
-        let all = parked.map(|request| request.until);
-        let all = all
+        let all = parked
             .chain(drains.map(|(_, until)| *until))
             .chain(fence)
             .chain(self.kept.values().filter_map(|it| it.look_at))
+            .chain(self.links.poll_timeout())
             .chain(self.keeper.poll_timeout());
         if let Some(at) = all.min() {
             self.out.push(Do::Wake(at));

@@ -106,11 +106,35 @@ pub enum Sabotage {
     LoneRemoval,
     /// A replica shows the same ids after a restart, so it stays a member.
     SameRunId,
+    /// A proxy sends pops that wait at the server.
+    PopsAtServer,
+    /// It resolves an unconfirmed claim like a pop.
+    ClaimsAsPops,
+    /// It counts a link as failing only while it has no connection.
+    NoProbes,
+    /// It ignores how the link to a replaced master has ended.
+    SilentSwitch,
+    /// It keeps its subscribers without a lease.
+    UnleasedSubscribers,
+    /// It assumes that servers have every script.
+    UncheckedCalls,
+    /// It sends a transaction on any connection after the check of its script.
+    UnboundCalls,
+    /// Its cursors name the same process for every server.
+    PlainCursors,
+    /// Its clients keep their caches without a lease.
+    UnleasedCaches,
+    /// It reads without a lease, whatever its setting.
+    UnleasedReads,
+    /// It ignores `proxy_read_ack`.
+    UnconfirmedReads,
+    /// It does not note that a write has followed a read.
+    NeverOvertaken,
 }
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 11] = [
+    pub const FIXES: [(&str, Self); 23] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("empty-start", Self::NeverEmpty),
@@ -122,6 +146,18 @@ impl Sabotage {
         ("catch-up", Self::EarlyJoin),
         ("majority-removal", Self::LoneRemoval),
         ("run-ids", Self::SameRunId),
+        ("waits-in-proxy", Self::PopsAtServer),
+        ("confirmed-claims", Self::ClaimsAsPops),
+        ("link-probes", Self::NoProbes),
+        ("link-ending", Self::SilentSwitch),
+        ("subscriber-lease", Self::UnleasedSubscribers),
+        ("script-check", Self::UncheckedCalls),
+        ("script-binding", Self::UnboundCalls),
+        ("cursor-process", Self::PlainCursors),
+        ("cache-lease", Self::UnleasedCaches),
+        ("read-lease", Self::UnleasedReads),
+        ("read-ack", Self::UnconfirmedReads),
+        ("read-order", Self::NeverOvertaken),
     ];
 
     /// The name of the safeguard that it switches off, if the command line has one.

@@ -95,6 +95,10 @@ pub enum Kind {
     CutSentinels,
     /// A proxy loses the dashboards, and perhaps the sentinels; an operator may remove it.
     StrandProxy,
+    /// A master and a proxy are cut off together.
+    Island,
+    /// A proxy loses a master, which may be replaced meanwhile.
+    CutLink,
 }
 
 /// Kinds of faults and their weights.
@@ -379,4 +383,20 @@ pub const QUORUM: Weights = &[
     (Kind::Pair, 2),
     (Kind::Raw, 2),
     (Kind::ForceFailover, 1),
+];
+
+pub const APPS: Weights = &[
+    (Kind::Island, 5),
+    (Kind::CutLink, 4),
+    (Kind::PowerOff, 3),
+    (Kind::KillServer, 3),
+    (Kind::ForceFailover, 4),
+    (Kind::SplitSites, 2),
+    (Kind::CutReplication, 2),
+    (Kind::FreezeMaster, 1),
+    (Kind::CrashProxy, 1),
+    (Kind::StopProxy, 1),
+    (Kind::StrandProxy, 1),
+    (Kind::CutSentinels, 1),
+    (Kind::Flap, 1),
 ];

@@ -86,6 +86,24 @@ pub enum Rule {
     SilentLoss,
     /// Writes resume with a majority of the sentinels and one good server of each group.
     Recovery,
+    /// A lost proxy takes no later job, and no job is taken for a client that gets no hint of it.
+    LostJob,
+    /// A job is claimed once, unless a master outside the in-sync set takes over.
+    DoubleClaim,
+    /// A subscriber that lacks an acknowledged message is closed in time.
+    SilentGap,
+    /// A transaction runs only where its script is.
+    HalfTransaction,
+    /// A scan returns every element.
+    ShortScan,
+    /// A cached value of a former master is invalidated in time.
+    StaleCache,
+    /// A read under a lease returns nothing older than what was acknowledged before it began.
+    StaleRead,
+    /// No promotion of a member takes back what a confirmed read has returned.
+    TakenBack,
+    /// A read does not return a later write of its own client.
+    Reordered,
 }
 
 /// A broken rule.

@@ -30,6 +30,8 @@ pub(super) fn of_kind(rng: &mut Rng, plan: &Plan, kind: Kind, at: Moment) -> Sce
         Kind::CutReplication => cut_replication(rng, plan, at),
         Kind::CutSentinels => cut_sentinels(rng, plan, at),
         Kind::StrandProxy => strand_proxy(rng, plan, at),
+        Kind::Island => island(rng, plan, at),
+        Kind::CutLink => cut_link(rng, plan, at),
         _ => {
             let fault = draw_one(rng, plan, kind).or_else(|| of_control(rng, plan, kind));
             let fault = fault.or_else(|| of_hosts(rng, plan, kind));
@@ -224,6 +226,39 @@ fn strand_proxy(rng: &mut Rng, plan: &Plan, at: Moment) -> Scene {
         _ => {}
     }
     scene
+}
+
+fn island(rng: &mut Rng, plan: &Plan, at: Moment) -> Scene {
+    let (group, proxy) = (rng.index(plan.groups.len()), rng.index(plan.proxies));
+    let inside = Hosts::MasterAnd(group, plan.proxy_host(proxy));
+    // A proxy that reaches the other groups has no silent link: only its leases show the fault.
+    let nodes = plan.nodes_of(group);
+    let own = mask(plan.node_host(nodes.start)..plan.node_host(nodes.end));
+    let others = mask(plan.node_host(0)..plan.proxy_host(0)) & !own;
+    let outside = [!0, !others][rng.index(2)];
+    vec![(at, cut(inside, outside, rng.millis(1_000..14_000)))]
+}
+
+fn cut_link(rng: &mut Rng, plan: &Plan, at: Moment) -> Scene {
+    let (group, proxy) = (rng.index(plan.groups.len()), rng.index(plan.proxies));
+    let span_max = [4_000, 14_000][rng.index(2)];
+    let span = rng.millis(500..span_max);
+    let link = Fault::Cut {
+        a: Hosts::Master(group),
+        b: one(plan.proxy_host(proxy)),
+        way: [Way::Both, Way::Both, Way::Out, Way::In][rng.index(4)],
+        rejects: rng.chance(300),
+        span,
+    };
+    let (who, later) = (
+        rng.index(plan.sentinels),
+        at + rng.micros(0..span.as_micros() as u64),
+    );
+    match rng.index(3) {
+        0 => vec![(at, link), (later, kill(rng, Target::Master { group }))],
+        1 => vec![(at, link), (later, Fault::ForceFailover { who, group })],
+        _ => vec![(at, link)],
+    }
 }
 
 const fn cut(a: Hosts, b: u64, span: Duration) -> Fault {

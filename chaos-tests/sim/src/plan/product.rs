@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use codis_core::guard::Reads;
+
 use super::{Plan, Wish};
 use crate::fault::{self, Fault};
 use crate::moment::Moment;
+use crate::profile::Profile;
 use crate::rng::Rng;
 
 /// The number of physical hosts.
@@ -30,7 +33,11 @@ impl Plan {
         self.refused_after = Duration::from_millis(300);
         self.master_wait = self.down_after + Duration::from_secs(2);
         self.lease = Duration::from_millis([500, 1_000, 1_000][rng.index(3)]);
-        self.reads_need_lease = rng.chance(500);
+        self.reads = match (self.profile, rng.chance(500)) {
+            (Profile::Confirmed, _) => Reads::Confirmed,
+            (_, true) => Reads::Leased,
+            (_, false) => Reads::Unleased,
+        };
         self.draw_sites(rng);
         // The first replicas join their sets in that time.
         let joined = Duration::from_secs(if self.has_sets() { 2 } else { 0 });

@@ -6,6 +6,7 @@ use std::time::Duration;
 use codis_core::api::Slot;
 use codis_core::belief::{Answers, Listed};
 use codis_core::epoch::Epoch;
+use codis_core::guard::{Lease, Permit, Reads};
 use codis_core::in_sync::InSyncSet;
 use codis_core::lease::{Answer, Claim, Leases, WritePermit};
 use codis_core::mastership::Mastership;
@@ -13,7 +14,7 @@ use codis_core::table::{Layout, TableState};
 use codis_core::time::Time;
 use codis_core::topology::Topology;
 
-use super::{Do, Op, Proxy};
+use super::{Do, Proxy};
 use crate::plan::{PRODUCT, SLOTS};
 use crate::sabotage::Sabotage;
 use crate::wire::Server;
@@ -60,6 +61,11 @@ impl Keeper {
 
     pub(super) fn is_fenced(&self, now: Time) -> bool {
         self.leases.is_fenced(now)
+    }
+
+    /// The masters that it follows.
+    pub(super) fn masters(&self) -> impl Iterator<Item = Server> {
+        self.masters.values().filter_map(|(_, it)| Server::of(it))
     }
 
     fn period(&self) -> Duration {
@@ -131,6 +137,9 @@ impl Proxy {
                 (slot.backend_addr_epoch, slot.backend_addr) = (*epoch, master.clone());
             }
             let id = usize::from(slot.id);
+            if self.table[id].backend_addr != slot.backend_addr {
+                self.invalidate(None);
+            }
             self.table[id] = slot;
         }
         self.keeper.table.settle(&self.table);
@@ -165,6 +174,7 @@ impl Proxy {
             (slot.backend_addr_epoch, slot.backend_addr) = (epoch, master.to_owned());
         }
         self.cut(&moved);
+        self.invalidate(None);
     }
 
     /// Asks its sentinels for their lists, and the dashboard for the slots if they are outdated.
@@ -172,8 +182,7 @@ impl Proxy {
         if !self.keeper.sentinels.is_empty() {
             self.out.push(Do::List);
         }
-        let is_stale =
-            |group: &u32| self.keeper.leases.is_outdated(*group) && !self.may_write(now, *group);
+        let is_stale = |group: &u32| self.permit(now, *group).lease == Lease::Outdated;
         if self.keeper.masters.keys().any(is_stale) {
             self.out.push(Do::Register);
         }
@@ -257,6 +266,7 @@ impl Proxy {
             if self.keeper.leases.set(group).is_none() {
                 self.cut(&slots.map(|slot| slot.id).collect());
             }
+            self.add_candidates(group);
             self.keeper.leases.stop(now, group, epoch);
             self.keeper.hurry();
         }
@@ -290,18 +300,38 @@ impl Proxy {
         }
     }
 
-    /// Returns true if a write may be sent to the master of a group.
-    pub(super) fn may_write(&self, now: Time, group: u32) -> bool {
-        match self.keeper.leases.write_permit(group) {
+    /// What it may do at the master of a group now.
+    pub(super) fn permit(&self, now: Time, group: u32) -> Permit {
+        let leases = &self.keeper.leases;
+        let lasts = match leases.write_permit(group) {
             WritePermit::NotRequired => true,
             WritePermit::Until(until) => now < until,
-        }
+        };
+        let lease = match leases.set(group) {
+            _ if !lasts && leases.is_outdated(group) => Lease::Outdated,
+            _ if !lasts => Lease::Missing,
+            Some(set) if set.is_short() => Lease::HeldWithShortSet,
+            Some(_) => Lease::HeldWithSet,
+            None => Lease::Held,
+        };
+        let reads = match (self.reads, self.sabotage) {
+            (_, Sabotage::UnleasedReads) => Reads::Unleased,
+            (Reads::Confirmed, Sabotage::UnconfirmedReads) => Reads::Leased,
+            (reads, _) => reads,
+        };
+        Permit { lease, reads }
     }
 
-    /// Returns true if a request may be sent to a server.
-    pub(super) fn may_send(&self, now: Time, op: Op, to: Server) -> bool {
-        let reads = !self.reads_need_lease && !self.keeper.leases.is_outdated(to.group);
-        self.may_write(now, to.group) || (op.write.is_none() && reads)
+    /// The permits for the groups that have slots.
+    pub(super) fn permits(&self, now: Time) -> impl Iterator<Item = Permit> {
+        let groups = self.table.iter().map(|slot| slot.backend_addr_group_id);
+        let groups: BTreeSet<u32> = groups.filter(|group| *group != 0).collect();
+        groups.into_iter().map(move |group| self.permit(now, group))
+    }
+
+    /// Returns true if it has no lease for some slot.
+    pub fn lacks_lease(&self, now: Time) -> bool {
+        self.permits(now).any(|permit| !permit.lease.lasts())
     }
 
     /// The epoch at which it writes to the master of a group now, if it has a lease.

@@ -8,7 +8,7 @@ use super::proxies::Arrival;
 use super::{Happening, World, log};
 use crate::check::Rule;
 use crate::plan::SLOTS;
-use crate::proxy::{Op, Reply};
+use crate::proxy::{Kind, Op, Reply};
 
 /// How long a client waits.
 const GIVE_UP: Duration = Duration::from_secs(9);
@@ -41,7 +41,9 @@ impl World {
         let id = (client as u64) << 32 | me.next;
         let op = Op {
             id,
+            sent: 0,
             client,
+            kind: Kind::Own,
             key: (slot, client, if writes || !old { used } else { used / 2 }),
             write: writes.then_some(id),
         };
@@ -61,6 +63,9 @@ impl World {
 
     /// A client receives the reply to its request.
     pub(super) fn replied(&mut self, op: Op, reply: Reply) {
+        if op.kind != Kind::Own {
+            return self.app_replied(op, reply);
+        }
         let me = &mut self.clients[op.client];
         if me.asking.take_if(|(_, asked)| asked.id == op.id).is_none() {
             return;
@@ -76,7 +81,7 @@ impl World {
                     self.fail(Rule::LostWrite, text);
                 }
             }
-            (Reply::Unleased, _) => {}
+            (Reply::Unconfirmed(_) | Reply::Scanned(..), _) => {}
             (Reply::Failed, _) => self.stats.failed += 1,
             (Reply::Unknown, Some(value)) => {
                 self.stats.unknown += 1;

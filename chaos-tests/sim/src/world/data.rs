@@ -212,10 +212,11 @@ impl World {
     /// A server has started: as the current master it must have what the others have.
     pub(super) fn check_start(&mut self, node: usize) {
         let server = &self.nodes[node].node;
-        if server.is_master()
-            && self.master_of(server.group) == node
-            && let Some((_, text)) = self.accept_loss(node)
-        {
+        if !server.is_master() || self.master_of(server.group) != node {
+            return;
+        }
+        self.excuse_apps();
+        if let Some((_, text)) = self.accept_loss(node) {
             self.fail(Rule::LastCopy, format!("after its start, {text}"));
         }
     }

@@ -69,6 +69,8 @@ pub(super) enum Happening {
     Reply(Op, Reply),
     /// A client begins its next request.
     Next(usize),
+    /// The applications act.
+    Apps,
     /// An operator acts.
     Wish(Wish),
     /// A loss of data of this group must have been reported by now.
@@ -165,6 +167,7 @@ impl World {
             Happening::Job(node, job) => self.job_arrives(node, *job),
             Happening::Reply(op, reply) => self.replied(op, reply),
             Happening::Next(client) => self.next(client),
+            Happening::Apps => self.tick_apps(),
             Happening::Wish(wish) => self.wish(wish),
             Happening::Report(group) => self.check_report(group),
             Happening::Strike(index) => {

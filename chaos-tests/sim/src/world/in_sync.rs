@@ -35,7 +35,7 @@ pub(super) struct Sets {
     stored_master: BTreeMap<usize, Addr>,
     /// By group: the acknowledged write that was executed last.
     promised: BTreeMap<usize, Done>,
-    /// By request: the writes that wait in a proxy.
+    /// By request: the replies that wait in a proxy.
     pub(super) kept: BTreeMap<u64, Done>,
     /// By server: the run id that a broken shell shows.
     first_ids: BTreeMap<usize, String>,
@@ -55,7 +55,7 @@ impl Sets {
     }
 }
 
-/// A proxy waits until a member delivers the mark behind a write.
+/// A proxy waits until a member delivers the mark behind a request.
 #[derive(Debug)]
 pub(super) struct Mark {
     pub(super) proxy: usize,
@@ -98,6 +98,7 @@ impl World {
     /// reported.
     fn accept_outsider(&mut self, group: usize, new: &InSyncSet) {
         self.sets.promised.remove(&group);
+        self.excuse_apps();
         let last = self.sets.binding(group).last().map(|(_, set)| set);
         let mut nodes = self.plan.nodes_of(group).map(|node| &self.nodes[node].node);
         let has_member =
@@ -163,6 +164,9 @@ impl World {
     /// Checks that a promoted server is a member with all acknowledged writes, or that a loss is
     /// reported.
     pub(super) fn check_member(&mut self, group: usize, new: usize) {
+        if !self.sets.is_in_a_set(group, &self.nodes[new].node.run_id) {
+            self.excuse_apps();
+        }
         if self.sets.binding(group).next().is_none() || self.has_reported(group) {
             return;
         }
@@ -195,7 +199,7 @@ impl World {
         let waits = stand
             .process
             .as_ref()
-            .is_some_and(|it| it.keeps(mark.op.id));
+            .is_some_and(|it| it.kept_reply(mark.op).is_some());
         let Some(node) = node.filter(|_| waits && stand.life == mark.life) else {
             return;
         };
@@ -203,9 +207,10 @@ impl World {
         let server = &self.nodes[node].node;
         let run_id = self.sets.first_ids.get(&node).unwrap_or(&server.run_id);
         let is_gone = server.life == Life::Dead || *run_id != mark.member.run_id;
-        let has_it = server.life == Life::Running && server.keys.get(mark.op.key) >= mark.op.write;
+        let done = &self.sets.kept[&mark.op.id];
+        let has_it = server.life == Life::Running && server.keys.get(done.op.key) >= done.version;
         if self.net.connects(hosts.0, hosts.1) && (is_gone || has_it) {
-            let arrival = Arrival::Marked(mark.life, mark.op.id, mark.member, !is_gone);
+            let arrival = Arrival::Marked(mark.life, mark.op, mark.member, !is_gone);
             let at = self.now + self.delay();
             return self
                 .queue

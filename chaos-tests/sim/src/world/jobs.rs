@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use codis_core::guard::cursor::Process;
 use codis_core::model::ActionState;
 use codis_core::records::Term;
 
+use super::commands::ELEMENTS;
 use super::proxies::Arrival;
 use super::{Happening, World, log};
 use crate::check::Rule;
@@ -12,7 +14,7 @@ use crate::keyspace::Key;
 use crate::moment::Moment;
 use crate::net::GIVE_UP;
 use crate::node::Life;
-use crate::proxy::{From, Leg, Op};
+use crate::proxy::{Found, From, Kind, Leg, Op};
 use crate::wire::{Answer, Server, ServerAnswer, ServerCall, ServerInfo};
 
 /// Keys that one migrate command moves.
@@ -50,8 +52,10 @@ pub(super) enum Task {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Done {
     pub(super) op: Op,
-    /// The value of the key afterwards; an error if the request was not executed.
-    pub(super) result: Result<Option<u64>, ()>,
+    /// An error if the request was not executed.
+    pub(super) result: Result<Found, ()>,
+    /// The value of the key afterwards.
+    pub(super) version: Option<u64>,
     pub(super) node: usize,
     /// The server was the current master of the slot's owner.
     pub(super) was_writer: bool,
@@ -96,10 +100,13 @@ impl World {
     pub(super) fn run_job(&mut self, node: usize, job: Job) {
         let is_served = self.is_ready(node) && self.nodes[node].node.started <= job.sent;
         match job.task {
+            Task::Leg { op, .. } if is_served && self.waits_at_server(node, op) => {
+                self.apps.blocked.push((node, job));
+            }
             Task::Leg {
                 proxy,
                 life,
-                op,
+                mut op,
                 leg,
                 excused,
             } => {
@@ -109,15 +116,15 @@ impl World {
                 {
                     self.history.taint(op.key);
                 }
-                let result = match leg {
-                    _ if !is_served => Err(()),
-                    Leg::Tag { to } => self.move_key(node, self.index(to), op.key).map(|()| None),
-                    Leg::Run => self.run_request(node, op),
+                let result = match is_served {
+                    true => self.run_leg((proxy, node), &mut op, leg),
+                    false => Err(()),
                 };
                 let was_writer = self.is_writer(node, op.key.0);
                 let done = Done {
                     op,
                     result,
+                    version: self.nodes[node].node.keys.get(op.key),
                     node,
                     was_writer,
                     at: self.now,
@@ -140,6 +147,31 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Executes what a proxy has sent.
+    fn run_leg(
+        &mut self,
+        (proxy, node): (usize, usize),
+        op: &mut Op,
+        leg: Leg,
+    ) -> Result<Found, ()> {
+        let process = Process::of_run_id(self.nodes[node].node.run_id.as_bytes());
+        let value = match leg {
+            Leg::Bound(to) if to != process => Err(()),
+            Leg::Tag { to } => self.move_key(node, self.index(to), op.key).map(|()| None),
+            _ if op.kind == Kind::Own => self.run_request(node, *op),
+            _ => self.run_command((proxy, node), op, leg),
+        }?;
+        let cursor = match op.kind {
+            Kind::Scan(cursor) => (cursor + 1) % ELEMENTS,
+            _ => 0,
+        };
+        Ok(Found {
+            value,
+            cursor,
+            process,
+        })
     }
 
     /// Returns the answer, unless the order waits.

@@ -6,17 +6,19 @@
 //! |---|---|
 //! | sentinels | `shell`, `storage`, `clockwork`, `operator`; their connections: `transport` |
 //! | dashboards and their store | `dashboards`, `wishes` |
-//! | proxies and clients | `proxies`, `clients` |
+//! | proxies and clients | `proxies`, `links`, `clients`, `apps` |
 //! | requests to sentinels | `letters` |
-//! | servers | `boot`, `server`, `jobs`, `copy`, `replication` |
+//! | servers | `boot`, `server`, `jobs`, `commands`, `copy`, `replication` |
 //! | faults | `strike`, `outage` |
 //! | the checks of a run | `phase`, `blow`, `rest`; data safety: `data`, `acks`, `in_sync` |
 
 mod acks;
+mod apps;
 mod blow;
 mod boot;
 mod clients;
 mod clockwork;
+mod commands;
 mod copy;
 mod dashboards;
 mod data;
@@ -24,6 +26,7 @@ mod happening;
 mod in_sync;
 mod jobs;
 mod letters;
+mod links;
 mod operator;
 mod outage;
 mod phase;
@@ -88,6 +91,8 @@ pub struct World {
     boards: Vec<dashboards::Board>,
     store: Store,
     clients: Vec<clients::Client>,
+    apps: apps::Apps,
+    links: links::Links,
     /// How many power cuts each site is in.
     power_cuts: [u32; SITES],
     /// The copies that dashboards follow.

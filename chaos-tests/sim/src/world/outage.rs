@@ -151,6 +151,7 @@ impl World {
         match hosts {
             Hosts::Mask(mask) => mask,
             Hosts::Master(group) => 1 << self.plan.node_host(self.master_of(group)),
+            Hosts::MasterAnd(group, host) => self.mask_of(Hosts::Master(group)) | 1 << host,
         }
     }
 

@@ -19,7 +19,7 @@ use crate::dashboard::Input;
 use crate::moment::{Clock, Moment};
 use crate::net::GIVE_UP;
 use crate::plan::SLOTS;
-use crate::proxy::{Cache, Do, From, Op, Proxy, Reply};
+use crate::proxy::{Cache, Do, From, Op, Proxy, Push, Reply};
 use crate::wire::{Answer, ProxyAnswer, ProxyCall, Server};
 
 /// The host of a proxy.
@@ -29,6 +29,8 @@ pub(super) struct Stand {
     /// None while it is dead.
     pub(super) process: Option<Proxy>,
     started: Moment,
+    /// When its last process ended.
+    pub(super) ended: Moment,
     clock: Clock,
     wake: Option<Moment>,
     /// Since when it is suspended, and the inputs that have arrived meanwhile.
@@ -59,7 +61,9 @@ pub(super) enum Arrival {
     /// The reply of a server.
     Done(u64, Done),
     /// A member has delivered the mark behind a request (true), or refuses the subscription.
-    Marked(u64, u64, Member, bool),
+    Marked(u64, Op, Member, bool),
+    /// What a server has sent on a link.
+    Pushed(u64, Server, Vec<Push>),
     /// A letter of a sentinel.
     Letter(u64, usize, Letter),
     /// A timer that it has requested.
@@ -80,7 +84,7 @@ impl World {
         let (life, now) = (stand.life, clock.local(self.now));
         let mut process = Proxy::new(life, self.plan.is_original(proxy), self.sabotage);
         process.has_sentinels = !self.sentinels.is_empty();
-        process.reads_need_lease = self.plan.reads_need_lease;
+        (process.reads, process.has_links) = (self.plan.reads, self.plan.has_apps());
         if self.boards.is_empty() {
             let sentinels = self.sentinels.iter().map(|it| it.addr.to_string());
             process.serve_fixed(self.plan.groups.len() as u32, sentinels.collect());
@@ -109,7 +113,7 @@ impl World {
         if stand.process.take().is_none() {
             return false;
         }
-        stand.stopped = None;
+        (stand.stopped, stand.ended) = (None, self.now);
         self.stats.crashes += 1;
         log!(self, "proxy {proxy} ends");
         for client in 0..self.clients.len() {
@@ -224,6 +228,7 @@ impl World {
             }
             Arrival::Done(life, _)
             | Arrival::Marked(life, ..)
+            | Arrival::Pushed(life, ..)
             | Arrival::Letter(life, ..)
             | Arrival::List(life) => stand.life != *life,
         }
@@ -245,19 +250,19 @@ impl World {
             }
             Arrival::Request(op) => process.request(now, op),
             Arrival::Done(_, done) => {
-                let is_acked = process.answered(now, done.op.id, done.result);
+                let is_acked = process.answered(now, done.op, done.result);
                 executed = Some(done).filter(|done| is_acked && done.op.write.is_some());
-                if process.keeps(done.op.id) {
+                if process.kept_reply(done.op).is_some() {
                     self.sets.kept.insert(done.op.id, done);
                 }
             }
-            Arrival::Marked(_, id, member, has_it) => process.marked(id, member, has_it),
+            Arrival::Marked(_, op, member, has_it) => process.marked(op, member, has_it),
+            Arrival::Pushed(_, from, all) => {
+                all.into_iter().for_each(|it| process.pushed(from, it))
+            }
             Arrival::Letter(_, who, Letter::Answers(sent, claims, answers)) => {
-                let sent = if self.sabotage == Sabotage::LateCount {
-                    now
-                } else {
-                    sent
-                };
+                let is_late = self.sabotage == Sabotage::LateCount;
+                let sent = if is_late { now } else { sent };
                 process.granted(who, sent, claims.into_iter().zip(answers));
                 is_leased = true;
             }
@@ -330,6 +335,10 @@ impl World {
                         pause,
                     }));
                 }
+                Do::Subscribe(server) => self.subscribe(proxy, self.index(server)),
+                Do::Probe(server, number) => self.probe_link(proxy, self.index(server), number),
+                Do::Message(id) => self.notify_subscribers(proxy, Some(id)),
+                Do::CloseSubscribers => self.notify_subscribers(proxy, None),
                 Do::Claim(who, sent, claims) => {
                     self.post(who, (host, life), Letter::Claims(sent, claims))
                 }
@@ -358,7 +367,8 @@ impl World {
     }
 
     fn tell_client(&mut self, proxy: usize, op: Op, reply: Reply) {
-        if let (Some(done), Reply::Done(_)) = (self.sets.kept.remove(&op.id), reply) {
+        let done = self.sets.kept.remove(&op.id);
+        if let (Some(done), Reply::Done(_)) = (done.filter(|it| it.op.write.is_some()), reply) {
             self.check_ack(proxy, op.key, (done.node, done.was_writer));
             self.promise(done);
         }
@@ -371,9 +381,15 @@ impl World {
     }
 
     /// A proxy that is neither dead nor stopped.
-    fn running(&self, proxy: usize) -> Option<&Proxy> {
+    pub(super) fn running(&self, proxy: usize) -> Option<&Proxy> {
         let stand = &self.proxies[proxy];
         stand.process.as_ref().filter(|_| stand.stopped.is_none())
+    }
+
+    /// Returns true if a proxy runs without a lease for some slot.
+    pub(super) fn lacks_lease(&self, proxy: usize) -> bool {
+        let now = self.proxies[proxy].clock.local(self.now);
+        self.running(proxy).is_some_and(|it| it.lacks_lease(now))
     }
 
     /// The form by which a proxy sends requests for a slot now, if it does.

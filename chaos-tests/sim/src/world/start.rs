@@ -11,8 +11,8 @@ use codis_sentinel_proto::persist::{PersistedMaster, Snapshot};
 use codis_sentinel_proto::settings::{MasterSettings, Settings};
 
 use super::{
-    Happening, Member, Process, Sabotage, World, boot, clients, copy, dashboards, data, in_sync,
-    log, phase, proxies,
+    Happening, Member, Process, Sabotage, World, apps, boot, clients, copy, dashboards, data,
+    in_sync, links, log, phase, proxies,
 };
 use crate::brain::Brain;
 use crate::check::{History, Judgement, Safety};
@@ -77,6 +77,8 @@ impl World {
             clients: (0..plan.clients)
                 .map(|_| clients::Client::default())
                 .collect(),
+            apps: apps::Apps::default(),
+            links: links::Links::default(),
             power_cuts: [0; SITES],
             copies: copy::Copies::default(),
             history: History::default(),
@@ -87,16 +89,19 @@ impl World {
             store,
             plan,
         };
-        for (who, process) in world.sentinels.iter().enumerate() {
-            world.safety.learn_sentinel(&process.id, who);
-        }
-        for member in &world.nodes {
-            world
-                .safety
-                .learn_server(&member.node.addr, member.node.group);
-        }
+        world.introduce();
         world.begin();
         world
+    }
+
+    /// Names the sentinels and the servers to the checker.
+    fn introduce(&mut self) {
+        for (who, process) in self.sentinels.iter().enumerate() {
+            self.safety.learn_sentinel(&process.id, who);
+        }
+        for Member { node, .. } in &self.nodes {
+            self.safety.learn_server(&node.addr, node.group);
+        }
     }
 
     fn begin(&mut self) {
@@ -137,6 +142,10 @@ impl World {
             // By then the proxies are online.
             let at = self.now + Duration::from_secs(if plan.is_product() { 1 } else { 5 });
             self.queue.push(at, Happening::Next(client));
+        }
+        if plan.has_apps() {
+            let at = self.now + Duration::from_secs(1);
+            self.queue.push(at, Happening::Apps);
         }
         for (at, wish) in plan.wishes {
             self.queue.push(at, Happening::Wish(wish));

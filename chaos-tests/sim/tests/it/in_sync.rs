@@ -1,7 +1,7 @@
 //! Products with `proxy_write_ack = "sync"`. The invariant is checked after every step.
 
 use codis_sim::check::Rule;
-use codis_sim::profile::{Parts, Profile};
+use codis_sim::profile::Profile;
 use codis_sim::runner;
 use codis_sim::sabotage::Sabotage;
 use codis_sim::trace::Sink;
@@ -18,8 +18,15 @@ const SAFEGUARDS: [(Sabotage, u64); 4] = [
     (Sabotage::SameRunId, 2),
 ];
 
+/// The profiles without applications, in turn.
 fn profile(seed: u64) -> Profile {
-    Profile::of_seed(seed, Some(Parts::InSync))
+    let all = [
+        Profile::Sync,
+        Profile::Members,
+        Profile::Outage,
+        Profile::Quorum,
+    ];
+    all[seed as usize % all.len()]
 }
 
 fn shows(seed: u64, sabotage: Sabotage) -> bool {

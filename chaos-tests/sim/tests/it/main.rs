@@ -2,6 +2,7 @@
 
 mod checker;
 mod determinism;
+mod guard;
 mod in_sync;
 mod product;
 mod regressions;
