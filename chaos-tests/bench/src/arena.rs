@@ -45,13 +45,28 @@ pub struct Arena {
 pub struct Entrant {
     pub contender: Contender,
     pub endpoint: Endpoint,
+    /// The processes of the servers behind it.
+    pub server_pids: Vec<u32>,
+    pid: Option<u32>,
+    /// Its process, unless that belongs to a cluster.
     process: Option<Process>,
 }
 
 impl Entrant {
+    /// Returns a contender that uses the proxy `pid` of a running cluster.
+    pub fn of_cluster(contender: Contender, addr: SocketAddr, pid: u32, servers: Vec<u32>) -> Self {
+        Self {
+            contender,
+            endpoint: addr.into(),
+            server_pids: servers,
+            pid: Some(pid),
+            process: None,
+        }
+    }
+
     /// The process; a direct server has none.
-    pub fn pid(&self) -> Option<u32> {
-        self.process.as_ref().map(Process::pid)
+    pub const fn pid(&self) -> Option<u32> {
+        self.pid
     }
 
     /// The last lines of its log.
@@ -109,8 +124,12 @@ impl Arena {
         &self.stop
     }
 
-    /// The processes of the servers.
-    pub fn server_pids(&self) -> Vec<u32> {
+    /// The directory of its files.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    fn server_pids(&self) -> Vec<u32> {
         self.servers.iter().map(Process::pid).collect()
     }
 
@@ -132,6 +151,8 @@ impl Arena {
             return Ok(Entrant {
                 contender,
                 endpoint: socket_addr(&self.addrs[0])?.into(),
+                server_pids: self.server_pids(),
+                pid: None,
                 process: None,
             });
         };
@@ -148,6 +169,8 @@ impl Arena {
         Ok(Entrant {
             contender,
             endpoint,
+            server_pids: self.server_pids(),
+            pid: Some(process.pid()),
             process: Some(process),
         })
     }
@@ -186,12 +209,12 @@ async fn answers(process: &mut Process, addr: &Addr, words: &[&str]) -> anyhow::
     }
 }
 
-fn socket_addr(addr: &Addr) -> anyhow::Result<SocketAddr> {
+pub fn socket_addr(addr: &Addr) -> anyhow::Result<SocketAddr> {
     addr.to_string().parse().with_context(|| addr.to_string())
 }
 
-/// Writes every key of `work` into one server.
-fn preload(server: SocketAddr, work: &Work) -> anyhow::Result<()> {
+/// Writes every key of `work` into one server, or through a proxy.
+pub fn preload(server: SocketAddr, work: &Work) -> anyhow::Result<()> {
     const REPLY: &[u8] = b"+OK\r\n";
     let set = Script::new(Work {
         command: Command::Set,

@@ -31,6 +31,10 @@ pub enum Contender {
     OursTls,
     /// haproxy, whose clients use TLS.
     HaproxyTls,
+    /// GET through our proxy with `proxy_read_ack`, in a cluster with in-sync sets.
+    ConfirmedGet,
+    /// SET through the same proxy.
+    ConfirmedSet,
 }
 
 /// The paths of the programs.
@@ -77,7 +81,7 @@ impl Programs {
 
 impl Contender {
     /// All of them, in the order in which they are shown.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::Ours(1),
         Self::Ours(2),
         Self::Baseline(1),
@@ -87,6 +91,8 @@ impl Contender {
         Self::Direct,
         Self::OursTls,
         Self::HaproxyTls,
+        Self::ConfirmedGet,
+        Self::ConfirmedSet,
     ];
 
     /// Its name on the command line and in results.
@@ -101,6 +107,8 @@ impl Contender {
             Self::Direct => "direct".to_owned(),
             Self::OursTls => "ours-tls".to_owned(),
             Self::HaproxyTls => "haproxy-tls".to_owned(),
+            Self::ConfirmedGet => "confirmed-get".to_owned(),
+            Self::ConfirmedSet => "confirmed-set".to_owned(),
         }
     }
 
@@ -124,11 +132,16 @@ impl Contender {
         matches!(self, Self::OursTls | Self::HaproxyTls)
     }
 
+    /// Returns true if it needs a whole cluster.
+    pub const fn is_confirmed(self) -> bool {
+        matches!(self, Self::ConfirmedGet | Self::ConfirmedSet)
+    }
+
     /// Returns the plan to start it at `addr`, in front of `servers`, with its files below `dir`. A
     /// direct server needs none.
     ///
     /// # Errors
-    /// `dir` cannot be written.
+    /// `dir` cannot be written, or the contender needs a whole cluster.
     pub fn plan(
         self,
         programs: &Programs,
@@ -155,6 +168,9 @@ impl Contender {
                 (&programs.haproxy, args)
             }
             Self::Direct => return Ok(None),
+            Self::ConfirmedGet | Self::ConfirmedSet => {
+                anyhow::bail!("{} needs a whole cluster", self.name())
+            }
         };
         Ok(Some(Plan {
             program: program.clone(),

@@ -6,6 +6,7 @@
 //! so that a temporary slowdown of the machine has no effect.
 
 mod arena;
+mod confirmed;
 mod contender;
 mod figure;
 mod idle;
@@ -69,7 +70,14 @@ impl Plan {
     fn contenders(&self, shape: &Shape) -> Vec<Contender> {
         let all = self.contenders.iter().copied();
         all.filter(|one| match shape.pace {
+            _ if shape.is_confirmed || one.is_confirmed() => {
+                shape.is_confirmed && one.is_confirmed()
+            }
             Pace::Idle(waiting) => idle::is_asked(*one, waiting),
+            Pace::Wake => matches!(
+                one,
+                Contender::Ours(1) | Contender::Baseline(1) | Contender::Direct
+            ),
             _ if one.has_tls() => shape.has_tls(),
             // haproxy opens a server connection for each client, which would exhaust the ports.
             Pace::Churn if *one == Contender::Haproxy => false,
@@ -123,7 +131,7 @@ pub async fn run(plan: &Plan, progress: &Progress) -> anyhow::Result<Results> {
     raise_file_limit();
     progress.step("starting the servers and loading their keys");
     let mut works: Vec<_> = plan.shapes.iter().map(|shape| shape.work).collect();
-    works.sort_by_key(|work| work.value_bytes);
+    works.sort_by_key(|work| (work.value_bytes, std::cmp::Reverse(work.keyspace)));
     works.dedup_by_key(|work| work.value_bytes);
     let arena = Arena::up(plan.programs.clone(), &state, &works).await?;
     progress.rest();
@@ -153,9 +161,15 @@ async fn measure_shape(
     bar: &indicatif::ProgressBar,
 ) -> anyhow::Result<BTreeMap<Contender, Vec<Sample>>> {
     let requests = plan.requests(shape);
-    let mut entrants = Vec::new();
-    for contender in plan.contenders(shape) {
-        entrants.push(arena.enter(contender, &shape.work).await?);
+    let (contenders, mut entrants, mut cluster) = (plan.contenders(shape), Vec::new(), None);
+    if shape.is_confirmed && !contenders.is_empty() {
+        let (proxy, dir) = (&plan.programs.proxy, arena.dir().join(shape.name));
+        let entered = confirmed::enter(proxy, &dir, &shape.work, &contenders).await?;
+        (cluster, entrants) = (Some(entered.0), entered.1);
+    } else {
+        for contender in contenders {
+            entrants.push(arena.enter(contender, &shape.work).await?);
+        }
     }
     let mut samples = BTreeMap::<_, Vec<_>>::new();
     for round in 0..plan.rounds(shape) {
@@ -164,6 +178,9 @@ async fn measure_shape(
             samples.entry(entrant.contender).or_default().push(sample);
             bar.inc(1);
         }
+    }
+    if let Some(mut cluster) = cluster {
+        cluster.kill();
     }
     Ok(samples)
 }

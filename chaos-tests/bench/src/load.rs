@@ -9,6 +9,7 @@ mod churn;
 mod connection;
 mod poll;
 mod stream;
+mod wake;
 mod work;
 
 use std::io;

@@ -8,7 +8,8 @@ use codis_cluster::usage;
 use serde::Serialize;
 
 use super::arena::{Arena, Entrant};
-use super::load::{Endpoint, Failure, Load, Seen, Stop};
+use super::contender::Contender;
+use super::load::{Command, Endpoint, Failure, Load, Seen, Stop};
 use super::shape::{Pace, Shape};
 
 /// The part of the requests that is sent beforehand and not counted.
@@ -21,7 +22,7 @@ const REST: Duration = Duration::from_millis(3);
 pub struct Sample {
     /// CPU seconds of the proxy for a million requests; a direct server has no proxy.
     pub cpu: Option<f64>,
-    /// CPU seconds of both servers for a million requests.
+    /// CPU seconds of all servers for a million requests.
     pub cpu_servers: f64,
     /// Requests a second.
     pub rate: f64,
@@ -56,10 +57,14 @@ pub async fn measure(
     shape: &Shape,
     requests: u64,
 ) -> anyhow::Result<Sample> {
+    let mut shape = *shape;
+    if entrant.contender == Contender::ConfirmedSet {
+        shape.work.command = Command::Set;
+    }
     let task = Task {
         endpoint: entrant.endpoint.clone(),
-        pids: (entrant.pid(), arena.server_pids()),
-        shape: *shape,
+        pids: (entrant.pid(), entrant.server_pids.clone()),
+        shape,
         requests,
         stop: arena.stop().clone(),
     };
@@ -89,7 +94,7 @@ impl Task {
         let mut load = Load::new(self.endpoint.clone(), shape.work, &self.stop)?;
         match shape.pace {
             Pace::Closed { .. } | Pace::Open { .. } => load.connect(shape.connections)?,
-            Pace::Churn => {}
+            Pace::Churn | Pace::Wake => {}
             Pace::Idle(_) => anyhow::bail!("no requests are sent over idle connections"),
         }
         self.send(&mut load, (self.requests / WARM_UP_PART).max(1))?;
@@ -120,6 +125,7 @@ impl Task {
         match self.shape.pace {
             Pace::Closed { pipeline } => load.closed(requests, pipeline),
             Pace::Open { rate } => load.open(requests, rate),
+            Pace::Wake => load.wake(requests),
             Pace::Churn | Pace::Idle(_) => load.churn(requests, self.shape.connections),
         }
     }

@@ -69,7 +69,7 @@ pub struct ContenderResults {
     pub contender: String,
     /// CPU seconds of the proxy for a million requests.
     pub cpu: Option<Figure>,
-    /// CPU seconds of both servers for a million requests.
+    /// CPU seconds of all servers for a million requests.
     pub cpu_servers: Option<Figure>,
     /// Requests a second.
     pub rate: Option<Figure>,
@@ -126,7 +126,7 @@ impl Results {
     ) {
         let pipeline = match shape.pace {
             Pace::Closed { pipeline } => Some(pipeline),
-            Pace::Open { .. } | Pace::Churn | Pace::Idle(_) => None,
+            Pace::Open { .. } | Pace::Churn | Pace::Wake | Pace::Idle(_) => None,
         };
         let lines = samples.iter().map(|(contender, own)| {
             let others = samples.iter().filter(|(other, _)| *other != contender);
@@ -165,6 +165,7 @@ fn verdicts(targets: &[Target], lines: &[ContenderResults]) -> Vec<Verdict> {
             Metric::Cpu => ratios.cpu,
             Metric::Rate => ratios.rate,
             Metric::P99 => ratios.p99,
+            Metric::P50 => ratios.p50,
         }?;
         Some(Verdict {
             target: target.to_string(),

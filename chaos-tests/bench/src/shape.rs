@@ -12,6 +12,8 @@ const TWEMPROXY: Contender = Contender::Twemproxy;
 const KEYS: u32 = 100_000;
 /// Keys of 4 KiB values.
 const KEYS_LARGE: u32 = 5_000;
+/// Keys of a whole cluster, which are loaded through its proxy.
+const KEYS_CONFIRMED: u32 = 10_000;
 /// Connections of most shapes.
 const CONNECTIONS: usize = 50;
 
@@ -30,6 +32,8 @@ pub enum Pace {
     },
     /// A new connection for each request, with a fixed number open at a time.
     Churn,
+    /// One element at a time, for a consumer that waits in `BRPOP`.
+    Wake,
     /// None: connections are used once and then idle, as many as there are requests.
     Idle(Waiting),
 }
@@ -66,6 +70,8 @@ pub struct Shape {
     pub two_workers: bool,
     /// Whether a thread for each processor computes all the time, as the child of a `BGSAVE` does.
     pub busy_host: bool,
+    /// Whether the contenders that wait for an in-sync set take part, and no others.
+    pub is_confirmed: bool,
     /// The limits that its results must meet.
     pub targets: &'static [Target],
 }
@@ -92,6 +98,14 @@ const FIXED_RATE: &[Target] = &[Target {
 const NO_SLOWER: &[Target] = &[Target {
     metric: Metric::Rate,
     ..Target::cpu(TWEMPROXY, 1.00)
+}];
+const CONFIRMED: &[Target] = &[Target {
+    contender: Contender::ConfirmedGet,
+    ..Target::cpu(Contender::ConfirmedSet, 1.00)
+}];
+const WAKE: &[Target] = &[Target {
+    metric: Metric::P50,
+    ..Target::cpu(Contender::Baseline(1), 1.50)
 }];
 
 const fn one_key(command: Command) -> Work {
@@ -136,6 +150,7 @@ const fn closed(name: &'static str, about: &'static str, work: Work, pipeline: u
         rounds,
         two_workers: work.value_bytes == 64 && work.keys == 1,
         busy_host: false,
+        is_confirmed: false,
         targets: match (pipeline, work.keys, work.value_bytes) {
             (1, 1, 64) => SINGLE,
             (1, ..) => MANY_OR_LARGE,
@@ -154,8 +169,20 @@ const fn idle(name: &'static str, about: &'static str, waiting: Waiting) -> Shap
     }
 }
 
+const fn confirmed(name: &'static str, about: &'static str, pipeline: usize) -> Shape {
+    let work = Work {
+        keyspace: KEYS_CONFIRMED,
+        ..one_key(Command::Get)
+    };
+    Shape {
+        is_confirmed: true,
+        targets: CONFIRMED,
+        ..closed(name, about, work, pipeline)
+    }
+}
+
 /// All shapes, in the order in which they are measured and shown.
-pub const SHAPES: [Shape; 17] = [
+pub const SHAPES: [Shape; 20] = [
     closed("get-1", "GET, 64 B, -P 1", one_key(Command::Get), 1),
     closed("set-1", "SET, 64 B, -P 1", one_key(Command::Set), 1),
     closed("get-16", "GET, 64 B, -P 16", one_key(Command::Get), 16),
@@ -222,6 +249,22 @@ pub const SHAPES: [Shape; 17] = [
         targets: NO_SLOWER,
         ..closed("churn", "connect, GET, close", one_key(Command::Get), 1)
     },
+    Shape {
+        pace: Pace::Wake,
+        connections: 2,
+        requests: 500,
+        rounds: 9,
+        two_workers: false,
+        targets: WAKE,
+        ..closed(
+            "wake",
+            "LPUSH to a client in BRPOP",
+            one_key(Command::Get),
+            1,
+        )
+    },
+    confirmed("confirmed-1", "confirmed GET and SET, -P 1", 1),
+    confirmed("confirmed-16", "confirmed GET and SET, -P 16", 16),
     idle("idle", "connections that are idle", Waiting::Nothing),
     idle("blocked", "clients in BLPOP", Waiting::Element),
     idle("subscribed", "clients in SUBSCRIBE", Waiting::Message),

@@ -13,6 +13,8 @@ pub enum Metric {
     Rate,
     /// The 99th percentile of the latency.
     P99,
+    /// The median latency.
+    P50,
 }
 
 /// A limit on the ratio between two contenders.
@@ -49,7 +51,7 @@ impl Target {
     pub fn is_met(&self, ratio: f64) -> bool {
         match self.metric {
             Metric::Rate => ratio >= self.limit,
-            Metric::Cpu | Metric::P99 => ratio <= self.limit,
+            Metric::Cpu | Metric::P99 | Metric::P50 => ratio <= self.limit,
         }
     }
 }
@@ -60,6 +62,7 @@ impl fmt::Display for Target {
             Metric::Cpu => ("CPU", "<="),
             Metric::Rate => ("rate", ">="),
             Metric::P99 => ("p99", "<="),
+            Metric::P50 => ("p50", "<="),
         };
         let (who, beside, limit) = (self.contender.name(), self.beside.name(), self.limit);
         write!(f, "{metric} of {who} {sign} {limit:.2} of {beside}")

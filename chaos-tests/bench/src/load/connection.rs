@@ -175,7 +175,7 @@ impl AsFd for Connection {
     }
 }
 
-fn wrong(request: &str, came: &[u8]) -> Failure {
+pub(super) fn wrong(request: &str, came: &[u8]) -> Failure {
     let shown = &came[..came.len().min(SHOWN_BYTES)];
     Failure::Wrong {
         request: request.to_owned(),

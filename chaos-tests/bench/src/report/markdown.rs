@@ -9,6 +9,8 @@ use crate::figure::Figure;
 
 const OURS: Contender = Contender::Ours(1);
 const TWEMPROXY: Contender = Contender::Twemproxy;
+const GET: Contender = Contender::ConfirmedGet;
+const SET: Contender = Contender::ConfirmedSet;
 
 impl Results {
     /// The tables, below a line that says where and when.
@@ -16,6 +18,7 @@ impl Results {
         let mut out = format!("{}\n", self.machine);
         self.write_cpu(&mut out);
         self.write_tls(&mut out);
+        self.write_confirmed(&mut out);
         self.write_speed(&mut out);
         self.write_idle(&mut out);
         out
@@ -33,13 +36,9 @@ impl Results {
             "targets",
         ];
         write_header(out, &header);
-        for shape in &self.shapes {
+        for shape in self.unconfirmed() {
             let cpu = |one| median(shape.line(one).and_then(|line| line.cpu), 2);
             let ratio = |one, other| figure(shape, one, other, |ratios| ratios.cpu);
-            let targets = shape.verdicts.iter().map(|verdict| {
-                let word = if verdict.is_met { "met" } else { "missed" };
-                format!("{} {word}", verdict.target)
-            });
             let beside = ratio(OURS, TWEMPROXY);
             let cells = [
                 shape.about.to_owned(),
@@ -49,7 +48,7 @@ impl Results {
                 beside.map_or_else(String::new, |figure| figure.to_string()),
                 median(ratio(OURS, Contender::Haproxy), 2),
                 median(ratio(Contender::Ours(2), OURS), 2),
-                targets.collect::<Vec<_>>().join("; "),
+                targets(shape),
             ];
             write_row(out, &cells);
         }
@@ -77,6 +76,25 @@ impl Results {
         }
     }
 
+    fn unconfirmed(&self) -> impl Iterator<Item = &ShapeResults> {
+        self.shapes.iter().filter(|it| !is_confirmed(it))
+    }
+
+    fn write_confirmed(&self, out: &mut String) {
+        let shapes = self.shapes.iter().filter(|it| is_confirmed(it));
+        for (index, shape) in shapes.enumerate() {
+            if index == 0 {
+                let title = "with proxy_read_ack: CPU seconds for a million requests";
+                write_header(out, &[title, "GET", "SET", "GET / SET (95 %)", "targets"]);
+            }
+            let cpu = |one| median(shape.line(one).and_then(|line| line.cpu), 2);
+            let ratio = figure(shape, GET, SET, |ratios| ratios.cpu);
+            let ratio = ratio.map_or_else(String::new, |figure| figure.to_string());
+            let about = shape.about.to_owned();
+            write_row(out, &[about, cpu(GET), cpu(SET), ratio, targets(shape)]);
+        }
+    }
+
     fn write_speed(&self, out: &mut String) {
         let header = [
             "requests a second; latency in us",
@@ -90,7 +108,7 @@ impl Results {
             "MiB: ours, twemproxy",
         ];
         write_header(out, &header);
-        for shape in &self.shapes {
+        for shape in self.unconfirmed() {
             let rate = |other| median(figure(shape, OURS, other, |ratios| ratios.rate), 2);
             let of = |ones: &[Contender], digits, what: fn(&ContenderResults) -> Option<Figure>| {
                 let cells = ones.iter().filter_map(|one| shape.line(*one).map(what));
@@ -131,6 +149,18 @@ impl Results {
             write_row(out, &cells);
         }
     }
+}
+
+fn is_confirmed(shape: &ShapeResults) -> bool {
+    shape.line(GET).or(shape.line(SET)).is_some()
+}
+
+fn targets(shape: &ShapeResults) -> String {
+    let targets = shape.verdicts.iter().map(|verdict| {
+        let word = if verdict.is_met { "met" } else { "missed" };
+        format!("{} {word}", verdict.target)
+    });
+    targets.collect::<Vec<_>>().join("; ")
 }
 
 /// A ratio of two contenders, where both took part.

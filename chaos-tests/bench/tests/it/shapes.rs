@@ -35,7 +35,11 @@ async fn every_shape_gives_its_figures() {
         let absent = usize::from(shape.name == "churn");
         let with_tls = ["get-1", "set-1", "get-16", "set-16", "get-4k", "set-4k"];
         let tls = 2 * usize::from(with_tls.contains(&shape.name));
-        let lines = if two_workers { 7 } else { 5 } + tls - absent;
+        let lines = match shape.name {
+            "wake" => 3,
+            "confirmed-1" | "confirmed-16" => 2,
+            _ => 5 + 2 * usize::from(two_workers) + tls - absent,
+        };
         assert_eq!(shape.lines.len(), lines, "{shape:?}");
         for line in &shape.lines {
             let direct = line.contender == "direct";
@@ -60,6 +64,8 @@ async fn every_shape_gives_its_figures() {
             text.contains("of ours-tls <= 1.00 of haproxy-tls"),
             "{text}"
         );
+        assert!(text.contains("p50 of ours <= 1.50 of baseline"), "{text}");
+        assert!(text.contains("confirmed-get <= 1.00 of"), "{text}");
         assert!(!text.contains("NaN"), "{text}");
     }
     assert!(!state.path().join("bench").exists(), "the files are gone");
