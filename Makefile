@@ -6,9 +6,10 @@ PROGRAMS = -p codis-sentinel -p codis-proxy -p codis-dashboard -p codis-fe -p co
 HUGE_PAGES = MALLOC_CONF=thp:always,metadata_thp:always
 
 PREFIX ?= /usr/local
-SEEDS ?= $(shell seq 20)
+kills: SEEDS ?= $(shell seq 20)
+linearizable: SEEDS ?= 1-200
 # What `make test-long` runs; each part is a target too.
-PARTS ?= test-slow sim-long lintian upgrade versions applications crashes kills drills drill-hosts
+PARTS ?= test-slow sim-long lintian upgrade versions applications crashes kills drills linearizable drill-hosts
 # The last release, and all from which `make upgrade` tests an upgrade.
 RELEASED = 949c9f39
 UPGRADED ?= $(RELEASED) 8342883
@@ -16,7 +17,7 @@ UPGRADED ?= $(RELEASED) 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build packages release install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test lint parts test-long test-slow sim-long lintian upgrade versions applications drills crashes kills fmt
+.PHONY: help setup build packages release install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test lint parts test-long test-slow sim-long lintian upgrade versions applications drills linearizable crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -39,6 +40,7 @@ help:
 	@echo 'make versions  import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9'
 	@echo 'make applications  run Celery, BullMQ, Sidekiq and others through a failover and migrations'
 	@echo 'make drills  run each single fault and each combination of faults, and 400 random ones; needs root'
+	@echo 'make linearizable  check that confirmed reads are linearizable under 200 seeds of faults, or SEEDS="1 2"; needs root'
 	@echo 'make crashes  kill a dashboard at each store write while sentinels are added, removed and promote a replica'
 	@echo 'make kills  move all slots there and back under checked clients, and kill each kind of process, 20 times'
 	@echo 'make fmt    format the code'
@@ -164,6 +166,12 @@ drills: build setup
 	@$(DRILL) run pairs --seed 1-200 --jobs 8
 	@$(DRILL) run single-faults --times 10 --jobs 4
 	@$(DRILL) run pairs --seed 1-200 --jobs 8 --write-ack sync
+
+# The second command shows that the checker can find a violation.
+linearizable: build setup
+	@$(DRILL) run linearizable $(addprefix --seed=,$(SEEDS)) --jobs 4
+	@$(DRILL) run linearizable --seed 1-8 --jobs 4 --no-read-ack --state run/no-read-ack | grep 'is not linearizable' || \
+		{ echo 'linearizable: the checker found no violation without proxy_read_ack' >&2; exit 1; }
 
 crashes: setup
 	@scripts/test-run --ignored codis-dashboard::crash::

@@ -3,10 +3,13 @@
 //! A [`Script`] is a list of steps: a named one, or one drawn from a seed. [`run`] plays it under
 //! the verified workload, ends all faults, waits for the recovery, and judges the history.
 
+mod commands;
 mod fault;
 mod named;
+mod objects;
 mod operator;
 mod pairs;
+mod probe;
 mod singles;
 mod stage;
 mod verdict;
@@ -16,13 +19,15 @@ use std::time::Duration;
 use codis_cluster::layout::Net;
 use codis_cluster::progress::Progress;
 use codis_cluster::{Cluster, Options};
+use codis_core::guard::Reads;
 use codis_core::write_ack::WriteAck;
 
 use fault::Fault;
+use probe::Probe;
 use stage::Stage;
 
 pub use named::named;
-pub use pairs::{PAIRS_ABOUT, pairs};
+pub use pairs::{LINEARIZABLE_ABOUT, PAIRS_ABOUT, linearizable, pairs};
 pub use singles::singles;
 pub use verdict::{Outcome, Verdict};
 
@@ -35,21 +40,41 @@ pub struct Script {
     pub about: String,
     /// `proxy_write_ack` of the product.
     pub write_ack: WriteAck,
-    /// Whether reads need a lease, and stale reads break the promise.
-    has_read_lease: bool,
+    /// What the proxies promise about reads. If they need a lease, a stale read breaks it.
+    pub reads: Reads,
     /// If set, the only client errors allowed are on one write in flight per client of this group.
     /// Group 0 has no clients.
     errors_only_in: Option<u32>,
     /// The groups whose moving slot also has transactions, queues and subscribers.
     applications: Vec<u32>,
+    /// Whether a subscriber that misses any message must be disconnected: no master crashes.
+    forbids_silent_gaps: bool,
+    /// The groups whose moving slot also has registers, counters and queues, which must be
+    /// linearizable.
+    objects: Vec<u32>,
     steps: Vec<Step>,
 }
 
 impl Script {
+    /// Creates a script with only the writers, whose proxies read without a lease.
+    fn new(name: &'static str, about: &str, write_ack: WriteAck, steps: &[Step]) -> Self {
+        Self {
+            name,
+            about: about.to_owned(),
+            write_ack,
+            reads: Reads::Unleased,
+            errors_only_in: None,
+            applications: Vec::new(),
+            forbids_silent_gaps: false,
+            objects: Vec::new(),
+            steps: steps.to_vec(),
+        }
+    }
+
     /// Whether all faults are switchovers and migrations, which must lose nothing.
     fn is_planned(&self) -> bool {
         self.steps.iter().all(|step| match step {
-            Step::Inject(fault) => matches!(fault, Fault::Move(..) | Fault::Switchover(_)),
+            Step::Inject(fault) => fault.is_planned(),
             _ => true,
         })
     }
@@ -66,6 +91,10 @@ enum Step {
     Expect(Condition, Duration),
     /// No write that is sent from now on may be lost.
     ForbidLoss,
+    /// Starts the clients of a probe, in the moving slot of group 1.
+    Begin(Probe),
+    /// The probe that began last must find its promise kept.
+    Verify,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +106,8 @@ enum Condition {
     SlotsIdle,
     /// The sentinels have replaced the first master of the group.
     Replaced(u32),
+    /// Every replica follows its master and is in the in-sync set.
+    Redundant,
     /// The status does not say that all is well.
     StatusWarns,
     /// The status says that writes fail.
@@ -94,7 +125,7 @@ pub async fn run(script: &Script, options: &Options) -> anyhow::Result<Verdict> 
     let mut options = options.clone();
     options.net = Net::ISOLATED;
     options.settings.write_ack = script.write_ack;
-    options.settings.has_read_lease = script.has_read_lease;
+    options.settings.reads = script.reads;
     let adds_replica = |step: &Step| matches!(step, Step::Inject(Fault::PreferredReplica(_)));
     options.settings.has_spare = script.steps.iter().any(adds_replica);
     let mut cluster = Cluster::up(&options, &Progress::silent()).await?;

@@ -1,7 +1,7 @@
 //! `codis-drill run` with several faults at once. Each run is a child process in namespaces of its
 //! own, so runs share nothing and leave nothing behind.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -15,12 +15,15 @@ use codis_cluster::progress::Progress;
 use codis_cluster::state;
 use codis_cluster::table::table;
 use codis_cluster::{Options, hosts};
+use codis_core::guard::Reads;
 use codis_core::write_ack::WriteAck;
 use codis_scenarios::combined::{self, Outcome, Script, Verdict};
 use serde::Serialize;
 
 /// The name of the random combinations.
 pub const PAIRS: &str = "pairs";
+/// The name of the random faults under which histories must be linearizable.
+pub const LINEARIZABLE: &str = "linearizable";
 /// The name of all named combinations together.
 pub const ALL: &str = "combinations";
 /// The name of all single faults together.
@@ -30,12 +33,16 @@ const VERDICT_FILE: &str = "verdict.json";
 /// Options of the scenarios on isolated hosts.
 #[derive(Args, Clone, Default, PartialEq, Eq)]
 pub struct Selection {
-    /// For `pairs`: a seed, or a range such as 1-200 [default: 1].
+    /// For `pairs` and `linearizable`: a seed, or a range such as 1-200; may be given more than
+    /// once [default: 1].
     #[arg(long, value_parser = seeds, value_name = "N[-M]")]
-    seed: Option<RangeInclusive<u64>>,
+    seed: Vec<RangeInclusive<u64>>,
     /// `proxy_write_ack` [default: that of the scenario; 1 for odd seeds, 0 for even ones].
     #[arg(long, value_parser = mode, value_name = "0|1|sync")]
     write_ack: Option<WriteAck>,
+    /// Replace `proxy_read_ack` with `ha_read_lease`, and keep the checks, which should then fail.
+    #[arg(long)]
+    no_read_ack: bool,
     /// Clusters that run side by side [default: 1].
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=32))]
     jobs: Option<u8>,
@@ -60,6 +67,7 @@ pub fn list() -> Vec<(&'static str, String)> {
     let sets = [
         (ALL, "each of the scenarios above that need root"),
         (PAIRS, combined::PAIRS_ABOUT),
+        (LINEARIZABLE, combined::LINEARIZABLE_ABOUT),
         (
             SINGLES,
             "each of the scenarios below, with proxy_write_ack = \"sync\"",
@@ -92,11 +100,20 @@ pub struct Runs {
 
 impl Selection {
     fn scripts(&self, name: &str) -> anyhow::Result<Vec<(Option<u64>, Script)>> {
-        let mut scripts: Vec<_> = if name == PAIRS {
-            let seeds = self.seed.clone().unwrap_or(1..=1);
-            seeds.map(|it| (Some(it), combined::pairs(it))).collect()
+        let draw: Option<fn(u64) -> Script> = match name {
+            PAIRS => Some(combined::pairs),
+            LINEARIZABLE => Some(combined::linearizable),
+            _ => None,
+        };
+        let mut scripts: Vec<_> = if let Some(draw) = draw {
+            let mut seeds: BTreeSet<_> = self.seed.iter().cloned().flatten().collect();
+            seeds.extend(self.seed.is_empty().then_some(1));
+            seeds.into_iter().map(|it| (Some(it), draw(it))).collect()
         } else {
-            anyhow::ensure!(self.seed.is_none(), "--seed applies only to `{PAIRS}`");
+            anyhow::ensure!(
+                self.seed.is_empty(),
+                "--seed applies only to `{PAIRS}` and `{LINEARIZABLE}`"
+            );
             let of = |set, scripts: Vec<Script>| {
                 scripts
                     .into_iter()
@@ -107,6 +124,9 @@ impl Selection {
         };
         for (_, script) in &mut scripts {
             script.write_ack = self.write_ack.unwrap_or(script.write_ack);
+            if self.no_read_ack && script.reads == Reads::Confirmed {
+                script.reads = Reads::Leased;
+            }
         }
         Ok(scripts)
     }
@@ -135,7 +155,7 @@ impl Selection {
             if running.len() < usize::from(self.jobs.unwrap_or(1))
                 && let Some(run) = waiting.pop_front()
             {
-                let process = run.start(options)?;
+                let process = run.start(options, self.no_read_ack)?;
                 running.push((run, process));
             }
             tokio::time::sleep(Duration::from_millis(500)).await;
@@ -173,7 +193,7 @@ impl Run {
         }
     }
 
-    fn start(&self, options: &Options) -> anyhow::Result<Process> {
+    fn start(&self, options: &Options, no_read_ack: bool) -> anyhow::Result<Process> {
         let settings = &options.settings;
         let mut args = vec![
             "play".to_owned(),
@@ -185,6 +205,7 @@ impl Run {
             format!("--leader-lease={}ms", settings.leader_lease.as_millis()),
         ];
         args.extend(self.seed.map(|seed| format!("--seed={seed}")));
+        args.extend(no_read_ack.then(|| "--no-read-ack".to_owned()));
         let plan = Plan {
             program: std::env::current_exe()?,
             args,

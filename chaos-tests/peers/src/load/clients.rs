@@ -39,7 +39,8 @@ impl<T: Send + 'static> Clients<T> {
         self.try_stop().expect("stop the clients")
     }
 
-    pub(super) fn try_start<I: Send + 'static>(
+    /// Like [`Clients::start`], but fails if a thread cannot be started.
+    pub fn try_start<I: Send + 'static>(
         inputs: impl IntoIterator<Item = I>,
         work: impl Fn(I, &Control) -> T + Clone + Send + 'static,
     ) -> io::Result<Self> {
@@ -56,7 +57,8 @@ impl<T: Send + 'static> Clients<T> {
         Ok(clients)
     }
 
-    pub(super) fn try_stop(mut self) -> io::Result<Vec<T>> {
+    /// Like [`Clients::stop`], but fails if a thread has panicked.
+    pub fn try_stop(mut self) -> io::Result<Vec<T>> {
         let threads = std::mem::take(&mut self.threads);
         drop(self);
         let results: Result<_, _> = threads.into_iter().map(JoinHandle::join).collect();

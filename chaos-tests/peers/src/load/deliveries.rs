@@ -4,6 +4,7 @@
 //! those of any list.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::checker::Gap;
 use super::operations::WAIT;
@@ -74,22 +75,15 @@ pub fn early_timeouts(history: &History) -> Vec<String> {
 /// messages from before and after a migration may overtake each other.
 pub fn messages(history: &History) -> Messages {
     let mut found = Messages::default();
-    for (lane, ops) in &history.lanes {
-        let LaneKind::Subscriber(channel) = &lane.kind else {
-            continue;
-        };
-        let publisher = LaneKind::Publisher(channel.clone());
-        let published = history.lanes.iter().find(|it| it.0.kind == publisher);
-        let published = published.map_or(&[][..], |(_, ops)| ops);
-        let (name, mut seen) = (&channel.name, BTreeSet::new());
+    for (lane, name, ops, published) in subscribers(history) {
+        let mut seen = BTreeSet::new();
         for number in ops.iter().filter_map(Op::received) {
             if !seen.insert(number) || number > published.len() as u64 {
                 let text = format!("message {number} of {name} is duplicated or foreign");
                 found.unexpected.push(text);
             }
         }
-        let connections = ops.split_inclusive(|op| op.error().is_some());
-        for ops in connections.filter(|ops| ops[0].outcome == Outcome::Subscribed) {
+        for ops in subscriptions(ops) {
             found.gaps.extend(missed(lane, published, ops));
             let error = ops.last().and_then(Op::error);
             let describe = |error| format!("the subscription to {name} ended: {error}");
@@ -97,6 +91,52 @@ pub fn messages(history: &History) -> Messages {
         }
     }
     found
+}
+
+/// Describes each subscription that lasted for `limit` after a message was acknowledged, and had
+/// not received it by then.
+pub fn overdue(history: &History, limit: Duration) -> Vec<String> {
+    let mut found = Vec::new();
+    for (_, name, ops, published) in subscribers(history) {
+        for ops in subscriptions(ops) {
+            let arrivals = ops.iter().filter_map(|op| Some((op.received()?, op.done)));
+            let arrivals: BTreeMap<_, _> = arrivals.collect();
+            let (began, ended) = (ops[0].done, ops[ops.len() - 1].done);
+            let is_overdue = |op: &&Op| match op.outcome {
+                Outcome::Written(number) if op.sent > began => {
+                    *arrivals.get(&number).unwrap_or(&ended) > op.done + limit
+                }
+                _ => false,
+            };
+            let count = published.iter().filter(is_overdue).count();
+            if count > 0 {
+                found.push(format!(
+                    "a subscriber of {name} lacked {count} messages for {limit:?} and stayed \
+                     connected"
+                ));
+            }
+        }
+    }
+    found
+}
+
+/// Returns each subscriber's lane, channel and operations, and the operations of its publisher.
+fn subscribers(history: &History) -> impl Iterator<Item = (&Lane, &str, &[Op], &[Op])> {
+    history.lanes.iter().filter_map(|(lane, ops)| {
+        let LaneKind::Subscriber(channel) = &lane.kind else {
+            return None;
+        };
+        let publisher = LaneKind::Publisher(channel.clone());
+        let published = history.lanes.iter().find(|it| it.0.kind == publisher);
+        let published = published.map_or(&[][..], |(_, ops)| ops);
+        Some((lane, channel.name.as_str(), ops.as_slice(), published))
+    })
+}
+
+/// Splits the operations of a subscriber into those of each confirmed subscription.
+fn subscriptions(ops: &[Op]) -> impl Iterator<Item = &[Op]> {
+    let connections = ops.split_inclusive(|op| op.error().is_some());
+    connections.filter(|ops| ops[0].outcome == Outcome::Subscribed)
 }
 
 /// Returns the gaps of one subscription, whose confirmation is the first of `ops`.

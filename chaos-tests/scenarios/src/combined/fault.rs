@@ -32,6 +32,13 @@ pub enum Fault {
     ForceRemoveSentinel(Member),
 }
 
+impl Fault {
+    /// Returns true for a switchover or a migration.
+    pub const fn is_planned(&self) -> bool {
+        matches!(self, Self::Move(..) | Self::Switchover(_))
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
     Memory,

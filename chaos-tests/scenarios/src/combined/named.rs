@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use codis_cluster::hosts::Block::{Drop, Reject};
 use codis_cluster::layout::{Host, Member, PROXY_ADMIN_PORT, Role, SENTINEL_PORT};
+use codis_core::guard::Reads;
 use codis_core::write_ack::WriteAck;
 
 use super::Condition::{
@@ -11,36 +12,28 @@ use super::Condition::{
 };
 use super::Step::{Await, Expect, ForbidLoss, Heal, Inject, Pause};
 use super::fault::{Fault, Limit, Partition, host, master, members, others};
-use super::{Script, Step};
+use super::{Script, Step, commands};
 
 /// All named scripts.
 pub fn named() -> Vec<Script> {
     let scripts = [moves(), last_copy(), one_writer(), recovery(), status()];
-    [scripts.concat(), vec![planned_changes()]].concat()
+    [scripts.concat(), vec![planned_changes()], commands::all()].concat()
 }
 
 fn script(name: &'static str, about: &str, replicas: u8, steps: &[Step]) -> Script {
-    Script {
-        name,
-        about: about.to_owned(),
-        write_ack: WriteAck::Replicas(replicas),
-        has_read_lease: false,
-        errors_only_in: None,
-        applications: Vec::new(),
-        steps: steps.to_vec(),
-    }
+    Script::new(name, about, WriteAck::Replicas(replicas), steps)
 }
 
-const fn secs(seconds: u64) -> Duration {
+pub const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-const fn cut(partition: Partition) -> Step {
+pub const fn cut(partition: Partition) -> Step {
     Inject(Fault::Partition(partition))
 }
 
 /// The process with `role` on the host of that number, which the layout must have.
-fn on(number: usize, role: Role) -> Member {
+pub fn on(number: usize, role: Role) -> Member {
     let mut members = members(role);
     members.retain(|member| member.host == host(number));
     members.swap_remove(0)
@@ -190,7 +183,7 @@ fn one_writer() -> Vec<Script> {
             Pause(secs(2)),
         ],
     );
-    reads.has_read_lease = true;
+    reads.reads = Reads::Leased;
     let restart = script(
         "proxy-restart-in-minority",
         "the hosts split in two, and the proxy on the side with one sentinel restarts",

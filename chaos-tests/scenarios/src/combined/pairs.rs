@@ -2,6 +2,8 @@
 //!
 //! Faults on unrelated processes rarely interact, so most of those on servers hit one group.
 
+mod survivable;
+
 use std::time::Duration;
 
 use codis_cluster::hosts::Block;
@@ -11,6 +13,8 @@ use codis_core::write_ack::WriteAck;
 
 use super::fault::{Fault, Partition, master, members, others, replica};
 use super::{Script, Step};
+
+pub use survivable::{LINEARIZABLE_ABOUT, linearizable};
 
 /// What `pairs` does, in one line.
 pub const PAIRS_ABOUT: &str = "two or three faults and their timing, drawn from a seed";
@@ -37,14 +41,15 @@ pub fn pairs(seed: u64) -> Script {
             .iter()
             .any(|it| matches!(it, Fault::Move(n, _) if *n == from))
     };
+    let write_ack = WriteAck::Replicas((seed % 2) as u8);
     Script {
-        name: "pairs",
-        about: texts.join("; "),
-        write_ack: WriteAck::Replicas((seed % 2) as u8),
-        errors_only_in: None,
-        has_read_lease: false,
         applications: (1..=3).filter(|it| *it == group || migrates(*it)).collect(),
-        steps: draw.schedule(faults),
+        ..Script::new(
+            "pairs",
+            &texts.join("; "),
+            write_ack,
+            &draw.schedule(faults),
+        )
     }
 }
 

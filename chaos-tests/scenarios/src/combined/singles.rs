@@ -14,7 +14,8 @@ use super::{Script, Step};
 
 /// The group of the victims. The host of its master also has the replica of group 1.
 const GROUP: u32 = 2;
-const DROPPED: Duration = Duration::from_millis(100);
+/// How long replication is dropped before the fault: too short to remove a member.
+pub const DROPPED: Duration = Duration::from_millis(100);
 const RESUME_MAX: Duration = Duration::from_secs(15);
 
 /// Each fault with one replica, and with two.
@@ -94,13 +95,9 @@ fn script((name, has_two): (&'static str, bool), faults: &[Fault], hits_master: 
     } else {
         "one replica"
     };
+    let about = format!("{}, with {replicas}", faults.join("; "));
     Script {
-        name,
-        about: format!("{}, with {replicas}", faults.join("; ")),
-        write_ack: WriteAck::Sync,
-        has_read_lease: false,
         errors_only_in: Some(if hits_master { GROUP } else { 0 }),
-        applications: Vec::new(),
-        steps,
+        ..Script::new(name, &about, WriteAck::Sync, &steps)
     }
 }

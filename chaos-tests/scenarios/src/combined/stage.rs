@@ -1,27 +1,33 @@
 //! Plays the steps of a script. All waiting goes through [`Stage::tick`], which restarts processes,
 //! flaps links, and looks at the status while writes fail.
 
+mod failovers;
 mod inject;
 mod recover;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use anyhow::Context as _;
 use codis_cluster::Cluster;
 use codis_cluster::layout::{Group, Host, Layout};
 use codis_cluster::programs::Programs;
 use codis_cluster::query;
 use codis_core::addr::Addr;
+use codis_core::guard::Reads;
 use codis_core::topology::Topology;
 use codis_peers::load::{Lane, Workload};
 use codis_peers::session::{PATIENCE, Session};
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::fault::Fault;
+use super::objects::Objects;
 use super::operator::{Operator, Printed};
+use super::probe::{Check, Probe};
 use super::verdict::{Damage, Facts, Sample};
 use super::{Condition, Script, Step};
 use crate::workload::{self, Pace, SlotRange};
+use failovers::Failovers;
 
 /// `RestartSec` of the units.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
@@ -32,6 +38,8 @@ const FLAP: Duration = Duration::from_millis(1100);
 /// The status is sampled this often while a writer has made no progress for as long.
 const SAMPLE_EVERY: Duration = Duration::from_secs(3);
 const WARM_UP_MAX: Duration = Duration::from_secs(30);
+/// `ha_hold = "auto"` is this much longer than down-after.
+const HOLD_MARGIN: Duration = Duration::from_secs(5);
 /// Each group has two slots with clients: one stays, and one may move. The lanes of the moving slot
 /// are named by the group's id plus this.
 pub const MOVING: u32 = 10;
@@ -54,10 +62,40 @@ pub struct Stage<'a> {
     progress: (Vec<u64>, Instant),
     /// The master's run id of each group before the faults.
     first_runs: BTreeMap<u32, String>,
+    /// The second half of the probe that began last.
+    check: Option<Check>,
+    objects: Objects,
+    /// Watched only in scripts with objects.
+    failovers: Option<Failovers>,
 }
 
 const fn moving_slot(group: &Group) -> u16 {
     group.slots.0
+}
+
+/// Returns a key in the moving slot of `group`. Its hash tag also places longer names there.
+fn moving_key(layout: &Layout, group: u32, name: &str) -> String {
+    let slot = moving_slot(&layout.groups[group as usize - 1]);
+    let slots = (slot, slot);
+    workload::key_in(SlotRange { group, slots }, name, group)
+}
+
+fn proxy_addrs(layout: &Layout) -> Vec<Addr> {
+    layout.proxies().map(|it| it.addr.clone()).collect()
+}
+
+/// The record with the highest epoch of each group, among the sentinels that answer at once.
+async fn topology(layout: &Layout) -> BTreeMap<u32, Topology> {
+    let mut records = Vec::new();
+    for sentinel in layout.sentinels() {
+        let answer = tokio::time::timeout(POLL, query::topology(&sentinel.addr)).await;
+        records.extend(answer.ok().and_then(Result::ok).unwrap_or_default());
+    }
+    let latest = |group: &Group| {
+        let own = records.iter().filter(|it| it.name == group.monitor());
+        Some((group.id, own.max_by_key(|it| it.epoch)?.clone()))
+    };
+    layout.groups.iter().filter_map(latest).collect()
 }
 
 /// Pins a database to the moving slot of each group with applications, and returns their lanes.
@@ -99,6 +137,22 @@ async fn prepare_applications(
     Ok(lanes)
 }
 
+fn pace(script: &Script) -> Pace {
+    let is_strict = script.errors_only_in.is_some() || script.is_planned();
+    Pace {
+        writers: 1,
+        has_readers: script.reads != Reads::Unleased,
+        // Several writes of each client must fall into 100 ms without replication.
+        pause: Duration::from_millis(if is_strict { 30 } else { 100 }),
+        // A consumer that abandons its connection may lose an element.
+        patience: if script.is_planned() {
+            PATIENCE
+        } else {
+            Duration::from_secs(3)
+        },
+    }
+}
+
 impl<'a> Stage<'a> {
     /// Starts the workload, and returns when its first writes are on both disks of each group.
     pub async fn new(
@@ -119,24 +173,16 @@ impl<'a> Stage<'a> {
                 facts.owners.insert(group, vec![it.id]);
             }
         }
-        let is_strict = script.errors_only_in.is_some() || script.is_planned();
-        let pace = Pace {
-            writers: 1,
-            has_readers: script.has_read_lease,
-            // Several writes of each client must fall into 100 ms without replication.
-            pause: Duration::from_millis(if is_strict { 30 } else { 100 }),
-            // A consumer that abandons its connection may lose an element.
-            patience: if script.is_planned() {
-                PATIENCE
-            } else {
-                Duration::from_secs(3)
-            },
-        };
+        let hold = cluster.planner().settings().down_after + HOLD_MARGIN;
+        let notice_max = hold + Duration::from_secs(1);
+        facts.notice_max = script.forbids_silent_gaps.then_some(notice_max);
+        let places = script.objects.iter();
+        let places = places.map(|it| (it + MOVING, moving_key(&layout, *it, "objects")));
         let operator = Operator::new(&layout, programs);
         let applications = prepare_applications(&layout, &operator, script).await?;
         let mut stage = Self {
             operator,
-            workload: workload::start_paced(&layout, &ranges, "x", pace, applications)?,
+            workload: workload::start_paced(&layout, &ranges, "x", pace(script), applications)?,
             cluster,
             facts,
             active: Vec::new(),
@@ -146,6 +192,9 @@ impl<'a> Stage<'a> {
             sampling: None,
             progress: (Vec::new(), Instant::now()),
             first_runs: BTreeMap::new(),
+            check: None,
+            objects: Objects::start(&proxy_addrs(&layout), places)?,
+            failovers: (!script.objects.is_empty()).then(|| Failovers::watch(&layout)),
         };
         let is_warm = stage.reach(Condition::WritesResume, WARM_UP_MAX).await?;
         anyhow::ensure!(is_warm, "writes fail before the first fault");
@@ -170,6 +219,24 @@ impl<'a> Stage<'a> {
             Step::Await(condition, limit) => drop(self.reach(*condition, *limit).await?),
             Step::Expect(condition, limit) => self.expect(*condition, *limit).await?,
             Step::ForbidLoss => self.facts.no_loss_from = Some(Instant::now()),
+            Step::Begin(probe) => self.begin(*probe)?,
+            Step::Verify => self.verify()?,
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, probe: Probe) -> anyhow::Result<()> {
+        let layout = self.cluster.layout();
+        let check = probe.begin(&proxy_addrs(layout), &moving_key(layout, 1, "probe"));
+        self.check = Some(check.with_context(|| format!("begin the probe {probe:?}"))?);
+        Ok(())
+    }
+
+    fn verify(&mut self) -> anyhow::Result<()> {
+        let check = self.check.take().context("no probe has begun")?;
+        match check() {
+            Ok(seen) => self.facts.note(seen),
+            Err(error) => self.facts.broken.push(format!("P6: {error:#}")),
         }
         Ok(())
     }
@@ -186,6 +253,7 @@ impl<'a> Stage<'a> {
             Condition::WritesResume => ("P4", "writes did not resume"),
             Condition::SlotsIdle => ("P4", "the migration did not end"),
             Condition::Replaced(_) => ("P4", "the master was not replaced"),
+            Condition::Redundant => ("P4", "the in-sync sets did not fill"),
             Condition::StatusReportsFailingWrites => ("P5", "the status did not say writes fail"),
             Condition::StatusWarns => ("P5", "the status did not warn"),
             Condition::FirstProxyUnready => ("P5", "/ready did not fail"),
@@ -215,6 +283,7 @@ impl<'a> Stage<'a> {
                     let records = self.topology().await;
                     records.get(&group).is_some_and(|it| it.master != first)
                 }
+                Condition::Redundant => self.is_redundant().await,
                 Condition::StatusReportsFailingWrites => {
                     self.pause(POLL * 2).await?;
                     self.operator.status().await.reports_failing_writes()
@@ -241,19 +310,22 @@ impl<'a> Stage<'a> {
         ranges.is_ok_and(|ranges| ranges.iter().all(|range| range.target_id == 0))
     }
 
-    /// The record with the highest epoch of each group, among the sentinels that answer at once.
-    async fn topology(&self) -> BTreeMap<u32, Topology> {
-        let layout = self.cluster.layout();
-        let mut records = Vec::new();
-        for sentinel in layout.sentinels() {
-            let answer = tokio::time::timeout(POLL, query::topology(&sentinel.addr)).await;
-            records.extend(answer.ok().and_then(Result::ok).unwrap_or_default());
-        }
-        let latest = |group: &Group| {
-            let own = records.iter().filter(|it| it.name == group.monitor());
-            Some((group.id, own.max_by_key(|it| it.epoch)?.clone()))
+    async fn is_redundant(&mut self) -> bool {
+        let records = self.topology().await;
+        let is_full = |group: &Group| {
+            let set = records.get(&group.id).and_then(|it| it.in_sync.as_ref());
+            set.is_some_and(|set| set.len() + 1 == group.servers.len())
         };
-        layout.groups.iter().filter_map(latest).collect()
+        let are_full = self.cluster.layout().groups.iter().all(is_full);
+        let is_redundant = are_full && self.unsettled_group().await.is_none();
+        if is_redundant && let Some(failovers) = &mut self.failovers {
+            failovers.end_faults(records);
+        }
+        is_redundant
+    }
+
+    async fn topology(&self) -> BTreeMap<u32, Topology> {
+        topology(self.cluster.layout()).await
     }
 
     async fn pause(&mut self, span: Duration) -> anyhow::Result<()> {
@@ -271,6 +343,9 @@ impl<'a> Stage<'a> {
         }
         while let Some(line) = self.commands.try_join_next() {
             self.facts.note(line?);
+        }
+        if let Some(failovers) = &mut self.failovers {
+            failovers.poll().await?;
         }
         let flaps = |(it, _): &(Fault, _)| matches!(it, Fault::Partition(it) if it.is_flapping);
         if self.flap.1.elapsed() >= FLAP && self.active.iter().any(flaps) {

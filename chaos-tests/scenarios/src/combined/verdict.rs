@@ -9,12 +9,14 @@ use std::time::{Duration, Instant};
 
 use codis_cluster::layout::Host;
 use codis_core::addr::Addr;
+use codis_core::guard::Reads;
 use codis_core::write_ack::WriteAck;
 use codis_peers::load::checker::{self, Gap};
 use codis_peers::load::{self, History, Lane, LaneKind, Op, deliveries};
 use serde::{Deserialize, Serialize};
 
 use super::Script;
+use super::objects::{self, Failover, Finding, Record};
 use super::stage::MOVING;
 
 /// The tail of writes that may be lost: `appendfsync everysec` may be 2 s behind, and sentinels
@@ -98,6 +100,8 @@ pub struct Facts {
     /// Writes acknowledged before this were on the disks of both servers before the first fault.
     pub durable_before: Instant,
     pub no_loss_from: Option<Instant>,
+    /// If set, a subscriber must receive each message or be disconnected within this time.
+    pub notice_max: Option<Duration>,
     /// The hosts of each group.
     pub hosts: BTreeMap<u32, Vec<Host>>,
     /// The groups that may have owned the slot of each lane.
@@ -130,6 +134,7 @@ impl Facts {
             began: Instant::now(),
             durable_before: Instant::now(),
             no_loss_from: None,
+            notice_max: None,
             hosts: BTreeMap::new(),
             owners: BTreeMap::new(),
             damages: Vec::new(),
@@ -225,6 +230,9 @@ impl Facts {
     ) -> Vec<String> {
         let mut broken = deliveries::half_applied(history, lists);
         broken.extend(deliveries::early_timeouts(history));
+        if let Some(limit) = self.notice_max {
+            broken.extend(deliveries::overdue(history, limit));
+        }
         let mut messages = deliveries::messages(history);
         broken.append(&mut messages.unexpected);
         if is_planned {
@@ -247,6 +255,44 @@ impl Facts {
             }
         }
         broken.iter().map(|text| format!("P6: {text}")).collect()
+    }
+
+    /// Checks that the history of each object is linearizable.
+    pub fn judge_objects(&mut self, records: &[Record], failovers: &[Failover]) {
+        for Record {
+            lane, key, events, ..
+        } in records
+        {
+            let owners = self.owners.get(lane).map_or(&[][..], Vec::as_slice);
+            let own = failovers.iter().filter(|it| owners.contains(&it.group));
+            let reached = match objects::check(events, &own.copied().collect::<Vec<_>>()) {
+                Finding::Linearizable => continue,
+                Finding::Unknown => {
+                    let text = format!("P7: the checker reached its limit on {key}: unknown");
+                    self.broken.push(text);
+                    continue;
+                }
+                Finding::Violation { reached } => reached,
+            };
+            self.broken.push(format!("P7: {key} is not linearizable"));
+            let mut text = format!("no order fits these operations on {key}:");
+            for event in objects::excerpt(events, reached) {
+                let (sent, done) = (self.seconds(event.sent), self.seconds(event.done));
+                text += &format!("\n    {sent:.3} to {done:.3} s  {event}");
+            }
+            self.timeline.push(text);
+        }
+        let unread = records.iter().filter(|it| !it.has_final_read);
+        self.broken
+            .extend(unread.map(|it| format!("P4: {} could not be read", it.key)));
+        if !records.is_empty() {
+            let events = records.iter().flat_map(|it| &it.events);
+            let unknown = events.clone().filter(|it| it.reply.is_none()).count();
+            let (all, keys) = (events.count(), records.len());
+            self.note(format!(
+                "checked {all} operations on {keys} keys, {unknown} without a reply"
+            ));
+        }
     }
 
     /// What status and `/ready` concealed.
@@ -343,8 +389,10 @@ pub fn judge(
         broken.push(format!("P1: {odd} writes are duplicated or foreign"));
     }
     let stale = checker::stale_reads_of_kept_writes(history, lists);
-    if script.has_read_lease && stale > 0 {
-        broken.push(format!("P1: {stale} stale reads with ha_read_lease"));
+    if script.reads != Reads::Unleased && stale > 0 {
+        broken.push(format!(
+            "P1: {stale} stale reads although reads need a lease"
+        ));
     }
     if facts.failovers_max.is_some_and(|max| facts.failovers > max) {
         broken.push(format!("P4: {} failovers in a row", facts.failovers));

@@ -127,3 +127,26 @@ fn a_closed_connection_is_no_gap() {
     assert!(found.gaps.is_empty());
     assert_eq!(found.closed, ["the subscription to c ended: closed"]);
 }
+
+#[test]
+fn a_message_is_overdue_if_its_subscriber_stays_connected_without_it() {
+    let count = |seen: Vec<Outcome>| {
+        let channel = Channel {
+            db: 0,
+            name: "c".to_owned(),
+            is_shard: false,
+        };
+        let publisher = LaneKind::Publisher(channel.clone());
+        let history = history([
+            (publisher, vec![Written(1), Written(2)]),
+            (LaneKind::Subscriber(channel), seen),
+        ]);
+        overdue(&history, Duration::from_millis(1500)).len()
+    };
+    let closed = || ReadFailed("closed".to_owned());
+    assert_eq!(count(vec![Subscribed, Read, Received(2), Read, Read]), 0);
+    assert_eq!(count(vec![Subscribed, Read, closed(), Subscribed, Read]), 0);
+    assert_eq!(count(vec![Subscribed, Read, Read, Read]), 1);
+    assert_eq!(count(vec![Subscribed, Read, Read, Received(2)]), 1);
+    assert_eq!(count(vec![Subscribed, Read, Read, closed()]), 1);
+}

@@ -20,6 +20,11 @@ impl Stage<'_> {
     pub(super) async fn inject(&mut self, fault: &Fault) -> anyhow::Result<()> {
         self.facts.note(fault.to_string());
         self.active.push((fault.clone(), Instant::now()));
+        if !fault.is_planned()
+            && let Some(failovers) = &mut self.failovers
+        {
+            failovers.begin_fault();
+        }
         match fault {
             Fault::Kill(member) | Fault::Stop(member) => {
                 self.cluster.process(&member.addr)?.kill();

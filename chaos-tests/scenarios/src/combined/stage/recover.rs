@@ -32,6 +32,7 @@ impl Stage<'_> {
         let recovery = healed.elapsed();
         self.inspect().await;
         let history = self.workload.stop()?;
+        let records = self.objects.stop(READ_MAX)?;
         let (mut lists, deadline) = (BTreeMap::new(), Instant::now() + READ_MAX);
         let lanes = history.lanes.iter().map(|(lane, _)| lane);
         let keys = lanes.flat_map(|lane| lane.kind.lists().into_iter().map(move |key| (lane, key)));
@@ -58,6 +59,8 @@ impl Stage<'_> {
             self.facts.reported = reported_losses(self.cluster.control()).await;
             self.facts.set_aside = groups_set_aside(self.cluster).await;
         }
+        let failovers = self.failovers.map(|it| it.seen).unwrap_or_default();
+        self.facts.judge_objects(&records, &failovers);
         let verdict = verdict::judge(script, self.facts, &history, &lists);
         Ok(Verdict {
             recovery_ms: recovery.as_millis() as u64,
@@ -100,7 +103,7 @@ impl Stage<'_> {
         self.expect(Condition::WritesResume, RECOVERY_MAX).await
     }
 
-    async fn unsettled_group(&self) -> Option<u32> {
+    pub(super) async fn unsettled_group(&self) -> Option<u32> {
         for group in &self.cluster.layout().groups {
             let (mut masters, mut replicas) = (0, 0);
             for server in &group.servers {
