@@ -45,6 +45,8 @@ struct Failure {
     why: String,
     /// The master answered the sentinels between two failed checks.
     is_local: bool,
+    /// It began in a partition, after which TCP can take seconds to retransmit.
+    was_cut_off: bool,
 }
 
 /// One reason why writes fail.
@@ -121,6 +123,7 @@ impl Judge {
             return;
         };
         let earlier = earlier.filter(|failure| failure.address == address);
+        let was_cut_off = earlier.as_ref().is_some_and(|it| it.was_cut_off);
         let (since, checks) = earlier.map_or((now, 0), |it| (it.since, it.checks));
         let failure = Failure {
             address: address.to_owned(),
@@ -128,6 +131,7 @@ impl Judge {
             checks: checks.saturating_add(1),
             why,
             is_local: matches!(before, Some(View::Up(at)) if at > since),
+            was_cut_off,
         };
         self.failures.insert(group, failure);
     }
@@ -161,8 +165,11 @@ impl Judge {
                 }
             }
             let is_cut_off = self.has_sentinels() && (reaches_none || lease == "lost");
-            let failure = self.failures.get(&group).filter(|it| it.checks > 1);
-            findings.extend(failure.map(|it| unreachable(group, it, view, is_cut_off)));
+            if let Some(failure) = self.failures.get_mut(&group).filter(|it| it.checks > 1) {
+                failure.was_cut_off |= is_cut_off && view.is_none();
+                failure.was_cut_off &= view != Some(View::Down);
+                findings.push(unreachable(group, failure, view));
+            }
         }
         findings
     }
@@ -186,12 +193,14 @@ impl Judge {
 
 const BOTH: &[Traffic] = &[Traffic::All, Traffic::Reads];
 
-fn unreachable(group: u32, failure: &Failure, view: Option<View>, is_cut_off: bool) -> Finding {
+fn unreachable(group: u32, failure: &Failure, view: Option<View>) -> Finding {
     let Failure { address, why, .. } = failure;
     let (refuses, detail) = match view {
-        Some(View::Up(_)) if failure.is_local => (BOTH, "; the sentinels see it as up"),
+        Some(View::Up(_)) if failure.is_local || failure.was_cut_off => {
+            (BOTH, "; the sentinels see it as up")
+        }
         Some(View::Down) => (&[][..], "; the sentinels see it as down"),
-        None if is_cut_off => (BOTH, "; no majority of the sentinels answers"),
+        None if failure.was_cut_off => (BOTH, "; no majority of the sentinels answers"),
         Some(View::Up(_)) | None => (&[][..], ""),
     };
     let text = format!("no connection to master {address} ({why}){detail}");
@@ -276,6 +285,20 @@ mod tests {
         assert!(refused(&mut judge, 1500, "held").is_empty());
         fail(&mut judge, 2000);
         assert_eq!(refused(&mut judge, 2000, "held"), BOTH);
+    }
+
+    #[test]
+    fn after_a_partition_it_is_ready_only_when_its_link_works_again() {
+        let mut judge = judge();
+        fail(&mut judge, 1000);
+        fail(&mut judge, 2000);
+        assert_eq!(refused(&mut judge, 2000, "lost"), BOTH);
+        fail(&mut judge, 3000);
+        assert_eq!(refused(&mut judge, 3100, "held"), BOTH);
+        answer(&mut judge, 3200, &[View::Up(at(3150)); 3]);
+        assert_eq!(refused(&mut judge, 3200, "held"), BOTH);
+        judge.handle_check(at(4000), (1, "a:1"), None, Ok(()));
+        assert!(refused(&mut judge, 4000, "held").is_empty());
     }
 
     #[test]
