@@ -1,4 +1,4 @@
-//! Recalls the blocking reads that proxies have at a server.
+//! Recalls the blocking reads that proxies of version 0.1 have at a server.
 //!
 //! A proxy that was paused while a server lost a slot may still wait there. A copy would feed its
 //! pop, and a sweep would end its `XREADGROUP` with an error. After a recall each proxy sends its

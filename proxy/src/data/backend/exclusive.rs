@@ -23,7 +23,7 @@ use super::pool::Backends;
 use super::{retry, rights};
 use crate::route::BackendId;
 
-/// The name of these connections in `CLIENT LIST`. A copy unblocks them at its target.
+/// The name of these connections in `CLIENT LIST`.
 const NAME: &str = "codis-proxy-exclusive";
 /// An unused connection is closed after this time.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -119,7 +119,7 @@ impl Reservation {
         };
         let mut plain = Plain::open(&self.backends, to).await?;
         let named = plain.call(&["CLIENT", "SETNAME", NAME]).await?;
-        // A missing right or a busy server is not an old server: a copy could not unblock it.
+        // Only an old server may refuse this. A missing right or a busy server is reported.
         if rights::is_denial(&named) || !retry::is_final(&named) {
             let settings = self.backends.settings();
             return Err(rights::explain(
@@ -175,7 +175,7 @@ impl Exclusive {
         self.connection.plain.is_quiet()
     }
 
-    /// Gives up the request in flight, so that the kernel does not deliver it later.
+    /// Abandons the request in flight, so that the kernel does not deliver it later.
     pub fn abandon(&self) {
         self.connection.plain.discard_unsent();
     }
