@@ -40,6 +40,8 @@ pub enum Call {
     Push(u64),
     Pop,
     BlockingPop,
+    /// A blocking pop whose connection ended before its reply.
+    AbandonedPop,
     Len,
 }
 
@@ -210,7 +212,10 @@ impl Caller {
             }
         }
         Some(Event {
-            call,
+            call: match call {
+                Call::BlockingPop if !self.is_connected => Call::AbandonedPop,
+                _ => call,
+            },
             reply: timed.answer.ok().map(|it| number(&it).unwrap_or(MALFORMED)),
             sent: timed.sent,
             done: timed.done,
@@ -237,7 +242,7 @@ impl Call {
             Self::Incr => format!("INCR {key}"),
             Self::Push(element) => format!("RPUSH {key} {element}"),
             Self::Pop => format!("LPOP {key}"),
-            Self::BlockingPop => format!("BLPOP {key} 0.5"),
+            Self::BlockingPop | Self::AbandonedPop => format!("BLPOP {key} 0.5"),
             Self::Len => format!("LLEN {key}"),
         }
     }
@@ -247,6 +252,7 @@ impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let line = self.call.line("key");
         match (self.call, self.reply) {
+            (Call::AbandonedPop, _) => write!(f, "{line}: disconnected"),
             (_, None) => write!(f, "{line}: unknown"),
             (Call::Set(_), Some(0)) => write!(f, "{line}: OK"),
             (Call::Get | Call::Pop | Call::BlockingPop, Some(0)) => write!(f, "{line}: null"),

@@ -4,12 +4,15 @@
 //! command with an unknown outcome ends after all others, so it may take effect at any later time,
 //! or last, where nothing observes it.
 //!
-//! The model differs from one Redis in one rule: a failover may undo a `BLPOP` that overlaps it,
-//! because that command delivers its element without a confirmation. Only later commands show
-//! whether it did, so a state is the set of all contents that the key may have.
+//! The model differs from one Redis in two rules, which both prevent the loss of a job:
+//!
+//! - A failover may undo a `BLPOP` that overlaps it, because that command delivers its element
+//!   without a confirmation. Only later commands show whether it did, so a state is the set of all
+//!   contents that the key may have.
+//! - After the client of a `BLPOP` has disconnected, the proxy may put its element back.
 
 use std::cell::Cell;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::marker::PhantomData;
 use std::time::Instant;
 
@@ -64,10 +67,20 @@ pub(super) fn check_within(steps: u64, events: &[Event], failovers: &[Failover])
             event,
             undo: undo(event, events, failovers),
             turn: (is_unknown && is_anonymous).then(|| turns.next()).flatten(),
+            is_put_back: false,
             search: &search,
         };
         actions.push(((false, event.sent), index, Action::Call(operation)));
         actions.push(((is_unknown, event.done), index, Action::Response(operation)));
+        if event.call == Call::AbandonedPop {
+            let process = events.len() + index;
+            let put_back = Operation {
+                is_put_back: true,
+                ..operation
+            };
+            actions.push(((false, event.done), process, Action::Call(put_back)));
+            actions.push(((true, event.done), process, Action::Response(put_back)));
+        }
     }
     actions.sort_by_key(|(at, _, action)| (*at, matches!(action, Action::Response(_))));
     let actions: Vec<_> = actions.into_iter().map(|it| (it.1, it.2)).collect();
@@ -131,6 +144,8 @@ struct Operation<'a> {
     /// Increments or pops with an unknown outcome are interchangeable, so only the order of their
     /// starts is tried. This is the position in that order.
     turn: Option<u32>,
+    /// This is the second step of an abandoned pop.
+    is_put_back: bool,
     search: &'a Search,
 }
 
@@ -138,12 +153,14 @@ struct Operation<'a> {
 struct Content {
     number: u64,
     queue: VecDeque<u64>,
+    /// The elements that abandoned pops have taken, by the index of their event.
+    abandoned: BTreeMap<usize, u64>,
 }
 
 impl Content {
     /// Runs a command, and returns its reply.
-    fn run(&mut self, call: Call) -> u64 {
-        match call {
+    fn run(&mut self, operation: &Operation<'_>) -> u64 {
+        match operation.event.call {
             Call::Get => self.number,
             Call::Set(value) => {
                 self.number = value;
@@ -158,6 +175,18 @@ impl Content {
                 self.queue.len() as u64
             }
             Call::Pop | Call::BlockingPop => self.queue.pop_front().unwrap_or(0),
+            Call::AbandonedPop if operation.is_put_back => {
+                if let Some(element) = self.abandoned.remove(&operation.index) {
+                    self.queue.push_front(element);
+                }
+                0
+            }
+            Call::AbandonedPop => {
+                if let Some(element) = self.queue.pop_front() {
+                    self.abandoned.insert(operation.index, element);
+                }
+                0
+            }
             Call::Len => self.queue.len() as u64,
         }
     }
@@ -192,7 +221,7 @@ impl<'a> Specification for Model<'a> {
         let mut contents = BTreeSet::new();
         for before in &state.contents {
             let mut after = before.clone();
-            let reply = after.run(event.call);
+            let reply = after.run(operation);
             if event.reply.is_none_or(|it| it == reply) {
                 contents.insert(after);
             }

@@ -1,4 +1,4 @@
-use super::Call::{BlockingPop, Get, Incr, Len, Pop, Push, Set};
+use super::Call::{AbandonedPop, BlockingPop, Get, Incr, Len, Pop, Push, Set};
 use super::*;
 
 /// A command, its reply, and the seconds in which it starts and ends.
@@ -143,6 +143,36 @@ fn a_blocking_pop_may_be_undone_together_with_an_unconfirmed_push() {
         (Pop, Some(8)),
         (BlockingPop, Some(8))
     ]));
+}
+
+#[test]
+fn only_the_element_of_a_disconnected_client_is_put_back_and_only_once() {
+    let after = |pop, rest: &[_]| {
+        let taken = [(Push(7), Some(1)), (pop, None), (Push(8), Some(1))];
+        fits(&[&taken, rest].concat())
+    };
+    let returns = [(Len, Some(2)), (Pop, Some(7)), (Pop, Some(8))];
+    assert!(after(AbandonedPop, &returns));
+    assert!(!after(BlockingPop, &returns));
+    assert!(!after(Pop, &returns));
+    assert!(after(AbandonedPop, &[(Pop, Some(8)), (Pop, Some(0))]));
+    assert!(!after(AbandonedPop, &[(Len, Some(2)), (Pop, Some(8))]));
+    assert!(!after(AbandonedPop, &[(Len, Some(2)), (Len, Some(1))]));
+    assert!(!after(AbandonedPop, &[(Pop, Some(7)), (Pop, Some(7))]));
+}
+
+#[test]
+fn an_element_is_not_put_back_while_its_client_is_connected() {
+    let disconnects_at = |at| {
+        fits_overlapping(&[
+            (Push(7), Some(1), 0, 1),
+            (AbandonedPop, None, 2, at),
+            (Len, Some(0), 3, 4),
+            (Len, Some(1), 6, 7),
+        ])
+    };
+    assert!(disconnects_at(5));
+    assert!(!disconnects_at(8));
 }
 
 #[test]
