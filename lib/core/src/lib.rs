@@ -5,6 +5,7 @@
 
 pub mod addr;
 pub mod api;
+pub mod applies;
 pub mod audit;
 pub mod backoff;
 pub mod belief;
