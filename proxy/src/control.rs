@@ -332,12 +332,13 @@ impl Control {
         let watching = self.watching();
         let (servers, unfollowed) = (watching.servers().to_vec(), watching.seen().unfollowed());
         drop(watching);
-        let leases = self.leases.words();
+        let (leases, unreached) = (self.leases.words(), self.leases.unreached_members());
         let routes = self.route_state();
         let mut out = ProxySentinels {
             leases,
             switched: routes.is_switched(),
             unfollowed,
+            unreached,
             ..Default::default()
         };
         for (group, held) in routes.groups() {

@@ -4,6 +4,7 @@
 //! and the master of each group with its epoch. [`Table`] is the immutable snapshot of it that the
 //! workers route by.
 
+mod members;
 mod route_state;
 mod set;
 mod table;

@@ -2,6 +2,7 @@
 
 mod draw;
 mod scenes;
+mod unkind;
 
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use crate::plan::{Blow, Refusal};
 
 pub use draw::{draw, one_master_each};
 pub use scenes::draw_scene;
+pub use unkind::draw_unkind;
 
 /// Longer than any run.
 pub const FOREVER: Duration = Duration::from_secs(100_000);
@@ -71,6 +73,8 @@ pub enum Fault {
     },
     /// A server stops and continues.
     FreezeNode { target: Target, span: Duration },
+    /// A write blocks the master of a group, and then each replica that receives it.
+    SlowCommand { group: usize, span: Duration },
     /// A server answers PING with something else.
     SickNode {
         target: Target,

@@ -98,6 +98,11 @@ pub enum Profile {
     Apps,
     /// The same with `proxy_read_ack`.
     Confirmed,
+    /// With an in-sync set: slow commands, a distant replica, a proxy that misses one, slow disks
+    /// or two crashes in a row. No healthy member may leave.
+    Unkind,
+    /// The same, together with faults of any kind.
+    Slow,
 }
 
 impl Profile {
@@ -171,7 +176,7 @@ impl Profile {
             Self::Amnesia => weights::AMNESIA,
             Self::Lease => weights::LEASE,
             Self::Acked => weights::ACKED,
-            Self::Moves | Self::Stuck => weights::CALM,
+            Self::Moves | Self::Stuck | Self::Unkind => weights::CALM,
             Self::Dashboards | Self::Fleet => weights::DASHBOARDS,
             Self::Pause => weights::PAUSE,
             Self::Suspend => weights::SUSPEND,
@@ -184,7 +189,7 @@ impl Profile {
             Self::Promote => weights::PROMOTE,
             Self::Late => weights::LATE,
             Self::Migrate | Self::Whole => weights::MIGRATE,
-            Self::Pairs | Self::Sync => weights::PAIRS,
+            Self::Pairs | Self::Sync | Self::Slow => weights::PAIRS,
             Self::Fence => weights::FENCE,
             Self::Behind | Self::Members => weights::BEHIND,
             Self::Power | Self::Outage => weights::POWER,
@@ -271,6 +276,8 @@ impl Parts {
                 Profile::Quorum,
                 Profile::Apps,
                 Profile::Confirmed,
+                Profile::Unkind,
+                Profile::Slow,
             ],
         }
     }

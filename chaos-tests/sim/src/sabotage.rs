@@ -106,6 +106,13 @@ pub enum Sabotage {
     LoneRemoval,
     /// A replica shows the same ids after a restart, so it stays a member.
     SameRunId,
+    /// During a failover every replica appears to be level with the others, and to follow the
+    /// promoted one at once.
+    BlindKeep,
+    /// A sentinel vouches for every member that it reaches.
+    BlindVouch,
+    /// No sentinel excuses a member, or vouches for it.
+    NoExcuses,
     /// A proxy sends pops that wait at the server.
     PopsAtServer,
     /// It resolves an unconfirmed claim like a pop.
@@ -134,7 +141,7 @@ pub enum Sabotage {
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 23] = [
+    pub const FIXES: [(&str, Self); 26] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("empty-start", Self::NeverEmpty),
@@ -146,6 +153,9 @@ impl Sabotage {
         ("catch-up", Self::EarlyJoin),
         ("majority-removal", Self::LoneRemoval),
         ("run-ids", Self::SameRunId),
+        ("kept-members", Self::BlindKeep),
+        ("vouch-probe", Self::BlindVouch),
+        ("excuses", Self::NoExcuses),
         ("waits-in-proxy", Self::PopsAtServer),
         ("confirmed-claims", Self::ClaimsAsPops),
         ("link-probes", Self::NoProbes),

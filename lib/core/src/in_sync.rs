@@ -1,6 +1,8 @@
 //! The in-sync set of a group: the replicas that have every acknowledged write
 //! (`docs/design/0019-the-in-sync-set.md`).
 
+pub mod vouch;
+
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -9,7 +11,9 @@ use crate::addr::Addr;
 
 /// Ends the name of a lease holder that waits for the members of a set.
 pub const HOLDER_SUFFIX: &str = "+sync";
-/// A proxy reports a member for which a write has waited this long.
+/// The same for a holder that also accepts [`crate::lease::Verdict::Drain`].
+pub const DRAINING_SUFFIX: &str = "+drain+sync";
+/// A proxy reports a member for which a write has waited this long, unless a sentinel excuses it.
 pub const LATE_AFTER: Duration = Duration::from_millis(500);
 /// The size limit of a set.
 pub const MEMBERS_MAX: usize = 16;

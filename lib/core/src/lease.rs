@@ -11,15 +11,18 @@
 //! sentinels' replies, and asks which claims to send and until when it may write.
 
 mod aliases;
+mod messages;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::epoch::Epoch;
+use crate::in_sync::vouch::{Inquiry, Standing};
 use crate::in_sync::{InSyncSet, MEMBERS_MAX};
 use crate::table::{Revision, Revisions};
 use crate::time::Time;
 
+pub use self::messages::{Answer, Claim, FenceVerdict, Verdict};
 #[doc(hidden)]
 pub use WritePermit as Leave;
 
@@ -29,126 +32,6 @@ const QUIET_AFTER_STOP: Duration = Duration::from_millis(50);
 /// Grace period for a proxy that was writing without leases when the product enabled them. Without
 /// it, writes in flight would fail.
 const FIRST_LEASE_MAX: Duration = Duration::from_secs(1);
-
-/// A lease request, release or report that a proxy sends to a sentinel for one group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Claim {
-    /// Requests a lease to write at this epoch.
-    Applied(Epoch),
-    /// Like `Applied`, with the revision of the proxy's slot table and the number of sentinels that
-    /// it knows.
-    Table(Epoch, Revision, usize),
-    /// The proxy has stopped writing below this epoch and releases its leases.
-    Fenced(Epoch),
-    /// A client has written for the first time at this epoch. Informational only.
-    Wrote(Epoch),
-    /// The proxy lost a connection to the master of this epoch. This triggers a check of the
-    /// master, and never counts as a vote against it.
-    Lost(Epoch),
-    /// The proxy's writes are waiting for the member at this index of the epoch's in-sync set.
-    Late(Epoch, u8),
-}
-
-impl Claim {
-    /// Returns true if the claim neither requests nor releases a lease.
-    pub const fn is_report(self) -> bool {
-        matches!(self, Self::Wrote(_) | Self::Lost(_) | Self::Late(..))
-    }
-}
-
-/// A sentinel's decision on a claim.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// Leases are disabled for this group.
-    Off,
-    /// The lease is granted.
-    Granted,
-    /// The lease is refused.
-    Refused,
-    /// The lease is refused because the proxy's slot table or list of sentinels is too old.
-    Stale,
-}
-
-impl Verdict {
-    /// Returns the wire representation.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Off => "off",
-            Self::Granted => "granted",
-            Self::Refused => "refused",
-            Self::Stale => "stale",
-        }
-    }
-
-    /// Parses the wire representation.
-    pub fn parse(word: &str) -> Option<Self> {
-        let all = [Self::Off, Self::Granted, Self::Refused, Self::Stale];
-        all.into_iter().find(|verdict| verdict.as_str() == word)
-    }
-}
-
-/// A sentinel's reply to `SENTINEL FENCE`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FenceVerdict {
-    /// The floor is on disk, and all leases for lower revisions have expired.
-    Done,
-    /// The sentinel is waiting for a disk write or for a lease to expire; the caller retries.
-    Pending,
-    /// The master has a different epoch, or an election is in progress.
-    Epoch,
-    /// The sentinel cannot persist its state.
-    Disk,
-    /// Leases are disabled for this group, or the sentinel is rejoining.
-    Off,
-}
-
-impl FenceVerdict {
-    /// Returns the wire representation.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Done => "done",
-            Self::Pending => "pending",
-            Self::Epoch => "epoch",
-            Self::Disk => "disk",
-            Self::Off => "off",
-        }
-    }
-
-    /// Parses the wire representation.
-    pub fn parse(word: &str) -> Option<Self> {
-        let all = [
-            Self::Done,
-            Self::Pending,
-            Self::Epoch,
-            Self::Disk,
-            Self::Off,
-        ];
-        all.into_iter().find(|verdict| verdict.as_str() == word)
-    }
-}
-
-/// A sentinel's reply to a claim.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answer {
-    /// The decision.
-    pub verdict: Verdict,
-    /// The duration of a lease.
-    pub lasts: Duration,
-    /// The epoch of the master that the sentinel knows.
-    pub config_epoch: Epoch,
-    /// The epoch of the sentinel's last vote.
-    pub fence_epoch: Epoch,
-}
-
-impl Answer {
-    /// The reply of a sentinel that does not know the group or does not support leases.
-    pub const OFF: Self = Self {
-        verdict: Verdict::Off,
-        lasts: Duration::ZERO,
-        config_epoch: Epoch::ZERO,
-        fence_epoch: Epoch::ZERO,
-    };
-}
 
 /// Whether a proxy may write to the master of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,6 +57,8 @@ struct SentinelState {
     wrote: Epoch,
     /// The sentinel has acknowledged the reports of all master connections lost up to this time.
     lost: Time,
+    /// The sentinel's last verdict was [`Verdict::Drain`].
+    is_draining: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -194,6 +79,8 @@ struct Group {
     carried: Option<(Epoch, Time)>,
     /// One bit for each member of the epoch's in-sync set that delays writes.
     late: u16,
+    /// A planned switchover waits for requests in flight, as far as is known until this time.
+    drains_until: Time,
 }
 
 /// The leases of a proxy.
@@ -205,6 +92,8 @@ pub struct Leases {
     table: Option<Revisions>,
     /// The newest in-sync set of each group, and its epoch.
     sets: BTreeMap<u32, (Epoch, InSyncSet)>,
+    /// The questions about the members of the current sets, by group and index.
+    inquiries: BTreeMap<(u32, u8), Inquiry>,
     /// When the last lease without a revision expires.
     unfenced_until: Time,
 }
@@ -274,7 +163,8 @@ impl Leases {
         let is_changed = is_new || held.epoch != epoch;
         if is_changed {
             held.is_next |= !is_new;
-            (held.lost, held.late) = (Time::ZERO, 0);
+            (held.lost, held.late, held.drains_until) = (Time::ZERO, 0, Time::ZERO);
+            self.inquiries.retain(|(other, _), _| *other != group);
         }
         held.epoch = epoch;
         is_changed
@@ -322,6 +212,35 @@ impl Leases {
         }
     }
 
+    /// Asks the sentinels to vouch for a member of the current set.
+    pub fn ask(&mut self, group: u32, member: u8, ticket: u64) {
+        let majority = self.majority();
+        let inquiry = self.inquiries.entry((group, member)).or_default();
+        inquiry.want(ticket, majority);
+    }
+
+    /// Returns what the sentinels have answered about a member of the current set.
+    pub fn standing(&self, group: u32, member: u8) -> Standing {
+        let inquiry = self.inquiries.get(&(group, member));
+        inquiry.map_or_else(Standing::default, |it| it.standing(self.majority()))
+    }
+
+    /// Returns true if a sentinel may still vouch for an open ticket.
+    pub fn awaits_voucher_from(&self, sentinel: &str) -> bool {
+        let mut inquiries = self.inquiries.values();
+        inquiries.any(|it| it.ticket_for(sentinel).is_some())
+    }
+
+    /// Returns true if a planned switchover waits for a group's requests in flight.
+    pub fn is_draining(&self, now: Time, group: u32) -> bool {
+        let held = self.groups.get(&group);
+        held.is_some_and(|held| now < held.drains_until)
+    }
+
+    fn majority(&self) -> usize {
+        self.sentinels.len() / 2 + 1
+    }
+
     /// Records that a sentinel has voted for another master at this epoch.
     pub fn record_vote(&mut self, group: u32, epoch: Epoch) {
         if let Some(held) = self.groups.get_mut(&group) {
@@ -356,7 +275,8 @@ impl Leases {
                 .copied()
                 .unwrap_or_default();
             let (epoch, at) = held.stopped;
-            let is_quiet = state.released < epoch || now < at + QUIET_AFTER_STOP;
+            let quiet_until = held.drains_until.max(at + QUIET_AFTER_STOP);
+            let is_quiet = state.released < epoch || now < quiet_until;
             let claim = if epoch > held.epoch && is_quiet {
                 Claim::Fenced(epoch)
             } else if let Some(table) = &self.table {
@@ -371,7 +291,15 @@ impl Leases {
             let claims = [lost, Some(claim), wrote].into_iter().flatten().chain(late);
             claims.map(move |claim| (*group, claim)).collect::<Vec<_>>()
         };
-        self.groups.iter().flat_map(of_group).collect()
+        let tickets = self.inquiries.iter().filter_map(|(&(group, member), it)| {
+            let ticket = it.ticket_for(sentinel)?;
+            Some((group, Claim::Vouch(self.epoch(group), member, ticket)))
+        });
+        self.groups
+            .iter()
+            .flat_map(of_group)
+            .chain(tickets)
+            .collect()
     }
 
     /// Records the reply to a claim that was sent at `sent`.
@@ -393,6 +321,13 @@ impl Leases {
             Claim::Wrote(epoch) => return state.wrote = epoch,
             Claim::Lost(_) => return state.lost = state.lost.max(sent),
             Claim::Late(..) => return,
+            Claim::Vouch(epoch, member, ticket) => {
+                let inquiry = self.inquiries.get_mut(&(group, member));
+                if let Some(inquiry) = inquiry.filter(|_| epoch == held.epoch) {
+                    inquiry.answered(sentinel, sent, ticket, answer);
+                }
+                return;
+            }
             // The claim was sent before the table required a revision.
             Claim::Applied(_) if self.table.is_some() => return,
             Claim::Table(_, revision, _) if answer.verdict == Verdict::Stale => {
@@ -405,11 +340,18 @@ impl Leases {
             return;
         }
         held.fence = held.fence.max(answer.fence_epoch);
+        let was_draining = state.is_draining;
+        state.is_draining = answer.verdict == Verdict::Drain;
+        if state.is_draining {
+            held.drains_until = sent + answer.lasts;
+        } else if was_draining {
+            held.drains_until = held.drains_until.min(sent + QUIET_AFTER_STOP);
+        }
         match claim {
             Claim::Fenced(epoch) => state.released = state.released.max(epoch),
             // A lease requested before the stop has been released, and no longer counts.
             Claim::Applied(epoch) | Claim::Table(epoch, ..)
-                if answer.verdict == Verdict::Granted =>
+                if matches!(answer.verdict, Verdict::Granted | Verdict::Drain) =>
             {
                 if sent > held.stopped.1 || held.stopped.0 == Epoch::ZERO {
                     state.lease = Some((epoch, sent + answer.lasts));
@@ -419,7 +361,8 @@ impl Leases {
             | Claim::Table(..)
             | Claim::Wrote(_)
             | Claim::Lost(_)
-            | Claim::Late(..) => {}
+            | Claim::Late(..)
+            | Claim::Vouch(..) => {}
         }
     }
 
@@ -429,7 +372,7 @@ impl Leases {
             let all = self.sentinels.values().filter_map(move |it| it.get(&group));
             all.filter(move |state| state.is_on == Some(is_on))
         };
-        let majority = self.sentinels.len() / 2 + 1;
+        let majority = self.majority();
         // A dashboard without the slot fence does not say whether the product uses leases.
         let are_off = states(false).next().is_some() || states(true).count() < majority;
         if self.table.is_none() && are_off {

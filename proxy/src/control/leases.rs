@@ -5,39 +5,31 @@
 //! lets the election proceed. The workers check the leases themselves before each write, so safety
 //! does not depend on the timing of this module.
 
+mod renew;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use codis_core::epoch::Epoch;
 use codis_core::guard::Lease;
-use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet};
+use codis_core::in_sync::{DRAINING_SUFFIX, InSyncSet};
 use codis_core::lease::{Answer, Claim, Leases, WritePermit};
-use codis_core::paths::{monitor_name, monitored_group};
+use codis_core::paths::monitored_group;
 use codis_core::table::Revisions;
 use codis_core::time::Time;
 use codis_core::topology::{Replica, Topology};
-use codis_runtime::peer::{Error, Login};
-use codis_runtime::sentinels;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout, timeout_at};
+use tokio::time::{timeout, timeout_at};
 
 use super::{APPLY_MAX, Control};
 use crate::data::shared::Port;
 use crate::route::{Hold, SlotSet, WriteLease};
 
-/// How long a sentinel may take to answer.
-const ANSWER_MAX: Duration = Duration::from_millis(500);
-/// The first delay after a refusal: a sentinel grants the lease for a new master shortly after it
-/// learns of it. Each further delay is a quarter longer.
-const RETRY_MIN: Duration = Duration::from_millis(2);
-/// The pause after a connection was lost.
-const RECONNECT: Duration = Duration::from_millis(50);
-/// How often a sentinel that grants no leases is asked again.
-const OFF_PERIOD: Duration = Duration::from_secs(1);
 /// How long requests in flight may take to drain when a live master is to be replaced.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
+/// After that, how often to check whether a planned switchover still waits for them.
+const DRAIN_CHECK: Duration = Duration::from_millis(50);
 /// How long an election waits for subscriptions while a member delays writes. That member probably
 /// hangs, but a switchover may still promote it.
 const LATE_MEMBER_MAX: Duration = Duration::from_millis(50);
@@ -84,6 +76,18 @@ impl State {
         }
     }
 
+    /// Takes the workers' tickets, and shows them the answers. Returns true if they should act.
+    fn exchange_tickets(&mut self) -> bool {
+        let mut is_urgent = false;
+        for (group, lease) in &self.shown {
+            is_urgent |= lease.members.exchange(|member, ticket| {
+                self.leases.ask(*group, member, ticket);
+                self.leases.standing(*group, member)
+            });
+        }
+        is_urgent
+    }
+
     fn may_write(&self, now: Time, group: u32) -> bool {
         match self.leases.write_permit(group) {
             WritePermit::NotRequired => true,
@@ -96,7 +100,11 @@ impl LeaseManager {
     /// Creates the leases of a proxy at this address, with times relative to `origin`.
     pub fn new(addr: &str, origin: Instant) -> Self {
         Self {
-            holder: format!("{addr}/{}.{}{HOLDER_SUFFIX}", std::process::id(), unix_ms()),
+            holder: format!(
+                "{addr}/{}.{}{DRAINING_SUFFIX}",
+                std::process::id(),
+                unix_ms()
+            ),
             origin,
             state: Mutex::default(),
             claimed: watch::Sender::default(),
@@ -205,8 +213,15 @@ impl LeaseManager {
         self.state().may_write(self.now(), group)
     }
 
+    /// Returns true if a switchover waits for this proxy, which can still complete its requests.
+    fn may_drain(&self, group: u32) -> bool {
+        let (now, state) = (self.now(), self.state());
+        state.leases.is_draining(now, group) && state.may_write(now, group)
+    }
+
     fn claims(&self, sentinel: &str) -> Vec<(u32, Claim)> {
         let mut state = self.state();
+        state.exchange_tickets();
         let State { leases, shown, .. } = &mut *state;
         for (group, lease) in &*shown {
             if lease.is_used() {
@@ -221,7 +236,7 @@ impl LeaseManager {
     }
 
     /// Records the replies to claims. Returns whether the sentinel has granted all that is needed,
-    /// and whether a group that had no lease has one now.
+    /// and whether requests that waited for a lease or a member can continue.
     fn answered(
         &self,
         sentinel: &str,
@@ -242,6 +257,7 @@ impl LeaseManager {
             leases.answered(sentinel, sent, *claim, *answer);
         }
         state.show();
+        let is_vouched = state.exchange_tickets();
         let is_missing = state.leases.needs_lease_from(now, sentinel);
         let is_got = could.iter().any(|group| state.may_write(now, *group));
         let is_regained = lacking.iter().any(|group| state.may_write(now, *group));
@@ -250,7 +266,7 @@ impl LeaseManager {
         if is_got || is_vote {
             self.events.send_modify(|count| *count += 1);
         }
-        (!is_missing, is_regained)
+        (!is_missing, is_regained || is_vouched)
     }
 
     /// Returns the groups whose in-sync set is too small to accept writes.
@@ -258,6 +274,19 @@ impl LeaseManager {
         let state = self.state();
         let short = state.shown.iter().filter(|(_, lease)| lease.is_short());
         short.map(|(group, _)| *group).collect()
+    }
+
+    /// Returns the addresses of the members whose marks do not arrive, with the reasons.
+    pub(super) fn unreached_members(&self) -> BTreeMap<String, String> {
+        let (now, mut all) = (self.origin.elapsed().as_micros() as u64, BTreeMap::new());
+        for lease in self.state().shown.values() {
+            for (index, reason) in lease.members.failures(now) {
+                let set = lease.in_sync();
+                let member = set.and_then(|set| set.members.get(usize::from(index)));
+                all.extend(member.map(|it| (it.addr.to_string(), reason)));
+            }
+        }
+        all
     }
 
     /// Returns the groups that may be written without an in-sync set.
@@ -324,10 +353,10 @@ impl Control {
     async fn stop_for_vote(self: Arc<Self>, group: u32, is_down: bool) {
         let mut events = self.leases.events.subscribe();
         let began = Instant::now();
-        let until = tokio::time::Instant::now() + self.shared.hold.duration();
         let (replicas, limit) = self.leases.candidates(group);
         let subscribed = timeout(limit, self.shared.pubsub.connect(Some((group, replicas))));
         let (is_quiet, _) = tokio::join!(self.park(group, is_down), subscribed);
+        let until = tokio::time::Instant::now() + self.shared.hold.duration();
         loop {
             events.mark_unchanged();
             if let Some(epoch) = self.leases.vote(group).filter(|_| is_quiet) {
@@ -359,6 +388,10 @@ impl Control {
         let lease = self.leases.state().shown.get(&group).cloned();
         let in_sync = lease.filter(|lease| lease.in_sync().is_some());
         let is_stuck = || in_sync.as_ref().is_some_and(|it| is_down || it.late() != 0);
+        if in_sync.is_some() && !is_down {
+            // The answers show whether the election waits for this proxy.
+            self.leases.claimed.send_modify(|count| *count += 1);
+        }
         for (hold, limit) in [(Hold::Held, DRAIN_MAX), (Hold::Cut, APPLY_MAX)] {
             if is_down && hold == Hold::Held && in_sync.is_none() {
                 continue;
@@ -370,88 +403,14 @@ impl Control {
             };
             let slots: SlotSet = slots.into_iter().collect();
             let is_drained = |port: &Port| port.drained.is_drained(version, &slots) || is_stuck();
-            if self.wait(is_drained, limit).await || in_sync.is_some() {
+            let mut is_done = self.wait(is_drained, limit).await;
+            while !is_done && self.leases.may_drain(group) {
+                is_done = self.wait(is_drained, DRAIN_CHECK).await;
+            }
+            if is_done || in_sync.is_some() {
                 return true;
             }
         }
         false
-    }
-
-    /// Renews the leases at each sentinel. The tasks end when the set is dropped.
-    pub(super) fn renew_leases(
-        self: &Arc<Self>,
-        sentinels: &[String],
-        login: &Login,
-    ) -> JoinSet<()> {
-        let renewing = |sentinel: &String| self.clone().renew(sentinel.clone(), login.clone());
-        sentinels.iter().map(renewing).collect()
-    }
-
-    async fn renew(self: Arc<Self>, sentinel: String, login: Login) {
-        loop {
-            // The topology subscription reports an unreachable sentinel.
-            let Err(_lost) = self.renew_while_connected(&sentinel, &login).await;
-            sleep(RECONNECT).await;
-        }
-    }
-
-    async fn renew_while_connected(
-        self: &Arc<Self>,
-        sentinel: &str,
-        login: &Login,
-    ) -> Result<std::convert::Infallible, Error> {
-        let mut peer = sentinels::connect(sentinel, login, ANSWER_MAX).await?;
-        let mut claimed = self.leases.claimed.subscribe();
-        let mut noted = self.shared.noted.subscribe();
-        let mut pause = RETRY_MIN;
-        loop {
-            claimed.mark_unchanged();
-            noted.mark_unchanged();
-            // Anything recorded after this point has not been reported to the sentinel.
-            let sent = self.leases.now();
-            let claims = self.leases.claims(sentinel);
-            let product = &self.settings().product_name;
-            let name = |group| monitor_name(product, group);
-            let named: Vec<_> = claims
-                .iter()
-                .map(|(id, claim)| (name(*id), *claim))
-                .collect();
-            let number = sent.since_origin().as_nanos() as u64;
-            let answers = match peer
-                .lease_with_sets((&self.leases.holder, number), &named)
-                .await
-            {
-                Err(error) if error.is_refusal() => {
-                    let reports = claims.iter().filter(|(_, claim)| claim.is_report());
-                    let reports: Vec<_> = reports.copied().collect();
-                    if !reports.is_empty() {
-                        // An older sentinel refuses the whole request if it does not know a report.
-                        let unread = vec![(Answer::OFF, None); reports.len()];
-                        self.leases.answered(sentinel, sent, &reports, &unread);
-                        continue;
-                    }
-                    vec![(Answer::OFF, None); claims.len()]
-                }
-                answers => answers?,
-            };
-            let (has_all, is_regained) = self.leases.answered(sentinel, sent, &claims, &answers);
-            if is_regained {
-                self.shared.wake_workers();
-            }
-            self.stop_for_votes();
-            let lasts = answers.iter().map(|(answer, _)| answer.lasts).max();
-            let period = lasts.filter(|lasts| !lasts.is_zero()).map(|it| it / 3);
-            let period = period.unwrap_or(OFF_PERIOD);
-            let is_news = tokio::select! {
-                _ = claimed.changed() => true,
-                _ = noted.changed() => false,
-                () = sleep(if has_all { period } else { pause }) => false,
-            };
-            pause = if has_all || is_news {
-                RETRY_MIN
-            } else {
-                (pause * 5 / 4).min(period)
-            };
-        }
     }
 }

@@ -7,6 +7,8 @@ use codis_core::guard::Lease;
 use codis_core::in_sync::InSyncSet;
 use codis_core::lease::WritePermit;
 
+use super::members::Members;
+
 /// No lease is needed.
 const FREE: u64 = u64::MAX;
 
@@ -29,6 +31,7 @@ pub struct WriteLease {
     in_sync: OnceLock<Arc<InSyncSet>>,
     /// A bit for each member that delays writes.
     late: AtomicU16,
+    pub(crate) members: Members,
 }
 
 impl WriteLease {
@@ -45,6 +48,7 @@ impl WriteLease {
             lost: AtomicU64::new(0),
             in_sync: OnceLock::new(),
             late: AtomicU16::new(0),
+            members: Members::default(),
         }
     }
 

@@ -161,7 +161,7 @@ impl Core {
         let peer = match &user.1 {
             Who::Peer(id) => Some(id.clone()),
             Who::Master | Who::Replica(_) => {
-                pace = pace.with_refused_after(settings.refusal_span());
+                pace = Pace::of_server(settings, &self.timing);
                 None
             }
         };

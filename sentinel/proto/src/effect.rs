@@ -171,6 +171,10 @@ pub enum Command {
     },
     /// `FAILOVER ABORT`.
     AbortHandOver,
+    /// `CLIENT PAUSE ms WRITE`, which servers before Redis 6.2 reject.
+    PauseWrites { timeout: Duration },
+    /// `CLIENT UNPAUSE`.
+    ResumeWrites,
     /// `SCRIPT KILL`.
     ScriptKill,
     /// `SETRANGE` [`WRITE_PROBE_KEY`] `0 ""`: changes nothing, creates nothing, is not propagated,
@@ -193,6 +197,8 @@ impl Command {
             | Self::Reconfigure { .. }
             | Self::HandOver { .. }
             | Self::AbortHandOver
+            | Self::PauseWrites { .. }
+            | Self::ResumeWrites
             | Self::ReconfigureSingly { .. }
             | Self::OrderProbe { .. }
             | Self::ScriptKill => Channel::Command,

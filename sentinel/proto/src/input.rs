@@ -108,7 +108,7 @@ pub enum Reply {
     Published(bool),
     /// To IS-MASTER-DOWN-BY-ADDR; `None` when it was an error or of another shape.
     MasterDown(Option<Opinion>),
-    /// To a reconfiguration, `FAILOVER` or `FAILOVER ABORT`: the relevant error, if any.
+    /// To a reconfiguration, a hand-over, a pause or their end: the relevant error, if any.
     Reconfigured(Result<(), String>),
     /// To SCRIPT KILL.
     ScriptKilled,

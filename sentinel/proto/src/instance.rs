@@ -10,7 +10,7 @@ use crate::core::Core;
 use crate::failover::orders::Orders;
 use crate::ids::{CommandId, LinkId};
 use crate::info::{Data, Info, Role};
-use crate::master::in_sync::Joining;
+use crate::master::joining::Joining;
 use crate::master::lag::Lag;
 use crate::safety::restart::Aof;
 
@@ -50,6 +50,17 @@ impl Node {
     pub(crate) fn silent_since(&self, core: &Core) -> Time {
         let proof = core.link(self.link).and_then(|link| link.ping.proof);
         proof.map_or(self.watched_since, |proof| proof.max(self.watched_since))
+    }
+
+    /// Returns the usual time of a PING.
+    pub(crate) fn round_trip(&self, core: &Core) -> Duration {
+        let link = core.link(self.link);
+        link.map_or(Duration::ZERO, |link| link.ping.latency.round_trip())
+    }
+
+    /// Returns true if the instance is S_DOWN, or refuses connections.
+    pub(crate) fn is_lost(&self, core: &Core) -> bool {
+        self.s_down.is_some() || core.link(self.link).is_none_or(|it| it.refusals.is_some())
     }
 
     /// Resets failure detection after a switch.
@@ -182,6 +193,8 @@ pub(crate) struct Replica {
     /// For a replaced master: its successor's data at the first INFO after the switch.
     pub(crate) successor: Option<Data>,
     pub(crate) lag: Lag,
+    /// When its INFO last showed that it had received or applied more.
+    pub(crate) advanced_at: Time,
     pub(crate) joining: Joining,
 }
 
@@ -199,6 +212,7 @@ impl Replica {
             data_before: None,
             successor: None,
             lag: Lag::default(),
+            advanced_at: Time::ZERO,
             joining: Joining::default(),
         }
     }

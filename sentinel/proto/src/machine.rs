@@ -419,7 +419,10 @@ impl Machine {
             };
             self.core.event(Event::new(name, payload.to_owned(), None));
         }
-        for master in self.masters.values() {
+        for master in self.masters.values_mut() {
+            if ok && master.votes.durable_with() == id {
+                master.prolong_vote(&self.core);
+            }
             if changed || master.votes.durable_with() == id || master.failover().is_some() {
                 self.core.touch(Key::Master(master.id));
             }

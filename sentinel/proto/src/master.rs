@@ -9,11 +9,13 @@ pub(crate) mod candidacy;
 pub(crate) mod config;
 pub(crate) mod course;
 pub(crate) mod in_sync;
+pub(crate) mod joining;
 pub(crate) mod lag;
 pub(crate) mod leases;
 pub(crate) mod o_down;
 pub(crate) mod obstacles;
 pub(crate) mod peers;
+pub(crate) mod probe;
 pub(crate) mod published;
 pub(crate) mod replicas;
 pub(crate) mod restarts;
@@ -390,11 +392,12 @@ impl Master {
     pub(crate) fn sweep(&mut self, core: &mut Core) -> Option<Time> {
         self.check_restart(core);
         self.fall_back_on_record(core);
-        self.watch_joiners(core);
-        let mut next = sooner(self.rejoin_if_due(core), self.update_waiver(core));
+        let mut next = sooner(self.watch_joiners(core), self.rejoin_if_due(core));
+        next = sooner(next, self.update_waiver(core));
         next = sooner(next, self.update_o_down(core));
         next = sooner(next, self.answer_candidates(core));
         next = sooner(next, self.advance(core));
+        self.resume_writes(core);
         next = sooner(next, self.ask_peers(core));
         next = sooner(next, self.forget_gone(core));
         next = sooner(next, self.check_obstacles(core));

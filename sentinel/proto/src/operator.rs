@@ -318,7 +318,7 @@ impl Machine {
             };
             let mut pace = Pace::of(settings.down_after, &self.core.timing);
             if link.auth != Auth::Sentinel {
-                pace = pace.with_refused_after(settings.refusal_span());
+                pace = Pace::of_server(settings, &self.core.timing);
             }
             if link.pace != pace {
                 link.pace = pace;

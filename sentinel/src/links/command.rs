@@ -50,7 +50,7 @@ pub enum Expect {
     ReconfiguredSingly,
     /// The reply to [`Command::OrderProbe`].
     OrderProbed,
-    /// The reply to `FAILOVER` or `FAILOVER ABORT`.
+    /// The reply to `FAILOVER`, `CLIENT PAUSE` or their opposites.
     Ordered,
     /// The reply to SCRIPT KILL.
     ScriptKilled,
@@ -106,6 +106,10 @@ impl Expect {
 pub fn encode(id: CommandId, command: &Command, renames: &BTreeMap<String, String>) -> Outgoing {
     let word = |name: &str| renamed(renames, name);
     let text = |text: &str| text.as_bytes().to_vec();
+    let one = |name, arguments: &[&str]| -> Vec<Words> {
+        let arguments = arguments.iter().copied().map(text);
+        vec![std::iter::once(word(name)).chain(arguments).collect()]
+    };
     let (commands, expect): (Vec<Words>, Expect) = match command {
         Command::Ping => (vec![vec![word("PING")]], Expect::Ping),
         Command::Info => (vec![vec![word("INFO")]], Expect::Info),
@@ -135,10 +139,12 @@ pub fn encode(id: CommandId, command: &Command, renames: &BTreeMap<String, Strin
             let words = std::iter::once(word("FAILOVER")).chain(hand_over(to, *timeout));
             (vec![words.collect()], Expect::Ordered)
         }
-        Command::AbortHandOver => {
-            let words = vec![word("FAILOVER"), text("ABORT")];
-            (vec![words], Expect::Ordered)
+        Command::AbortHandOver => (one("FAILOVER", &["ABORT"]), Expect::Ordered),
+        Command::PauseWrites { timeout } => {
+            let millis = timeout.as_millis().to_string();
+            (one("CLIENT", &["PAUSE", &millis, "WRITE"]), Expect::Ordered)
         }
+        Command::ResumeWrites => (one("CLIENT", &["UNPAUSE"]), Expect::Ordered),
         Command::ReconfigureSingly { follow } => {
             (singly(follow.as_ref(), renames), Expect::ReconfiguredSingly)
         }
@@ -152,19 +158,11 @@ pub fn encode(id: CommandId, command: &Command, renames: &BTreeMap<String, Strin
             let words = std::iter::once(name).chain(vec![text("?"); arguments]);
             (vec![words.collect()], Expect::OrderProbed)
         }
-        Command::ScriptKill => {
-            let words = vec![word("SCRIPT"), text("KILL")];
-            (vec![words], Expect::ScriptKilled)
-        }
-        Command::WriteProbe => {
-            let words = vec![
-                word("SETRANGE"),
-                text(WRITE_PROBE_KEY),
-                text("0"),
-                Vec::new(),
-            ];
-            (vec![words], Expect::WriteProbed)
-        }
+        Command::ScriptKill => (one("SCRIPT", &["KILL"]), Expect::ScriptKilled),
+        Command::WriteProbe => (
+            one("SETRANGE", &[WRITE_PROBE_KEY, "0", ""]),
+            Expect::WriteProbed,
+        ),
     };
     outgoing(id, &commands, expect)
 }

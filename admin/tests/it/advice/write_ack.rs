@@ -334,3 +334,57 @@ async fn a_restarted_master_serves_once_its_dead_member_is_removed() {
     until_writes(product.data(), "k").await;
     notes_with(&product.board, "Data was lost").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_that_cannot_subscribe_costs_no_member() {
+    let product = in_sync(Product::groups(&[1])).await;
+    let (board, [master]) = (&product.board, product.masters());
+    let replica = &product.groups[0][1];
+    let before = board.stats().await.write_ack.sets["1"].clone();
+    let deny = [
+        "ACL",
+        "SETUSER",
+        "default",
+        "resetchannels",
+        "&__sentinel__:hello",
+    ];
+    replica.call(&deny).await.unwrap();
+    for key in ["a", "b", "c"] {
+        set(&product, key).await;
+        assert!(has(master, key).await && has(replica, key).await);
+    }
+    let finding = board.finding("proxy-misses-replica").await;
+    assert_eq!(finding.object, product.proxies[0].admin);
+    assert!(finding.summary.contains(&replica.addr), "{finding:?}");
+
+    let allow = ["ACL", "SETUSER", "default", "allchannels"];
+    replica.call(&allow).await.unwrap();
+    until_gone(board, "receives no confirmations").await;
+    assert_eq!(board.stats().await.write_ack.sets["1"], before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_skips_writes_is_no_member_until_it_has_a_new_copy() {
+    let mut product = in_sync(Product::groups(&[1])).await;
+    // A key of another type makes the replicated command fail.
+    let replica = &product.groups[0][1];
+    let writable = ["CONFIG", "SET", "replica-read-only", "no"];
+    replica.call(&writable).await.unwrap();
+    replica.call(&["SET", "k", "v"]).await.unwrap();
+    redis_call(product.data(), &["RPUSH", "k", "job"])
+        .await
+        .unwrap();
+    let finding = product.board.finding("replica-incompatible").await;
+    assert!(finding.summary.contains("skipped 1 writes"), "{finding:?}");
+    until_members(&product, 0).await;
+
+    let replica = &mut product.groups[0][1];
+    replica.call(&["CONFIG", "REWRITE"]).await.unwrap();
+    replica.process.kill();
+    std::fs::remove_file(product.bed.redis_dir(replica).join("dump.rdb")).unwrap();
+    product.bed.redis_again(replica).await;
+    until_members(&product, 1).await;
+    until_gone(&product.board, "has skipped").await;
+    let length = product.groups[0][1].call(&["LLEN", "k"]).await.unwrap();
+    assert_eq!(length, redis::Value::Int(1));
+}

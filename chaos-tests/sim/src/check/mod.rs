@@ -82,6 +82,8 @@ pub enum Rule {
     /// The master and the members of an in-sync set have every acknowledged write, and only a
     /// member is promoted without a report.
     InSync,
+    /// A healthy replica joins its in-sync set and stays, despite slow commands, links and disks.
+    Redundancy,
     /// A promotion that loses more than the last moments is reported.
     SilentLoss,
     /// Writes resume with a majority of the sentinels and one good server of each group.

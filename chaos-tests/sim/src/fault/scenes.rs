@@ -12,7 +12,7 @@ use crate::rng::Rng;
 use crate::weights::Kind;
 
 /// Faults and when they strike.
-type Scene = Vec<(Moment, Fault)>;
+pub(super) type Scene = Vec<(Moment, Fault)>;
 
 /// `RestartSec` of the units.
 const RESTART: Duration = Duration::from_secs(1);
@@ -261,7 +261,7 @@ fn cut_link(rng: &mut Rng, plan: &Plan, at: Moment) -> Scene {
     }
 }
 
-const fn cut(a: Hosts, b: u64, span: Duration) -> Fault {
+pub(super) const fn cut(a: Hosts, b: u64, span: Duration) -> Fault {
     Fault::Cut {
         a,
         b: Hosts::Mask(b),
@@ -271,7 +271,7 @@ const fn cut(a: Hosts, b: u64, span: Duration) -> Fault {
     }
 }
 
-const fn one(host: Host) -> Hosts {
+pub(super) const fn one(host: Host) -> Hosts {
     Hosts::Mask(1 << host)
 }
 

@@ -42,6 +42,14 @@ impl Plan {
         // The first replicas join their sets in that time.
         let joined = Duration::from_secs(if self.has_sets() { 2 } else { 0 });
         let mut at = FIRST_FAULT + joined + rng.millis(0..2_000);
+        if matches!(self.profile, Profile::Unkind | Profile::Slow) {
+            let (scene, recovery) = fault::draw_unkind(rng, self, at);
+            self.heal_at = scene.last().map_or(at, |(last, _)| *last) + recovery;
+            self.faults = scene;
+        }
+        if self.profile == Profile::Unkind {
+            return;
+        }
         for _ in 0..2 + rng.index(2) {
             let scene = fault::draw_scene(rng, self, at);
             self.faults.extend(scene);
@@ -81,7 +89,7 @@ impl Plan {
     /// Starts migrations just before and after faults, so that they overlap.
     fn move_around_faults(&mut self, rng: &mut Rng) {
         for (at, _) in &self.faults {
-            let at = Moment(at.0 - 200_000) + rng.millis(0..2_000);
+            let at = Moment(at.0.max(FIRST_FAULT.0) - 200_000) + rng.millis(0..2_000);
             let first = rng.index(6) as u16;
             let group = 1 + rng.index(self.groups.len()) as u32;
             let last = first + 2;

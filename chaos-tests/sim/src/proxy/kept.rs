@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use codis_core::epoch::Epoch;
 use codis_core::guard::Effect;
-use codis_core::in_sync::{InSyncSet, LATE_AFTER, Member};
+use codis_core::in_sync::vouch::{Path, Step, Voucher, Wait};
+use codis_core::in_sync::{InSyncSet, Member};
 use codis_core::time::Time;
 
 use super::{Do, Found, HOLD, Op, Proxy};
@@ -12,6 +14,8 @@ use crate::sabotage::Sabotage;
 
 /// How often a waiting reply is checked.
 const SWEEP: Duration = Duration::from_millis(100);
+/// Each reply waits as the only one of its connection.
+const REPLY: u64 = 1;
 
 /// A request that was sent under a set.
 #[derive(Debug)]
@@ -22,7 +26,12 @@ pub(super) struct Kept {
     /// When the master answered, and what.
     answered: Option<(Time, Found)>,
     /// By run id: whether a member has it; `None` while its mark is awaited.
-    members: BTreeMap<String, Option<bool>>,
+    members: BTreeMap<String, (Option<bool>, Voucher)>,
+    /// The epoch under which it waits, and since when.
+    epoch: (Epoch, Time),
+    /// When a repeated mark last found the master stalled.
+    stalled_at: Time,
+    awaited_until: Time,
     pub(super) look_at: Option<Time>,
 }
 
@@ -36,6 +45,9 @@ impl Proxy {
                 sent_under: set.clone(),
                 answered: None,
                 members: BTreeMap::new(),
+                epoch: (self.keeper.leases.epoch(group), Time::ZERO),
+                stalled_at: Time::ZERO,
+                awaited_until: Time::ZERO,
                 look_at: None,
             };
             self.kept.insert(op.id, kept);
@@ -58,8 +70,20 @@ impl Proxy {
     /// A member has the mark behind a request, or refuses the subscription.
     pub fn marked(&mut self, op: Op, member: Member, has_it: bool) {
         if let Some(kept) = self.kept.get_mut(&op.id).filter(|it| it.op.sent == op.sent) {
-            kept.members.insert(member.run_id, Some(has_it));
+            kept.members.entry(member.run_id).or_default().0 = Some(has_it);
         }
+    }
+
+    /// The master does not answer the repeated mark behind a request.
+    pub fn note_stall(&mut self, now: Time, op: Op) {
+        if let Some(kept) = self.kept.get_mut(&op.id) {
+            kept.stalled_at = now;
+        }
+    }
+
+    /// Returns true if a request to a group is in flight, or waits for its set.
+    pub(super) fn has_kept(&self, group: u32) -> bool {
+        self.kept.values().any(|it| it.group == group)
     }
 
     /// Checks each waiting reply against the set of the current lease.
@@ -75,31 +99,60 @@ impl Proxy {
 
     /// Returns a reply whose wait is over, and whether it is confirmed.
     fn judge_kept(&mut self, now: Time, id: u64) -> Option<(Found, bool)> {
-        let group = self.kept.get(&id)?.group;
+        let group = self.kept.get(&id).filter(|it| it.answered.is_some())?.group;
         let set = self
             .keeper
             .leases
             .set(group)
-            .filter(|_| self.permit(now, group).admits(Effect::Write));
+            .filter(|_| self.permit(now, group).admits(Effect::Write))
+            .cloned();
         let kept = self.kept.get_mut(&id)?;
         let (answered, found) = kept.answered?;
         let waited = now.since(answered);
         kept.look_at = kept.look_at.filter(|at| *at > now).or(Some(now + SWEEP));
-        if waited > HOLD || set.is_some_and(|set| !set.continues(&kept.sent_under)) {
+        let is_over = waited > HOLD && now > kept.awaited_until;
+        if is_over
+            || set
+                .as_ref()
+                .is_some_and(|set| !set.continues(&kept.sent_under))
+        {
             return Some((found, false));
         }
+        let (set, epoch) = (set?, self.keeper.leases.epoch(group));
+        if kept.epoch.0 != epoch {
+            kept.epoch = (epoch, now);
+            kept.members.values_mut().for_each(|it| it.1.cancel());
+        }
+        let waited = waited.min(now.since(kept.epoch.1.max(kept.stalled_at)));
         let (mut missing, mut late) = (0, 0);
-        for (index, member) in set?.members.iter().enumerate() {
-            let has_it = *kept
-                .members
-                .entry(member.run_id.clone())
-                .or_insert_with(|| {
-                    self.out.push(Do::Await(kept.op, member.clone()));
-                    None
-                });
-            if has_it != Some(true) {
-                missing |= 1 << index;
-                late |= u16::from(has_it.is_some() || waited > LATE_AFTER) << index;
+        for (index, member) in (0..).zip(&set.members) {
+            let (has_it, voucher) =
+                kept.members
+                    .entry(member.run_id.clone())
+                    .or_insert_with(|| {
+                        self.out.push(Do::Await(kept.op, member.clone()));
+                        Default::default()
+                    });
+            let standing = self.keeper.leases.standing(group, index);
+            voucher.update(standing);
+            if *has_it == Some(true) || voucher.covers(REPLY) {
+                continue;
+            }
+            missing |= 1 << index;
+            kept.awaited_until = standing.awaited_until().max(kept.awaited_until);
+            let path = has_it.map_or(Path::Direct, |_| Path::Failed);
+            match voucher.step(
+                now,
+                Wait {
+                    reply: REPLY,
+                    waited,
+                    path,
+                },
+                standing,
+            ) {
+                Step::Wait => {}
+                Step::Ask => voucher.ask(now, self.keeper.draw_ticket(group, index), REPLY),
+                Step::Report => late |= 1 << index,
             }
         }
         if self.sabotage == Sabotage::LoneRemoval {

@@ -51,6 +51,9 @@ pub(super) struct Keeper {
     claimed: Option<(Time, Duration)>,
     /// The pause after a refusal.
     retry: Duration,
+    last_ticket: u64,
+    /// By group: since when requests in flight have delayed the release of its leases.
+    pub(super) draining: BTreeMap<u32, Time>,
 }
 
 impl Keeper {
@@ -79,6 +82,14 @@ impl Keeper {
         if self.leases.claims(Time::ZERO, "") != before {
             self.hurry();
         }
+    }
+
+    /// Asks the sentinels to vouch for a member, and returns the ticket.
+    pub(super) fn draw_ticket(&mut self, group: u32, member: u8) -> u64 {
+        self.last_ticket += 1;
+        self.leases.ask(group, member, self.last_ticket);
+        self.hurry();
+        self.last_ticket
     }
 
     /// Makes the claims due at once.
@@ -224,10 +235,14 @@ impl Proxy {
             }
             keeper.leases.answered(sentinel, sent, claim, answer);
             keeper.lasts = Some(answer.lasts)
-                .filter(|lasts| !lasts.is_zero())
+                .filter(|lasts| !lasts.is_zero() && !claim.1.is_report())
                 .or(keeper.lasts);
         }
-        if keeper.leases.needs_lease_from(sent, sentinel) {
+        let is_asking = keeper.leases.awaits_voucher_from(sentinel);
+        if is_asking {
+            keeper.retry = RETRY_MIN * 2;
+        }
+        if is_asking || keeper.leases.needs_lease_from(sent, sentinel) {
             let retry = keeper.retry.max(RETRY_MIN);
             keeper.claimed = keeper.claimed.map(|(at, pause)| (at, pause.min(retry)));
         }
@@ -258,7 +273,12 @@ impl Proxy {
         if keeper.sentinels.is_empty() {
             return;
         }
-        for (group, epoch) in self.keeper.leases.to_stop().collect::<Vec<_>>() {
+        let votes: BTreeMap<u32, Epoch> = keeper.leases.to_stop().collect();
+        keeper.draining.retain(|group, _| votes.contains_key(group));
+        for (group, epoch) in votes {
+            if self.drains(now, group) {
+                continue;
+            }
             let slots = self
                 .table
                 .iter()
@@ -280,6 +300,19 @@ impl Proxy {
             self.out
                 .push(Do::Claim(who, now, keeper.leases.claims(now, sentinel)));
         }
+    }
+
+    /// Returns true if the leases of a group are kept despite a vote, for requests in flight.
+    fn drains(&mut self, now: Time, group: u32) -> bool {
+        let is_busy = self.has_kept(group) && self.leased_epoch(now, group).is_some();
+        let keeper = &mut self.keeper;
+        let since = keeper.draining.remove(&group).unwrap_or_else(|| {
+            keeper.hurry();
+            now
+        });
+        let drains = is_busy && (now < since + RETRY_MIN || keeper.leases.is_draining(now, group));
+        keeper.draining.extend(drains.then_some((group, since)));
+        drains
     }
 
     fn use_cache(&mut self, now: Time) {

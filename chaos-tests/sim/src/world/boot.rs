@@ -15,7 +15,7 @@ use crate::node::Life;
 
 /// The interval between two rounds of questions to the sentinels.
 const ROUND: Duration = Duration::from_secs(1);
-/// How long the answers of a round are collected.
+/// How long the answers of a round are collected, besides the delay of a slow link.
 const COLLECT: Duration = Duration::from_millis(100);
 /// `CODIS_SENTINEL_WAIT`.
 const WAIT: Duration = Duration::from_secs(30);
@@ -106,15 +106,16 @@ impl World {
         let Some(began) = member.boot.began.filter(|_| member.turn == turn) else {
             return;
         };
+        let collect = ROUND.min(COLLECT + self.net.slow[self.plan.node_host(node)] * 2);
         let pause = if decides {
             if self.decide_start(node, self.now.since(began)) {
                 return;
             }
-            ROUND - COLLECT
+            ROUND - collect
         } else {
             member.boot.answers.clear();
             self.ask_sentinels(self.plan.node_host(node), turn, &Letter::List);
-            COLLECT
+            collect
         };
         let decides = !decides;
         self.queue.push(

@@ -1,5 +1,7 @@
 //! The events of a run, and their handlers.
 
+use std::time::Duration;
+
 use codis_core::addr::Addr;
 use codis_sentinel_proto::ids::PersistId;
 
@@ -39,6 +41,15 @@ pub(super) enum Happening {
     Step,
     /// The stream of a master, up to an offset, reaches its replicas.
     Stream { master: usize, offset: u64 },
+    /// The same for one replica over a slow link.
+    DistantStream {
+        node: usize,
+        master: usize,
+        stream: u64,
+        offset: u64,
+    },
+    /// A replica runs a slow command of its master.
+    Busy(usize, Duration),
     /// A member of an in-sync set may deliver a mark.
     Mark(Box<Mark>),
     /// `codis-server-start` asks the sentinels, or decides from their answers.
@@ -152,6 +163,13 @@ impl World {
                 self.queue.push(self.now + node::STEP, Happening::Step);
             }
             Happening::Stream { master, offset } => self.stream(master, offset),
+            Happening::DistantStream {
+                node,
+                master,
+                stream,
+                offset,
+            } => self.receive(node, master, (stream, offset)),
+            Happening::Busy(node, span) => self.freeze_node(node, Some(span)),
             Happening::Boot {
                 node,
                 turn,

@@ -19,6 +19,7 @@ use super::proxies::Arrival;
 use super::{Happening, Sabotage, World};
 use crate::check::Rule;
 use crate::node::Life;
+use crate::profile::Profile;
 use crate::proxy::Op;
 
 /// The longest pause between two checks of a member that lacks a write.
@@ -83,6 +84,7 @@ impl World {
                 }
                 Some(_) => {}
                 None => {
+                    self.check_kept(group, set);
                     if !self.sets.is_in_a_set(group, &set.master) {
                         self.accept_outsider(group, set);
                     }
@@ -91,6 +93,37 @@ impl World {
                         .insert((group, epoch), (set.clone(), BTreeSet::new()));
                 }
             }
+        }
+    }
+
+    /// Checks that a new set has all members of the last one that are alive, if no real fault is
+    /// planned for them.
+    fn check_kept(&mut self, group: usize, new: &InSyncSet) {
+        if self.plan.profile != Profile::Unkind || self.now >= self.plan.heal_at {
+            return;
+        }
+        let last = self.sets.binding(group).last();
+        let mut members = last.iter().flat_map(|(_, set)| &set.members);
+        let is_dropped = |it: &&Member| {
+            let server = self.node_at(&it.addr).map(|node| &self.nodes[node].node);
+            server.is_some_and(|server| server.life != Life::Dead && server.run_id == it.run_id)
+                && !(new.has(&it.run_id) || new.master == it.run_id)
+        };
+        if let Some(member) = members.find(is_dropped) {
+            let text = format!("the set {new} drops the healthy member {}", member.addr);
+            self.fail(Rule::Redundancy, text);
+        }
+    }
+
+    /// Checks that every server is in its group's set, while delays and slow disks still last.
+    pub(super) fn check_redundancy(&mut self) {
+        let mut servers = self.nodes.iter().map(|it| &it.node);
+        let outside = servers.position(|it| !self.sets.is_in_a_set(it.group, &it.run_id));
+        if let Some(node) = outside.filter(|_| self.plan.profile == Profile::Unkind) {
+            self.fail(
+                Rule::Redundancy,
+                format!("n{} has not joined its set", node + 1),
+            );
         }
     }
 
@@ -211,10 +244,16 @@ impl World {
         let has_it = server.life == Life::Running && server.keys.get(done.op.key) >= done.version;
         if self.net.connects(hosts.0, hosts.1) && (is_gone || has_it) {
             let arrival = Arrival::Marked(mark.life, mark.op, mark.member, !is_gone);
-            let at = self.now + self.delay();
+            let at = self.now + self.delay() + self.net.slow[hosts.0] + self.net.slow[hosts.1];
             return self
                 .queue
                 .push(at, Happening::Proxy(mark.proxy, Box::new(arrival)));
+        }
+        let stand = &mut self.proxies[mark.proxy];
+        if self.nodes[done.node].node.life == Life::Frozen
+            && let Some(process) = &mut stand.process
+        {
+            process.note_stall(stand.clock.local(self.now), mark.op);
         }
         mark.pause = POLL_MAX.min(mark.pause * 2);
         self.queue
@@ -236,6 +275,13 @@ impl World {
                 info.data.history.clone_from(&master.data.history);
             }
             Sabotage::EarlyJoin => info.offset = info.offset.max(master.offset),
+            Sabotage::BlindKeep if master.life == Life::Dead => {
+                let followed = info.master.as_ref().and_then(|it| self.node_at(it));
+                if let Some(followed) = followed.map(|it| &self.nodes[it].node) {
+                    info.data.history.clone_from(&followed.data.history);
+                    (info.offset, info.master_link_up) = (followed.offset, true);
+                }
+            }
             _ => {}
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use codis_core::belief::Listed;
 use codis_core::epoch::Epoch;
-use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet};
+use codis_core::in_sync::{DRAINING_SUFFIX, InSyncSet};
 use codis_core::lease::{Answer, Claim, FenceVerdict, Verdict};
 use codis_core::mastership::Mastership;
 use codis_core::table::Revision;
@@ -208,7 +208,7 @@ impl World {
                     (groups[*group as usize - 1].name.clone(), *claim)
                 };
                 let request = (
-                    &*format!("{peer}.{life}{HOLDER_SUFFIX}"),
+                    &*format!("{peer}.{life}{DRAINING_SUFFIX}"),
                     sent.since_origin().as_nanos() as u64,
                 );
                 let answers = lease(
@@ -305,12 +305,16 @@ fn lease(
         }
     }
     let mut answers = machine.lease(now, (holder, number), &claims);
-    for ((name, _), answer) in claims.iter().zip(&mut answers) {
+    for ((name, claim), answer) in claims.iter().zip(&mut answers) {
         if sabotage == Sabotage::HastyVote && answer.verdict == Verdict::Granted {
             let returned = (name.clone(), Claim::Fenced(Epoch(u64::MAX)));
             machine.lease(now, (holder, number + 1), &[returned]);
         }
-        if sabotage == Sabotage::EagerLease {
+        let is_probing = matches!(claim, Claim::Vouch(..)) && answer.verdict == Verdict::Refused;
+        if sabotage == Sabotage::NoExcuses && is_probing {
+            *answer = Answer::OFF;
+        }
+        if sabotage == Sabotage::EagerLease || (sabotage == Sabotage::BlindVouch && is_probing) {
             answer.verdict = Verdict::Granted;
         }
     }

@@ -84,6 +84,7 @@ impl World {
     /// enough.
     pub(super) fn look(&mut self) {
         if self.phase.stage == Stage::Faults {
+            self.check_redundancy();
             self.make_whole();
             let is_degraded = self.plan.gone.is_some() || self.plan.profile == Profile::Stuck;
             self.enter(if is_degraded {

@@ -31,7 +31,7 @@ pub(super) struct Stand {
     started: Moment,
     /// When its last process ended.
     pub(super) ended: Moment,
-    clock: Clock,
+    pub(super) clock: Clock,
     wake: Option<Moment>,
     /// Since when it is suspended, and the inputs that have arrived meanwhile.
     stopped: Option<(Moment, Vec<Arrival>)>,

@@ -30,7 +30,7 @@ impl World {
                     let source = &self.nodes[master].node;
                     // A promotion and a new link can be in one step.
                     let offset = source.offset_before.min(source.offset);
-                    self.catch_up(node, master, offset);
+                    self.stream_to(node, master, offset);
                 }
                 None => {}
             }
@@ -89,16 +89,37 @@ impl World {
     /// The stream of a master reaches the replicas that are connected. The others catch up later.
     pub(super) fn stream(&mut self, master: usize, offset: u64) {
         let source = &self.nodes[master].node;
-        let (own, offset) = (source.stream, offset.min(source.offset));
+        let offset = offset.min(source.offset);
         for node in self.plan.nodes_of(source.group) {
-            let replica = &self.nodes[node].node;
-            let is_attached = matches!(replica.link, Link::Up { stream, .. } if stream == own);
-            if is_attached
-                && replica.life == Life::Running
-                && self.upstream(node, Some(master)).talks
-            {
-                self.catch_up(node, master, offset);
-            }
+            self.stream_to(node, master, offset);
+        }
+    }
+
+    /// Streams to one replica, with the delay of its link if the group has an in-sync set.
+    fn stream_to(&mut self, node: usize, master: usize, offset: u64) {
+        let slow = |node| self.net.slow[self.plan.node_host(node)];
+        let (delay, stream) = (slow(node) + slow(master), self.nodes[master].node.stream);
+        if delay.is_zero() || !self.plan.has_sets() {
+            return self.receive(node, master, (stream, offset));
+        }
+        let arrival = Happening::DistantStream {
+            node,
+            master,
+            stream,
+            offset,
+        };
+        self.queue.push(self.now + delay, arrival);
+    }
+
+    pub(super) fn receive(&mut self, node: usize, master: usize, (sent_on, offset): (u64, u64)) {
+        let replica = &self.nodes[node].node;
+        let is_attached = matches!(replica.link, Link::Up { stream, .. } if stream == sent_on);
+        if is_attached
+            && self.nodes[master].node.stream == sent_on
+            && replica.life == Life::Running
+            && self.upstream(node, Some(master)).talks
+        {
+            self.catch_up(node, master, offset);
         }
     }
 }

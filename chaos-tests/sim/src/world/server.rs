@@ -62,10 +62,11 @@ impl World {
             Command::OrderProbe { .. } => Reply::OrderProbed(OrderProbe::Taken),
             Command::ScriptKill => Reply::ScriptKilled,
             Command::WriteProbe => Reply::WriteProbed(self.nodes[node].node.probe(now)),
-            // Servers without FAILOVER, as before 6.2.
-            Command::HandOver { .. } | Command::AbortHandOver => {
-                Reply::Reconfigured(Err("ERR unknown command".into()))
-            }
+            // Servers without these commands, as before 6.2.
+            Command::HandOver { .. }
+            | Command::AbortHandOver
+            | Command::PauseWrites { .. }
+            | Command::ResumeWrites => Reply::Reconfigured(Err("ERR unknown command".into())),
             Command::Reconfigure { follow } => self.reconfigure(node, id, follow.as_ref()),
         };
         self.transmit(id, Dir::Down, Packet::Reply(command, reply));

@@ -175,7 +175,9 @@ impl World {
             Command::Reconfigure { .. }
             | Command::ReconfigureSingly { .. }
             | Command::HandOver { .. }
-            | Command::AbortHandOver => Reply::Reconfigured(Err("ERR unknown command".into())),
+            | Command::AbortHandOver
+            | Command::PauseWrites { .. }
+            | Command::ResumeWrites => Reply::Reconfigured(Err("ERR unknown command".into())),
             Command::Publish(hello) => {
                 self.transmit(
                     id,

@@ -56,6 +56,7 @@ impl World {
                 comeback,
             } => self.crash_target(target, blow, down, comeback),
             Fault::FreezeNode { target, span } => self.freeze_target(target, span),
+            Fault::SlowCommand { group, span } => self.run_slow_command(group, span),
             Fault::SickNode {
                 target,
                 reply,
@@ -104,6 +105,16 @@ impl World {
     fn freeze_target(&mut self, target: Target, span: Duration) {
         if let Some(node) = self.target(target) {
             self.freeze_node(node, Some(span));
+        }
+    }
+
+    fn run_slow_command(&mut self, group: usize, span: Duration) {
+        let master = self.master_of(group);
+        self.freeze_node(master, Some(span));
+        let replicas = self.plan.nodes_of(group);
+        for node in replicas.filter(|it| self.nodes[*it].node.link_up() && *it != master) {
+            self.queue
+                .push(self.now + span, Happening::Busy(node, span));
         }
     }
 

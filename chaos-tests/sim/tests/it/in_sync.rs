@@ -11,11 +11,13 @@ const SEEDS: u64 = 40;
 const SEARCH: u64 = 2_000;
 
 /// Each safeguard, and a seed that breaks the invariant without it. The ignored test prints them.
-const SAFEGUARDS: [(Sabotage, u64); 4] = [
+const SAFEGUARDS: [(Sabotage, u64); 6] = [
     (Sabotage::AnyMember, 1),
     (Sabotage::EarlyJoin, 1),
     (Sabotage::LoneRemoval, 0),
     (Sabotage::SameRunId, 2),
+    (Sabotage::BlindKeep, 29),
+    (Sabotage::BlindVouch, 1),
 ];
 
 /// The profiles without applications, in turn.
@@ -41,6 +43,17 @@ fn members_have_every_acknowledged_write() {
         let violation = runner::run(seed, profile(seed)).violation;
         assert!(violation.is_none(), "seed {seed}: {violation:?}");
     }
+}
+
+#[test]
+fn healthy_replicas_join_and_stay_despite_slow_commands_links_and_disks() {
+    for (seed, profile) in (0..12).flat_map(|it| [(it, Profile::Unkind), (it, Profile::Slow)]) {
+        let violation = runner::run(seed, profile).violation;
+        assert!(violation.is_none(), "{profile} {seed}: {violation:?}");
+    }
+    let run = |seed| runner::run_with(seed, Profile::Unkind, Sabotage::NoExcuses, Sink::Counted);
+    let violation = (0..12).find_map(|seed| run(seed).violation);
+    assert_eq!(violation.map(|it| it.rule), Some(Rule::Redundancy));
 }
 
 #[test]

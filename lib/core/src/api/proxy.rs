@@ -201,6 +201,9 @@ pub struct ProxySentinels {
     /// Extension: the sentinels that cannot be followed, and why.
     #[serde(skip_serializing_if = "is_zero")]
     pub unfollowed: BTreeMap<String, String>,
+    /// Extension: the members of in-sync sets that confirm writes only through sentinels, and why.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub unreached: BTreeMap<String, String>,
     /// At least one slot was last filled by a sentinel and not by the dashboard.
     #[serde(skip_serializing_if = "is_zero")]
     pub switched: bool,

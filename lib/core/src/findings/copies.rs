@@ -75,6 +75,9 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
         let symptom = single(format!(
             "No replica is in sync: only master {addr} has the writes of the last {seconds} s."
         ));
+        let mut reasons = seen.blocked(gid).iter();
+        let why = reasons.find(|it| it.reason == "no-replica-in-step");
+        let symptom = symptom.detail(why.map_or("", |it| &it.text));
         out.push(symptom.began(seen.facts.now.saturating_sub_unsigned(seconds)));
     }
 }

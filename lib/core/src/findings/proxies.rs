@@ -68,6 +68,8 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                 }
                 out.extend(behind(seen, proxy, figures));
                 out.extend(unfollowing(addr, figures));
+                let unreached = figures.sentinels.unreached.iter();
+                out.extend(unreached.map(|(replica, error)| misses_replica(addr, replica, error)));
                 out.extend(stale_users(addr, figures));
                 if has_leases && !figures.fenced {
                     out.push(shared(not_fenced(addr), first_unfenced.get_or_insert(addr)));
@@ -168,6 +170,18 @@ fn unfollowing(addr: &str, figures: &ProxyStats) -> Option<Symptom> {
         });
     let symptom = symptom.detail(error).caused_by(Code::NoQuorum, "");
     Some(symptom.caused_by(Code::ProxyFails, addr).needs_new_poll())
+}
+
+fn misses_replica(addr: &str, replica: &str, error: &str) -> Symptom {
+    Symptom::new(Warning, Code::ProxyMissesReplica, addr)
+        .summary(format!(
+            "Proxy {addr} receives no confirmations from replica {replica}."
+        ))
+        .effect("Its writes are slower, because the sentinels confirm them.")
+        .advice("Check the network from the proxy to that replica, and its rights there.")
+        .detail(error)
+        .caused_by(Code::ReplicaDown, replica)
+        .needs_new_poll()
 }
 
 fn stale_users(addr: &str, figures: &ProxyStats) -> Option<Symptom> {

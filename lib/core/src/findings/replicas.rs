@@ -4,6 +4,7 @@ use super::observed::{Info, Observed, Poll};
 use super::symptom::{group_name, quoted};
 use super::{Code, Symptom};
 use crate::api::Severity;
+use crate::applies::{Abilities, Defect};
 use crate::model::{ActionState, Group, GroupServer};
 
 /// The `repl-backlog-size` of the shipped `redis.conf`; `CodisReplicaBehind` has it too.
@@ -30,13 +31,37 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
                     .caused_by(Code::GroupLost, &group_name(gid)),
             ),
             (Poll::Up(info), Some(master_info)) => {
-                let found = link(replica, info, (&master.addr, master_info));
+                let found = seen
+                    .in_sync_set(gid)
+                    .and_then(|_| incompatible(addr, info, master_info));
+                let found = found.or_else(|| link(replica, info, (&master.addr, master_info)));
                 out.extend(found.map(|it| it.group(gid).needs_new_poll()));
             }
             // No replica can have a link to a master that is down.
             (Poll::Pending | Poll::Up(_), _) => {}
         }
     }
+}
+
+/// Reports a replica that the in-sync set excludes, because it may skip writes.
+fn incompatible(addr: &str, info: Info<'_>, master: Info<'_>) -> Option<Symptom> {
+    let abilities = |info: Info<'_>| Abilities::read(|name| Some(info.text(name)));
+    let defect = abilities(info).defect(abilities(master))?;
+    let symptom = Symptom::new(Severity::Warning, Code::ReplicaIncompatible, addr);
+    let symptom = symptom.effect(UNPROTECTED);
+    Some(match defect {
+        Defect::Version { replica, master } => symptom
+            .summary(format!(
+                "Replica {addr} runs {replica}, which cannot apply all writes of {master}."
+            ))
+            .advice("Restart it with the version of its master, and without its data files."),
+        Defect::Skipped(count) => symptom
+            .summary(format!(
+                "Replica {addr} has skipped {count} writes. Its log names the commands."
+            ))
+            .advice("Restart it with its master's modules and settings, without its data files.")
+            .redis_cli(addr, "INFO errorstats"),
+    })
 }
 
 fn link(replica: &GroupServer, info: Info<'_>, master: (&str, Info<'_>)) -> Option<Symptom> {
@@ -96,6 +121,7 @@ pub(super) fn caused_by(symptom: Symptom, addr: &str) -> Symptom {
         Code::ReplicaStrays,
         Code::ReplicaSyncing,
         Code::ReplicaBehind,
+        Code::ReplicaIncompatible,
     ];
     let codes = codes.into_iter();
     codes.fold(symptom, |symptom, code| symptom.caused_by(code, addr))

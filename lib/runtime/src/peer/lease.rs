@@ -50,6 +50,11 @@ impl Peer {
                         .arg(format!("{epoch}/{member}"));
                     continue;
                 }
+                Claim::Vouch(epoch, member, ticket) => {
+                    let value = format!("{epoch}/{member}/{ticket}");
+                    command.arg("VOUCH").arg(name).arg(value);
+                    continue;
+                }
                 Claim::Fenced(epoch) => ("FENCED", epoch),
                 Claim::Wrote(epoch) => ("WROTE", epoch),
                 Claim::Lost(epoch) => ("LOST", epoch),

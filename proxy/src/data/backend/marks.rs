@@ -7,9 +7,12 @@
 //! only while a lease lasts. So a write that waits through an election is judged by the next set.
 //! Reads wait in the same way with `proxy_read_ack`, or if their lease has ended meanwhile.
 //!
+//! If a member delivers no mark, [`silent`] asks the sentinels.
+//!
 //! A server matches each `PUBLISH` against all patterns of its subscribers. So a mark is a
 //! `SPUBLISH` once one of those has reached each member, which takes Redis 7 and the right to it.
 
+mod silent;
 mod subscriber;
 
 use std::cell::{Cell, RefCell};
@@ -21,7 +24,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::command::Access;
-use codis_core::in_sync::{InSyncSet, LATE_AFTER};
+use codis_core::in_sync::InSyncSet;
+use codis_core::in_sync::vouch::ASK_AFTER;
 
 use self::subscriber::Subscriber;
 use super::answered::Answered;
@@ -58,8 +62,12 @@ struct State {
     set: Option<Arc<InSyncSet>>,
     /// One for each member, from the first write on.
     subscribers: Vec<Subscriber>,
-    /// Each write with the position of its end, oldest first.
-    writes: VecDeque<(u64, Answered)>,
+    /// Oldest first.
+    writes: VecDeque<(Place, Answered)>,
+    /// The number of the last reply that was kept.
+    last_reply: u64,
+    /// No write times out before this time, because a sentinel has excused a member.
+    awaited_until: u64,
     /// The position at which the present link began.
     base: u64,
     /// The position of the last mark.
@@ -72,18 +80,39 @@ struct State {
     stalled_at: u64,
 }
 
+/// What a confirmation must reach to cover a write.
+#[derive(Clone, Copy, Debug)]
+struct Place {
+    /// For a mark: the position of the request's end.
+    end: u64,
+    /// For a sentinel: the number of the reply.
+    reply: u64,
+}
+
 impl State {
-    /// Returns the position up to which all members have the writes.
-    fn confirmed(&self) -> u64 {
-        match &self.set {
-            Some(set) if set.is_short() || self.subscribers.len() < set.members.len() => 0,
-            _ => self
-                .subscribers
-                .iter()
-                .map(Subscriber::position)
-                .min()
-                .unwrap_or(u64::MAX),
-        }
+    /// Returns true if the subscribers stand for a set that may confirm writes.
+    fn can_confirm(&self) -> bool {
+        let set = self.set.as_ref();
+        set.is_none_or(|set| !set.is_short() && self.subscribers.len() >= set.members.len())
+    }
+
+    /// Returns true if a write needs no confirmation.
+    fn is_alone(&self) -> bool {
+        self.subscribers.is_empty() && self.can_confirm()
+    }
+
+    /// Returns how many of the oldest writes all members have. Their ends are not sorted: a reply
+    /// of another connection overtakes those in flight.
+    fn confirmed(&self) -> usize {
+        let all = if self.can_confirm() {
+            self.writes.len()
+        } else {
+            0
+        };
+        self.subscribers.iter().fold(all, |count, member| {
+            let writes = self.writes.iter().take(count);
+            writes.take_while(|it| member.has(it.0)).count()
+        })
     }
 }
 
@@ -196,6 +225,10 @@ impl Conn {
         state
             .subscribers
             .retain(|it| it.is_of(members) && !it.was_reported());
+        state
+            .subscribers
+            .iter_mut()
+            .for_each(|it| it.voucher.cancel());
         // The time for a new member counts from now.
         state.stalled_at = backends.local.now();
         let before = std::mem::replace(&mut state.set, set.clone());
@@ -218,7 +251,7 @@ impl Conn {
         (request, end): (Request, u64),
         reply: Reply<'_>,
     ) {
-        let is_alone = || self.marks.state.borrow().confirmed() == u64::MAX;
+        let is_alone = || self.marks.state.borrow().is_alone();
         // The lease may belong to a new set.
         let is_done = is_alone() && self.follow_set(backends) && is_alone();
         let mut state = self.marks.state.borrow_mut();
@@ -232,7 +265,9 @@ impl Conn {
             drop(state);
             return write.abandon(&backends.local, &self.address, OTHER_MASTER);
         }
-        state.writes.push_back((end, write));
+        state.last_reply += 1;
+        let reply = state.last_reply;
+        state.writes.push_back((Place { end, reply }, write));
     }
 
     /// Releases the replies that all members have confirmed, and sends a mark for the others.
@@ -240,8 +275,17 @@ impl Conn {
     pub(crate) fn confirm_marked(self: &Rc<Self>, backends: &Rc<Backends>) {
         if self.marks.len() > 0 && self.follow_set(backends) {
             self.subscribe(backends);
+            if self
+                .marks
+                .state
+                .borrow()
+                .subscribers
+                .iter()
+                .any(Subscriber::needs_sentinels)
+            {
+                self.consult_sentinels(backends);
+            }
             self.release_marked(backends);
-            self.report_members(backends, false);
         }
     }
 
@@ -257,7 +301,10 @@ impl Conn {
                 }
             }
         }
-        let is_unmarked = state.writes.back().is_some_and(|it| it.0 > state.marked);
+        let is_unmarked = state
+            .writes
+            .back()
+            .is_some_and(|it| it.0.end > state.marked);
         if is_unmarked && !members.is_empty() {
             state.is_due = true;
             self.state.borrow_mut().wake();
@@ -265,11 +312,9 @@ impl Conn {
     }
 
     fn release_marked(&self, backends: &Backends) {
-        let confirmed = self.marks.state.borrow().confirmed();
+        let count = self.marks.state.borrow().confirmed();
         // No reply is kept meanwhile: that needs a turn of this connection.
         let mut writes = std::mem::take(&mut self.marks.state.borrow_mut().writes);
-        // They are not sorted: a reply of another connection overtakes those in flight.
-        let count = writes.iter().take_while(|it| it.0 <= confirmed).count();
         let (now, mut waited, mut written) = (backends.local.now(), 0, 0);
         // The proxy's own `proxy_write_ack` applies in addition.
         let counted = self.acks.get().filter(|acks| acks.is_on());
@@ -294,24 +339,6 @@ impl Conn {
         }
     }
 
-    /// Reports the members that delay the oldest write: those that cannot be subscribed to, and all
-    /// of them if it `is_late`.
-    fn report_members(&self, backends: &Backends, is_late: bool) {
-        let state = self.marks.state.borrow();
-        let (Some(set), Some((end, _))) = (&state.set, state.writes.front()) else {
-            return;
-        };
-        let delays = |it: &&Subscriber| (is_late || it.has_failed()) && it.position() < *end;
-        for subscriber in state.subscribers.iter().filter(delays) {
-            let index = set.members.iter().position(|it| it == subscriber.member());
-            if let Some(index) = index.filter(|_| subscriber.report()) {
-                let (master, member) = (&self.address, &subscriber.member().addr);
-                tracing::warn!(%master, %member, "writes wait for a member of the in-sync set");
-                backends.note_late(self.backend, index);
-            }
-        }
-    }
-
     /// Reports late members, and fails the writes that have waited too long.
     pub(crate) fn sweep_marked(self: &Rc<Self>, backends: &Rc<Backends>) {
         self.confirm_marked(backends);
@@ -330,11 +357,11 @@ impl Conn {
             self.state.borrow_mut().wake();
         }
         drop(state);
-        if waited > LATE_AFTER.as_micros() as u64 && self.follow_set(backends) {
-            self.report_members(backends, true);
+        if waited > ASK_AFTER.as_micros() as u64 && self.follow_set(backends) {
+            self.consult_sentinels(backends);
         }
         let limit = backends.hold().max(WAIT_MIN.as_micros() as u64);
-        if now.saturating_sub(oldest) > limit {
+        if now.saturating_sub(oldest) > limit && now > self.marks.state.borrow().awaited_until {
             let is_over = |write: &Answered| now.saturating_sub(write.since) > limit;
             for write in self.take_marked(is_over) {
                 let is_write = write.request.access == Access::Write;

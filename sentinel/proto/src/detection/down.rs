@@ -172,7 +172,9 @@ impl Master {
             return None;
         }
         let (s_down, early) = (self.server.node.s_down, self.refused_until(core));
-        let agreeing = self.peers.agreeing(core, s_down, early.is_some());
+        let agreeing =
+            self.peers
+                .agreeing(core, s_down, early.is_some(), self.course.election_epoch());
         let count = agreeing.len() + 1;
         let needed = early
             .map_or(0, |_| self.majority())
@@ -196,7 +198,10 @@ impl Master {
     /// Peers store their votes while we store ours. If we crash before that, we have not led a
     /// failover and may vote for another candidate.
     pub(crate) fn ask_peers(&mut self, core: &mut Core) -> Option<Time> {
-        let vote = self.course.election_epoch();
+        let vote = self
+            .course
+            .election_epoch()
+            .filter(|_| self.drains_until(core).is_none());
         if !self.reports_down(core) && vote.is_none() {
             return None;
         }
@@ -208,6 +213,7 @@ impl Master {
             },
             master: &self.server.node.addr,
             s_down: self.server.node.s_down,
+            is_writing_vote: self.is_writing_vote(core),
             is_o_down: self.o_down.is_down(),
             is_early: self.refused_until(core).is_some(),
         };
@@ -224,7 +230,7 @@ impl Master {
         opinion: Option<Opinion>,
     ) {
         core.touch(Key::Master(self.id));
-        self.peers.note_reply(link, command);
+        self.peers.note_reply(link, command, opinion.is_none());
         let Some(opinion) = opinion.filter(|_| question.era == self.config.era()) else {
             return;
         };

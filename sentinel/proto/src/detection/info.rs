@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::applies::Abilities;
 
 /// A parsed INFO reply.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -31,6 +32,14 @@ pub struct Info {
     pub priority: u32,
     /// `slave_repl_offset` of a replica, `master_repl_offset` of a master.
     pub offset: u64,
+    /// `slave_read_repl_offset`, which also advances within a large command; 0 when absent.
+    pub received: u64,
+    /// `repl_backlog_active:0`. A replica drops its backlog when a full sync replaces its data.
+    pub lacks_backlog: bool,
+    /// `latest_fork_usec`.
+    pub fork: Duration,
+    /// Its version, and the replicated commands that it has skipped.
+    pub abilities: Abilities,
     /// `replica_announced`, true when absent.
     pub announced: bool,
     /// `loading:1` or `async_loading:1`. The data fields are not valid until loading ends.
@@ -111,12 +120,7 @@ impl Info {
     /// Parses an INFO reply. Unknown fields and malformed values are ignored, because the set of
     /// fields differs between server versions.
     pub fn parse(text: &str) -> Self {
-        let mut info = Self {
-            priority: PRIORITY_DEFAULT,
-            announced: true,
-            text: text.to_owned(),
-            ..Self::default()
-        };
+        let mut info = Self::with_parts(text);
         let (mut host, mut port) = (None, None);
         let (mut master_offset, mut replica_offset) = (0, 0);
         let mut without_offset = Vec::new();
@@ -136,6 +140,8 @@ impl Info {
                 }
                 "slave_priority" => info.priority = value.parse().unwrap_or(PRIORITY_DEFAULT),
                 "slave_repl_offset" => replica_offset = value.parse().unwrap_or(0),
+                "slave_read_repl_offset" => info.received = value.parse().unwrap_or(0),
+                "latest_fork_usec" => info.fork = Duration::from_micros(value.parse().unwrap_or(0)),
                 "master_repl_offset" => master_offset = value.parse().unwrap_or(0),
                 "master_failover_state" if value == "no-failover" => {
                     info.hand_over = HandOver::Idle;
@@ -172,12 +178,25 @@ impl Info {
         if info.role == Role::Replica {
             info.master = host.zip(port).map(|(host, port)| Addr::new(host, port));
         }
-        (info.data, info.trouble) = (Data::parse(text), Trouble::parse(text));
         info.offset = match info.role {
             Role::Master => master_offset,
             Role::Replica => replica_offset,
         };
         info
+    }
+
+    /// Returns the defaults, and the parts that have parsers of their own.
+    fn with_parts(text: &str) -> Self {
+        Self {
+            priority: PRIORITY_DEFAULT,
+            announced: true,
+            abilities: Abilities::read(|name| fields(text).find(|it| it.0 == name).map(|it| it.1)),
+            lacks_backlog: text.contains("repl_backlog_active:0"),
+            data: Data::parse(text),
+            trouble: Trouble::parse(text),
+            text: text.to_owned(),
+            ..Self::default()
+        }
     }
 }
 

@@ -17,6 +17,7 @@ use crate::ids::{CommandId, LinkId};
 use crate::input::{Channel, DisconnectReason, PingReply};
 use crate::schedule::{MasterId, User, sooner};
 
+mod latency;
 mod pace;
 mod probe;
 mod recheck;
@@ -62,6 +63,7 @@ pub(crate) enum Purpose {
     Reconfigure,
     ReconfigureSingly,
     HandOver,
+    Pause,
     OrderProbe,
     ScriptKill,
     WriteProbe,
@@ -120,6 +122,7 @@ pub(crate) struct Ping {
     pub(crate) replied: Option<Time>,
     /// True if the last reply was an authentication error.
     denied: bool,
+    pub(crate) latency: latency::Latency,
 }
 
 /// The connections to one server process.
@@ -182,6 +185,12 @@ impl Link {
 
     pub(crate) fn is_up(&self) -> bool {
         self.command.is_up()
+    }
+
+    /// Returns true unless an attempt to connect has failed, or is overdue.
+    pub(crate) fn is_up_or_reopening(&self, awake: Time) -> bool {
+        let is_recent = |since| awake.since(since) < pace::CONNECT_TIMEOUT_MIN;
+        self.refusals.is_none() && self.down_since.is_none_or(is_recent)
     }
 
     /// Returns true if the command connection and the pub/sub connection, if any, are open.
@@ -311,7 +320,14 @@ impl Link {
             PingReply::Busy | PingReply::Misconf | PingReply::NoAuth | PingReply::Other => false,
         };
         if alive {
-            self.ping.proof = Some(awake);
+            let silence = self.ping.proof.replace(awake).map(|at| awake.since(at));
+            let waited = self.ping.waiting_since.map(|at| awake.since(at));
+            // A longer silence was an outage.
+            if let Some(waited) = waited.filter(|it| *it < self.pace.patience) {
+                self.ping
+                    .latency
+                    .record(awake, waited, silence.unwrap_or(waited));
+            }
             self.ping.waiting_since = None;
             self.refusals = None;
         }

@@ -28,6 +28,8 @@ const INFO_PERIOD_PROMOTION: Duration = Duration::from_millis(10);
 const INFO_PERIOD_RECONF: Duration = Duration::from_millis(50);
 /// The INFO period while an operator's command waits for fresh INFO.
 const INFO_PERIOD_REFRESH: Duration = Duration::from_millis(100);
+/// A replica that needs no full sync has its link up this long after it got a new master.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(2);
 /// Fast polling for an expected change stops after this time.
 const EXPECTED_SOON: Duration = Duration::from_secs(10);
 
@@ -71,6 +73,7 @@ impl Master {
         let in_place = replica.server.role == Role::Replica
             && replica.follows.as_ref() == Some(self.addr())
             && replica.info().is_some_and(|info| info.master_link_up);
+        let may_join_soon = self.uses_set() && core.age(replica.follows_since) < HANDSHAKE_MAX;
         let stage = self
             .failover()
             .map(|failover| (&failover.stage, failover.since));
@@ -88,6 +91,7 @@ impl Master {
                 soon(since, INFO_PERIOD_MASTER_DOWN)
             }
             (Some(_) | None, _, None) if in_place => core.timing.info_period,
+            (Some(_) | None, _, None) if may_join_soon => INFO_PERIOD_RECONF,
             (Some(_) | None, _, None) => INFO_PERIOD_UNSETTLED,
         }
     }
@@ -175,8 +179,8 @@ impl Master {
         }
         if let Who::Replica(addr) = who {
             self.replicas.keep_data(addr, &info);
+            self.replicas.note_progress(now, addr, &info);
         }
-
         let role = info.role;
         if let Some(server) = self.server_mut(who) {
             server.note_in_sync(who, now, &info);
@@ -292,7 +296,8 @@ impl Master {
             && to == addr
             && core.now < *until
         {
-            return self.promoted(core, addr);
+            let until = *until;
+            return self.keep_members(core, addr, until);
         }
         if self.course.chosen() == Some(addr) {
             return;

@@ -24,6 +24,10 @@ use crate::schedule::{Key, Who, sooner};
 const PROBE_MAX: Duration = Duration::from_millis(100);
 /// How often a sentinel checks whether a pause has ended while the master is down.
 const PAUSE_CHECK: Duration = Duration::from_millis(250);
+/// How often a candidate checks whether votes are still being written.
+const DISK_CHECK: Duration = Duration::from_millis(250);
+/// The time for the votes of a switchover, once the proxies have completed their requests.
+const VOTES_AFTER_DRAIN: Duration = Duration::from_secs(2);
 
 /// The state of an election.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,7 +64,7 @@ impl Master {
     /// Becomes a candidate if an election is due. Otherwise returns when to check again.
     pub(crate) fn plan_candidacy(&mut self, core: &mut Core) -> Option<Time> {
         let may_not = core.stall.is_tilt() || core.disk.refuses() || self.votes.is_abstaining();
-        if may_not {
+        if may_not || self.is_writing_vote(core) {
             return None;
         }
         if !self.o_down.is_down() {
@@ -134,16 +138,60 @@ impl Master {
             coordinated: false,
             target,
             loss: None,
+            histories: Vec::new(),
             started: core.now,
             since: core.now,
-            stage: Stage::WaitStart { ends },
+            stage: Stage::WaitStart {
+                ends,
+                is_slow: false,
+            },
         });
         self.touch_servers(core);
     }
 
+    /// Returns true if our last vote is not on disk yet.
+    pub(crate) fn is_writing_vote(&self, core: &Core) -> bool {
+        !core.disk.is_durable(self.votes.durable_with())
+    }
+
+    /// Postpones the end of an attempt that waits for proxies or disks, and returns it.
+    pub(crate) fn extend_election(
+        &mut self,
+        core: &Core,
+        failover: &Failover,
+        mut ends: Time,
+        mut is_slow: bool,
+    ) -> Time {
+        if let Some(drained) = self.drains_until(core) {
+            ends = ends.max(drained + VOTES_AFTER_DRAIN);
+        } else if core.now >= ends && self.awaits_disks(core, failover, is_slow) {
+            (ends, is_slow) = (core.now + DISK_CHECK, true);
+        }
+        self.course.update(Stage::WaitStart { ends, is_slow });
+        ends
+    }
+
+    /// Returns true if votes that are being written could still elect us. A new epoch would only
+    /// start those writes again, unless a voter with a fast disk has refused this one.
+    fn awaits_disks(&self, core: &Core, failover: &Failover, is_slow: bool) -> bool {
+        let (epoch, limit) = (failover.epoch, self.candidacy.disks_max(core));
+        let undecided = || self.peers.undecided(epoch);
+        let writing = undecided().filter(|(_, peer)| peer.writes_until(core, epoch).is_some());
+        let ours = self
+            .peers
+            .votes(epoch)
+            .filter(|it| core.is_me(it.1))
+            .count();
+        let is_refused = ours + undecided().count() < self.peers.len();
+        core.age(failover.started) < limit
+            && self.count(core, failover) == Tally::Open
+            && (is_slow || !is_refused || self.is_writing_vote(core))
+            && 1 + ours + writing.count() >= self.votes_needed()
+    }
+
     /// Counts the votes of the current attempt.
     pub(crate) fn count(&self, core: &Core, failover: &Failover) -> Tally {
-        if !core.disk.is_durable(self.votes.durable_with()) || self.leased_until(core).is_some() {
+        if self.is_writing_vote(core) || self.leased_until(core).is_some() {
             return Tally::Open;
         }
         assert!(
@@ -160,7 +208,9 @@ impl Master {
         }
         let mut open = 0;
         for (id, peer) in self.peers.undecided(failover.epoch) {
-            open += usize::from(core.link_is_up(peer.node().link));
+            // A link is reopened if a slow vote delays the PINGs behind it.
+            let is_writing = peer.writes_until(core, failover.epoch).is_some();
+            open += usize::from(core.link_is_up(peer.node().link) || is_writing);
             // A peer that has received a vote is a candidate, so it has voted for itself.
             if others.contains(&id) {
                 others.push(id);

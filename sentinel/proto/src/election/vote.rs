@@ -86,6 +86,11 @@ impl Master {
         if wanted && free && !is_forgotten {
             self.vote_for(core, candidate, epoch);
             self.defer_to_candidate(core, epoch);
+        } else if epoch == self.votes.epoch() && self.votes.leader() == Some(&candidate) {
+            // Only without leases can it be a stock sentinel, which also asks after it has lost.
+            if !self.settings.lease.is_zero() {
+                self.prolong_vote(core);
+            }
         }
         let opinion = Opinion {
             down,
@@ -147,8 +152,16 @@ impl Master {
                 }
             }
         }
-        self.candidacy.defer_to_peer(core.now);
-        self.leases
-            .postpone_confirmation(self.candidacy.passive_until());
+        self.prolong_vote(core);
+    }
+
+    /// Restarts the time that the peer with our open vote has to complete its failover.
+    pub(crate) fn prolong_vote(&mut self, core: &Core) {
+        let is_for_peer = self.votes.leader().is_some() && !self.votes.is_for_us(core);
+        if is_for_peer && self.votes.epoch() > self.config.epoch() {
+            self.candidacy.defer_to_peer(core.now);
+            self.leases
+                .postpone_confirmation(self.candidacy.passive_until());
+        }
     }
 }

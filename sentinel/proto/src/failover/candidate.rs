@@ -121,7 +121,7 @@ impl Master {
             reasons.push(Unfit::new(unfit::OTHER, "it is not a server of the group"));
         }
         if is_member || self.promotes_members_only(core) {
-            return reasons.extend((!is_member).then(|| self.refusal_by_set()));
+            return reasons.extend((!is_member).then(|| self.refusal_by_set(core, replica)));
         }
         // It may have the last copy, so the loss rules decide if they apply.
         if self.is_deposed(replica) && !self.guards_data() {

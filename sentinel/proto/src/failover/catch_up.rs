@@ -3,6 +3,9 @@
 //! Proxies with leases have stopped writing by the time a leader is elected. The master's offset is
 //! then final, and a replica that reaches it loses nothing. Without leases, writes continue, so the
 //! failover waits only briefly.
+//!
+//! With an in-sync set, the proxies first complete their requests in flight. The master's own
+//! writes are then paused (`docs/design/0027-keeping-members.md`).
 
 use std::time::Duration;
 
@@ -10,6 +13,8 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
+use crate::detection::link::Purpose;
+use crate::effect::Command;
 use crate::instance::Server;
 use crate::master::Master;
 use crate::master::course::Failover;
@@ -19,6 +24,11 @@ use crate::schedule::Who;
 const LEASED_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for the replica when the master may still accept writes.
 const UNLEASED_MAX: Duration = Duration::from_millis(100);
+/// How long proxies may take to complete their requests. The requests that they hold meanwhile
+/// wait for at least 10 s by default.
+const DRAIN_MAX: Duration = Duration::from_secs(6);
+/// The master resumes by itself after this time, or half of down-after, in case the leader dies.
+const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// The interval between INFO requests.
 const ASK_PERIOD: Duration = Duration::from_millis(5);
 
@@ -33,6 +43,42 @@ pub(crate) enum Progress {
 }
 
 impl Master {
+    /// Returns until when a planned switchover waits for proxies before it requests votes. Their
+    /// leases are renewed meanwhile, so that slow requests can still be confirmed.
+    pub(crate) fn drains_until(&self, core: &Core) -> Option<Time> {
+        let failover = self
+            .failover()
+            .filter(|it| it.forced && it.awaits_votes())?;
+        let until = self.leased_until(core)?.min(failover.started + DRAIN_MAX);
+        let can_drain = self.in_sync.set().is_some()
+            && self.server.node.s_down.is_none()
+            && self.leases.can_all_drain(core.now);
+        (can_drain && until > core.now).then_some(until)
+    }
+
+    /// Stops the expiries and evictions of a master that an operator replaces. If one followed the
+    /// promotion, this server would need a full sync. It does too if it refuses the command.
+    pub(crate) fn pause_writes(&mut self, core: &mut Core, failover: &Failover) {
+        let (node, is_planned) = (&self.server.node, failover.forced && !failover.coordinated);
+        if is_planned && node.s_down.is_none() && !self.settings.lease.is_zero() {
+            let timeout = PAUSE_MAX.min(self.settings.down_after / 2);
+            core.send(node.link, Purpose::Pause, Command::PauseWrites { timeout });
+            self.selection
+                .note_pause(node.link, core.out.last_command());
+            self.ask_info_now(core, &Who::Master);
+        }
+    }
+
+    /// Ends that pause once the failover has promoted a replica or was aborted. A paused replica
+    /// would not apply its master's writes.
+    pub(crate) fn resume_writes(&mut self, core: &mut Core) {
+        if !self.course.is_leading()
+            && let Some(link) = self.selection.take_pause()
+        {
+            core.send(link, Purpose::Pause, Command::ResumeWrites);
+        }
+    }
+
     /// Checks whether the chosen replica has reached the master's offset as of the election.
     pub(crate) fn catch_up(&mut self, core: &mut Core, failover: &Failover, to: &Addr) -> Progress {
         if !failover.forced || self.server.node.s_down.is_some() {
@@ -41,7 +87,10 @@ impl Master {
         let since = failover.since;
         let replica = Who::Replica(to.clone());
         let has = self.server_of(&replica).and_then(|it| offset(it, since));
-        let had = offset(&self.server, since);
+        let had = match self.selection.paused_by() {
+            Some(pause) => self.server.info_after(pause).map(|info| info.offset),
+            None => offset(&self.server, since),
+        };
         let missing = match (had, has) {
             (Some(had), Some(has)) if has >= had => return Progress::Ready,
             (Some(had), Some(has)) => had - has,

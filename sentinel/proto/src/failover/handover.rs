@@ -139,7 +139,7 @@ impl Master {
         let is_master = replica.server.role == Role::Master;
         let gone = lost || self.server.node.s_down.is_some();
         if is_master && (self.server.role == Role::Replica || gone) && !core.stall.is_tilt() {
-            self.promoted(core, &to);
+            self.promoted(core, &to, &[]);
             return Next::Again;
         }
         let replica_down = replica.server.node.s_down.is_some();

@@ -95,6 +95,11 @@ impl Master {
         }
     }
 
+    fn master_to_follow(&self, core: &Core) -> Addr {
+        core.hosts
+            .announced(self.course.promoted().unwrap_or(self.addr()))
+    }
+
     /// Points a replica at the master, emits `event` and requests INFO. Returns false if the
     /// command cannot be sent.
     pub(crate) fn order_to_follow(
@@ -103,7 +108,7 @@ impl Master {
         addr: &Addr,
         event: Option<&'static str>,
     ) -> bool {
-        let follow = Some(core.hosts.announced(self.addr()));
+        let follow = Some(self.master_to_follow(core));
         let Some(replica) = self.replicas.get_mut(addr) else {
             return false;
         };
@@ -144,7 +149,7 @@ impl Master {
         let link = server.node.link;
         let chosen = self.course.chosen();
         let follow = match who {
-            Who::Replica(addr) if chosen != Some(addr) => Some(core.hosts.announced(self.addr())),
+            Who::Replica(addr) if chosen != Some(addr) => Some(self.master_to_follow(core)),
             Who::Replica(_) | Who::Master | Who::Peer(_) => None,
         };
         let command = Command::ReconfigureSingly { follow };

@@ -1,10 +1,10 @@
 //! The failover of one master, from candidacy to the last replica.
 //!
 //! ```text
-//! Idle -> Candidate -> WaitStart -> SelectSlave -> SendSlaveofNoOne -> WaitPromotion ->
-//! ReconfSlaves
-//!   ^         |            |             |                |                  |               |
-//!   +---------+------------+-------------+----------------+------------------+---------------+
+//! Idle -> Candidate -> WaitStart -> SelectSlave -> SendSlaveofNoOne -> WaitPromotion
+//!   ^         |            |             |                |              |     |
+//!   +---------+------------+-------------+----------------+--------------+     v
+//!   +-------------------------------------------------- ReconfSlaves <- KeepMembers
 //! ```
 //!
 //! Each step is taken as soon as its condition holds, several in one sweep if possible. Until the
@@ -24,6 +24,7 @@ use crate::effect::Command;
 use crate::election::leader::Tally;
 use crate::failover::catch_up::Progress;
 use crate::ids::{CommandId, LinkId};
+use crate::instance::Replica;
 use crate::master::Master;
 use crate::master::course::{Course, Failover, Order, Stage};
 use crate::schedule::{Key, Who, sooner};
@@ -91,8 +92,12 @@ impl Master {
 
     fn step_failover(&mut self, core: &mut Core, failover: Failover) -> Next {
         match &failover.stage {
-            Stage::WaitStart { ends } => self.await_votes(core, &failover, *ends),
-            Stage::CheckSet(check) => self.check_set(core, &failover, *check),
+            Stage::WaitStart { ends, is_slow } => {
+                let ends = self.extend_election(core, &failover, *ends, *is_slow);
+                self.await_votes(core, &failover, ends)
+            }
+            Stage::KeepMembers(keep) => self.await_members(core, keep.clone()),
+            Stage::CheckSet(probe) => self.check_set(core, &failover, *probe),
             Stage::SelectSlave { fresh_by } => self.select(core, &failover, *fresh_by),
             Stage::SendSlaveofNoOne { to, until } if failover.coordinated => {
                 self.send_hand_over(core, to, *until)
@@ -130,7 +135,12 @@ impl Master {
                 self.candidacy.note_won(core.now);
                 self.emit_for(core, "+elected-leader", &Who::Master);
                 self.emit_for(core, "+failover-state-select-slave", &Who::Master);
-                let mut fresh_by = core.now + FRESH_INFO_MAX;
+                self.pause_writes(core, failover);
+                let round_trip = self
+                    .members()
+                    .map(|it| it.server.node.round_trip(core))
+                    .max();
+                let mut fresh_by = core.now + FRESH_INFO_MAX + round_trip.unwrap_or_default();
                 if self.compares_acks() {
                     fresh_by = core.now + FINAL_OFFSETS_MAX;
                 }
@@ -142,7 +152,8 @@ impl Master {
                 self.enter(core, Stage::SelectSlave { fresh_by })
             }
             Tally::Won | Tally::Open if !over => {
-                Next::At(sooner(Some(ends), self.leased_until(core)))
+                let waits = self.drains_until(core).or(self.leased_until(core));
+                Next::At(sooner(Some(ends), waits))
             }
             Tally::Won | Tally::Open | Tally::Split => {
                 self.lose(core, false);
@@ -156,7 +167,10 @@ impl Master {
     }
 
     fn select(&mut self, core: &mut Core, failover: &Failover, fresh_by: Time) -> Next {
-        let since = self.offsets_final_since().unwrap_or(failover.started);
+        let since = match self.in_sync.set() {
+            Some(_) => failover.since,
+            None => self.offsets_final_since().unwrap_or(failover.started),
+        };
         if core.stall.is_tilt() {
             return Next::At(None);
         }
@@ -190,7 +204,9 @@ impl Master {
             }
         }
         let loss = self.replicas.get(&to).and_then(|it| self.loss(core, it));
-        self.course.set_loss(loss);
+        let reports = self.members().filter_map(Replica::info);
+        let histories = reports.map(|it| it.data.history.clone()).collect();
+        self.course.set_data(histories, loss);
         let chosen = Who::Replica(to.clone());
         self.emit_for(core, "+selected-slave", &chosen);
         self.emit_for(core, "+failover-state-send-slaveof-noone", &chosen);
@@ -289,6 +305,7 @@ impl Master {
             self.emit(core, event, payload);
         }
         self.course = Course::Idle;
+        self.resume_writes(core);
         core.touch(Key::Master(self.id));
         self.touch_servers(core);
     }

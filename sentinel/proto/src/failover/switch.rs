@@ -13,8 +13,9 @@ use crate::master::course::{Course, Stage};
 use crate::schedule::{Key, Who};
 
 impl Master {
-    /// Completes the promotion once the chosen replica reports the master role.
-    pub(crate) fn promoted(&mut self, core: &mut Core, to: &Addr) {
+    /// Completes the promotion once the chosen replica reports the master role. The replicas in
+    /// `kept` already follow it.
+    pub(crate) fn promoted(&mut self, core: &mut Core, to: &Addr, kept: &[Addr]) {
         let Course::Failover(mut failover) = self.course.clone() else {
             return;
         };
@@ -26,16 +27,12 @@ impl Master {
             failover.epoch > self.config.epoch(),
             "an epoch decides once"
         );
-        let is_member = self
-            .replicas
-            .get(to)
-            .is_some_and(|it| self.in_sync.is_member(it));
-        if self.in_sync.set().is_some() && failover.loss.is_none() && !is_member {
+        if self.in_sync.set().is_some() && failover.loss.is_none() && !self.is_chosen_member(to) {
             // It has restarted or resynced since it was chosen.
             self.fail_candidate(core, to);
             return;
         }
-        let set = self.set_after_promotion(to);
+        let set = self.set_after_promotion(to, kept);
         let (old, who) = (self.addr().clone(), Who::Replica(to.clone()));
         let old_alive = self.server.node.s_down.is_none() || self.is_alive_but_unfit(core);
         let coordinated = failover.coordinated;
@@ -52,7 +49,12 @@ impl Master {
         self.switch(core, to, Course::Failover(failover));
         self.adopt_set(core, set);
         self.publish_topology(core);
-
+        for addr in kept {
+            if let Some(replica) = self.replicas.get_mut(addr) {
+                replica.reconf = Reconf::Sent(core.now);
+            }
+            self.emit_for(core, "+slave-reconf-sent", &Who::Replica(addr.clone()));
+        }
         if coordinated {
             // It is already a master, but must still rewrite its config and disconnect its clients.
             let command = Command::Reconfigure { follow: None };
@@ -62,6 +64,7 @@ impl Master {
             let event = (!coordinated).then_some("+convert-to-slave");
             self.order_to_follow(core, &old, event);
         }
+        self.resume_writes(core);
         // Publish last: a hello extends a master's replication stream. If the old master got one
         // that the promoted replica lacks, it would need a full resync.
         self.publish_everywhere(core);

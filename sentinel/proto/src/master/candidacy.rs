@@ -75,6 +75,11 @@ impl Candidacy {
         timeout.min(longest)
     }
 
+    /// Returns how long an attempt may wait for votes that are being written.
+    pub(crate) fn disks_max(&self, core: &Core) -> Duration {
+        core.timing.election_timeout.saturating_mul(self.lost + 1)
+    }
+
     /// Ends the backoff.
     pub(crate) const fn resume(&mut self, now: Time) {
         self.passive_until = now;

@@ -7,6 +7,7 @@ use codis_core::history::Loss;
 use codis_core::time::Time;
 
 use crate::ids::CommandId;
+use crate::master::probe::Probe;
 
 /// What this sentinel is doing about a master.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -36,6 +37,8 @@ pub(crate) struct Failover {
     pub(crate) target: Option<Addr>,
     /// The data that the chosen replica is missing.
     pub(crate) loss: Option<Loss>,
+    /// The replication ids of the in-sync set's members when it was chosen.
+    pub(crate) histories: Vec<String>,
     pub(crate) started: Time,
     /// When the current stage began.
     pub(crate) since: Time,
@@ -45,27 +48,31 @@ pub(crate) struct Failover {
 /// The stages of a failover.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Stage {
-    /// Collects votes.
-    WaitStart { ends: Time },
+    /// Collects votes. `is_slow` is true once `ends` was postponed for the voters' disks.
+    WaitStart { ends: Time, is_slow: bool },
     /// Verifies the in-sync set before the master is re-elected.
-    CheckSet(Check),
+    CheckSet(Probe),
     /// Collects the replicas' INFO.
     SelectSlave { fresh_by: Time },
     /// Sends the promotion as soon as the replica's link is up.
     SendSlaveofNoOne { to: Addr, until: Time },
     /// Waits for the replica's INFO to show the promotion.
     WaitPromotion { to: Addr, until: Time, order: Order },
+    /// Waits for the other members of the in-sync set to follow the promoted one.
+    KeepMembers(Box<Keep>),
     /// The replica is master; the other replicas are being reconfigured.
     ReconfSlaves,
 }
 
-/// What the leader checks before it stores a new in-sync set.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Check {
-    /// The last command before the votes were complete.
-    pub(crate) after: CommandId,
-    /// The master's offset, once it has reported.
-    pub(crate) offset: Option<u64>,
+/// The replicas that follow a promoted member before its epoch is published.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Keep {
+    pub(crate) to: Addr,
+    pub(crate) replicas: Vec<Addr>,
+    pub(crate) probe: Probe,
+    /// A replica that has not passed the probe by then is left out.
+    pub(crate) follow_by: Time,
+    /// The end of the leader's time.
     pub(crate) until: Time,
 }
 
@@ -103,7 +110,8 @@ impl Course {
                 Stage::CheckSet(_)
                 | Stage::SelectSlave { .. }
                 | Stage::SendSlaveofNoOne { .. }
-                | Stage::WaitPromotion { .. } => true,
+                | Stage::WaitPromotion { .. }
+                | Stage::KeepMembers(_) => true,
                 Stage::WaitStart { .. } | Stage::ReconfSlaves => false,
             })
     }
@@ -121,9 +129,25 @@ impl Course {
         }
     }
 
-    pub(crate) const fn set_loss(&mut self, loss: Option<Loss>) {
+    /// Replaces the data of the current stage.
+    pub(crate) fn update(&mut self, stage: Stage) {
         if let Self::Failover(failover) = self {
-            failover.loss = loss;
+            failover.stage = stage;
+        }
+    }
+
+    /// Returns the promoted replica, until its epoch is published.
+    pub(crate) fn promoted(&self) -> Option<&Addr> {
+        let failover = self.failover()?;
+        failover
+            .chosen()
+            .filter(|_| matches!(failover.stage, Stage::KeepMembers(_)))
+    }
+
+    /// Records the data that the members have, and what the chosen replica lacks.
+    pub(crate) fn set_data(&mut self, histories: Vec<String>, loss: Option<Loss>) {
+        if let Self::Failover(failover) = self {
+            (failover.histories, failover.loss) = (histories, loss);
         }
     }
 
@@ -168,7 +192,7 @@ impl Failover {
             Stage::WaitStart { .. } | Stage::CheckSet(_) => "wait_start",
             Stage::SelectSlave { .. } => "select_slave",
             Stage::SendSlaveofNoOne { .. } => "send_slaveof_noone",
-            Stage::WaitPromotion { .. } => "wait_promotion",
+            Stage::WaitPromotion { .. } | Stage::KeepMembers(_) => "wait_promotion",
             Stage::ReconfSlaves => "reconf_slaves",
         }
     }
@@ -177,6 +201,7 @@ impl Failover {
     pub(crate) const fn chosen(&self) -> Option<&Addr> {
         match &self.stage {
             Stage::SendSlaveofNoOne { to, .. } | Stage::WaitPromotion { to, .. } => Some(to),
+            Stage::KeepMembers(keep) => Some(&keep.to),
             Stage::WaitStart { .. }
             | Stage::CheckSet(_)
             | Stage::SelectSlave { .. }

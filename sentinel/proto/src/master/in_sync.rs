@@ -1,7 +1,7 @@
-//! The stored in-sync set of one master, and the progress of replicas that want to join it.
+//! The stored in-sync set of one master, and what proxies report about its members.
 //! [`crate::safety::in_sync`] has the rules.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use codis_core::in_sync::{InSyncSet, Member};
@@ -11,21 +11,19 @@ use crate::core::Core;
 use crate::ids::{CommandId, PersistId};
 use crate::info::{Info, Role};
 use crate::instance::{Replica, Server};
+use crate::master::probe::Probe;
 use crate::master::replicas::Replicas;
 
-/// How long a replica must be in sync before it joins for the first time.
-const FIRST_JOIN: Duration = Duration::from_secs(1);
-/// The same after a removal or a failed join. It doubles each time, because each election pauses
-/// writes.
-const REJOIN: Duration = Duration::from_secs(5);
-const DOUBLINGS_MAX: u32 = 4;
-/// A member that has stayed this long starts again at [`REJOIN`].
-const STABLE_AFTER: Duration = Duration::from_secs(30);
+/// The most tickets of proxies that are checked at a time.
+const TICKETS_MAX: usize = 4096;
 /// The lag of a new member counts after this time: older samples may still show it as behind.
 const LAG_COUNTS_AFTER: Duration = Duration::from_secs(3);
 /// The backoff after an election without a result; it doubles with each further one.
 const RETRY_MIN: Duration = Duration::from_millis(25);
 const RETRY_DOUBLINGS_MAX: u32 = 7;
+
+/// A lease holder, and the index of the member that it asks about.
+pub(crate) type Asker = (String, u8);
 
 /// The set of the current config epoch, and what this sentinel has observed since its adoption.
 #[derive(Debug, Default)]
@@ -41,6 +39,8 @@ pub(crate) struct InSync {
     empty_since: Option<Time>,
     /// The run ids of the members that a proxy has reported as late.
     late: BTreeSet<String>,
+    /// The last ticket of each proxy for each member.
+    tickets: BTreeMap<Asker, (u64, Probe)>,
     /// `unclean-after-milliseconds` has passed.
     is_waived: bool,
     planned: Option<PlannedChange>,
@@ -53,19 +53,8 @@ pub(crate) struct InSync {
 pub(crate) struct PlannedChange {
     /// Its earliest time.
     pub(crate) at: Time,
-    /// The last command before it was planned.
-    pub(crate) after: CommandId,
-}
-
-/// The progress of a replica process towards membership.
-#[derive(Debug, Default)]
-pub(crate) struct Joining {
-    run_id: String,
-    /// Since when it has been in sync without being a member.
-    fit_since: Option<Time>,
-    joined_at: Option<Time>,
-    /// Its removals and failed joins.
-    strikes: u32,
+    /// Shows whether the master has answered since it was planned.
+    pub(crate) probe: Probe,
 }
 
 impl InSync {
@@ -111,7 +100,7 @@ impl InSync {
     /// Returns true if a replica's last report shows that it has all acknowledged writes.
     pub(crate) fn is_member(&self, replica: &Replica) -> bool {
         let both = self.set().zip(replica.info());
-        both.is_some_and(|(set, info)| set.has(&info.run_id) && has_stream(set, info))
+        both.is_some_and(|(set, info)| set.has(&info.run_id) && has_stream(&set.history, info))
     }
 
     /// Returns true if there is a set, and no member had this replica's address. It may then be
@@ -122,10 +111,10 @@ impl InSync {
             .is_some_and(|set| set.members.iter().all(|it| it.addr != *addr))
     }
 
-    /// Returns true if a replica has reported another replication stream than that of the set.
+    /// Returns true if a replica has reported that it lacks the replication stream of the set.
     pub(crate) fn has_diverged(&self, replica: &Replica) -> bool {
         let both = self.set().zip(self.report(&replica.server));
-        both.is_some_and(|(set, info)| !info.loading && !has_stream(set, info))
+        both.is_some_and(|(set, info)| !info.loading && !has_stream(&set.history, info))
     }
 
     /// Returns true if the master is another process than the set names, or has another stream.
@@ -138,24 +127,37 @@ impl InSync {
             })
     }
 
-    /// Returns true if a member delays writes, or can no longer be promoted.
-    pub(crate) fn is_unfit_member(&self, now: Time, member: &Member, replica: &Replica) -> bool {
-        let is_behind = replica.lag.bytes() > 0 && now.since(self.adopted_at) >= LAG_COUNTS_AFTER;
-        is_behind
-            || self
-                .report(&replica.server)
-                .is_some_and(|info| info.priority == 0)
-            || self.late.contains(&member.run_id)
+    /// Returns true if the samples of the master's offset show a member as behind.
+    pub(crate) fn is_behind(&self, now: Time, replica: &Replica) -> bool {
+        replica.lag.bytes() > 0 && now.since(self.adopted_at) >= LAG_COUNTS_AFTER
     }
 
-    /// Records that a proxy's writes wait for a member. Returns false if there is no such member.
-    pub(crate) fn note_late(&mut self, index: u8) -> bool {
-        let member = self
-            .set
-            .as_ref()
-            .and_then(|set| set.members.get(usize::from(index)));
-        self.late.extend(member.map(|member| member.run_id.clone()));
-        member.is_some()
+    /// Returns true if a proxy has reported a member as late.
+    pub(crate) fn is_late(&self, member: &Member) -> bool {
+        self.late.contains(&member.run_id)
+    }
+
+    pub(crate) fn note_late(&mut self, member: Member) {
+        self.late.insert(member.run_id);
+    }
+
+    /// Returns true if the group has one copy, or refuses writes for lack of members.
+    pub(crate) fn needs_member(&self) -> bool {
+        self.set()
+            .is_none_or(|set| set.members.is_empty() || set.is_short())
+    }
+
+    /// Returns the probe for a proxy's ticket, which begins when that ticket first arrives.
+    pub(crate) fn probe_for(&mut self, core: &Core, asker: Asker, ticket: u64) -> &mut Probe {
+        if self.tickets.len() >= TICKETS_MAX {
+            self.tickets.clear();
+        }
+        let new = (ticket, Probe::begin(core));
+        let open = self.tickets.entry(asker).or_insert(new);
+        if open.0 != ticket {
+            *open = new;
+        }
+        &mut open.1
     }
 
     /// Sets whether `unclean-after-milliseconds` has passed. A waiver stays while the master is not
@@ -176,15 +178,8 @@ impl InSync {
         let Some((set, next)) = both.filter(|(set, next)| set.master == next.master) else {
             return;
         };
-        for joining in replicas.values_mut().map(|it| &mut it.joining) {
-            if next.has(&joining.run_id) {
-                joining.joined_at.get_or_insert(now);
-            } else if set.has(&joining.run_id) || joining.is_due(now) {
-                let is_stable = |at: Time| now.since(at) >= STABLE_AFTER;
-                let was_stable = joining.joined_at.take().is_some_and(is_stable);
-                joining.strikes = if was_stable { 1 } else { joining.strikes + 1 };
-                joining.fit_since = None;
-            }
+        for replica in replicas.values_mut() {
+            replica.joining.note_change(now, set, next);
         }
     }
 
@@ -197,7 +192,7 @@ impl InSync {
         let backoff = RETRY_MIN * (2_u32.pow(self.attempts.min(RETRY_DOUBLINGS_MAX)) - 1);
         *self.planned.insert(PlannedChange {
             at: core.now + (backoff + delay),
-            after: core.out.last_command(),
+            probe: Probe::begin(core),
         })
     }
 
@@ -216,32 +211,12 @@ impl InSync {
     }
 }
 
-impl Joining {
-    /// Records whether the process `run_id` could join now.
-    pub(crate) fn update(&mut self, now: Time, run_id: &str, is_fit: bool) {
-        if self.run_id != run_id {
-            *self = Self::default();
-            run_id.clone_into(&mut self.run_id);
-        }
-        self.fit_since = is_fit.then(|| self.fit_since.unwrap_or(now));
-    }
-
-    /// Returns when it may join.
-    pub(crate) fn due(&self) -> Option<Time> {
-        let delay = match self.strikes.checked_sub(1) {
-            None => FIRST_JOIN,
-            Some(doublings) => REJOIN * 2_u32.pow(doublings.min(DOUBLINGS_MAX)),
-        };
-        self.fit_since.map(|since| since + delay)
-    }
-
-    pub(crate) fn is_due(&self, now: Time) -> bool {
-        self.due().is_some_and(|at| at <= now)
-    }
-}
-
-/// Returns true if a server has the stream that the set was decided for: it still follows it, or
-/// its own continues it.
-fn has_stream(set: &InSyncSet, info: &Info) -> bool {
-    info.data.history == set.history || info.data.history_before == set.history
+/// Returns true if a server has the stream `history`: it still follows it, or its own continues it.
+pub(crate) fn has_stream(history: &str, info: &Info) -> bool {
+    // A full sync that breaks off while it loads changes no id. Before Redis 4, replicas have
+    // neither ids nor a backlog.
+    let is_emptied = info.lacks_backlog && info.data.keys == Some(0) && !info.loading;
+    (info.data.history == history || info.data.history_before == history)
+        && info.abilities.skipped == 0
+        && (history.is_empty() || !is_emptied)
 }

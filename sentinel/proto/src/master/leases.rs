@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::DRAINING_SUFFIX;
 use codis_core::lease::FenceVerdict;
 use codis_core::table::Revision;
 use codis_core::time::Time;
@@ -114,6 +115,19 @@ impl Leases {
             self.held.insert(holder.to_owned(), lease);
         }
         is_durable
+    }
+
+    /// Returns true if all proxies with a lease understand the verdict `drain`.
+    pub(crate) fn can_all_drain(&self, now: Time) -> bool {
+        let mut held = self.held.iter();
+        held.all(|(holder, lease)| lease.until <= now || holder.ends_with(DRAINING_SUFFIX))
+    }
+
+    /// Replaces a lease of the same epoch that has not ended. Returns false if there is none.
+    pub(crate) fn renew(&mut self, now: Time, holder: &str, lease: Lease) -> bool {
+        let held = self.held.get_mut(holder);
+        let held = held.filter(|it| it.until > now && it.epoch == lease.epoch);
+        held.map(|held| *held = lease).is_some()
     }
 
     /// Drops a holder's lease if it is below `epoch`. Returns true in that case.

@@ -113,6 +113,16 @@ impl Replicas {
         }
     }
 
+    /// Records whether `info` shows progress since a replica's last report.
+    pub(crate) fn note_progress(&mut self, now: Time, addr: &Addr, info: &Info) {
+        let is_before = |old: &Info| old.offset < info.offset || old.received < info.received;
+        if let Some(replica) = self.get_mut(addr)
+            && replica.info().is_some_and(is_before)
+        {
+            replica.advanced_at = now;
+        }
+    }
+
     /// Keeps a replica's last report about its data if `info` shows another replication history.
     pub(crate) fn keep_data(&mut self, addr: &Addr, info: &Info) {
         if let Some(replica) = self.get_mut(addr)

@@ -6,6 +6,7 @@ use codis_core::epoch::Epoch;
 use codis_core::time::Time;
 use codis_core::topology::Refusal;
 
+use crate::ids::{CommandId, LinkId};
 use crate::view::PastRefusal;
 
 /// The state of replica selection.
@@ -19,6 +20,8 @@ pub(crate) struct Selection {
     refusals: Vec<Refusal>,
     /// The time and the epoch of that failover's choice.
     chosen_at: Option<(Time, Epoch)>,
+    /// The link of the master whose writes are paused for a switchover, and that command.
+    pause: Option<(LinkId, CommandId)>,
 }
 
 impl Selection {
@@ -32,6 +35,18 @@ impl Selection {
 
     pub(crate) fn stop_forcing(&mut self) {
         self.forced = None;
+    }
+
+    pub(crate) const fn note_pause(&mut self, link: LinkId, command: CommandId) {
+        self.pause = Some((link, command));
+    }
+
+    pub(crate) fn paused_by(&self) -> Option<CommandId> {
+        self.pause.map(|(_, command)| command)
+    }
+
+    pub(crate) fn take_pause(&mut self) -> Option<LinkId> {
+        self.pause.take().map(|(link, _)| link)
     }
 
     pub(crate) const fn refresh_until(&mut self, until: Time) {

@@ -1,11 +1,14 @@
 //! The in-sync set of a master: which replicas have every acknowledged write, and what follows for
 //! leases and promotions (`docs/design/0019-the-in-sync-set.md`).
 //!
-//! [`change`] decides when and how the set changes.
+//! [`change`] decides when and how the set changes, [`joiners`] which replicas may join, [`keep`]
+//! which members a failover keeps, and [`vouch`] answers proxies that wait for a member.
 
 mod change;
+mod joiners;
+mod keep;
+mod vouch;
 
-use codis_core::addr::Addr;
 use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet, Member};
 use codis_core::time::Time;
 
@@ -85,6 +88,13 @@ impl Master {
         is_known && self.in_sync.is_durable(core)
     }
 
+    /// Returns the replicas whose last reports show that they have all acknowledged writes.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Replica> {
+        self.replicas
+            .values()
+            .filter(|it| self.in_sync.is_member(it))
+    }
+
     fn replica_of(&self, core: &Core, member: &Member) -> Option<&Replica> {
         self.replicas.get(&self.known(core, &member.addr))
     }
@@ -132,21 +142,16 @@ impl Master {
     }
 
     /// Returns why a replica outside the set is not promoted.
-    pub(crate) fn refusal_by_set(&self) -> Unfit {
+    pub(crate) fn refusal_by_set(&self, core: &Core, replica: &Replica) -> Unfit {
         const TEXT: &str = "it is not in the in-sync set";
         if self.server.node.s_down.is_none() {
-            return Unfit::lossy(unfit::NOT_IN_SYNC, TEXT);
+            let text = format!("{TEXT}: {}", self.why_outside(core, replica));
+            return Unfit::lossy(unfit::NOT_IN_SYNC, text);
         }
         let text = format!(
             "{TEXT} and may lack acknowledged writes; only a forced promotion accepts the loss"
         );
         Unfit::lossy(unfit::NEEDS_FORCE, text)
-    }
-
-    /// Returns the set after the promotion of `to`. It has no members yet.
-    pub(crate) fn set_after_promotion(&self, to: &Addr) -> Option<InSyncSet> {
-        let info = self.replicas.get(to)?.info()?;
-        change::empty_set(self.next_min()?, info)
     }
 
     /// Applies `unclean-after-milliseconds`. Returns when it passes.

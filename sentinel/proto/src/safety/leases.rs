@@ -15,7 +15,7 @@ mod fence;
 use std::collections::BTreeMap;
 
 use codis_core::epoch::Epoch;
-use codis_core::in_sync::InSyncSet;
+use codis_core::in_sync::{DRAINING_SUFFIX, InSyncSet};
 use codis_core::lease::{Answer, Claim, Verdict};
 use codis_core::table::{Floor, Revision};
 use codis_core::time::Time;
@@ -87,7 +87,7 @@ impl Machine {
 
 impl Master {
     fn claimed(&mut self, core: &mut Core, holder: &str, claim: Option<Claim>) -> Answer {
-        let lasts = self.settings.lease;
+        let mut lasts = self.settings.lease;
         let verdict = match claim {
             None => Verdict::Refused,
             Some(Claim::Fenced(epoch)) => {
@@ -95,7 +95,11 @@ impl Master {
                     self.note_stopped(core, holder);
                     core.touch(Key::Master(self.id));
                 }
-                Verdict::Refused
+                if self.drains(core, holder) {
+                    Verdict::Drain
+                } else {
+                    Verdict::Refused
+                }
             }
             Some(Claim::Wrote(epoch)) => {
                 self.note_first_write(core, holder, epoch);
@@ -108,8 +112,13 @@ impl Master {
                 Verdict::Refused
             }
             Some(Claim::Late(epoch, member)) => {
-                self.note_late(core, epoch, member);
+                self.note_late(core, holder, epoch, member);
                 Verdict::Refused
+            }
+            Some(Claim::Vouch(epoch, member, ticket)) => {
+                let answer = self.vouch(core, holder, (epoch, member, ticket));
+                lasts = answer.map(|(_, excused)| excused).unwrap_or_default();
+                answer.map_or(Verdict::Off, |(verdict, _)| verdict)
             }
             Some(Claim::Applied(epoch)) => self.grant(core, holder, epoch, None),
             Some(Claim::Table(.., sentinels)) if !self.majorities_overlap(sentinels) => {
@@ -135,13 +144,21 @@ impl Master {
         revision: Option<Revision>,
     ) -> Verdict {
         let lasts = self.settings.lease;
+        let lease = Lease::new(core.now, lasts, epoch, revision);
+        let drains = self.drains(core, holder) && epoch == self.config.epoch();
         match (revision, self.settings.lease_floor) {
             _ if lasts.is_zero() => Verdict::Off,
             (Some(_), Floor::Unknown) => Verdict::Refused,
             (Some(revision), Floor::At(floor)) if revision < floor => Verdict::Stale,
-            _ if self.try_grant(core, holder, epoch, revision) => Verdict::Granted,
+            // Our vote is neither sent nor counted while this lease lasts.
+            _ if drains && self.leases.renew(core.now, holder, lease) => Verdict::Drain,
+            _ if self.try_grant(core, holder, epoch, lease) => Verdict::Granted,
             _ => Verdict::Refused,
         }
+    }
+
+    fn drains(&self, core: &Core, holder: &str) -> bool {
+        holder.ends_with(DRAINING_SUFFIX) && self.drains_until(core).is_some()
     }
 
     /// Returns true if a majority of `sentinels` intersects every majority of those on record. A
@@ -159,13 +176,7 @@ impl Master {
         }
     }
 
-    fn try_grant(
-        &mut self,
-        core: &mut Core,
-        holder: &str,
-        epoch: Epoch,
-        revision: Option<Revision>,
-    ) -> bool {
+    fn try_grant(&mut self, core: &mut Core, holder: &str, epoch: Epoch, lease: Lease) -> bool {
         let config_epoch = self.config.epoch();
         self.leases
             .note_request(core, epoch, self.votes.epoch() > config_epoch);
@@ -176,7 +187,6 @@ impl Master {
         {
             core.touch(Key::Master(self.id));
         }
-        let lease = Lease::new(core.now, self.settings.lease, epoch, revision);
         epoch == config_epoch
             && !self.is_unsettled(core)
             && !self.votes.is_abstaining()

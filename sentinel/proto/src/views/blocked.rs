@@ -84,7 +84,8 @@ impl Master {
 
     fn obstacle(&self, server: String, unfit: Unfit) -> Blocked {
         let Unfit { word, mut text, .. } = unfit;
-        if let Some(advice) = unfit::advice(word) {
+        let has_advice = word == unfit::NOT_IN_SYNC && self.uses_set();
+        if let Some(advice) = unfit::advice(word).filter(|_| !has_advice) {
             let user = self.settings.auth_user.as_deref().unwrap_or("default");
             let advice = advice
                 .replace("<master>", &self.name)

@@ -63,6 +63,8 @@ fn answer(command: &Command, addr: &Addr) -> Reply {
         | Command::Reconfigure { .. }
         | Command::HandOver { .. }
         | Command::AbortHandOver
+        | Command::PauseWrites { .. }
+        | Command::ResumeWrites
         | Command::ReconfigureSingly { .. }
         | Command::OrderProbe { .. }
         | Command::ScriptKill

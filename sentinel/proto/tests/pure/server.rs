@@ -88,9 +88,11 @@ impl Server {
             Command::Info => Reply::Info(None),
             Command::Publish(_) => Reply::Published(true),
             Command::IsMasterDown { .. } => Reply::MasterDown(None),
-            Command::Reconfigure { .. } | Command::HandOver { .. } | Command::AbortHandOver => {
-                Reply::Reconfigured(Ok(()))
-            }
+            Command::Reconfigure { .. }
+            | Command::HandOver { .. }
+            | Command::AbortHandOver
+            | Command::PauseWrites { .. }
+            | Command::ResumeWrites => Reply::Reconfigured(Ok(())),
             Command::ReconfigureSingly { .. } => Reply::Reconfigured(Ok(())),
             Command::OrderProbe { .. } => Reply::OrderProbed(OrderProbe::Taken),
             Command::ScriptKill => Reply::ScriptKilled,
@@ -131,7 +133,7 @@ impl Server {
                 if *follow != self.master =>
             {
                 if follow.is_none() {
-                    let history = format!("of {}", self.run_id);
+                    let history = format!("of{}", self.run_id);
                     self.data.history_before = std::mem::replace(&mut self.data.history, history);
                     self.data.offset_before = self.offset;
                 }
@@ -143,7 +145,9 @@ impl Server {
             | Command::IsMasterDown { .. }
             | Command::Reconfigure { .. }
             | Command::ReconfigureSingly { .. }
-            | Command::ScriptKill => {}
+            | Command::ScriptKill
+            | Command::PauseWrites { .. }
+            | Command::ResumeWrites => {}
         }
         Self::pong(command)
     }

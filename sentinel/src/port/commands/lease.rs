@@ -11,7 +11,8 @@ use super::{Context, Outcome};
 const SYNTAX: &str = "ERR syntax error: SENTINEL LEASE <holder> <number> \
                       [APPLIED|FENCED|WROTE|LOST <name> <epoch>] \
                       [TABLE <name> <epoch>/<revision>/<sentinels>] \
-                      [LATE <name> <epoch>/<member>] ...";
+                      [LATE <name> <epoch>/<member>] \
+                      [VOUCH <name> <epoch>/<member>/<ticket>] ...";
 const FENCE_SYNTAX: &str = "ERR syntax error: SENTINEL FENCE <name> <epoch> <term>.<count>";
 /// The maximum length of a holder's name, which is a token or an address.
 const HOLDER_BYTES_MAX: usize = 256;
@@ -62,6 +63,13 @@ fn claim(words: &[String]) -> Option<(String, Claim)> {
         let claim = Claim::Late(Epoch(epoch.parse().ok()?), member.parse().ok()?);
         return Some((name.clone(), claim));
     }
+    if kind.eq_ignore_ascii_case("vouch") {
+        let (epoch, rest) = epoch.split_once('/')?;
+        let (member, ticket) = rest.split_once('/')?;
+        let epoch = Epoch(epoch.parse().ok()?);
+        let claim = Claim::Vouch(epoch, member.parse().ok()?, ticket.parse().ok()?);
+        return Some((name.clone(), claim));
+    }
     let epoch = Epoch(epoch.parse().ok()?);
     let claim = match kind.to_ascii_lowercase().as_str() {
         "applied" => Claim::Applied(epoch),
@@ -102,7 +110,10 @@ mod tests {
         );
         let table = Claim::Table(Epoch(7), "2.15".parse().unwrap(), 3);
         assert_eq!(claim(&words("TABLE demo-1 7/2.15/3")).unwrap().1, table);
+        let vouch = Claim::Vouch(Epoch(7), 1, 90);
+        assert_eq!(claim(&words("VOUCH demo-1 7/1/90")).unwrap().1, vouch);
         for wrong in [
+            "VOUCH demo-1 7/1",
             "TABLE demo-1 7",
             "APPLIED demo-1",
             "APPLIED demo-1 -1",

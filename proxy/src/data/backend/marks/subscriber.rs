@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use codis_core::in_sync::Member;
+use codis_core::in_sync::vouch::{Path, Voucher};
 use codis_core::resp::encode_command;
 use codis_runtime::tls;
 use tokio::task::AbortHandle;
 
+use super::Place;
 use crate::data::backend::conn::Conn;
 use crate::data::backend::dial::{connect, read_reply};
 use crate::data::backend::pool::Backends;
@@ -21,6 +23,9 @@ use crate::data::request::{Request, raw};
 const OPEN_MAX: Duration = Duration::from_secs(2);
 /// The pause after one has failed.
 const RETRY: Duration = Duration::from_millis(100);
+/// A subscription is reopened if a mark that the member has is this many microseconds overdue.
+const OVERDUE_MAX: u64 = 2_000_000;
+const NO_MARKS: &str = "the subscription delivers no confirmations";
 /// The pause between two trials of `SPUBLISH`, in microseconds.
 const TRIAL_PAUSE: u64 = 10_000_000;
 /// The position in a trial, which confirms nothing.
@@ -32,6 +37,7 @@ const READ_BYTES: usize = 4096;
 pub(super) struct Subscriber {
     shared: Rc<Shared>,
     task: AbortHandle,
+    pub voucher: Voucher,
 }
 
 #[derive(Debug)]
@@ -39,7 +45,10 @@ struct Shared {
     member: Member,
     position: Cell<u64>,
     receives_shard_marks: Cell<bool>,
+    is_open: Cell<bool>,
     has_failed: Cell<bool>,
+    /// When a sentinel first vouched for a write after the last mark.
+    overtaken_at: Cell<Option<u64>>,
     was_reported: Cell<bool>,
 }
 
@@ -49,12 +58,16 @@ impl Subscriber {
             member: member.clone(),
             position: Cell::new(0),
             receives_shard_marks: Cell::new(false),
+            is_open: Cell::new(false),
             has_failed: Cell::new(false),
+            overtaken_at: Cell::new(None),
             was_reported: Cell::new(false),
         });
-        let task = tokio::task::spawn_local(run(backends.clone(), conn.clone(), shared.clone()));
-        let task = task.abort_handle();
-        Self { shared, task }
+        Self {
+            task: spawn(backends, conn, &shared),
+            shared,
+            voucher: Voucher::default(),
+        }
     }
 
     pub fn member(&self) -> &Member {
@@ -65,9 +78,10 @@ impl Subscriber {
         members.contains(self.member())
     }
 
-    /// Returns the last mark that the member has delivered.
-    pub fn position(&self) -> u64 {
-        self.shared.position.get()
+    /// Returns true if the member is known to have a write.
+    #[inline]
+    pub fn has(&self, write: Place) -> bool {
+        write.end <= self.shared.position.get() || self.voucher.covers(write.reply)
     }
 
     /// Returns true if a `SPUBLISH` at the master has arrived on the present connection.
@@ -75,9 +89,32 @@ impl Subscriber {
         self.shared.receives_shard_marks.get()
     }
 
-    /// Returns true if the last attempt to subscribe has failed.
-    pub fn has_failed(&self) -> bool {
-        self.shared.has_failed.get()
+    #[inline]
+    pub fn path(&self) -> Path {
+        match (self.shared.has_failed.get(), self.shared.overtaken_at.get()) {
+            (true, _) => Path::Failed,
+            (false, Some(_)) => Path::Overtaken,
+            (false, None) => Path::Direct,
+        }
+    }
+
+    /// Returns true if writes may have to be confirmed through the sentinels.
+    #[inline]
+    pub fn needs_sentinels(&self) -> bool {
+        self.voucher.is_open() || self.path() != Path::Direct
+    }
+
+    /// Records that a sentinel has vouched for a write whose mark has not arrived. A connection
+    /// whose packets are dropped shows no other sign of that.
+    pub fn note_overtaken(&mut self, backends: &Rc<Backends>, conn: &Rc<Conn>) {
+        let now = backends.local.now();
+        let since = self.shared.overtaken_at.get().unwrap_or(now);
+        self.shared.overtaken_at.set(Some(since));
+        if now > since + OVERDUE_MAX && self.shared.is_open.replace(false) {
+            conn.note_unreached(backends, self.member(), NO_MARKS);
+            self.task.abort();
+            self.task = spawn(backends, conn, &self.shared);
+        }
     }
 
     /// Notes that the member is reported to the sentinels. Returns true the first time.
@@ -96,21 +133,30 @@ impl Drop for Subscriber {
     }
 }
 
+fn spawn(backends: &Rc<Backends>, conn: &Rc<Conn>, shared: &Rc<Shared>) -> AbortHandle {
+    tokio::task::spawn_local(run(backends.clone(), conn.clone(), shared.clone())).abort_handle()
+}
+
 async fn run(backends: Rc<Backends>, conn: Rc<Conn>, shared: Rc<Shared>) {
     let member = &shared.member;
     loop {
+        shared.is_open.set(false);
+        shared.receives_shard_marks.set(false);
         let mut buf = BytesMut::new();
         let opened = open(&backends, &conn.marks.channel, member, &mut buf);
         let opened = tokio::time::timeout(OPEN_MAX, opened).await;
         match opened.unwrap_or_else(|_| Err("i/o timeout".to_owned())) {
             Ok(stream) => {
+                shared.is_open.set(true);
                 shared.has_failed.set(false);
+                shared
+                    .overtaken_at
+                    .update(|it| it.map(|_| backends.local.now()));
                 // Earlier marks had no subscriber.
                 conn.marks.state.borrow_mut().is_due = true;
                 conn.state.borrow_mut().wake();
                 // A closed connection alone is no fault: `CLIENT KILL` does that too.
                 let Err(_closed) = receive(&backends, &conn, &shared, stream, buf).await;
-                shared.receives_shard_marks.set(false);
             }
             Err(reason) => {
                 if !shared.has_failed.replace(true) {
@@ -118,6 +164,7 @@ async fn run(backends: Rc<Backends>, conn: Rc<Conn>, shared: Rc<Shared>) {
                     tracing::warn!(%member, reason, "cannot subscribe to a member of the set");
                 }
                 backends.local.tick();
+                conn.note_unreached(&backends, member, &reason);
                 conn.confirm_marked(&backends);
                 tokio::time::sleep(RETRY).await;
             }
@@ -178,6 +225,7 @@ async fn receive(
         if is_shard || frame.starts_with(b"*3\r\n$7\r\nmessage\r\n") {
             let position = position(&frame).unwrap_or(0);
             shared.position.set(position.max(shared.position.get()));
+            shared.overtaken_at.set(None);
             shared.receives_shard_marks.update(|it| it || is_shard);
         } else if frame.starts_with(b"*3\r\n$10\r\nssubscribe\r\n") {
             trial_at = 0;

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use crate::settings::MasterSettings;
 use crate::timing::Timing;
 
 /// PINGs per down-after. Frequent PINGs keep the last valid reply close to the time of a failure.
 const PINGS_IN_DOWN_AFTER: u32 = 10;
 /// The shortest time between two PINGs, unless ping-period is even shorter.
 const PING_PERIOD_MIN: Duration = Duration::from_millis(50);
+/// The longest one with an in-sync set: a stall that makes a member late must not fit in between.
+const PING_PERIOD_IN_SYNC: Duration = Duration::from_millis(250);
 /// Bounds of the connect timeout.
 pub(super) const CONNECT_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
@@ -41,12 +44,14 @@ impl Pace {
         }
     }
 
-    /// Sets how long connections must be refused before the master counts as dead.
-    pub(crate) fn with_refused_after(self, span: Duration) -> Self {
-        Self {
-            refused_after: span,
-            ..self
+    /// Returns the pace of a link to a master or a replica.
+    pub(crate) fn of_server(settings: &MasterSettings, timing: &Timing) -> Self {
+        let mut pace = Self::of(settings.down_after, timing);
+        pace.refused_after = settings.refusal_span();
+        if settings.wanted_min().is_some() {
+            pace.ping_period = pace.ping_period.min(PING_PERIOD_IN_SYNC);
         }
+        pace
     }
 
     /// Returns the pace with the shorter down-after.

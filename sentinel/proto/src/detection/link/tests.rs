@@ -145,7 +145,7 @@ fn a_young_connection_is_not_closed_for_its_silence() {
 fn refusals_count_from_the_first_to_one_that_comes_late_enough() {
     let (mut link, mut out) = data_link(30_000);
     let span = Duration::from_millis(300);
-    link.pace = link.pace.with_refused_after(span);
+    link.pace.refused_after = span;
     let mut refuse = |link: &mut Link, at, reason| {
         link.sweep(ms(at), NO_STALL, &mut out);
         link.lost(ms(at), Channel::Command, reason);
@@ -174,7 +174,7 @@ fn refusals_count_from_the_first_to_one_that_comes_late_enough() {
 #[test]
 fn a_dead_process_is_tried_when_its_time_is_over() {
     let (mut link, mut out) = data_link(30_000);
-    link.pace = link.pace.with_refused_after(Duration::from_millis(300));
+    link.pace.refused_after = Duration::from_millis(300);
     let mut now = ms(1000);
     let mut tries = Vec::new();
     while now < ms(1600) {

@@ -29,6 +29,8 @@ pub(crate) struct Poll<'a> {
     pub(crate) question: Question,
     pub(crate) master: &'a Addr,
     pub(crate) s_down: Option<Time>,
+    /// Our own vote is not on disk yet.
+    pub(crate) is_writing_vote: bool,
     pub(crate) is_o_down: bool,
     /// S_DOWN is based only on refused connections, so peers may still retract their opinions.
     pub(crate) is_early: bool,
@@ -40,6 +42,8 @@ pub(super) struct Answers {
     opinion: Option<(Time, Opinion)>,
     /// It reported the master as down, and then as up.
     has_retracted: bool,
+    /// Its last reply was an error, as when its disk is full.
+    has_failed: bool,
     ballot: Option<Ballot>,
     asked_at: Option<Time>,
     in_flight: Option<CommandId>,
@@ -71,11 +75,11 @@ impl Peers {
     }
 
     /// Records that a question is no longer in flight.
-    pub(crate) fn note_reply(&mut self, link: LinkId, command: CommandId) {
+    pub(crate) fn note_reply(&mut self, link: LinkId, command: CommandId, is_error: bool) {
         if let Some(answers) = self.answers_of(link)
             && answers.in_flight == Some(command)
         {
-            answers.in_flight = None;
+            (answers.in_flight, answers.has_failed) = (None, is_error);
         }
     }
 
@@ -108,13 +112,23 @@ impl Peers {
     }
 
     /// Returns the expiry of each valid opinion that the master is down. If `is_early`, only those
-    /// since our own `s_down` count.
-    pub(crate) fn agreeing(&self, core: &Core, s_down: Option<Time>, is_early: bool) -> Vec<Time> {
+    /// since our own `s_down` count. A peer cannot renew its opinion while it writes its vote in
+    /// our `election`.
+    pub(crate) fn agreeing(
+        &self,
+        core: &Core,
+        s_down: Option<Time>,
+        is_early: bool,
+        election: Option<Epoch>,
+    ) -> Vec<Time> {
+        let expiry = |peer: &Peer| {
+            let usual = peer.answers.down_at()? + core.timing.opinion_age_max();
+            Some(usual).max(election.and_then(|epoch| peer.writes_until(core, epoch)))
+        };
         self.known
             .values()
             .filter(|peer| !is_early || peer.answers.is_down_since(s_down))
-            .filter_map(|peer| peer.answers.down_at())
-            .map(|at| at + core.timing.opinion_age_max())
+            .filter_map(expiry)
             .filter(|expiry| *expiry > core.now)
             .collect()
     }
@@ -159,6 +173,16 @@ impl Peers {
 }
 
 impl Peer {
+    /// Returns until when it is assumed to be writing its vote of `epoch`: it has not answered the
+    /// request, and still sends hellos.
+    pub(crate) fn writes_until(&self, core: &Core, epoch: Epoch) -> Option<Time> {
+        let answers = &self.answers;
+        let is_asked = answers.asked_vote == Some(epoch) && answers.ballot(epoch).is_none();
+        let runs = core.link(self.node.link)?.is_up_or_reopening(core.awake());
+        let until = self.last_hello_at()? + core.timing.publish_period.saturating_mul(2);
+        (is_asked && runs && !answers.has_failed && until > core.now).then_some(until)
+    }
+
     fn ask(&mut self, core: &mut Core, poll: &Poll<'_>, prompted_at: Option<Time>) -> Option<Time> {
         let link = core.link(self.node.link).filter(|link| link.is_up())?;
         let (answers, vote) = (&mut self.answers, poll.question.vote);
@@ -184,14 +208,20 @@ impl Peer {
         if !is_new_election && due.is_some_and(|at| at > core.now) {
             return due;
         }
+        // A repeated request keeps the voter passive, which must not depend on our disk.
+        let vote = vote.filter(|_| !(has_voted && poll.is_writing_vote));
+        let question = Question {
+            vote,
+            ..poll.question
+        };
         let command = Command::IsMasterDown {
             master: core.hosts.announced(poll.master),
             epoch: vote.unwrap_or(core.current_epoch),
             candidate: vote.map(|_| core.settings.myid.clone()),
         };
-        let sent = core.send(self.node.link, Purpose::Ask(poll.question), command);
+        let sent = core.send(self.node.link, Purpose::Ask(question), command);
         if sent.is_some() {
-            answers.asked_vote = vote;
+            answers.asked_vote = poll.question.vote;
             answers.in_flight = sent;
         }
         answers.asked_at = Some(core.now);

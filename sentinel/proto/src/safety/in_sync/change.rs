@@ -6,24 +6,23 @@
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::epoch::Epoch;
 use codis_core::in_sync::{InSyncSet, MEMBERS_MAX, Member, is_id};
 use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::failover::steps::Next;
-use crate::ids::CommandId;
-use crate::info::{Info, Role};
-use crate::instance::Replica;
+use crate::info::Info;
+use crate::instance::Server;
 use crate::master::Master;
-use crate::master::course::{Check, Failover, Stage};
-use crate::schedule::{Key, Who};
+use crate::master::course::{Failover, Stage};
+use crate::master::lag::SAMPLE_PERIOD;
+use crate::master::probe::Probe;
+use crate::schedule::Who;
 
-/// How long the leader waits for the master's report, and then for the joiners.
+/// How long the leader waits for the master's report, besides a round trip.
 const MASTER_MAX: Duration = Duration::from_millis(250);
-const JOIN_MAX: Duration = Duration::from_millis(100);
-/// The time between two INFO requests to a joining replica.
-const ASK_PERIOD: Duration = Duration::from_millis(2);
+/// The time between two checks of a probe while writes wait.
+pub(super) const ASK_PERIOD: Duration = Duration::from_millis(2);
 
 /// Returns the set of a master without members; `None` if its ids are unusable.
 pub(super) fn empty_set(min: u8, master: &Info) -> Option<InSyncSet> {
@@ -49,86 +48,37 @@ impl Master {
         }
     }
 
-    /// Handles a proxy's report that its writes wait for a member.
-    pub(crate) fn note_late(&mut self, core: &mut Core, epoch: Epoch, index: u8) {
-        if epoch == self.config.epoch() && self.in_sync.note_late(index) {
-            core.touch(Key::Master(self.id));
-        }
-    }
-
-    /// Returns true if a replica follows the master's stream, and could be promoted.
-    fn is_fit(&self, core: &Core, replica: &Replica) -> bool {
-        let master = self.server.info.as_ref().map(|(_, info)| info);
-        let follows = replica.info().zip(master).is_some_and(|(info, master)| {
-            info.role == Role::Replica
-                && info.master_link_up
-                && !info.loading
-                && info.priority > 0
-                && is_id(&info.run_id)
-                && info.data.history == master.data.history
-        });
-        let node = &replica.server.node;
-        follows
-            && replica.follows.as_ref() == Some(self.addr())
-            && replica.lag.is_in_sync()
-            && !self.is_off_record(core, replica)
-            && replica.server.orders.refusal.is_none()
-            && node.s_down.is_none()
-            && core.link_is_up(node.link)
-    }
-
-    /// Records since when each replica outside the set has been fit to join.
-    pub(crate) fn watch_joiners(&mut self, core: &Core) {
-        let is_joiner = |it: &Replica| {
-            let is_outside = self
-                .in_sync
-                .set()
-                .is_none_or(|set| !set.has(&it.server.run_id));
-            self.uses_set() && is_outside && self.is_fit(core, it)
-        };
-        let fit: Vec<bool> = self.replicas.values().map(is_joiner).collect();
-        for (replica, is_fit) in self.replicas.values_mut().zip(fit) {
-            replica
-                .joining
-                .update(core.now, &replica.server.run_id, is_fit);
-        }
-    }
-
-    fn joiners(&self, core: &Core) -> Vec<Addr> {
-        let is_due = |it: &Replica| it.joining.is_due(core.now);
-        let due = self.replicas.iter().filter(|(_, replica)| is_due(replica));
-        due.map(|(addr, _)| addr.clone()).collect()
-    }
-
     /// Returns true if a member should leave. Being unreachable from this sentinel is not enough.
     fn is_leaving(&self, core: &Core, member: &Member) -> bool {
         let Some(replica) = self.replica_of(core, member) else {
             return true;
         };
-        self.in_sync.is_unfit_member(core.now, member, replica)
-            || !self.holders(core).contains(&member)
+        let is_excused = !replica.server.node.is_lost(core)
+            && core.now < self.excused_until(core, replica, Time::ZERO) + SAMPLE_PERIOD;
+        let master = self.in_sync.report(&self.server);
+        let abilities = master.map(|it| it.abilities).unwrap_or_default();
+        let is_unfit =
+            |info: &Info| info.priority == 0 || info.abilities.defect(abilities).is_some();
+        self.in_sync.is_late(member)
+            || (self.in_sync.is_behind(core.now, replica) && !is_excused)
+            || self.in_sync.report(&replica.server).is_some_and(is_unfit)
+            || !self.may_have_acks(core, member)
     }
 
-    /// Returns when the set should change next.
-    fn change_due(&self, core: &Core) -> Option<Time> {
+    fn should_change(&self, core: &Core) -> bool {
         let members = self.in_sync.set().map_or(&[][..], |set| &set.members);
-        let is_other_mode = self.next_min() != self.in_sync.set().map(|set| set.min);
-        if is_other_mode || members.iter().any(|it| self.is_leaving(core, it)) {
-            return Some(core.now);
-        }
         let has_room = self.in_sync.set().is_some() && members.len() < MEMBERS_MAX;
-        let joins = self.replicas.values().filter_map(|it| it.joining.due());
-        joins.min().filter(|_| has_room)
+        self.next_min() != self.in_sync.set().map(|set| set.min)
+            || members.iter().any(|it| self.is_leaving(core, it))
+            || (has_room && self.replicas.values().any(|it| it.joining.is_due()))
     }
 
     /// Opens an election if the set should change. Returns when to check again.
     pub(crate) fn change_set_if_due(&mut self, core: &mut Core) -> Option<Time> {
         let can_win = self.peers.reachable_voters(core) >= self.votes_needed();
-        let due = self.change_due(core);
-        let due = due.filter(|_| can_win && self.server.node.s_down.is_none());
-        if due.is_none_or(|at| at > core.now) {
+        if !(can_win && self.server.node.s_down.is_none() && self.should_change(core)) {
             self.in_sync.cancel_change();
-            return due;
+            return None;
         }
         let planned = self.in_sync.planned_change().unwrap_or_else(|| {
             let delay = self.peers.candidacy_delay(core, &self.name);
@@ -137,7 +87,7 @@ impl Master {
             planned
         });
         // An election while the master is dead would only delay its failover.
-        self.master_report(planned.after)?;
+        planned.probe.report(&self.server)?;
         let at = planned.at.max(self.candidacy.passive_until());
         if at > core.now {
             return Some(at);
@@ -147,58 +97,48 @@ impl Master {
         None
     }
 
-    /// Returns the master's reply to a command after `after`, if it serves as a master.
-    fn master_report(&self, after: CommandId) -> Option<&Info> {
-        let info = self.server.info_after(after);
-        info.filter(|info| info.role == Role::Master && !info.loading)
-    }
-
     /// Starts to verify the set, after this sentinel was elected to confirm the master.
     pub(crate) fn begin_check(&mut self, core: &mut Core, failover: &Failover) -> Next {
         if self.next_min().is_none() {
             return self.confirm(core, failover, None);
         }
-        let check = Check {
-            after: core.out.last_command(),
-            offset: None,
-            until: core.now + MASTER_MAX,
-        };
+        let probe = Probe::begin(core);
         self.ask_info_now(core, &Who::Master);
-        self.enter(core, Stage::CheckSet(check))
+        self.enter(core, Stage::CheckSet(probe))
+    }
+
+    pub(super) fn has_passed(&self, probe: Probe, master: &Server, replica: &Addr) -> bool {
+        let replica = self.replicas.get(replica);
+        replica.is_some_and(|it| probe.is_passed(master, &it.server))
     }
 
     /// Waits for the reports of the master and the joiners, and then confirms the new set.
-    pub(crate) fn check_set(&mut self, core: &mut Core, failover: &Failover, check: Check) -> Next {
-        let report = self.master_report(check.after);
+    pub(crate) fn check_set(
+        &mut self,
+        core: &mut Core,
+        failover: &Failover,
+        mut probe: Probe,
+    ) -> Next {
+        let report = probe.report(&self.server);
         let Some(master) = report.filter(|_| !self.must_yield(core)).cloned() else {
-            if core.now < check.until {
-                return Next::At(Some(check.until));
+            let until = probe.began + MASTER_MAX + self.server.node.round_trip(core);
+            if core.now < until {
+                return Next::At(Some(until));
             }
             return self.confirm(core, failover, self.in_sync.set().cloned());
         };
-        let Some(offset) = check.offset else {
-            let (offset, until) = (Some(master.offset), core.now + JOIN_MAX);
-            return self.enter(
-                core,
-                Stage::CheckSet(Check {
-                    offset,
-                    until,
-                    ..check
-                }),
-            );
-        };
-        let has_caught_up = |addr: &Addr| {
-            let replica = self.replicas.get(addr);
-            let report = replica.and_then(|it| it.server.info_after(check.after));
-            report.is_some_and(|it| it.data.history == master.data.history && it.offset >= offset)
-        };
-        let (joined, behind): (Vec<_>, Vec<_>) =
-            self.joiners(core).into_iter().partition(has_caught_up);
-        if !behind.is_empty() && core.now < check.until {
+        probe.read(&self.server);
+        self.course.update(Stage::CheckSet(probe));
+        let joiners = || self.replicas.values().filter(|it| it.joining.is_due());
+        let limit = joiners().map(|it| self.join_max(core, it)).max();
+        let (joined, behind): (Vec<_>, Vec<_>) = joiners()
+            .map(|it| it.server.node.addr.clone())
+            .partition(|it| self.has_passed(probe, &self.server, it));
+        if !behind.is_empty() && Some(core.age(probe.began)) < limit {
             for addr in behind {
-                self.ask_info_if_answered(core, &Who::Replica(addr), failover.since);
+                self.drive_probe(core, probe, addr);
             }
-            return Next::At(Some(check.until.min(core.now + ASK_PERIOD)));
+            return Next::At(Some(core.now + ASK_PERIOD));
         }
         let set = self.next_set(core, &master, &joined);
         self.report_given_up(core);
@@ -211,6 +151,11 @@ impl Master {
             let stays = set.members.iter().filter(|it| !self.is_leaving(core, it));
             next.members.extend(stays.cloned());
         }
+        Some(self.with_members(next, joined))
+    }
+
+    /// Adds replicas that have passed a probe while no lease lasted.
+    pub(super) fn with_members(&self, mut next: InSyncSet, joined: &[Addr]) -> InSyncSet {
         for replica in joined.iter().filter_map(|addr| self.replicas.get(addr)) {
             let (run_id, addr) = (&replica.server.run_id, &replica.server.node.shown);
             // One process may be known by two addresses.
@@ -219,7 +164,7 @@ impl Master {
                 next.members.push(Member { run_id, addr });
             }
         }
-        Some(next)
+        next
     }
 
     /// Reports a restarted master that is confirmed although a member may have had more.

@@ -238,6 +238,8 @@ fn kind(command: &Command) -> &'static str {
         Command::Reconfigure { .. } => "SLAVEOF",
         Command::HandOver { .. } => "FAILOVER",
         Command::AbortHandOver => "FAILOVER ABORT",
+        Command::PauseWrites { .. } => "CLIENT PAUSE",
+        Command::ResumeWrites => "CLIENT UNPAUSE",
         Command::ReconfigureSingly { .. } => "plain SLAVEOF",
         Command::OrderProbe { .. } => "order probe",
         Command::ScriptKill => "SCRIPT KILL",

@@ -1,0 +1,127 @@
+//! The task that sends a proxy's claims to one sentinel.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use codis_core::lease::{Answer, Claim};
+use codis_core::paths::monitor_name;
+use codis_runtime::peer::{Error, Login};
+use codis_runtime::sentinels;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::control::Control;
+
+/// How long a sentinel may take to answer.
+const ANSWER_MAX: Duration = Duration::from_millis(500);
+/// The first delay after a refusal: a sentinel grants the lease for a new master shortly after it
+/// learns of it. Each further delay is a quarter longer.
+const RETRY_MIN: Duration = Duration::from_millis(2);
+/// The pause after a connection was lost.
+const RECONNECT: Duration = Duration::from_millis(50);
+/// How often a sentinel that grants no leases is asked again.
+const OFF_PERIOD: Duration = Duration::from_secs(1);
+/// The longest delay while replies wait for a sentinel to vouch for a member.
+const VOUCH_PAUSE_MAX: Duration = Duration::from_millis(25);
+
+impl Control {
+    /// Renews the leases at each sentinel. The tasks end when the set is dropped.
+    pub(in crate::control) fn renew_leases(
+        self: &Arc<Self>,
+        sentinels: &[String],
+        login: &Login,
+    ) -> JoinSet<()> {
+        let renewing = |sentinel: &String| self.clone().renew(sentinel.clone(), login.clone());
+        sentinels.iter().map(renewing).collect()
+    }
+
+    async fn renew(self: Arc<Self>, sentinel: String, login: Login) {
+        loop {
+            // The topology subscription reports an unreachable sentinel.
+            let Err(_lost) = self.renew_while_connected(&sentinel, &login).await;
+            sleep(RECONNECT).await;
+        }
+    }
+
+    async fn renew_while_connected(
+        self: &Arc<Self>,
+        sentinel: &str,
+        login: &Login,
+    ) -> Result<std::convert::Infallible, Error> {
+        let mut peer = sentinels::connect(sentinel, login, ANSWER_MAX).await?;
+        let mut claimed = self.leases.claimed.subscribe();
+        let mut noted = self.shared.noted.subscribe();
+        let mut pause = RETRY_MIN;
+        loop {
+            claimed.mark_unchanged();
+            noted.mark_unchanged();
+            // Anything recorded after this point has not been reported to the sentinel.
+            let sent = self.leases.now();
+            let claims = self.leases.claims(sentinel);
+            let product = &self.settings().product_name;
+            let name = |group| monitor_name(product, group);
+            let named: Vec<_> = claims
+                .iter()
+                .map(|(id, claim)| (name(*id), *claim))
+                .collect();
+            let number = sent.since_origin().as_nanos() as u64;
+            let answers = match peer
+                .lease_with_sets((&self.leases.holder, number), &named)
+                .await
+            {
+                Err(error) if error.is_refusal() => {
+                    let reports = unknown_reports(&claims);
+                    if !reports.is_empty() {
+                        let unread = vec![(Answer::OFF, None); reports.len()];
+                        self.leases.answered(sentinel, sent, &reports, &unread);
+                        continue;
+                    }
+                    vec![(Answer::OFF, None); claims.len()]
+                }
+                answers => answers?,
+            };
+            let (has_all, is_regained) = self.leases.answered(sentinel, sent, &claims, &answers);
+            if is_regained {
+                self.shared.wake_workers();
+            }
+            self.stop_for_votes();
+            let leases = claims.iter().zip(&answers).filter(|it| !it.0.1.is_report());
+            let lasts = leases.map(|(_, (answer, _))| answer.lasts).max();
+            let period = lasts.filter(|lasts| !lasts.is_zero()).map(|it| it / 3);
+            let period = period.unwrap_or(OFF_PERIOD);
+            let is_asking = self.leases.state().leases.awaits_voucher_from(sentinel);
+            let delay = match (is_asking, has_all) {
+                (true, _) => pause.min(VOUCH_PAUSE_MAX),
+                (false, false) => pause,
+                (false, true) => period,
+            };
+            let is_news = tokio::select! {
+                _ = claimed.changed() => true,
+                _ = noted.changed() => is_asking,
+                () = sleep(delay) => false,
+            };
+            pause = if (has_all && !is_asking) || is_news {
+                RETRY_MIN
+            } else {
+                (pause * 5 / 4).min(period)
+            };
+        }
+    }
+}
+
+/// Returns the claims to omit after a sentinel has refused a whole request, as an older one does if
+/// it does not know a report. The newest kind goes first.
+fn unknown_reports(claims: &[(u32, Claim)]) -> Vec<(u32, Claim)> {
+    let is_vouch = |claim: Claim| matches!(claim, Claim::Vouch(..));
+    let has_vouch = claims.iter().any(|it| is_vouch(it.1));
+    let is_unknown = if has_vouch {
+        is_vouch
+    } else {
+        Claim::is_report
+    };
+    claims
+        .iter()
+        .copied()
+        .filter(|it| is_unknown(it.1))
+        .collect()
+}

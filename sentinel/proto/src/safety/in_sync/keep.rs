@@ -1,0 +1,126 @@
+//! The members that a failover keeps (`docs/design/0027-keeping-members.md`).
+//!
+//! No lease lasts between the promotion and the publication of its epoch. So a replica that passes
+//! a probe of the new master in that time has every acknowledged write, as in a join.
+
+use std::time::Duration;
+
+use codis_core::addr::Addr;
+use codis_core::in_sync::InSyncSet;
+use codis_core::time::Time;
+
+use super::change::{ASK_PERIOD, empty_set};
+use crate::core::Core;
+use crate::failover::steps::Next;
+use crate::info::Role;
+use crate::instance::Replica;
+use crate::master::Master;
+use crate::master::course::{Keep, Stage};
+use crate::master::in_sync::has_stream;
+use crate::master::probe::Probe;
+use crate::schedule::Who;
+
+/// How long a replica may take to follow the new master, besides round trips.
+const FOLLOW_MAX: Duration = Duration::from_millis(500);
+/// The round trips of the command, the replication handshake and the report.
+const ROUND_TRIPS: u32 = 6;
+/// The part of the leader's time that is reserved for a last report of the new master.
+const RESERVE: Duration = Duration::from_millis(700);
+
+impl Master {
+    /// Returns true if the promoted server is still the member that was chosen, with its data.
+    pub(crate) fn is_chosen_member(&self, to: &Addr) -> bool {
+        let (set, info) = (
+            self.in_sync.set(),
+            self.replicas.get(to).and_then(Replica::info),
+        );
+        let chosen = self.failover().filter(|it| it.loss.is_none());
+        set.zip(info)
+            .zip(chosen)
+            .is_some_and(|((set, info), chosen)| {
+                // It may have followed a member whose promotion was never published.
+                set.has(&info.run_id) && chosen.histories.iter().any(|it| has_stream(it, info))
+            })
+    }
+
+    /// Points the other members at the promoted one, or completes the promotion if none can stay.
+    pub(crate) fn keep_members(&mut self, core: &mut Core, to: &Addr, until: Time) {
+        let master = self.replicas.get(to).filter(|_| self.is_chosen_member(to));
+        let Some(master) = master.filter(|_| core.now + RESERVE < until) else {
+            return self.promoted(core, to, &[]);
+        };
+        let others = self
+            .replicas
+            .values()
+            .filter(|it| self.can_stay(core, it, master));
+        let nodes: Vec<_> = others.map(|it| &it.server.node).collect();
+        let Some(round_trip) = nodes.iter().map(|it| it.round_trip(core)).max() else {
+            return self.promoted(core, to, &[]);
+        };
+        let wait = FOLLOW_MAX + (round_trip + master.server.node.round_trip(core)) * ROUND_TRIPS;
+        let keep = Keep {
+            to: to.clone(),
+            replicas: nodes.iter().map(|it| it.addr.clone()).collect(),
+            probe: Probe::begin(core),
+            follow_by: (core.now + wait).min(until.before(RESERVE)),
+            until,
+        };
+        self.enter(core, Stage::KeepMembers(Box::new(keep.clone())));
+        for addr in &keep.replicas {
+            self.order_to_follow(core, addr, None);
+        }
+    }
+
+    /// Returns true if a replica has answered in this failover, and can follow the new master at
+    /// once, without a full sync.
+    fn can_stay(&self, core: &Core, replica: &Replica, master: &Replica) -> bool {
+        let (Some((at, info)), Some(master)) = (&replica.server.info, master.info()) else {
+            return false;
+        };
+        let fork = master.data.offset_before;
+        self.failover().is_some_and(|it| *at >= it.started)
+            && (info.role == Role::Replica && !info.loading && info.run_id != master.run_id)
+            && (!info.data.history.is_empty() && info.data.history == master.data.history_before)
+            && (info.offset == fork || (info.offset < fork && self.in_sync.is_member(replica)))
+            && info.abilities.defect(master.abilities).is_none()
+            && self.is_eligible(core, replica)
+    }
+
+    /// Completes the promotion when the replicas have followed, or their time is over.
+    pub(crate) fn await_members(&mut self, core: &mut Core, mut keep: Box<Keep>) -> Next {
+        let master = self.replicas.get(&keep.to).map(|it| &it.server);
+        let is_valid = core.now < keep.until && self.is_chosen_member(&keep.to);
+        let Some(master) = master.filter(|it| is_valid && it.role == Role::Master) else {
+            return self.fail_candidate(core, &keep.to);
+        };
+        keep.probe.read(master);
+        let replicas = keep.replicas.iter().filter_map(|it| self.replicas.get(it));
+        let (kept, behind): (Vec<Addr>, Vec<Addr>) = replicas
+            .filter(|it| !it.server.node.is_lost(core))
+            .map(|it| it.server.node.addr.clone())
+            .partition(|it| self.has_passed(keep.probe, master, it));
+        // An empty set must not replace the old one unless its master is alive.
+        if kept.is_empty() && master.node.is_lost(core) {
+            return self.fail_candidate(core, &keep.to);
+        }
+        let is_over = match &master.info {
+            Some((at, _)) if kept.is_empty() => *at >= keep.follow_by,
+            _ => core.now >= keep.follow_by,
+        };
+        if (behind.is_empty() || is_over) && !core.stall.is_tilt() {
+            self.promoted(core, &keep.to, &kept);
+            return Next::Again;
+        }
+        for addr in behind.into_iter().chain([keep.to.clone()]) {
+            self.ask_info_if_answered(core, &Who::Replica(addr), keep.probe.began);
+        }
+        self.course.update(Stage::KeepMembers(keep));
+        Next::At(Some(core.now + ASK_PERIOD))
+    }
+
+    /// Returns the set after the promotion of `to`.
+    pub(crate) fn set_after_promotion(&self, to: &Addr, kept: &[Addr]) -> Option<InSyncSet> {
+        let set = empty_set(self.next_min()?, self.replicas.get(to)?.info()?)?;
+        Some(self.with_members(set, kept))
+    }
+}

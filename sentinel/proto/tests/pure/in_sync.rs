@@ -1,0 +1,148 @@
+//! The in-sync set keeps healthy members, and only those that apply their master's writes.
+
+use codis_core::lease::{Answer, Claim, Verdict};
+
+use crate::server::Server;
+use crate::world::{NAME, World, ms, server};
+
+const PROXY: &str = "10.0.2.1:19000/1+drain+sync";
+
+fn in_sync(servers: u8) -> World {
+    let mut world = World::with(3, servers, 1, |settings| {
+        (settings.write_ack_sync, settings.lease) = (true, ms(500));
+        settings.refused_after = ms(300);
+    });
+    world.settle();
+    assert_eq!(members(&world), Vec::from_iter(2..=servers));
+    world
+}
+
+fn members(world: &World) -> Vec<u8> {
+    let addrs = world.sentinels[0]
+        .machine
+        .in_sync_set(NAME)
+        .unwrap()
+        .addrs();
+    (1..=3).filter(|n| addrs.contains(&server(*n))).collect()
+}
+
+fn edit(world: &mut World, n: u8) -> &mut Server {
+    world.servers.get_mut(&server(n)).unwrap()
+}
+
+fn vouch(world: &mut World, ticket: u64) -> Answer {
+    world.run(ms(10));
+    world.lease(0, PROXY, Claim::Vouch(world.config_epoch(0), 0, ticket))
+}
+
+#[test]
+fn a_sentinel_vouches_only_for_what_the_member_has_after_the_ticket() {
+    let mut world = in_sync(2);
+    assert_eq!(vouch(&mut world, 1).verdict, Verdict::Refused);
+    assert_eq!(vouch(&mut world, 1).verdict, Verdict::Granted);
+    edit(&mut world, 1).offset += 1;
+    let answers: Vec<_> = (0..25).map(|_| vouch(&mut world, 2)).collect();
+    assert!(answers.iter().all(|it| it.verdict == Verdict::Refused));
+    assert!(answers[0].lasts >= ms(200) && answers[24].lasts.is_zero());
+    let restarted = edit(&mut world, 2);
+    (restarted.offset, restarted.run_id) = (restarted.offset + 1, "again".into());
+    assert_eq!(vouch(&mut world, 2).verdict, Verdict::Off);
+}
+
+#[test]
+fn a_failover_keeps_the_other_member_unless_it_is_ahead() {
+    for (surplus, kept) in [(0, vec![3]), (1, vec![])] {
+        let mut world = in_sync(3);
+        edit(&mut world, 2).priority = 1;
+        edit(&mut world, 3).offset += surplus;
+        world.kill(1);
+        world.until(ms(500), "a failover", |it| it.all_say(&server(2)));
+        assert_eq!(members(&world), kept);
+    }
+}
+
+#[test]
+fn the_third_server_takes_over_whenever_the_promoted_one_dies() {
+    for millis in 0..40 {
+        let mut world = in_sync(3);
+        world.kill(1);
+        let is_promoted = |it: &World| it.servers[&server(2)].master.is_none();
+        world.until(ms(500), "a promotion", is_promoted);
+        world.run(ms(millis));
+        world.kill(2);
+        world.until(ms(5000), "the next one", |it| it.all_say(&server(3)));
+        assert_eq!(world.count("+failover-loss"), 0, "after {millis} ms");
+    }
+}
+
+#[test]
+fn a_member_that_has_skipped_a_write_or_was_emptied_is_not_promoted() {
+    for (line, keys) in [
+        ("unexpected_error_replies:1", 100),
+        ("repl_backlog_active:0", 0),
+    ] {
+        let mut world = in_sync(2);
+        let member = edit(&mut world, 2);
+        (member.trouble, member.data.keys) = (format!("{line}\r\n"), keys);
+        world.kill(1);
+        world.run(ms(10_000));
+        assert!(
+            world.count("+odown") > 0 && world.all_say(&server(1)),
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn an_older_replica_leaves_and_its_refusal_names_the_versions() {
+    let mut world = in_sync(2);
+    edit(&mut world, 1).trouble = "redis_version:8.8.0\r\n".into();
+    edit(&mut world, 2).trouble = "redis_version:7.0.15\r\n".into();
+    world.run(ms(20_000));
+    assert_eq!((members(&world), world.count("-in-sync")), (vec![], 3));
+    let machine = &mut world.sentinels[0].machine;
+    let refusal = machine.failover(world.now, NAME, Some(server(2)));
+    let refusal = refusal.unwrap_err().to_string();
+    assert!(
+        refusal.contains("Redis 7.0, which cannot apply all writes of Redis 8.8"),
+        "{refusal}"
+    );
+}
+
+#[test]
+fn a_switchover_waits_for_the_proxy_and_pauses_the_master_which_then_joins() {
+    let mut world = in_sync(2);
+    let epoch = world.config_epoch(0);
+    let renew =
+        |world: &mut World| [0, 1, 2].map(|n| world.lease(n, PROXY, Claim::Applied(epoch)).verdict);
+    assert_eq!(renew(&mut world), [Verdict::Granted; 3]);
+    world.sentinels[0]
+        .machine
+        .failover(world.now, NAME, None)
+        .unwrap();
+    for _ in 0..30 {
+        assert_eq!(
+            renew(&mut world),
+            [Verdict::Drain, Verdict::Granted, Verdict::Granted]
+        );
+        world.run(ms(150));
+    }
+    let vote = world.sentinels[0].machine.current_epoch();
+    for n in 0..3 {
+        world.lease(n, PROXY, Claim::Fenced(vote));
+    }
+    world.until(ms(200), "the old master joins", |it| members(it) == [1]);
+    for command in ["CLIENT PAUSE", "CLIENT UNPAUSE"] {
+        assert_eq!(world.sent[&(0, server(1), command)], 1);
+    }
+}
+
+#[test]
+fn one_hung_disk_delays_a_failover_only_by_the_passive_time() {
+    for n in 0..3 {
+        let mut world = in_sync(2);
+        world.sentinels[n].disk_hangs = true;
+        world.kill(1);
+        world.until(ms(4500), "a failover", |it| it.all_say(&server(2)));
+    }
+}
