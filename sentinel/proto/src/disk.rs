@@ -18,6 +18,10 @@ const PENDING_MAX: usize = 1024;
 /// Bounds of the retry interval after a failed write.
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(5);
+/// A write that takes longer is slow.
+const USUAL_MAX: Duration = Duration::from_secs(1);
+/// One write that has hung must not delay later elections for as long.
+const SLOWNESS_MAX: Duration = Duration::from_secs(4);
 
 /// An answer to a peer that waits for a snapshot.
 #[derive(Debug)]
@@ -68,6 +72,11 @@ impl Disk {
     /// Returns the duration of the last completed write.
     pub(crate) const fn took(&self) -> Duration {
         self.took
+    }
+
+    /// Returns the part of that duration for which the usual timeouts do not allow.
+    pub(crate) fn slowness(&self) -> Duration {
+        self.took.saturating_sub(USUAL_MAX).min(SLOWNESS_MAX)
     }
 
     /// Returns the id of the last snapshot that is wanted or already requested.

@@ -159,7 +159,7 @@ impl Master {
     pub(crate) fn prolong_vote(&mut self, core: &Core) {
         let is_for_peer = self.votes.leader().is_some() && !self.votes.is_for_us(core);
         if is_for_peer && self.votes.epoch() > self.config.epoch() {
-            self.candidacy.defer_to_peer(core.now);
+            self.candidacy.defer_to_peer(core);
             self.leases
                 .postpone_confirmation(self.candidacy.passive_until());
         }

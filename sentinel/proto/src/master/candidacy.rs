@@ -85,9 +85,10 @@ impl Candidacy {
         self.passive_until = now;
     }
 
-    /// Leaves another sentinel the time to complete its failover.
-    pub(crate) fn defer_to_peer(&mut self, now: Time) {
-        self.passive_until = now + PASSIVE_AFTER_VOTE;
+    /// Leaves another sentinel the time to complete its failover. Its other voters may share our
+    /// slow storage, and have to finish one write before that of their vote.
+    pub(crate) fn defer_to_peer(&mut self, core: &Core) {
+        self.passive_until = core.now + PASSIVE_AFTER_VOTE + core.disk.slowness() * 2;
     }
 
     pub(crate) const fn note_won(&mut self, now: Time) {
@@ -99,7 +100,7 @@ impl Candidacy {
     pub(crate) fn note_lost(&mut self, core: &mut Core, to_peer: bool) {
         self.lost = (self.lost + 1).min(LOST_MAX);
         if to_peer {
-            return self.defer_to_peer(core.now);
+            return self.defer_to_peer(core);
         }
         let longest = (RETRY_MS_STEP * u64::from(self.lost)).min(RETRY_MS_MAX);
         self.passive_until = core.now + core.random_ms(RETRY_MS_MIN, longest);

@@ -19,6 +19,8 @@ const STEP_MIN: Duration = Duration::from_millis(5);
 const STEP_MAX: Duration = Duration::from_millis(20);
 /// A slow disk lengthens the steps up to this limit, because votes wait for the disk.
 const SLOW_MAX: Duration = Duration::from_millis(100);
+/// How much later a sentinel with a slow disk starts.
+const HANDICAP_MAX: Duration = Duration::from_millis(500);
 /// The random part of the delay, in milliseconds: for sentinels that see different orders.
 const JITTER_MS: u64 = 3;
 
@@ -31,7 +33,9 @@ impl Peers {
         let before = others.iter().filter(|id| weight(id, name) < own);
         let rank = u32::try_from(before.count()).unwrap_or(u32::MAX);
         let steps = u32::try_from(others.len()).unwrap_or(u32::MAX);
-        step(steps, core.disk.took()).saturating_mul(rank) + jitter
+        // A candidate with a fast disk is elected sooner.
+        let handicap = core.disk.slowness().min(HANDICAP_MAX);
+        step(steps, core.disk.took()).saturating_mul(rank) + handicap + jitter
     }
 }
 
