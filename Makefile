@@ -8,8 +8,9 @@ HUGE_PAGES = MALLOC_CONF=thp:always,metadata_thp:always
 PREFIX ?= /usr/local
 kills: SEEDS ?= $(shell seq 20)
 linearizable: SEEDS ?= 1-200
+soak: DURATION ?= 30m
 # What `make test-long` runs; each part is a target too.
-PARTS ?= test-slow sim-long lintian upgrade versions applications crashes kills drills linearizable drill-hosts
+PARTS ?= test-slow sim-long lintian upgrade versions applications crashes kills drills soak linearizable drill-hosts
 # The last release, and all from which `make upgrade` tests an upgrade.
 RELEASED = 949c9f39
 UPGRADED ?= $(RELEASED) 8342883
@@ -17,7 +18,7 @@ UPGRADED ?= $(RELEASED) 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build packages release install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test lint parts test-long test-slow sim-long lintian upgrade versions applications drills linearizable crashes kills fmt
+.PHONY: help setup build packages release install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test lint parts test-long test-slow sim-long lintian upgrade versions applications drills soak linearizable crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -40,6 +41,7 @@ help:
 	@echo 'make versions  import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9'
 	@echo 'make applications  run Celery, BullMQ, Sidekiq and others through a failover and migrations'
 	@echo 'make drills  run each single fault and each combination of faults, and 400 random ones; needs root'
+	@echo 'make soak   check that groups stay redundant under a hard load for 30 minutes, or DURATION=2h; needs root'
 	@echo 'make linearizable  check that confirmed reads are linearizable under 200 seeds of faults, or SEEDS="1 2"; needs root'
 	@echo 'make crashes  kill a dashboard at each store write while sentinels are added, removed and promote a replica'
 	@echo 'make kills  move all slots there and back under checked clients, and kill each kind of process, 20 times'
@@ -146,10 +148,12 @@ sim-long:
 lintian: packages setup
 	@lintian --allow-root --display-level '>=error' --fail-on error target/packages/*.deb
 
+# 8342883 has no in-sync sets.
 upgrade: build setup
 	@for release in $(UPGRADED); do echo "from $$release"; \
+		case $$release in 8342883) tests=a_rolling;; *) tests=;; esac; \
 		old=$$(scripts/build-release $$release) && CODIS_RELEASED_BIN="$$old" \
-		CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored released::upgrade:: || exit; \
+		CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored released::upgrade::$$tests || exit; \
 	done
 
 versions: setup
@@ -162,10 +166,15 @@ applications: build
 	@chaos-tests/tests/applications/run sharded
 
 drills: build setup
+	@scripts/peers
+	@$(DRILL) run redundancy --times 3 --jobs 4
 	@$(DRILL) run combinations --times 5 --jobs 8
 	@$(DRILL) run pairs --seed 1-200 --jobs 8
 	@$(DRILL) run single-faults --times 10 --jobs 4
 	@$(DRILL) run pairs --seed 1-200 --jobs 8 --write-ack sync
+
+soak: build setup
+	@$(DRILL) run soak --duration $(DURATION) --state run/soak
 
 # The second command shows that the checker can find a violation.
 linearizable: build setup

@@ -3,32 +3,41 @@
 //! A [`Script`] is a list of steps: a named one, or one drawn from a seed. [`run`] plays it under
 //! the verified workload, ends all faults, waits for the recovery, and judges the history.
 
+mod burst;
 mod commands;
+mod ending;
 mod fault;
 mod named;
 mod objects;
 mod operator;
 mod pairs;
 mod probe;
+mod redundancy;
 mod singles;
+mod soak;
 mod stage;
 mod verdict;
 
 use std::time::Duration;
 
 use codis_cluster::layout::Net;
+use codis_cluster::plans::Settings;
 use codis_cluster::progress::Progress;
 use codis_cluster::{Cluster, Options};
 use codis_core::guard::Reads;
 use codis_core::write_ack::WriteAck;
 
+use burst::Burst;
 use fault::Fault;
 use probe::Probe;
 use stage::Stage;
 
+pub use ending::Ending;
 pub use named::named;
-pub use pairs::{LINEARIZABLE_ABOUT, PAIRS_ABOUT, linearizable, pairs};
+pub use pairs::{LINEARIZABLE_ABOUT, PAIRS_ABOUT, linearizable, pairs, pairs_with_migration};
+pub use redundancy::redundancy;
 pub use singles::singles;
+pub use soak::{SOAK_ABOUT, soak};
 pub use verdict::{Outcome, Verdict};
 
 /// What happens in one run.
@@ -52,6 +61,14 @@ pub struct Script {
     /// The groups whose moving slot also has registers, counters and queues, which must be
     /// linearizable.
     objects: Vec<u32>,
+    /// Whether clients wait for a reply for longer than a proxy may hold a request.
+    is_patient: bool,
+    /// The clients' pause after each request, if not the usual one.
+    pause: Option<Duration>,
+    /// Whether the status must become clean after the faults.
+    ends_clean: bool,
+    /// Changes the settings of the cluster.
+    adjust: fn(&mut Settings),
     steps: Vec<Step>,
 }
 
@@ -67,6 +84,10 @@ impl Script {
             applications: Vec::new(),
             forbids_silent_gaps: false,
             objects: Vec::new(),
+            is_patient: false,
+            pause: None,
+            ends_clean: false,
+            adjust: |_| (),
             steps: steps.to_vec(),
         }
     }
@@ -85,10 +106,20 @@ enum Step {
     Inject(Fault),
     Heal(Fault),
     Pause(Duration),
+    /// Waits until the script has run for this long.
+    PauseUntil(Duration),
     /// Waits this long for the product to reach a state; the script continues either way.
     Await(Condition, Duration),
     /// The product must reach the state within that time.
     Expect(Condition, Duration),
+    /// Like `Expect`, for a moment that the next step must follow at once.
+    Catch(Condition),
+    /// The event must not occur from now until the last step.
+    Forbid(Event),
+    /// From now on, each group must have a member for 99 % of the time.
+    MeasureRedundancy,
+    /// Loads a group, and waits for the replies. None may be an error.
+    Load(u32, Burst),
     /// No write that is sent from now on may be lost.
     ForbidLoss,
     /// Starts the clients of a probe, in the moving slot of group 1.
@@ -104,8 +135,31 @@ enum Condition {
     WritesResume,
     /// No slot is moving.
     SlotsIdle,
-    /// The sentinels have replaced the first master of the group.
+    /// A slot is moving.
+    SlotsBusy,
+    /// The proxies hold reads of this database in the moving slot of group 1.
+    Held(u32),
+    /// The opposite of `Held`.
+    Released(u32),
+    /// The leading dashboard has just renewed its lock.
+    LockRenewed,
+    /// Group 1 no longer owns its moving slot.
+    Flipped,
+    /// The first master of group 1 has no key of its moving slot.
+    Swept,
+    /// The sentinels have replaced the group's first master, or the one that the last switchover or
+    /// [`Fault::StopMaster`] found.
     Replaced(u32),
+    /// The in-sync set of the group has this many members.
+    Members(u32, usize),
+    /// This counter of `INFO stats` is above 0 at the first master of group 1.
+    Counted(&'static str),
+    /// A finding names the first proxy.
+    FindingNamesProxy,
+    /// A finding names the first master of group 1, and its version.
+    FindingNamesVersion,
+    /// `/ready` of the first proxy succeeds.
+    FirstProxyReady,
     /// Every replica follows its master and is in the in-sync set.
     Redundant,
     /// The status does not say that all is well.
@@ -114,6 +168,14 @@ enum Condition {
     StatusReportsFailingWrites,
     /// `/ready` of the first proxy fails.
     FirstProxyUnready,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Event {
+    /// A member leaves the in-sync set of the group.
+    Leave(u32),
+    /// A server of the group serves a full sync.
+    FullSync(u32),
 }
 
 /// Starts a cluster on isolated hosts and plays `script`. The process must have been started by a
@@ -126,6 +188,7 @@ pub async fn run(script: &Script, options: &Options) -> anyhow::Result<Verdict> 
     options.net = Net::ISOLATED;
     options.settings.write_ack = script.write_ack;
     options.settings.reads = script.reads;
+    (script.adjust)(&mut options.settings);
     let adds_replica = |step: &Step| matches!(step, Step::Inject(Fault::PreferredReplica(_)));
     options.settings.has_spare = script.steps.iter().any(adds_replica);
     let mut cluster = Cluster::up(&options, &Progress::silent()).await?;

@@ -16,8 +16,9 @@ use codis_cluster::state;
 use codis_cluster::table::table;
 use codis_cluster::{Options, hosts};
 use codis_core::guard::Reads;
+use codis_core::units::TimeSpan;
 use codis_core::write_ack::WriteAck;
-use codis_scenarios::combined::{self, Outcome, Script, Verdict};
+use codis_scenarios::combined::{self, Ending, Outcome, Script, Verdict};
 use serde::Serialize;
 
 /// The name of the random combinations.
@@ -28,6 +29,13 @@ pub const LINEARIZABLE: &str = "linearizable";
 pub const ALL: &str = "combinations";
 /// The name of all single faults together.
 pub const SINGLES: &str = "single-faults";
+/// The name of all scenarios about the return to full redundancy.
+const REDUNDANCY: &str = "redundancy";
+/// The name of the long run without faults.
+const SOAK: &str = "soak";
+const SOAK_DEFAULT: Duration = Duration::from_secs(30 * 60);
+/// The history of the clients is kept in memory.
+const SOAK_MAX: Duration = Duration::from_secs(12 * 3600);
 const VERDICT_FILE: &str = "verdict.json";
 
 /// Options of the scenarios on isolated hosts.
@@ -43,6 +51,9 @@ pub struct Selection {
     /// Replace `proxy_read_ack` with `ha_read_lease`, and keep the checks, which should then fail.
     #[arg(long)]
     no_read_ack: bool,
+    /// For `soak`: how long the load runs [default: 30m].
+    #[arg(long, value_parser = duration)]
+    duration: Option<Duration>,
     /// Clusters that run side by side [default: 1].
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=32))]
     jobs: Option<u8>,
@@ -51,6 +62,12 @@ pub struct Selection {
 fn mode(text: &str) -> Result<WriteAck, &'static str> {
     let mode = text.parse().ok().filter(|it: &WriteAck| it.replicas() <= 1);
     mode.ok_or("expected 0, 1 or sync")
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    let time = text.parse::<TimeSpan>().ok().map(|it| it.duration());
+    let time = time.filter(|it| (Duration::from_secs(1)..=SOAK_MAX).contains(it));
+    time.ok_or("expected a time from 1s to 12h, such as 30m")
 }
 
 fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
@@ -68,16 +85,22 @@ pub fn list() -> Vec<(&'static str, String)> {
         (ALL, "each of the scenarios above that need root"),
         (PAIRS, combined::PAIRS_ABOUT),
         (LINEARIZABLE, combined::LINEARIZABLE_ABOUT),
+        (SOAK, combined::SOAK_ABOUT),
         (
-            SINGLES,
-            "each of the scenarios below, with proxy_write_ack = \"sync\"",
+            REDUNDANCY,
+            "each of the scenarios from here to single-faults",
         ),
     ];
     let sets = sets.map(|(name, about)| (name, about.to_owned()));
     let singles = combined::singles()
         .into_iter()
         .map(|it| (it.name, it.about));
-    named.chain(sets).chain(singles).collect()
+    let redundancy = combined::redundancy()
+        .into_iter()
+        .map(|it| (it.name, it.about));
+    let below = "each of the scenarios below, with proxy_write_ack = \"sync\"";
+    let singles = [(SINGLES, below.to_owned())].into_iter().chain(singles);
+    named.chain(sets).chain(redundancy).chain(singles).collect()
 }
 
 #[derive(Serialize)]
@@ -100,7 +123,12 @@ pub struct Runs {
 
 impl Selection {
     fn scripts(&self, name: &str) -> anyhow::Result<Vec<(Option<u64>, Script)>> {
+        anyhow::ensure!(
+            name == SOAK || self.duration.is_none(),
+            "--duration applies only to `{SOAK}`"
+        );
         let draw: Option<fn(u64) -> Script> = match name {
+            PAIRS if self.write_ack == Some(WriteAck::Sync) => Some(combined::pairs_with_migration),
             PAIRS => Some(combined::pairs),
             LINEARIZABLE => Some(combined::linearizable),
             _ => None,
@@ -119,7 +147,11 @@ impl Selection {
                     .into_iter()
                     .filter(move |it| name == set || name == it.name)
             };
-            let named = of(ALL, combined::named()).chain(of(SINGLES, combined::singles()));
+            let soak = combined::soak(self.duration.unwrap_or(SOAK_DEFAULT));
+            let named = of(ALL, combined::named())
+                .chain(of(SINGLES, combined::singles()))
+                .chain(of(REDUNDANCY, combined::redundancy()))
+                .chain(of(SOAK, vec![soak]));
             named.map(|it| (None, it)).collect()
         };
         for (_, script) in &mut scripts {
@@ -155,7 +187,7 @@ impl Selection {
             if running.len() < usize::from(self.jobs.unwrap_or(1))
                 && let Some(run) = waiting.pop_front()
             {
-                let process = run.start(options, self.no_read_ack)?;
+                let process = run.start(options, self)?;
                 running.push((run, process));
             }
             tokio::time::sleep(Duration::from_millis(500)).await;
@@ -193,7 +225,7 @@ impl Run {
         }
     }
 
-    fn start(&self, options: &Options, no_read_ack: bool) -> anyhow::Result<Process> {
+    fn start(&self, options: &Options, selection: &Selection) -> anyhow::Result<Process> {
         let settings = &options.settings;
         let mut args = vec![
             "play".to_owned(),
@@ -205,7 +237,12 @@ impl Run {
             format!("--leader-lease={}ms", settings.leader_lease.as_millis()),
         ];
         args.extend(self.seed.map(|seed| format!("--seed={seed}")));
-        args.extend(no_read_ack.then(|| "--no-read-ack".to_owned()));
+        args.extend(
+            selection
+                .duration
+                .map(|it| format!("--duration={}ms", it.as_millis())),
+        );
+        args.extend(selection.no_read_ack.then(|| "--no-read-ack".to_owned()));
         let plan = Plan {
             program: std::env::current_exe()?,
             args,
@@ -249,6 +286,9 @@ impl fmt::Display for Run {
             f,
             "{outcome}; {lost} of {all} writes lost; recovery {seconds} s"
         )?;
+        if let Some(ending) = verdict.ending {
+            write!(f, "; final status: {}", ending.text())?;
+        }
         let mut broken = verdict.broken.iter();
         broken.try_for_each(|text| write!(f, "\n    {text}"))
     }
@@ -285,19 +325,22 @@ impl fmt::Display for Runs {
                 run.scenario,
                 run.write_ack.to_string(),
                 verdict.map(|it| it.outcome),
+                verdict.and_then(|it| it.ending),
             );
             let (runs, lost, slowest) = counts.entry(key).or_default();
             *runs += 1;
             *lost += verdict.map_or(0, |it| it.lost);
             *slowest = verdict.map_or(0, |it| it.recovery_ms).max(*slowest);
         }
-        let header = "scenario,proxy_write_ack,outcome,runs,writes lost,slowest recovery";
+        let header =
+            "scenario,proxy_write_ack,outcome,final status,runs,writes lost,slowest recovery";
         let mut shown = table(&header.split(',').collect::<Vec<_>>());
-        for ((scenario, write_ack, outcome), (runs, lost, slowest)) in counts {
+        for ((scenario, write_ack, outcome, ending), (runs, lost, slowest)) in counts {
             shown.add_row([
                 scenario.to_owned(),
                 write_ack,
                 outcome.map_or("ERROR", Outcome::text).to_owned(),
+                ending.map_or("", Ending::text).to_owned(),
                 runs.to_string(),
                 lost.to_string(),
                 format!("{} s", slowest / 1000),

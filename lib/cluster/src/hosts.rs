@@ -7,6 +7,7 @@
 
 mod disk;
 mod network;
+mod unsafe_tun;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,6 +15,7 @@ use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use crate::programs::on_path;
 use anyhow::Context as _;
@@ -93,7 +95,7 @@ pub struct Hosts {
 
 impl Hosts {
     /// Creates the hosts, with their disks mounted below `state`.
-    pub(crate) fn create(net: Net, state: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn create(net: Net, state: &Path, disk_bytes: u64) -> anyhow::Result<Self> {
         ensure_isolated()?;
         let scratch = state.join("hosts");
         fs::create_dir_all(&scratch)?;
@@ -101,7 +103,10 @@ impl Hosts {
         let mut disks = BTreeMap::new();
         for host in Host::ALL {
             let image = scratch.join(format!("{}.img", host.name()));
-            disks.insert(host, Disk::create(image, disk_dir(state, host))?);
+            disks.insert(
+                host,
+                Disk::create(image, disk_dir(state, host), disk_bytes)?,
+            );
         }
         Ok(Self {
             network: Network::create(net, scratch)?,
@@ -126,6 +131,14 @@ impl Hosts {
     /// `nft` fails.
     pub fn filter(&self, filters: &[Filter]) -> anyhow::Result<()> {
         self.network.filter(filters)
+    }
+
+    /// Delays the packets between `host` and all other hosts, or ends that.
+    ///
+    /// # Errors
+    /// Another host is delayed already, or the kernel has no TUN devices.
+    pub fn set_round_trip(&self, host: Host, time: Option<Duration>) -> anyhow::Result<()> {
+        self.network.set_round_trip(host, time)
     }
 
     /// Uses up the free space on the disk of `host`, or frees it.

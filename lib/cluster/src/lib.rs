@@ -127,7 +127,8 @@ impl Cluster {
             state.clone(),
             options.settings.clone(),
         );
-        let hosts = is_isolated.then(|| Hosts::create(options.net, &state));
+        let hosts =
+            is_isolated.then(|| Hosts::create(options.net, &state, options.settings.disk_bytes));
         let mut cluster = Self {
             control: Control::new(layout.dashboards().map(|board| &board.addr)),
             layout,

@@ -7,6 +7,7 @@
 //! On an isolated net the members start as the units in `conf/systemd` start them: config files are
 //! only read, and all that a process stores is on the disk of its host.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
@@ -40,6 +41,10 @@ pub struct Settings {
     pub has_spare: bool,
     /// `proxy_write_ack` of the product.
     pub write_ack: WriteAck,
+    /// `ha_min_sync` of the product.
+    pub min_sync: usize,
+    /// The size of each isolated host's disk.
+    pub disk_bytes: u64,
     /// `ha_read_lease` and `proxy_read_ack` of the proxies. A release without these keys ignores
     /// them with a warning.
     pub reads: Reads,
@@ -59,6 +64,8 @@ impl Default for Settings {
             leader_lease: Duration::from_secs(10),
             has_spare: false,
             write_ack: WriteAck::default(),
+            min_sync: 0,
+            disk_bytes: 16 << 20,
             reads: Reads::Leased,
             allows_flush: false,
             pins_databases: false,
@@ -74,6 +81,8 @@ pub struct Planner {
     programs: Programs,
     state: PathBuf,
     settings: Settings,
+    /// The members that run another program than the usual one, by name.
+    pub(crate) replaced: BTreeMap<String, PathBuf>,
 }
 
 impl Planner {
@@ -89,6 +98,7 @@ impl Planner {
             programs,
             state,
             settings,
+            replaced: BTreeMap::new(),
         }
     }
 
@@ -150,7 +160,8 @@ impl Planner {
     /// Returns the settings and arguments of `member`.
     pub fn spec(&self, member: &Member) -> Spec {
         let (dir, addr) = (self.dir(member), &member.addr);
-        let program = self.programs.file(member.role.program());
+        let program = self.replaced.get(&member.name()).cloned();
+        let program = program.unwrap_or_else(|| self.programs.file(member.role.program()));
         let is_isolated = self.layout.net.is_isolated();
         let spec = match member.role {
             Role::Redis { .. } => self.server(program, member).keep_config(),
@@ -224,7 +235,9 @@ impl Planner {
             .set_duration("sentinel_down_after", self.settings.down_after);
         let spec = match self.settings.write_ack {
             WriteAck::Replicas(count) => spec.set_number("proxy_write_ack", count.into()),
-            WriteAck::Sync => spec.set("proxy_write_ack", WriteAck::Sync),
+            WriteAck::Sync => spec
+                .set("proxy_write_ack", WriteAck::Sync)
+                .set_number("ha_min_sync", self.settings.min_sync),
         };
         if self.layout.net.is_isolated() {
             return spec;
@@ -235,7 +248,8 @@ impl Planner {
             .set("sentinel_client_reconfig_script", reconfig.display())
     }
 
-    fn coordinator(&self) -> PathBuf {
+    /// The directory that the dashboards share.
+    pub fn coordinator(&self) -> PathBuf {
         self.state.join("coordinator")
     }
 

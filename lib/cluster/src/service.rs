@@ -1,13 +1,16 @@
 //! What a service manager and a power switch do to the processes of a cluster.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use rustix::process::{Pid, setpriority_process};
 
 use crate::Cluster;
 use crate::hosts::Hosts;
 use crate::layout::{Host, Member};
-use crate::process::describe;
+use crate::process::{Plan, Process, describe};
+use crate::programs::on_path;
 
 impl Cluster {
     /// Restarts each process `delay` after it was seen to have ended, unless it is disabled or its
@@ -45,6 +48,60 @@ impl Cluster {
         } else {
             self.disabled.remove(&member.name());
         }
+    }
+
+    /// Kills `member`; [`Self::supervise`] then starts `program` on the same files.
+    ///
+    /// # Errors
+    /// It is no member of this cluster.
+    pub fn replace_program(&mut self, member: &Member, program: PathBuf) -> anyhow::Result<()> {
+        self.planner.replaced.insert(member.name(), program);
+        self.process(&member.addr).map(Process::kill)
+    }
+
+    /// Raises the priority of the running servers, so that a slow command takes about equally long
+    /// at each of them, as on hosts with their own processors.
+    ///
+    /// # Errors
+    /// This process is not root.
+    pub fn prioritize_servers(&self) -> anyhow::Result<()> {
+        let servers = self
+            .layout
+            .redis()
+            .filter_map(|it| self.processes.get(&it.name()));
+        for pid in servers.filter_map(|it| Pid::from_raw(it.pid().cast_signed())) {
+            setpriority_process(Some(pid), -10).context("raise the priority of a server")?;
+        }
+        Ok(())
+    }
+
+    /// Delays each `fsync` of `member` until the returned process ends.
+    ///
+    /// # Errors
+    /// `strace` is missing, or cannot attach to the process.
+    pub async fn delay_fsync(
+        &mut self,
+        member: &Member,
+        delay: Duration,
+    ) -> anyhow::Result<Process> {
+        let (pid, micros) = (self.process(&member.addr)?.pid(), delay.as_micros());
+        let calls = "fsync,fdatasync";
+        let args = format!("-f -p {pid} -e trace={calls} -e inject={calls}:delay_enter={micros}");
+        let dir = self.planner.dir(member);
+        let plan = Plan {
+            program: on_path("strace").context("strace is not in PATH: install that package")?,
+            args: args.split(' ').map(str::to_owned).collect(),
+            env: Vec::new(),
+            log: dir.join("strace.log"),
+            dir,
+        };
+        let (mut tracer, deadline) = (plan.start()?, Instant::now() + Duration::from_secs(10));
+        while !tracer.log().contains(" attached") {
+            let may_attach = tracer.status().is_none() && Instant::now() < deadline;
+            anyhow::ensure!(may_attach, "strace did not attach: {}", tracer.log_tail(3));
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        Ok(tracer)
     }
 
     /// The networks and disks of the hosts.

@@ -1,6 +1,7 @@
 //! The faults, and the operator commands that can meet them.
 
 use std::fmt;
+use std::time::Duration;
 
 use codis_cluster::hosts::{Block, Filter};
 use codis_cluster::layout::{Host, Layout, Member, Net, Role};
@@ -11,11 +12,21 @@ pub enum Fault {
     Kill(Member),
     /// `kill -9`; the process stays down until healed.
     Stop(Member),
+    /// [`Fault::Stop`] of the server that is the group's master now.
+    StopMaster(u32),
+    /// The server restarts as Redis 8.
+    Upgrade(Member),
     Freeze(Member),
     PowerOff(Vec<Host>),
     EmptyDisk(Host),
     FullDisk(Host),
     SlowDisk(Host),
+    /// Each `fsync` of the process takes this long.
+    SlowFsync(Member, Duration),
+    /// The round trip between this host and the others.
+    Distance(Host, Duration),
+    /// The server has little memory, and evicts keys that have a TTL.
+    Evict(Member),
     Partition(Partition),
     /// A server runs with a limit that it has already reached.
     Limit(Member, Limit),
@@ -25,6 +36,8 @@ pub enum Fault {
     PreferredReplica(u32),
     /// The moving slot of the first group goes to the second.
     Move(u32, u32),
+    /// `db pin` of this database.
+    Pin(u32),
     Switchover(u32),
     ForcePromote(u32),
     ForceRemoveProxy(Member),
@@ -157,6 +170,12 @@ impl fmt::Display for Fault {
         match self {
             Self::Kill(it) => write!(f, "kill {}", it.name()),
             Self::Stop(it) => write!(f, "kill {} without a restart", it.name()),
+            Self::StopMaster(group) => write!(f, "kill the master of group {group}"),
+            Self::Upgrade(it) => write!(f, "upgrade {} to Redis 8", it.name()),
+            Self::SlowFsync(it, time) => write!(f, "fsync takes {time:?} at {}", it.name()),
+            Self::Distance(host, time) => write!(f, "round trip of {time:?} to {}", host.name()),
+            Self::Evict(it) => write!(f, "evict keys at {}", it.name()),
+            Self::Pin(db) => write!(f, "pin database {db}"),
             Self::Freeze(it) => write!(f, "freeze {}", it.name()),
             Self::PowerOff(hosts) => write!(f, "power off {}", names(hosts)),
             Self::EmptyDisk(host) => write!(f, "empty the disk of {}", host.name()),

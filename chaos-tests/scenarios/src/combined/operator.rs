@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use codis_cluster::layout::Layout;
 use codis_cluster::programs::Programs;
+use codis_core::api::{Finding, Status};
 
 const COMMAND_MAX: Duration = Duration::from_secs(15);
 /// The heading in the status above the groups and proxies whose writes fail.
@@ -58,6 +59,13 @@ impl Operator {
     pub async fn sees_nothing_wrong(&self) -> bool {
         let (status, listings) = tokio::join!(self.run("status"), self.status());
         status.is_ok || listings.is_clean()
+    }
+
+    /// Returns the findings of `codis-admin status`, or `None` if it fails without naming one.
+    pub async fn findings(&self) -> Option<Vec<Finding>> {
+        let printed = self.run("status --output json").await;
+        let status: Status = serde_json::from_str(&printed.table).ok()?;
+        (printed.is_ok || !status.findings.is_empty()).then_some(status.findings)
     }
 
     /// `--group-status` and `--proxy-status` together.

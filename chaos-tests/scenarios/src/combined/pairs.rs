@@ -12,7 +12,7 @@ use codis_core::rng::SplitMix64;
 use codis_core::write_ack::WriteAck;
 
 use super::fault::{Fault, Partition, master, members, others, replica};
-use super::{Script, Step};
+use super::{Condition, Script, Step};
 
 pub use survivable::{LINEARIZABLE_ABOUT, linearizable};
 
@@ -21,6 +21,23 @@ pub const PAIRS_ABOUT: &str = "two or three faults and their timing, drawn from 
 
 /// The script of `seed`. Odd seeds run with `proxy_write_ack = 1`.
 pub fn pairs(seed: u64) -> Script {
+    script(seed, false)
+}
+
+/// The script of `seed` for `"sync"`: the same faults meet a migration, and the status must become
+/// clean afterwards.
+pub fn pairs_with_migration(seed: u64) -> Script {
+    let mut script = script(seed, true);
+    // A dashboard has accepted the migration before any fault can prevent that.
+    script.steps.insert(2, Step::Catch(Condition::SlotsBusy));
+    Script {
+        write_ack: WriteAck::Sync,
+        ends_clean: true,
+        ..script
+    }
+}
+
+fn script(seed: u64, begins_with_migration: bool) -> Script {
     let mut rng = SplitMix64::new(seed);
     let group = rng.within(1..=3) as u32;
     let mut draw = Draw { rng, group };
@@ -34,6 +51,11 @@ pub fn pairs(seed: u64) -> Script {
         if !faults.contains(&fault) && !is_second_empty {
             faults.push(fault);
         }
+    }
+    if begins_with_migration {
+        let drawn = faults.iter().position(|it| matches!(it, Fault::Move(..)));
+        let migration = drawn.map_or_else(|| draw.migration(), |at| faults.remove(at));
+        faults.insert(0, migration);
     }
     let texts: Vec<_> = faults.iter().map(ToString::to_string).collect();
     let migrates = |from: u32| {
@@ -101,6 +123,15 @@ impl Draw {
             20 => Fault::Move(other, 6 - other - self.group),
             _ => Fault::Switchover(self.group),
         }
+    }
+
+    /// Returns a migration from or to the group that most faults hit.
+    fn migration(&mut self) -> Fault {
+        let other = (self.group + self.rng.below(2) as u32) % 3 + 1;
+        self.one_of(vec![
+            Fault::Move(other, self.group),
+            Fault::Move(self.group, other),
+        ])
     }
 
     fn partition(&mut self) -> Partition {
@@ -182,8 +213,21 @@ mod tests {
     }
 
     #[test]
+    fn with_sync_the_faults_of_each_seed_follow_a_migration() {
+        for seed in 1..=200 {
+            let steps = pairs_with_migration(seed).steps;
+            assert!(matches!(
+                steps[1..3],
+                [Step::Inject(Fault::Move(..)), Step::Catch(_)]
+            ));
+            let is_kept = |it: &Step| matches!(it, Step::Pause(_)) || steps.contains(it);
+            assert!(pairs(seed).steps.iter().all(is_kept), "seed {seed}");
+        }
+    }
+
+    #[test]
     fn every_slot_that_migrates_has_applications() {
-        for script in (1..=200).map(pairs) {
+        for script in (1..=200).flat_map(|it| [pairs(it), pairs_with_migration(it)]) {
             assert!(!script.applications.is_empty());
             for step in &script.steps {
                 if let Step::Inject(Fault::Move(from, _)) = step {

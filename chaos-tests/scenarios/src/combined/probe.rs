@@ -34,6 +34,10 @@ pub enum Probe {
     Cursors,
     /// A cache at the first proxy, which is then cut off, is flushed in time.
     Cache,
+    /// No `HINCRBYFLOAT` is lost. Redis 8 replicates it as a command that Redis 7 lacks.
+    Floats,
+    /// A client keeps writing new keys with this TTL, and gets no error.
+    Churn(Duration),
 }
 
 impl Probe {
@@ -48,12 +52,14 @@ impl Probe {
             Self::Claims => claims([first, second], &key),
             Self::Script => script(first, later, key),
             Self::Cursors => cursors(first, later, &key),
+            Self::Floats => floats(first, later, key),
+            Self::Churn(ttl) => churn(later, key, ttl),
             Self::Cache => cache(first, &key),
         }
     }
 }
 
-fn ask(session: &mut Session, words: &[&str]) -> anyhow::Result<Value> {
+pub fn ask(session: &mut Session, words: &[&str]) -> anyhow::Result<Value> {
     let answer = session.call(words).answer;
     answer.map_err(|text| anyhow!("{} failed: {text}", words[0]))
 }
@@ -71,7 +77,7 @@ fn open(proxy: &Addr, setup: &[&[&str]], words: &[&str]) -> anyhow::Result<Clien
 }
 
 /// Runs `call`, a Lua statement with the number `n`, `count` times on `key`.
-fn fill(session: &mut Session, key: &str, count: usize, call: &str) -> anyhow::Result<()> {
+pub fn fill(session: &mut Session, key: &str, count: usize, call: &str) -> anyhow::Result<()> {
     let script = format!("for n = 1, {count} do redis.call({call}) end return 1");
     ask(session, &["EVAL", &script, "1", key]).map(drop)
 }
@@ -269,4 +275,37 @@ fn cache(first: &Addr, key: &str) -> anyhow::Result<Check> {
             began.elapsed().as_millis()
         ))
     }))
+}
+
+fn floats(first: &Addr, mut later: Session, key: String) -> anyhow::Result<Check> {
+    const WRITES: usize = 100;
+    let mut session = Session::new(first.clone());
+    let add = |_| ask(&mut session, &["HINCRBYFLOAT", &key, "sum", "1"]).map(drop);
+    let written = (0..WRITES).try_for_each(add);
+    Ok(Box::new(move || {
+        written?;
+        let sum = ask(&mut later, &["HGET", &key, "sum"])?.text();
+        let text = format!("after {WRITES} acknowledged increments, the sum is {sum}");
+        ensure!(sum == WRITES.to_string(), text);
+        Ok(text)
+    }))
+}
+
+fn churn(session: Session, key: String, ttl: Duration) -> anyhow::Result<Check> {
+    /// Fills much memory with little replication traffic.
+    const SCRIPT: &str = "for n = 1, 10 do local key = KEYS[1] .. ':' .. n \
+        redis.call('SETRANGE', key, 20000, 'x') redis.call('PEXPIRE', key, ARGV[1]) end return 1";
+    let clients = Clients::try_start([session], move |mut session, control| {
+        let (millis, mut count) = (ttl.as_millis().to_string(), 0);
+        while control.is_running() {
+            ask(
+                &mut session,
+                &["EVAL", SCRIPT, "1", &format!("{key}:{count}"), &millis],
+            )?;
+            count += 10;
+            std::thread::sleep(JOB_TIME);
+        }
+        Ok(format!("wrote {count} keys with a TTL of {ttl:?}"))
+    })?;
+    Ok(Box::new(move || clients.try_stop()?.remove(0)))
 }

@@ -1,8 +1,10 @@
 //! Plays the steps of a script. All waiting goes through [`Stage::tick`], which restarts processes,
 //! flaps links, and looks at the status while writes fail.
 
+mod conditions;
 mod failovers;
 mod inject;
+mod members;
 mod recover;
 
 use std::collections::BTreeMap;
@@ -11,6 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use codis_cluster::Cluster;
 use codis_cluster::layout::{Group, Host, Layout};
+use codis_cluster::process::Process;
 use codis_cluster::programs::Programs;
 use codis_cluster::query;
 use codis_core::addr::Addr;
@@ -25,9 +28,10 @@ use super::objects::Objects;
 use super::operator::{Operator, Printed};
 use super::probe::{Check, Probe};
 use super::verdict::{Damage, Facts, Sample};
-use super::{Condition, Script, Step};
+use super::{Burst, Condition, Event, Script, Step};
 use crate::workload::{self, Pace, SlotRange};
 use failovers::Failovers;
+use members::Meter;
 
 /// `RestartSec` of the units.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
@@ -67,6 +71,13 @@ pub struct Stage<'a> {
     objects: Objects,
     /// Watched only in scripts with objects.
     failovers: Option<Failovers>,
+    /// The master that the last fault in each group should replace, if not the first one.
+    old_masters: BTreeMap<u32, Addr>,
+    /// The processes that delay `fsync`, by the address of their victim.
+    tracers: BTreeMap<Addr, Process>,
+    /// Events that must not occur again, with their count so far.
+    forbidden: Vec<(Event, usize)>,
+    meter: Option<Meter>,
 }
 
 const fn moving_slot(group: &Group) -> u16 {
@@ -139,13 +150,14 @@ async fn prepare_applications(
 
 fn pace(script: &Script) -> Pace {
     let is_strict = script.errors_only_in.is_some() || script.is_planned();
+    // Several writes of each client must fall into 100 ms without replication.
+    let pause = Duration::from_millis(if is_strict { 30 } else { 100 });
     Pace {
         writers: 1,
         has_readers: script.reads != Reads::Unleased,
-        // Several writes of each client must fall into 100 ms without replication.
-        pause: Duration::from_millis(if is_strict { 30 } else { 100 }),
+        pause: script.pause.unwrap_or(pause),
         // A consumer that abandons its connection may lose an element.
-        patience: if script.is_planned() {
+        patience: if script.is_planned() || script.is_patient {
             PATIENCE
         } else {
             Duration::from_secs(3)
@@ -192,6 +204,10 @@ impl<'a> Stage<'a> {
             sampling: None,
             progress: (Vec::new(), Instant::now()),
             first_runs: BTreeMap::new(),
+            old_masters: BTreeMap::new(),
+            tracers: BTreeMap::new(),
+            forbidden: Vec::new(),
+            meter: None,
             check: None,
             objects: Objects::start(&proxy_addrs(&layout), places)?,
             failovers: (!script.objects.is_empty()).then(|| Failovers::watch(&layout)),
@@ -218,6 +234,14 @@ impl<'a> Stage<'a> {
             Step::Pause(span) => self.pause(*span).await?,
             Step::Await(condition, limit) => drop(self.reach(*condition, *limit).await?),
             Step::Expect(condition, limit) => self.expect(*condition, *limit).await?,
+            Step::PauseUntil(time) => {
+                let left = time.saturating_sub(self.facts.began.elapsed());
+                self.pause(left).await?;
+            }
+            Step::Catch(condition) => self.catch(*condition).await?,
+            Step::Forbid(event) => self.forbidden.push((*event, self.count(*event).await?)),
+            Step::MeasureRedundancy => self.meter = Some(Meter::start(self.cluster.layout())),
+            Step::Load(group, burst) => self.load(*group, *burst).await?,
             Step::ForbidLoss => self.facts.no_loss_from = Some(Instant::now()),
             Step::Begin(probe) => self.begin(*probe)?,
             Step::Verify => self.verify()?,
@@ -241,87 +265,21 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    async fn expect(&mut self, condition: Condition, limit: Duration) -> anyhow::Result<()> {
-        if !self.reach(condition, limit).await? {
-            self.record_miss(condition, limit).await;
+    async fn load(&mut self, group: u32, burst: Burst) -> anyhow::Result<()> {
+        self.cluster.prioritize_servers()?;
+        let layout = self.cluster.layout();
+        let (proxies, key) = (proxy_addrs(layout), moving_key(layout, group, "burst"));
+        let servers = layout.groups[group as usize - 1].servers.clone();
+        let task = tokio::task::spawn_blocking(move || burst.send(&proxies, &servers, &key));
+        while !task.is_finished() {
+            self.pause(TICK).await?;
+        }
+        let what = format!("{burst:?} in group {group}");
+        match task.await? {
+            Ok(time) => self.facts.note(format!("{what} took {time:.1?}")),
+            Err(error) => self.facts.broken.push(format!("P4: {what}: {error:#}")),
         }
         Ok(())
-    }
-
-    async fn record_miss(&mut self, condition: Condition, limit: Duration) {
-        let (promise, what) = match condition {
-            Condition::WritesResume => ("P4", "writes did not resume"),
-            Condition::SlotsIdle => ("P4", "the migration did not end"),
-            Condition::Replaced(_) => ("P4", "the master was not replaced"),
-            Condition::Redundant => ("P4", "the in-sync sets did not fill"),
-            Condition::StatusReportsFailingWrites => ("P5", "the status did not say writes fail"),
-            Condition::StatusWarns => ("P5", "the status did not warn"),
-            Condition::FirstProxyUnready => ("P5", "/ready did not fail"),
-        };
-        let text = format!("{promise}: {what} within {} s", limit.as_secs());
-        let status = self.operator.status().await;
-        let Printed { table, notes, .. } = status;
-        self.facts.note(format!("{text}; status:\n{table}{notes}"));
-        self.facts.broken.push(text);
-    }
-
-    /// Returns whether `condition` came true within `limit`.
-    async fn reach(&mut self, condition: Condition, limit: Duration) -> anyhow::Result<bool> {
-        let (deadline, mut before) = (Instant::now() + limit, self.workload.counts());
-        // One write may have been in flight.
-        before.iter_mut().for_each(|count| *count += 1);
-        while Instant::now() < deadline {
-            self.pause(POLL).await?;
-            let is_met = match condition {
-                Condition::WritesResume => {
-                    let now = self.workload.counts();
-                    now.iter().zip(&before).all(|(now, before)| now > before)
-                }
-                Condition::SlotsIdle => self.are_slots_idle().await,
-                Condition::Replaced(group) => {
-                    let first = super::fault::master(group).addr;
-                    let records = self.topology().await;
-                    records.get(&group).is_some_and(|it| it.master != first)
-                }
-                Condition::Redundant => self.is_redundant().await,
-                Condition::StatusReportsFailingWrites => {
-                    self.pause(POLL * 2).await?;
-                    self.operator.status().await.reports_failing_writes()
-                }
-                Condition::StatusWarns => !self.operator.sees_nothing_wrong().await,
-                Condition::FirstProxyUnready => match self.cluster.layout().proxies().next() {
-                    Some(proxy) => !self.cluster.control().proxy_is_ready(&proxy.admin).await,
-                    None => false,
-                },
-            };
-            if is_met {
-                self.facts.note(format!("reached {condition:?}"));
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    async fn are_slots_idle(&self) -> bool {
-        if !self.commands.is_empty() {
-            return false;
-        }
-        let ranges = self.cluster.control().slot_ranges().await;
-        ranges.is_ok_and(|ranges| ranges.iter().all(|range| range.target_id == 0))
-    }
-
-    async fn is_redundant(&mut self) -> bool {
-        let records = self.topology().await;
-        let is_full = |group: &Group| {
-            let set = records.get(&group.id).and_then(|it| it.in_sync.as_ref());
-            set.is_some_and(|set| set.len() + 1 == group.servers.len())
-        };
-        let are_full = self.cluster.layout().groups.iter().all(is_full);
-        let is_redundant = are_full && self.unsettled_group().await.is_none();
-        if is_redundant && let Some(failovers) = &mut self.failovers {
-            failovers.end_faults(records);
-        }
-        is_redundant
     }
 
     async fn topology(&self) -> BTreeMap<u32, Topology> {

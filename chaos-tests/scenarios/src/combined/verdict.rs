@@ -15,9 +15,9 @@ use codis_peers::load::checker::{self, Gap};
 use codis_peers::load::{self, History, Lane, LaneKind, Op, deliveries};
 use serde::{Deserialize, Serialize};
 
-use super::Script;
 use super::objects::{self, Failover, Finding, Record};
 use super::stage::MOVING;
+use super::{Ending, Script};
 
 /// The tail of writes that may be lost: `appendfsync everysec` may be 2 s behind, and sentinels
 /// poll each second.
@@ -70,6 +70,8 @@ pub struct Verdict {
     pub lost: u64,
     /// From the end of the faults until writes, slots and replicas were back to normal.
     pub recovery_ms: u64,
+    /// What the status showed in the end, if that was checked and allowed.
+    pub ending: Option<Ending>,
     /// What happened, with seconds since the first fault.
     pub timeline: Vec<String>,
 }
@@ -120,6 +122,8 @@ pub struct Facts {
     /// The status does not know these.
     pub removed_proxies: Vec<Addr>,
     pub has_followed_advice: bool,
+    /// A sentinel that was removed with `--force` was added again.
+    pub has_added_sentinel: bool,
     pub failovers: usize,
     pub failovers_max: Option<usize>,
     pub samples: Vec<Sample>,
@@ -145,6 +149,7 @@ impl Facts {
             forced: BTreeSet::new(),
             removed_proxies: Vec::new(),
             has_followed_advice: false,
+            has_added_sentinel: false,
             failovers: 0,
             failovers_max: None,
             samples: Vec::new(),
@@ -160,6 +165,12 @@ impl Facts {
             text.trim_end()
         );
         self.timeline.push(line);
+    }
+
+    pub fn note_findings(&mut self, findings: &[codis_core::api::Finding]) {
+        for it in findings {
+            self.note(format!("finding {}: {} {}", it.id, it.summary, it.detail));
+        }
     }
 
     fn seconds(&self, at: Instant) -> f64 {
@@ -361,6 +372,13 @@ fn avoidable_error(history: &History, group: u32) -> Option<String> {
     })
 }
 
+fn summary(history: &History) -> String {
+    let ops = || history.ops().map(|(_, op)| op);
+    let (all, errors) = (ops().count(), ops().filter_map(Op::error).count());
+    let slowest = ops().map(|op| op.done - op.sent).max().unwrap_or_default();
+    format!("{all} operations, {errors} errors; the slowest took {slowest:.1?}")
+}
+
 /// `lists` lacks the keys that could not be read; that is already among the broken promises.
 pub fn judge(
     script: &Script,
@@ -411,6 +429,7 @@ pub fn judge(
     if !broken.is_empty() {
         outcome = Outcome::Failed;
     }
+    facts.note(summary(history));
     let errors = history.ops().filter_map(|(_, op)| op.error());
     let errors: BTreeSet<_> = errors.map(|text| format!("client error: {text}")).collect();
     facts.timeline.extend(errors.into_iter().take(12));
@@ -420,6 +439,7 @@ pub fn judge(
         acknowledged: findings.acknowledged,
         lost,
         recovery_ms: 0,
+        ending: None,
         timeline: facts.timeline,
     }
 }

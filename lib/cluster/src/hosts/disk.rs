@@ -11,7 +11,6 @@ use anyhow::Context as _;
 
 use super::{run, text};
 
-const SIZE: u64 = 16 << 20;
 const FILLER: &str = "filler";
 
 /// Blocks all writes for 1.5 s at a time, until its standard input closes. A frozen file system
@@ -30,15 +29,17 @@ done"#;
 pub struct Disk {
     image: PathBuf,
     dir: PathBuf,
+    bytes: u64,
     stall: Option<Child>,
 }
 
 impl Disk {
-    pub fn create(image: PathBuf, dir: PathBuf) -> anyhow::Result<Self> {
+    pub fn create(image: PathBuf, dir: PathBuf, bytes: u64) -> anyhow::Result<Self> {
         fs::create_dir_all(&dir)?;
         let disk = Self {
             image,
             dir,
+            bytes,
             stall: None,
         };
         disk.format()?;
@@ -117,7 +118,7 @@ impl Disk {
     fn format(&self) -> anyhow::Result<()> {
         // A new file: a loop device may still refer to the old one.
         let _absent = fs::remove_file(&self.image);
-        File::create(&self.image)?.set_len(SIZE)?;
+        File::create(&self.image)?.set_len(self.bytes)?;
         let image = text(&self.image);
         run(&["mkfs.ext4", "-q", "-m", "0", "-b", "1024", &image], "")
     }

@@ -4,8 +4,11 @@
 
 use std::fs::File;
 use std::path::PathBuf;
+use std::time::Duration;
 
-use super::{run, text};
+use anyhow::Context as _;
+
+use super::{run, text, unsafe_tun};
 use crate::layout::{Host, Net};
 
 /// What happens to a filtered packet.
@@ -40,6 +43,10 @@ pub struct Network {
 impl Network {
     pub fn create(net: Net, dir: PathBuf) -> anyhow::Result<Self> {
         std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
+        // A delayed packet arrives from another device than its sender's.
+        for devices in ["all", "default"] {
+            std::fs::write(format!("/proc/sys/net/ipv4/conf/{devices}/rp_filter"), "0")?;
+        }
         // Without this route the router would report a host without power as unreachable.
         ip(&format!("link set lo up\nroute add blackhole {net}.0/24\n"))?;
         let network = Self { net, dir };
@@ -67,6 +74,22 @@ impl Network {
 
     pub fn filter(&self, filters: &[Filter]) -> anyhow::Result<()> {
         run(&["nft", "-f", "-"], &ruleset(self.net, filters))
+    }
+
+    pub fn set_round_trip(&self, host: Host, time: Option<Duration>) -> anyhow::Result<()> {
+        let own = self.net.ip(host);
+        let rules = |verb: &str| {
+            format!(
+                "rule {verb} pref 1 iif delay lookup main\nrule {verb} pref 2 iif lo lookup main\n\
+                 rule {verb} pref 3 from {own} lookup 1\nrule {verb} pref 4 to {own} lookup 1\n"
+            )
+        };
+        let Some(time) = time else {
+            return ip(&format!("link del delay\n{}", rules("del")));
+        };
+        unsafe_tun::create("delay", time / 2).context("create a device with /dev/net/tun")?;
+        ip("link set delay up\nroute add default dev delay table 1\n")?;
+        ip(&rules("add"))
     }
 
     fn connect(&self, host: Host) -> anyhow::Result<()> {

@@ -1,20 +1,28 @@
 //! Begins and ends each kind of fault.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use codis_cluster::layout::{Host, Member};
+use codis_cluster::programs::Programs;
 use codis_cluster::query;
 use codis_core::resp::Value;
 use codis_peers::session::Session;
 
 use super::{Fault, MOVING, Stage, moving_slot};
+use crate::combined::burst::BUSY_SCRIPT;
 use crate::combined::fault::{master, replica};
 use crate::workload::{SlotRange, key_in};
 
-/// Keeps a server busy for `ARGV[1]` microseconds without writing.
-const BUSY_SCRIPT: &str = "local function now() local t = redis.call('TIME') \
-    return t[1] * 1e6 + t[2] end local stop = now() + ARGV[1] while now() < stop do end return 1";
+/// Returns the Redis 8 that `scripts/peers` puts beside cargo's output.
+fn redis_8() -> anyhow::Result<PathBuf> {
+    let file = Programs::beside_this()?
+        .dir
+        .with_file_name("peers/redis-8/server");
+    let missing = || format!("{} is missing: run scripts/peers", file.display());
+    file.canonicalize().with_context(missing)
+}
 
 impl Stage<'_> {
     pub(super) async fn inject(&mut self, fault: &Fault) -> anyhow::Result<()> {
@@ -33,6 +41,20 @@ impl Stage<'_> {
                 }
             }
             Fault::Freeze(member) => self.cluster.process(&member.addr)?.freeze(),
+            Fault::StopMaster(group) => self.stop_master(*group).await?,
+            Fault::Upgrade(member) => self.cluster.replace_program(member, redis_8()?)?,
+            Fault::SlowFsync(member, time) => {
+                let tracer = self.cluster.delay_fsync(member, *time).await?;
+                self.tracers.insert(member.addr.clone(), tracer);
+            }
+            Fault::Distance(host, time) => {
+                self.cluster.hosts()?.set_round_trip(*host, Some(*time))?
+            }
+            Fault::Evict(member) => {
+                self.configure(member, "maxmemory-policy", "volatile-random")?;
+                self.configure(member, "maxmemory", "32mb")?;
+            }
+            Fault::Pin(db) => self.command(format!("db pin {db}")),
             Fault::PowerOff(hosts) => self.power_off(hosts)?,
             Fault::EmptyDisk(host) => {
                 self.cluster.empty_disk(*host)?;
@@ -78,6 +100,13 @@ impl Stage<'_> {
         let index = self.active.iter().position(|(it, _)| it == fault);
         let since = index.map(|index| self.active.remove(index).1);
         match fault {
+            Fault::SlowFsync(member, _) => drop(self.tracers.remove(&member.addr)),
+            Fault::Distance(host, _) => self.cluster.hosts()?.set_round_trip(*host, None)?,
+            Fault::Evict(member) => {
+                // A change of the role has closed the connection.
+                self.consoles.remove(&member.addr);
+                self.configure(member, "maxmemory", "0")?;
+            }
             Fault::Stop(member) => self.cluster.set_disabled(member, false),
             Fault::Freeze(member) => self.cluster.process(&member.addr)?.thaw(),
             Fault::PowerOff(hosts) => {
@@ -113,6 +142,14 @@ impl Stage<'_> {
         self.cluster.hosts()?.filter(&filters)
     }
 
+    async fn stop_master(&mut self, group: u32) -> anyhow::Result<()> {
+        let record = self.topology().await.remove(&group);
+        let master = record.and_then(|it| self.cluster.layout().at(&it.master).cloned());
+        let master = master.context("no sentinel names the master")?;
+        self.old_masters.insert(group, master.addr.clone());
+        Box::pin(self.inject(&Fault::Stop(master))).await
+    }
+
     fn power_off(&mut self, hosts: &[Host]) -> anyhow::Result<()> {
         let now = Instant::now();
         self.cluster.power_off(hosts)?;
@@ -143,11 +180,17 @@ impl Stage<'_> {
         let records = self.topology().await;
         let second = replica(group).addr;
         let is_master = records.get(&group).is_some_and(|it| it.master == second);
-        let addr = if is_master {
+        let mut addr = if is_master {
             master(group).addr
         } else {
             second
         };
+        if let Some(record) = records.get(&group) {
+            self.old_masters.insert(group, record.master.clone());
+            if let Some([member]) = record.in_sync.as_deref() {
+                addr = member.clone();
+            }
+        }
         self.command(format!(
             "--promote-server --gid={group} --addr={addr} {flag}"
         ));

@@ -13,17 +13,23 @@ use codis_core::write_ack::WriteAck;
 use codis_peers::load::{checker, deliveries, read_list_in};
 
 use super::{Condition, Fault, POLL, RESTART_AFTER, Script, Stage};
+use crate::combined::ending::Ending;
 use crate::combined::verdict::{self, Verdict};
 
 /// Covers the 20 s that a master gets to return, and the backoff of TCP after a partition.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 /// How long the product gets before the drill looks for advice in the status.
 const ADVICE_AFTER: Duration = Duration::from_secs(30);
+/// A copy is also in doubt for a moment while its new owner recovers.
+const DOUBT_MIN: Duration = Duration::from_secs(20);
 const READ_MAX: Duration = Duration::from_secs(15);
+/// Failed requests are reported for 10 s.
+const CLEAN_MAX: Duration = Duration::from_secs(30);
 const REPORT_MAX: Duration = Duration::from_secs(10);
 
 impl Stage<'_> {
     pub async fn finish(mut self, script: &Script) -> anyhow::Result<Verdict> {
+        self.check_members().await?;
         for (fault, _) in self.active.clone() {
             self.heal(&fault)?;
         }
@@ -31,6 +37,11 @@ impl Stage<'_> {
         self.recover().await?;
         let recovery = healed.elapsed();
         self.inspect().await;
+        let mut ending = None;
+        if script.ends_clean && script.write_ack == WriteAck::Sync && self.facts.broken.is_empty() {
+            self.expect(Condition::Redundant, RECOVERY_MAX).await?;
+            ending = self.await_clean_status().await?;
+        }
         let history = self.workload.stop()?;
         let records = self.objects.stop(READ_MAX)?;
         let (mut lists, deadline) = (BTreeMap::new(), Instant::now() + READ_MAX);
@@ -64,6 +75,7 @@ impl Stage<'_> {
         let verdict = verdict::judge(script, self.facts, &history, &lists);
         Ok(Verdict {
             recovery_ms: recovery.as_millis() as u64,
+            ending,
             ..verdict
         })
     }
@@ -87,6 +99,7 @@ impl Stage<'_> {
         self.expect(Condition::SlotsIdle, RECOVERY_MAX).await?;
         for (fault, _) in self.active.clone() {
             if let Fault::ForceRemoveSentinel(sentinel) = fault {
+                self.facts.has_added_sentinel = true;
                 self.command(format!("--sentinel-add --addr={}", sentinel.addr));
             }
         }
@@ -101,6 +114,32 @@ impl Stage<'_> {
             self.pause(POLL).await?;
         }
         self.expect(Condition::WritesResume, RECOVERY_MAX).await
+    }
+
+    /// Waits until the status has no finding, except those that the faults justify.
+    async fn await_clean_status(&mut self) -> anyhow::Result<Option<Ending>> {
+        let began = Instant::now();
+        loop {
+            let findings = self.operator.findings().await;
+            let ending = findings.as_ref().and_then(|it| Ending::of(&self.facts, it));
+            let ending =
+                ending.filter(|it| *it != Ending::CopyInDoubt || began.elapsed() >= DOUBT_MIN);
+            if ending.is_none() && began.elapsed() < CLEAN_MAX {
+                self.pause(POLL * 3).await?;
+                continue;
+            }
+            let findings = findings.unwrap_or_default();
+            self.facts.note_findings(&findings);
+            let ids: Vec<_> = findings.iter().map(|it| &it.id).collect();
+            match ending {
+                Some(it) => self.facts.note(format!("final status: {}", it.text())),
+                None => self
+                    .facts
+                    .broken
+                    .push(format!("P5: the status did not become clean: {ids:?}")),
+            }
+            return Ok(ending);
+        }
     }
 
     pub(super) async fn unsettled_group(&self) -> Option<u32> {

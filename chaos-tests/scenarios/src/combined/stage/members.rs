@@ -1,0 +1,105 @@
+//! Measures what costs a group its redundancy: members that leave, full syncs, and empty sets.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use codis_cluster::layout::Layout;
+use codis_cluster::query;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use super::{Event, Stage, topology};
+
+const SAMPLE_EVERY: Duration = Duration::from_millis(250);
+const PERCENT_MIN: f64 = 99.0;
+
+/// Adds up the time for which each group has no member, or no sentinel answers.
+pub struct Meter {
+    began: Instant,
+    stop: oneshot::Sender<()>,
+    task: JoinHandle<BTreeMap<u32, Duration>>,
+}
+
+impl Meter {
+    pub fn start(layout: &Layout) -> Self {
+        let (layout, began) = (layout.clone(), Instant::now());
+        let (stop, mut stopped) = oneshot::channel();
+        let task = tokio::spawn(async move {
+            let (mut alone, mut last) = (BTreeMap::<u32, Duration>::new(), began);
+            while tokio::time::timeout(SAMPLE_EVERY, &mut stopped)
+                .await
+                .is_err()
+            {
+                let records = topology(&layout).await;
+                let span = last.elapsed();
+                last += span;
+                for group in &layout.groups {
+                    let sum = alone.entry(group.id).or_default();
+                    let set = records.get(&group.id).and_then(|it| it.in_sync.as_ref());
+                    if set.is_none_or(Vec::is_empty) {
+                        *sum += span;
+                    }
+                }
+            }
+            alone
+        });
+        Self { began, stop, task }
+    }
+}
+
+impl Stage<'_> {
+    /// Returns how often `event` has occurred.
+    pub(super) async fn count(&self, event: Event) -> anyhow::Result<usize> {
+        let (Event::Leave(group) | Event::FullSync(group)) = event;
+        let layout = self.cluster.layout();
+        let (group, mut count) = (&layout.groups[group as usize - 1], 0);
+        match event {
+            // Polls would miss a member that returns at once.
+            Event::Leave(_) => {
+                let is_leave =
+                    |it: &&str| it.contains("-in-sync ") && it.contains(&group.monitor());
+                for sentinel in layout.sentinels() {
+                    let log = std::fs::read_to_string(self.cluster.planner().log(sentinel))?;
+                    count = count.max(log.lines().filter(is_leave).count());
+                }
+            }
+            Event::FullSync(_) => {
+                for server in &group.servers {
+                    let info = query::info(server, "stats").await?;
+                    let syncs = info.get("sync_full").context("INFO has no sync_full")?;
+                    count += syncs.parse::<usize>()?;
+                }
+            }
+        }
+        Ok(count)
+    }
+
+    /// Checks the forbidden events, and the time with a member.
+    pub(super) async fn check_members(&mut self) -> anyhow::Result<()> {
+        for &(event, before) in &self.forbidden {
+            let count = self.count(event).await?.saturating_sub(before);
+            self.facts.broken.extend((count > 0).then(|| match event {
+                Event::Leave(it) => format!("P4: a healthy member left group {it} ({count})"),
+                Event::FullSync(it) => format!("P4: group {it} needed a full sync ({count})"),
+            }));
+        }
+        let Some(Meter { began, stop, task }) = self.meter.take() else {
+            return Ok(());
+        };
+        drop(stop);
+        let total = began.elapsed();
+        for (group, alone) in task.await? {
+            let percent = 100.0 * (1.0 - alone.div_duration_f64(total));
+            let text = format!(
+                "group {group} had a member for {percent:.2} % of {total:.0?}, and none for {:.1}s",
+                alone.as_secs_f64()
+            );
+            if percent < PERCENT_MIN {
+                self.facts.broken.push(format!("P4: {text}"));
+            }
+            self.facts.note(text);
+        }
+        Ok(())
+    }
+}
