@@ -10,7 +10,9 @@ use codis_bed::load::{Lane, Options, Workload, counters};
 use codis_bed::process::{Probe, Process, Spec, free_port, neighbour};
 use codis_bed::product::{Bed, Redis, until};
 use codis_bed::{http, redis as bed_redis};
+use codis_cluster::query;
 use codis_core::api::Stats;
+use codis_core::topology::Topology;
 
 const COUNTERS: u64 = 64;
 
@@ -32,20 +34,26 @@ struct Upgrade {
     daemons: BTreeMap<String, (Option<Process>, String, Spec)>,
     servers: Vec<Redis>,
     loads: Vec<Workload>,
+    /// Whether `proxy_write_ack` is `"sync"`, or else 1.
+    is_sync: bool,
     bed: Bed,
 }
 
 impl Upgrade {
-    async fn start(programs: &Path) -> Self {
+    async fn start(programs: &Path, is_sync: bool) -> Self {
         let mut product = Self {
             daemons: BTreeMap::new(),
             servers: Vec::new(),
             loads: Vec::new(),
+            is_sync,
             bed: Bed::new(),
         };
         let port = free_port();
         let spec = product.bed.dashboard_spec("127.0.0.1", port);
-        let spec = spec.set_number("proxy_write_ack", 1);
+        let spec = match is_sync {
+            true => spec.set("proxy_write_ack", "sync"),
+            false => spec.set_number("proxy_write_ack", 1),
+        };
         product.add("dashboard-1", port, spec, programs).await;
         for (group, first) in [(1, 0), (2, 512)] {
             product
@@ -149,11 +157,42 @@ impl Upgrade {
                 .await;
             }
         }
+        if self.is_sync {
+            self.await_members(4).await;
+        }
         for load in &self.loads {
             let goal = load.counts()[0] + 2 * COUNTERS;
             let writes = async || load.counts()[0] >= goal;
             until("each proxy accepts writes", writes).await;
         }
+    }
+
+    /// Waits until each sentinel has this many members in the in-sync sets of both groups together.
+    async fn await_members(&self, count: usize) {
+        let size = |it: &Topology| it.in_sync.as_ref().map_or(0, Vec::len);
+        for name in ["sentinel-1", "sentinel-2", "sentinel-3"] {
+            let addr = self.daemons[name].1.parse().unwrap();
+            until(&format!("{name} has {count} members"), async || {
+                let records = query::topology(&addr).await.unwrap_or_default();
+                records.iter().map(size).sum::<usize>() == count
+            })
+            .await;
+        }
+    }
+
+    /// A member crashes, leaves its set, and joins it again.
+    async fn rejoin(&mut self, group: usize) {
+        let (before, member) = (self.errors(), self.server(group, 1).await);
+        let at = self
+            .servers
+            .iter()
+            .position(|it| it.addr == member)
+            .unwrap();
+        self.servers[at].process.kill();
+        self.await_members(3).await;
+        self.bed.redis_again(&mut self.servers[at]).await;
+        self.settle().await;
+        assert_eq!(self.errors(), before, "errors during a rejoin");
     }
 
     fn errors(&self) -> u64 {
@@ -187,9 +226,19 @@ impl Upgrade {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-long PARTS=upgrade"]
 async fn a_rolling_upgrade_loses_no_write() {
+    upgrade(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long PARTS=upgrade"]
+async fn in_sync_sets_work_throughout_a_rolling_upgrade() {
+    upgrade(true).await;
+}
+
+async fn upgrade(is_sync: bool) {
     let old = PathBuf::from(std::env::var_os("CODIS_RELEASED_BIN").expect("CODIS_RELEASED_BIN"));
     let new = neighbour("codis-proxy").with_file_name("");
-    let mut product = Upgrade::start(&old).await;
+    let mut product = Upgrade::start(&old, is_sync).await;
     product.settle().await;
     for name in ["proxy-1", "proxy-2"] {
         product.loads.push(load(&product.daemons[name].1));
@@ -212,6 +261,11 @@ async fn a_rolling_upgrade_loses_no_write() {
             name.starts_with("proxy") || product.errors() == before,
             "errors: {name}"
         );
+        // With the old sentinels in the majority, in the minority, and with only old proxies left.
+        if is_sync && ["sentinel-1", "sentinel-2", "dashboard-1"].contains(&name) {
+            product.fail_over(2).await;
+            product.rejoin(1).await;
+        }
         match name {
             "sentinel-1" => product.fail_over(1).await,
             "sentinel-2" => product.move_slots(2).await,
