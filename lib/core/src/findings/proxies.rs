@@ -8,7 +8,7 @@ use super::symptom::{group_name, quoted};
 use super::{Code, Symptom};
 use crate::api::Severity::{Critical, Warning};
 use crate::api::{Problem, ProxyStats};
-use crate::model::Proxy;
+use crate::model::{Group, Proxy};
 
 pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     let (stats, all) = (seen.stats, &seen.stats.proxy.models);
@@ -146,7 +146,15 @@ fn fails(seen: &Observed<'_>, quorum: &Quorum<'_>, proxy: &Proxy, problem: Probl
 fn behind(seen: &Observed<'_>, proxy: &Proxy, figures: &ProxyStats) -> Option<Symptom> {
     let addr = &proxy.admin_addr;
     let error = &seen.stats.proxy.stats.get(&proxy.token)?.slots_error;
-    (!error.is_empty() || figures.sentinels.switched).then(|| {
+    // `switched` stays set until the next fill, and a proxy with the right masters needs none.
+    let differs = |group: &Group| {
+        let held = figures.sentinels.masters.get(&group.id.to_string());
+        let both = held.zip(group.servers.first());
+        seen.slots_of(group.id) > 0 && both.is_some_and(|(held, master)| *held != master.addr)
+    };
+    let has_other_master =
+        figures.sentinels.switched && seen.stats.group.models.iter().any(differs);
+    (!error.is_empty() || has_other_master).then(|| {
         let symptom = Symptom::new(Warning, Code::ProxyBehind, addr)
             .summary(format!(
                 "Proxy {addr} has different routes than the dashboard."

@@ -188,6 +188,18 @@ impl Product {
 }
 
 #[test]
+fn a_proxy_is_behind_only_while_it_has_another_master() {
+    let mut product = Product::healthy();
+    product.proxy().sentinels.switched = true;
+    for (master, codes) in [(REPLICA, "warning proxy-behind"), (MASTER, "")] {
+        product.proxy().sentinels.masters = [("1".to_owned(), master.to_owned())].into();
+        product.codes();
+        product.poll_after(10);
+        assert_eq!(product.codes(), codes);
+    }
+}
+
+#[test]
 fn each_state_of_a_master_has_its_finding_and_its_problem() {
     let single = ("warning single-copy", "single-copy");
     for (info, expected) in [
