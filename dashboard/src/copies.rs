@@ -75,8 +75,9 @@ impl Copies {
         let group = cluster.find_server(server).map_or(0, |(it, _)| it.id);
         Err(format!(
             "{STOPPED}: server-[{server}] has {found} keys of slot-[{slot}] that no client can \
-             reach: delete them, and the migration starts; or, to serve them instead of the \
-             owner's keys, run `codis-admin slots cancel {slot}` and then \
+             reach: delete them, and the migration starts. Only if they are the slot's data, as \
+             after an assignment without a migration, serve them instead of the owner's keys: \
+             run `codis-admin slots cancel {slot}` and then \
              `codis-admin slots assign {slot} --to {group} --confirm`"
         ))
     }

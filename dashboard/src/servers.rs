@@ -35,6 +35,28 @@ pub async fn knock(addr: &str) -> ServerState {
     }
 }
 
+/// Closes the connections of the proxies with these tokens.
+///
+/// # Errors
+/// The server does not answer or refuses, or the term has ended.
+pub async fn disconnect(context: &Context, addr: &str, tokens: &[String]) -> Result<(), Error> {
+    let mut peer = context.connect(addr, ORDER_MAX).await?;
+    let list: String = peer.call(redis::cmd("CLIENT").arg("LIST")).await?;
+    for line in list.lines() {
+        let value = |prefix: &str| line.split(' ').find_map(|word| word.strip_prefix(prefix));
+        let name = value("name=codis-proxy").and_then(|rest| rest.split_once(':'));
+        if let Some(((_, token), id)) = name.zip(value("id="))
+            && tokens.iter().any(|it| it == token)
+        {
+            orders::may_order(context)?;
+            peer.call::<u64>(redis::cmd("CLIENT").arg("KILL").arg("ID").arg(id))
+                .await?;
+            tracing::info!(server = addr, proxy = token, id, "connection closed");
+        }
+    }
+    Ok(())
+}
+
 /// Returns the replica priority in a server's `INFO`.
 pub fn priority(info: &Fields) -> Option<u32> {
     info.get("slave_priority")?.parse().ok()

@@ -267,7 +267,10 @@ impl Store {
             Change::PutSlotActions(_) => paths::ha_slot_action(product),
             Change::PutPins(_) => paths::ha_pins(product),
             Change::PutArrivals(_) => paths::ha_arrivals(product),
-            Change::Lock { .. } | Change::Hold { .. } | Change::HoldAll(_) => return None,
+            Change::Lock { .. }
+            | Change::Hold { .. }
+            | Change::HoldAll(_)
+            | Change::HoldDatabases(_) => return None,
         })
     }
 
@@ -331,7 +334,8 @@ pub fn value(change: &Change) -> Option<Vec<u8>> {
         | Change::DeleteProxy(_)
         | Change::Lock { .. }
         | Change::Hold { .. }
-        | Change::HoldAll(_) => None,
+        | Change::HoldAll(_)
+        | Change::HoldDatabases(_) => None,
     }
 }
 

@@ -132,6 +132,7 @@ impl Control {
     ) -> Arc<Self> {
         let settings = &shared.settings;
         let xauth = xauth::proxy(&settings.product_name, &settings.product_auth, &model.token);
+        shared.token.get_or_init(|| model.token.clone());
         let routes = RouteState::new(settings.reads_replicas());
         let control = Arc::new(Self {
             metrics: Metrics::new(shared.clone()),

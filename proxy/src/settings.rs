@@ -197,7 +197,7 @@ codis_runtime::settings! {
         /// The capacity of the slow log.
         slowlog_max_len: usize = 128 => integer(0..=65_536),
         /// How long a request may wait for a locked slot, or for its key to migrate.
-        slot_wait_timeout: TimeSpan = seconds(10) => span(ZERO..=seconds(600)),
+        slot_wait_timeout: TimeSpan = seconds(20) => span(ZERO..=seconds(600)),
         /// The total memory limit of requests that wait for locked and migrating slots.
         slot_wait_max_bytes: ByteSize = ByteSize::from_mib(64) => bytes(NO_BYTES..),
         /// The file that stores the routes and their epochs, so that the proxy can start while no

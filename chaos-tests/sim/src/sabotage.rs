@@ -87,6 +87,8 @@ pub enum Sabotage {
     AnyRevision,
     /// The rule that ends a copy sees the replicas that the master lists, not the recorded ones.
     ListedReplicas,
+    /// A sweep trusts any master of the new owner whose replicas are in sync.
+    UnprovenSweep,
     /// The start decision sees data on every disk.
     NeverEmpty,
     /// A proxy that has restarted sees that the product uses leases only when a majority of the
@@ -141,9 +143,10 @@ pub enum Sabotage {
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 26] = [
+    pub const FIXES: [(&str, Self); 27] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
+        ("sweep-proof", Self::UnprovenSweep),
         ("empty-start", Self::NeverEmpty),
         ("lease-mode", Self::UnannouncedLeases),
         ("master-return", Self::NoPatience),

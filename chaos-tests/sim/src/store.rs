@@ -275,7 +275,10 @@ impl Store {
                 self.records.remove(&Key::Proxy(token.clone()));
                 return;
             }
-            Change::Hold { .. } | Change::HoldAll(_) | Change::Lock { .. } => return,
+            Change::Hold { .. }
+            | Change::HoldAll(_)
+            | Change::HoldDatabases(_)
+            | Change::Lock { .. } => return,
         };
         self.records.insert(key, change);
     }
@@ -300,6 +303,7 @@ pub fn take(records: &mut Records, change: Change) {
         | Change::DeleteProxy(_)
         | Change::Hold { .. }
         | Change::HoldAll(_)
+        | Change::HoldDatabases(_)
         | Change::Lock { .. } => {}
     }
 }

@@ -281,6 +281,8 @@ pub enum Body {
     },
     /// To the sentinel at an address.
     Fence(String, Fence),
+    /// To a server, for its position in the replication stream.
+    Position(Server),
     /// To a server.
     Server { to: Server, call: ServerCall },
 }
@@ -296,6 +298,8 @@ pub enum Answer {
     Server(ServerAnswer),
     /// Of a sentinel.
     Fence(FenceVerdict),
+    /// The fields of `INFO` with the position of a server.
+    Position(codis_topom::watchlist::Fields),
     /// The connection was refused.
     Refused,
     /// The connection broke or the call timed out, so it may or may not have been executed.

@@ -163,6 +163,7 @@ fn one(cluster: &Cluster, change: &Change) -> Changed {
         }
         Change::PutPins(pins) => replaced("ha group-pins", cluster.pins(), pins),
         Change::PutArrivals(arrivals) => replaced("ha arrivals", cluster.arrivals(), arrivals),
+        Change::HoldDatabases(held) => replaced("databases held", &Vec::<u16>::new(), held),
         Change::HoldAll(held) => replaced("slots held", &cluster.is_all_held(), held),
         Change::Hold { slot, held } => {
             let before = json!({ "held": cluster.is_held(*slot) });

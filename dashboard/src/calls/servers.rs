@@ -5,7 +5,7 @@ use codis_topom::dashboard::{Reading, ServerCall, ServerReport};
 
 use crate::context::Context;
 use crate::orders;
-use crate::servers::{ANSWER_MAX, configure, info};
+use crate::servers::{ANSWER_MAX, configure, disconnect, info};
 use crate::state::Audit;
 
 pub async fn call(
@@ -16,7 +16,9 @@ pub async fn call(
 ) -> Result<Reading, Error> {
     let identifies = call == ServerCall::Identify;
     let info = match call {
-        ServerCall::Info | ServerCall::Identify => info(context, addr).await?,
+        ServerCall::Info | ServerCall::Identify | ServerCall::Position => {
+            info(context, addr).await?
+        }
         ServerCall::LastInfo => {
             let failed = || Error::Refused(format!("{addr}: the last poll failed"));
             context.polls.server(addr).ok_or_else(failed)?
@@ -24,6 +26,10 @@ pub async fn call(
         ServerCall::Get(name) => return setting(context, addr, name).await.map(Reading::Setting),
         ServerCall::Set(name, value) => {
             configure(context, audit, addr, (name, value)).await?;
+            return Ok(Reading::Done);
+        }
+        ServerCall::Disconnect(tokens) => {
+            disconnect(context, addr, &tokens).await?;
             return Ok(Reading::Done);
         }
         ServerCall::Demote(master, limit) => {

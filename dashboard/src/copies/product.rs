@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_core::copy::Unconfirmed;
+use codis_core::copy::{Lag, Unconfirmed};
 use codis_core::model::ActionState;
 use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
@@ -212,6 +212,11 @@ impl Product for Leader {
             }
             Unconfirmed::History => format!(
                 "{master} of group-[{group}] restarted or was replaced, and may lack the copy"
+            ),
+            Unconfirmed::Replica(addr, lag @ Lag::Skips(_)) => format!(
+                "waiting for the replicas of {master}: {addr} {lag}; restart it with the version, \
+                 modules and settings of its master and without its data files, or continue \
+                 without it with `codis-admin group remove-server {group} {addr}`"
             ),
             Unconfirmed::Replica(addr, lag) => format!(
                 "waiting for the replicas of {master}: {addr} {lag}; start it or repair its link, \

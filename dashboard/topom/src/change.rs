@@ -41,6 +41,8 @@ pub enum Change {
     PutArrivals(Arrivals),
     /// Holds or releases all slots at the proxies for a change of pins. Not stored.
     HoldAll(bool),
+    /// Like `HoldAll(true)`, but only the requests for these databases need to wait.
+    HoldDatabases(Vec<u16>),
     /// Holds or releases a slot at the proxies between two states of its migration. Not stored; the
     /// next write of the slot releases it.
     Hold {
@@ -62,7 +64,7 @@ impl Change {
     pub const fn is_stored(&self) -> bool {
         !matches!(
             self,
-            Self::Hold { .. } | Self::HoldAll(_) | Self::Lock { .. }
+            Self::Hold { .. } | Self::HoldAll(_) | Self::HoldDatabases(_) | Self::Lock { .. }
         )
     }
 
@@ -87,7 +89,7 @@ impl Change {
             Self::PutSlotActions(_) => "store: update ha slot-action failed".to_owned(),
             Self::PutPins(_) => "store: update ha group-pins failed".to_owned(),
             Self::PutArrivals(_) => "store: update ha arrivals failed".to_owned(),
-            Self::HoldAll(_) => "store: hold slots failed".to_owned(),
+            Self::HoldAll(_) | Self::HoldDatabases(_) => "store: hold slots failed".to_owned(),
             Self::Hold { slot, .. } => format!("store: hold slot-[{slot}] failed"),
             Self::Lock { group, .. } => format!("store: lock group-[{group}] failed"),
         }

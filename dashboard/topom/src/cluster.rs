@@ -55,6 +55,7 @@ pub struct Cluster {
     locked: BTreeSet<u32>,
     held: BTreeSet<u16>,
     is_all_held: bool,
+    held_databases: Vec<u16>,
 }
 
 impl Default for Cluster {
@@ -105,6 +106,7 @@ impl Cluster {
             pins: records.pins,
             arrivals,
             is_all_held: false,
+            held_databases: Vec::new(),
         }
     }
 
@@ -123,7 +125,10 @@ impl Cluster {
             Change::PutSlotActions(actions) => self.slot_actions = actions.clone(),
             Change::PutPins(pins) => self.pins = pins.clone(),
             Change::PutArrivals(arrivals) => self.arrivals = arrivals.clone(),
-            Change::HoldAll(held) => self.is_all_held = *held,
+            Change::HoldAll(held) => (self.is_all_held, self.held_databases) = (*held, Vec::new()),
+            Change::HoldDatabases(all) => {
+                (self.is_all_held, self.held_databases) = (true, all.clone())
+            }
             Change::Hold { slot, held: true } => {
                 self.held.insert(*slot);
             }
@@ -189,6 +194,7 @@ impl Cluster {
         let unmoved = |slot: &&u16| old.slot(**slot).ok() == self.slot(**slot).ok();
         self.held = old.held.iter().filter(unmoved).copied().collect();
         self.is_all_held = old.is_all_held;
+        self.held_databases.clone_from(&old.held_databases);
         for (group, held) in &old.topologies {
             if held.epoch > self.epoch(*group) {
                 self.topologies.insert(*group, held.clone());
@@ -216,6 +222,16 @@ impl Cluster {
     /// Returns true if the slot is held: its requests must wait, whatever its record says.
     pub fn is_held(&self, slot: u16) -> bool {
         self.held.contains(&slot)
+    }
+
+    /// Returns the slots that are held for their migration.
+    pub(crate) fn held_slots(&self) -> impl Iterator<Item = u16> {
+        self.held.iter().copied()
+    }
+
+    /// Returns the databases that the hold of all slots is limited to; empty without a limit.
+    pub(crate) fn held_databases(&self) -> &[u16] {
+        &self.held_databases
     }
 
     /// Returns true while all slots are held for a change of pins.

@@ -93,7 +93,10 @@ pub fn all(cluster: &Cluster, forward_method: u8, viewer: Option<&Viewer>) -> Ve
 pub fn one(cluster: &Cluster, slot: &SlotMapping, method: u8, viewer: Option<&Viewer>) -> Slot {
     let mut form = routed(cluster, slot, viewer);
     let group = form.backend_addr_group_id;
-    form.locked |= cluster.is_all_held();
+    if cluster.is_all_held() && !form.locked {
+        form.locked = true;
+        form.locked_databases = cluster.held_databases().to_vec();
+    }
     form.forward_method = match cluster.has_pins() {
         true => Slot::FORWARD_PINNED,
         false => method,

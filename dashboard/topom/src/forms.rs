@@ -61,8 +61,9 @@ impl Forms {
             Some(entry) => {
                 let old = &entry.cluster;
                 let groups = changed_groups(old, cluster);
-                let concerns_all =
-                    old.pins() != cluster.pins() || old.is_all_held() != cluster.is_all_held();
+                let concerns_all = old.pins() != cluster.pins()
+                    || old.is_all_held() != cluster.is_all_held()
+                    || old.held_databases() != cluster.held_databases();
                 let has_arrivals = old.arrivals() != cluster.arrivals();
                 let concerns = |slot: &SlotMapping| {
                     concerns_all

@@ -286,7 +286,7 @@ impl Leader {
     }
 
     /// Ends the term. A dashboard that is not online yet only releases the lock.
-    fn step_down(&mut self, why: &str) {
+    pub(crate) fn step_down(&mut self, why: &str) {
         match self.state {
             State::Leading { .. } => {
                 // A `Lead` effect that the shell has not polled yet is obsolete.

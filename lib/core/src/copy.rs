@@ -9,6 +9,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::applies::{Abilities, Defect};
+
+/// A mark keeps this many of its newest successors.
+const SUCCESSORS_MAX: usize = 32;
+
 /// A position in the replication stream of a master.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -19,6 +24,43 @@ pub struct Mark {
     pub stream: String,
     /// The replication offset.
     pub offset: u64,
+    /// The replication ids and run ids of later masters that were seen to continue this position.
+    /// A server remembers only two replication ids.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub successors: Vec<String>,
+}
+
+impl Mark {
+    /// Records the replication id of a master that continues this position. Returns true if the id
+    /// is new.
+    pub fn follow(&mut self, master: &Report) -> bool {
+        let is_new =
+            master.is_master && !self.is_in(&master.at.stream) && self.is_continued_by(master);
+        if is_new {
+            self.successors
+                .extend([master.at.stream.clone(), master.at.run_id.clone()]);
+            self.successors
+                .drain(..self.successors.len().saturating_sub(SUCCESSORS_MAX));
+        }
+        is_new
+    }
+
+    fn is_in(&self, stream: &String) -> bool {
+        self.stream == *stream || self.successors.contains(stream)
+    }
+
+    /// The offset matters for a successor too: a replica takes a new id before it has caught up.
+    fn is_continued_by(&self, master: &Report) -> bool {
+        match &master.previous {
+            _ if self.is_in(&master.at.stream) => master.at.offset >= self.offset,
+            Some((stream, end)) => {
+                let is_complete = master.abilities.skipped == 0 && !master.lacks_backlog;
+                is_complete && self.is_in(stream) && *end >= self.offset
+            }
+            // A master changes its replication id when it creates or frees its backlog.
+            None => master.at.run_id == self.run_id || self.successors.contains(&master.at.run_id),
+        }
+    }
 }
 
 /// What a server reports in `INFO`.
@@ -32,6 +74,38 @@ pub struct Report {
     pub is_master: bool,
     /// The server is a connected replica that has finished its sync.
     pub is_linked: bool,
+    /// A replica that a failed full sync has emptied keeps its offset, but not its backlog.
+    pub lacks_backlog: bool,
+    /// The commands that it can apply.
+    pub abilities: Abilities,
+}
+
+impl Report {
+    /// Reads the default sections of `INFO`. `field` returns the value of a field.
+    pub fn read<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
+        let number = |name| field(name)?.parse::<u64>().ok();
+        let (run_id, is_master) = (field("run_id")?, field("role")? == "master");
+        let offset = if is_master {
+            number("master_repl_offset")?
+        } else {
+            number("slave_repl_offset").unwrap_or(0)
+        };
+        // This is the first offset that the previous stream lacks, or -1 without such a stream.
+        let end = number("second_repl_offset").map(|next| next.saturating_sub(1));
+        Some(Self {
+            at: Mark {
+                run_id: run_id.to_owned(),
+                stream: field("master_replid").unwrap_or(run_id).to_owned(),
+                offset,
+                successors: Vec::new(),
+            },
+            previous: field("master_replid2").map(str::to_owned).zip(end),
+            is_master,
+            is_linked: field("master_link_status") == Some("up"),
+            lacks_backlog: field("repl_backlog_active") == Some("0"),
+            abilities: Abilities::read(&field),
+        })
+    }
 }
 
 /// Why a group is not known to have a copy.
@@ -54,6 +128,8 @@ pub enum Lag {
     Detached,
     /// It has not reached the mark.
     Behind,
+    /// Its offset does not prove that it has applied the writes.
+    Skips(Defect),
 }
 
 impl fmt::Display for Lag {
@@ -62,6 +138,7 @@ impl fmt::Display for Lag {
             Self::Silent => "does not answer",
             Self::Detached => "is not in sync with its master",
             Self::Behind => "is behind its master",
+            Self::Skips(defect) => return write!(f, "cannot confirm a copy: {defect}"),
         })
     }
 }
@@ -79,21 +156,18 @@ pub fn confirm(
     let master = master
         .filter(|it| it.is_master)
         .ok_or(Unconfirmed::Master)?;
-    let descends = match &master.previous {
-        _ if master.at.stream == mark.stream => master.at.offset >= mark.offset,
-        Some((stream, end)) => *stream == mark.stream && *end >= mark.offset,
-        // A master changes its replication id when it creates or frees its backlog.
-        None => master.at.run_id == mark.run_id,
-    };
-    if !descends {
+    if !mark.is_continued_by(master) {
         return Err(Unconfirmed::History);
     }
     for (addr, report) in replicas {
         let lag = match report {
             None => Lag::Silent,
             Some(it) if !it.is_linked || it.at.stream != master.at.stream => Lag::Detached,
-            Some(it) if it.at.offset < mark.offset => Lag::Behind,
-            Some(_) => continue,
+            Some(it) => match it.abilities.defect(master.abilities) {
+                Some(defect) => Lag::Skips(defect),
+                None if it.at.offset < mark.offset => Lag::Behind,
+                None => continue,
+            },
         };
         return Err(Unconfirmed::Replica(addr.clone(), lag));
     }
@@ -111,6 +185,7 @@ mod tests {
                 run_id,
                 stream,
                 offset,
+                successors: Vec::new(),
             },
             is_master: true,
             ..Report::default()
@@ -136,6 +211,60 @@ mod tests {
             assert_eq!(confirm(&mark, Some(&report), &[]), expected, "{report:?}");
         }
         assert_eq!(confirm(&mark, None, &[]), Err(Unconfirmed::Master));
+    }
+
+    #[test]
+    fn a_mark_follows_only_promotions_that_kept_the_copy() {
+        let promoted = |stream, from: &str, end| Report {
+            previous: Some((from.to_owned(), end)),
+            ..master("b", stream, 500)
+        };
+        let mut mark = master("a", "s", 100).at;
+        assert!(!mark.follow(&promoted("stale", "s", 99)));
+        assert!(!mark.follow(&promoted("u", "t", 300)), "a link is missing");
+        let [mut emptied, mut skipping] = [(); 2].map(|()| promoted("t", "s", 100));
+        (emptied.lacks_backlog, skipping.abilities.skipped) = (true, 1);
+        assert!(!mark.follow(&emptied) && !mark.follow(&skipping));
+        assert!(mark.follow(&promoted("t", "s", 100)));
+        assert!(!mark.follow(&promoted("t", "s", 100)));
+        for (from, end, has_copy) in [
+            ("t", 100, true),
+            ("s", 100, true),
+            ("t", 99, false),
+            ("stale", 300, false),
+        ] {
+            let verdict = confirm(&mark, Some(&promoted("u", from, end)), &[]);
+            assert_eq!(verdict.is_ok(), has_copy, "{from} up to {end}");
+        }
+        let freed_backlog = master("b", "v", 500);
+        assert_eq!(confirm(&mark, Some(&freed_backlog), &[]), Ok(()));
+        let mut actions = crate::records::SlotActions::default();
+        actions.note_flip(1, &mark);
+        actions.note_flip(2, &master("a", "s", 101).at);
+        let verdict = confirm(&actions.flips[0].mark, Some(&promoted("t", "s", 100)), &[]);
+        assert_eq!(verdict, Err(Unconfirmed::History), "t lacks the later copy");
+    }
+
+    #[test]
+    fn a_replica_that_may_skip_writes_confirms_nothing() {
+        let read = |own: &str| {
+            let info = format!("{own} run_id:a master_repl_offset:0 master_link_status:up");
+            let fields = || info.split(' ').filter_map(|it| it.split_once(':'));
+            Report::read(|name| fields().find(|it| it.0 == name).map(|it| it.1))
+        };
+        let own = read("role:master redis_version:7.2.4").unwrap();
+        for (info, skips) in [
+            ("redis_version:8.0.0", false),
+            ("redis_version:7.0.15", true),
+            ("redis_version:7.2.4 unexpected_error_replies:1", true),
+        ] {
+            let replica = ("r:1".to_owned(), read(&format!("role:slave {info}")));
+            match confirm(&own.at, Some(&own), &[replica]) {
+                Err(Unconfirmed::Replica(_, Lag::Skips(_))) if skips => {}
+                Ok(()) if !skips => {}
+                other => panic!("{info}: {other:?}"),
+            }
+        }
     }
 
     #[test]

@@ -93,7 +93,11 @@ impl SlotActions {
         let mut flips = self.flips.iter_mut();
         match flips.find(|it| it.mark.stream == mark.stream) {
             Some(flip) => {
-                flip.mark.offset = flip.mark.offset.max(mark.offset);
+                if mark.offset > flip.mark.offset {
+                    flip.mark.offset = mark.offset;
+                    // They may have branched off before this offset.
+                    flip.mark.successors.clear();
+                }
                 flip.slots.insert(slot);
             }
             None => self.flips.push(Flip {

@@ -92,7 +92,7 @@ impl Route {
 
     /// Returns where a proxy sends the requests of this slot.
     pub fn of(slot: &Slot) -> Self {
-        if slot.locked || slot.backend_addr.is_empty() {
+        if slot.is_fully_locked() || slot.backend_addr.is_empty() {
             return Self::CLOSED;
         }
         Self {
@@ -163,6 +163,9 @@ pub struct TableState {
     layout: Layout,
     revisions: Revisions,
     lacks_pins: bool,
+    /// The revision at which each slot was last locked for only some databases. That layout closes
+    /// the slot for those; any later one that closes it may do so for a migration.
+    partly_locked: BTreeMap<u16, Revision>,
 }
 
 impl TableState {
@@ -193,14 +196,29 @@ impl TableState {
     pub fn admits(&self, revision: Revision, old: &Slot, new: &Slot) -> bool {
         !self.layout.leases
             || revision >= self.layout.revision
-            || Route::of(old) == Route::of(new)
+            || (Route::of(old) == Route::of(new) && old.locked_databases == new.locked_databases)
             || self.layout.allows(new)
+    }
+
+    /// Records that the slots of a fill of `revision` were applied.
+    pub fn filled(&mut self, revision: Revision, slots: &[Slot]) {
+        for slot in slots {
+            if slot.locked && !slot.is_fully_locked() {
+                self.partly_locked.insert(slot.id, revision);
+            } else {
+                self.partly_locked.remove(&slot.id);
+            }
+        }
     }
 
     /// Compares all slots with the newest layout. No request on an earlier route may be in flight.
     pub fn settle(&mut self, slots: &[Slot]) {
         self.lacks_pins = self.layout.revision > Revision::ZERO && !self.layout.has_pins_of(slots);
-        let is_outdated = |slot: &&Slot| self.lacks_pins || !self.layout.allows(slot);
+        let is_current = |slot: &Slot| {
+            self.layout.allows(slot)
+                || self.partly_locked.get(&slot.id) == Some(&self.layout.revision)
+        };
+        let is_outdated = |slot: &&Slot| self.lacks_pins || !is_current(slot);
         let outdated = slots.iter().filter(is_outdated);
         let groups = outdated.flat_map(|slot| Route::of(slot).groups());
         self.revisions = Revisions {

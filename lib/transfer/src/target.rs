@@ -57,7 +57,6 @@ pub struct Target {
     /// The features of the server.
     pub features: Features,
     link: Link,
-    run_id: String,
     failure: Option<Failure>,
     /// The number of its databases.
     databases: u32,
@@ -90,10 +89,8 @@ impl Target {
         name.take(&mut link).await?;
         let info = link.info("default").await?;
         let evicted = Some(evicted(addr, &info)?).filter(|_| !may_evict);
-        let run_id = field(&info, "run_id").ok_or_else(|| broken(addr, &"INFO has no run_id"))?;
         Ok(Self {
             features: Features::of(&info),
-            run_id: run_id.to_owned(),
             databases: count_databases(&mut link).await?,
             canaries: Canaries::new(&mut link).await?,
             recalled: None,
@@ -316,7 +313,7 @@ impl Target {
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }
-        let confirmed = match witness::report(&mut self.link, &self.run_id).await {
+        let confirmed = match witness::report(&mut self.link).await {
             Ok(report) => witness.complete((self.addr(), report), records).await,
             Err(error) => Err(Failure::Lost(error.to_string())),
         };

@@ -34,11 +34,11 @@ pub trait Records: Debug + Send + Sync {
     fn stopped(&self, _target: &str, _obstacle: &Obstacle) {}
 }
 
-/// Connections to the servers that are asked, each with its run id. Cancel-safe.
+/// Connections to the servers that are asked. Cancel-safe.
 #[derive(Debug)]
 pub struct Witness {
     login: Login,
-    links: BTreeMap<String, (Link, String)>,
+    links: BTreeMap<String, Link>,
 }
 
 impl Witness {
@@ -105,8 +105,8 @@ impl Witness {
     }
 
     async fn ask_replica(&mut self, addr: &str, master: (&str, &Report)) -> Option<Report> {
-        let (info, run_id) = self.info(addr).await?;
-        let mut report = parse(&info, &run_id)?;
+        let info = self.info(addr).await?;
+        let mut report = parse(&info)?;
         // Before Redis 4 a replica shows only the address of its master.
         if report.is_linked && field(&info, "master_replid").is_none() {
             let port = field(&info, "master_port")?.parse().ok()?;
@@ -121,53 +121,33 @@ impl Witness {
     }
 
     async fn ask(&mut self, addr: &str) -> Option<Report> {
-        let (info, run_id) = self.info(addr).await?;
-        parse(&info, &run_id)
+        parse(&self.info(addr).await?)
     }
 
-    /// Returns `INFO replication` and the run id of a server.
-    async fn info(&mut self, addr: &str) -> Option<(String, String)> {
+    async fn info(&mut self, addr: &str) -> Option<String> {
         let asked = async {
             // The server may have closed an idle connection.
-            if let Some((mut link, run_id)) = self.links.remove(addr)
-                && let Ok(info) = link.info("replication").await
+            if let Some(mut link) = self.links.remove(addr)
+                && let Ok(info) = link.info("default").await
             {
-                return Some((link, run_id, info));
+                return Some((link, info));
             }
             let mut link = Link::open(addr, &self.login).await.ok()?;
             let info = link.info("default").await.ok()?;
-            Some((link, field(&info, "run_id")?.to_owned(), info))
+            Some((link, info))
         };
-        let (link, run_id, info) = tokio::time::timeout(REPLICAS_MAX, asked).await.ok()??;
-        self.links.insert(addr.to_owned(), (link, run_id.clone()));
-        Some((info, run_id))
+        let (link, info) = tokio::time::timeout(REPLICAS_MAX, asked).await.ok()??;
+        self.links.insert(addr.to_owned(), link);
+        Some(info)
     }
 }
 
-/// Reads the position of the server with this run id.
-pub async fn report(link: &mut Link, run_id: &str) -> Result<Report, Error> {
-    let info = link.info("replication").await?;
-    parse(&info, run_id).ok_or_else(|| broken(link.addr(), &"no replication offset"))
+/// Reads the position of a server.
+pub async fn report(link: &mut Link) -> Result<Report, Error> {
+    let info = link.info("default").await?;
+    parse(&info).ok_or_else(|| broken(link.addr(), &"no replication offset"))
 }
 
-fn parse(info: &str, run_id: &str) -> Option<Report> {
-    let number = |name| field(info, name)?.parse::<u64>().ok();
-    let is_master = field(info, "role")? == "master";
-    let offset = if is_master {
-        number("master_repl_offset")?
-    } else {
-        number("slave_repl_offset").unwrap_or(0)
-    };
-    // This is the first offset that the previous stream lacks, or -1 without such a stream.
-    let end = number("second_repl_offset").map(|next| next.saturating_sub(1));
-    Some(Report {
-        at: Mark {
-            run_id: run_id.to_owned(),
-            stream: field(info, "master_replid").unwrap_or(run_id).to_owned(),
-            offset,
-        },
-        previous: field(info, "master_replid2").map(str::to_owned).zip(end),
-        is_master,
-        is_linked: field(info, "master_link_status") == Some("up"),
-    })
+fn parse(info: &str) -> Option<Report> {
+    Report::read(|name| field(info, name))
 }

@@ -94,7 +94,7 @@ impl Control {
                 self.publish(&mut routes);
                 return outcome;
             }
-            routes.fill(slots);
+            routes.fill_at(slots, layout);
             routes.release(&moving);
             self.publish(&mut routes)
         };

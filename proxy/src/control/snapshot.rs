@@ -82,6 +82,8 @@ impl Control {
         // A product without leases stores no layout that would hold these slots.
         for slot in &mut slots {
             slot.locked |= routes.fence().lacks_pins();
+            // The revision of such a lock is not stored, so the next process holds all databases.
+            slot.locked_databases.clear();
         }
         Snapshot {
             product: self.settings().product_name.clone(),

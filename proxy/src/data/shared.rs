@@ -58,6 +58,8 @@ pub struct Shared {
     pub stopping: AtomicBool,
     /// Whether another process listens on the same sockets.
     pub handed_over: AtomicBool,
+    /// The proxy's token. A dashboard finds the proxy's connections at a server by it.
+    pub(crate) token: OnceLock<String>,
     /// Runs the handshakes of clients; none without `proxy_tls_addr`.
     pub tls_port: Option<Arc<TlsPort>>,
     /// Open sessions.
@@ -173,6 +175,7 @@ impl Shared {
             accepting: watch::Sender::new(true),
             stopping: AtomicBool::new(false),
             handed_over: AtomicBool::new(false),
+            token: OnceLock::new(),
             tls_port: None,
             alive: AtomicUsize::new(0),
             blocked: AtomicUsize::new(0),

@@ -132,7 +132,9 @@ impl RouteState {
             let next = self.decide(new);
             let moves = master_of(&next).moves_by_plan(&master_of(old))
                 || source_of(&next).moves_by_plan(&source_of(old));
-            moves || (new.locked && !old.locked)
+            let is_drained = old.is_fully_locked()
+                || (old.locked && old.locked_databases == new.locked_databases);
+            moves || (new.locked && !is_drained)
         };
         slots.iter().filter(planned).map(|slot| slot.id).collect()
     }
@@ -141,7 +143,7 @@ impl RouteState {
     pub fn release(&mut self, slots: &[u16]) {
         for &slot in slots {
             self.holds.remove(&slot);
-            if self.slots[usize::from(slot)].locked {
+            if self.slots[usize::from(slot)].is_fully_locked() {
                 self.holds.insert(slot, Hold::Held);
             }
         }
@@ -171,12 +173,19 @@ impl RouteState {
             }
             self.holds.remove(&slot.id);
             self.switched.remove(&slot.id);
-            let locked = next.locked;
+            let locked = next.is_fully_locked();
             self.slots[usize::from(slot.id)] = next;
             if locked {
                 self.holds.insert(slot.id, Hold::Held);
             }
         }
+    }
+
+    /// Like [`RouteState::fill`], for slots that belong to `layout`.
+    pub fn fill_at(&mut self, slots: &[api::Slot], layout: Option<&Layout>) {
+        self.fill(slots);
+        let revision = layout.map_or(Revision::ZERO, |it| it.revision);
+        self.fence.filled(revision, slots);
     }
 
     /// Records the layout of a fill, before its slots.
@@ -369,13 +378,15 @@ impl RouteState {
             let stopped = stopped.find_map(|group| self.stopped.get(&group));
             let hold = self.holds.get(&slot.id).or(stopped).copied();
             let hold = hold.or(self.fence.lacks_pins().then_some(Hold::Held));
-            let hold = hold.unwrap_or(open);
+            let is_partly_held = slot.locked && hold.is_none() && migration.is_none();
+            let hold = hold.unwrap_or(if slot.locked { Hold::Held } else { open });
             routes.push(Route {
                 wire: slot.clone(),
                 master,
                 migration,
                 replicas,
                 hold,
+                is_partly_held,
             });
         }
         let addresses = self.addresses.clone();

@@ -71,6 +71,19 @@ pub struct Route {
     pub replicas: Vec<Vec<BackendId>>,
     /// Whether requests are forwarded.
     pub hold: Hold,
+    /// The hold concerns only the slot's `locked_databases`.
+    pub is_partly_held: bool,
+}
+
+impl Route {
+    /// Returns whether the requests for a database are forwarded.
+    pub fn hold_for(&self, db: u16) -> Hold {
+        if self.is_partly_held && !self.wire.is_locked_for(db) {
+            Hold::Open
+        } else {
+            self.hold
+        }
+    }
 }
 
 /// The common case of a route in four bytes. Requests access routes at random; all of these fit in

@@ -323,7 +323,8 @@ fn very_many_keys_are_refused_before_a_server_sees_them() {
     }
     for server in &servers {
         let calls = server.run(&["INFO", "commandstats"]).text();
-        let is_idle = |line: &str| !line.starts_with("cmdstat_") || line.contains("_ping:");
+        let is_dial = |line: &str| line.contains("_ping:") || line.contains("|setname:");
+        let is_idle = |line: &str| !line.starts_with("cmdstat_") || is_dial(line);
         assert!(calls.lines().all(is_idle), "{calls}");
     }
     assert_eq!(client.text(&["SADD", keys[4095], "m"]), "1");

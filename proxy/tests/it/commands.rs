@@ -337,7 +337,7 @@ fn what_would_disturb_a_shared_connection_never_reaches_it() {
         .lines()
         .filter(|line| line.starts_with("cmdstat_"))
         .filter(|line| {
-            !["get:", "info:", "config|resetstat:", "ping:"]
+            !["get:", "info:", "config|resetstat:", "ping:", "setname:"]
                 .iter()
                 .any(|c| line.contains(c))
         })

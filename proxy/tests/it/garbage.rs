@@ -150,7 +150,7 @@ fn liar(say: fn(usize) -> Option<Vec<u8>>) -> Fake {
     let mut reads = 0;
     Fake::raw(move |_, proxy| {
         match reads {
-            0 => proxy.send("+PONG\r\n"),
+            0 => proxy.send("+OK\r\n+PONG\r\n"),
             _ => proxy.send(say(proxy.number * 1000 + reads).unwrap_or_default()),
         }
         reads += 1;

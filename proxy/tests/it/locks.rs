@@ -179,3 +179,57 @@ fn what_waits_for_a_lock_is_bounded_in_memory_and_in_time() {
     assert_eq!(metric(&fixture, "slot_wait_refusals_total"), full);
     assert_eq!(server.run(&["EXISTS", "k"]).text(), "0");
 }
+
+#[test]
+fn a_lock_of_one_database_holds_only_the_requests_that_touch_it() {
+    let server = Server::start(&[]);
+    let fixture = Fixture::online(settings(), &[&server]);
+    let mut held = locked(spread(&[&server], 0));
+    held.iter_mut().for_each(|it| it.locked_databases = vec![3]);
+    fixture.fill(&held).unwrap();
+    let [mut free, mut inside, mut mover, mut multi] = [(); 4].map(|()| fixture.client());
+    assert_eq!(inside.text(&["SELECT", "3"]), "OK");
+    inside.send(&["SET", "own", "1"]);
+    for (request, reply) in [
+        ("MSET a 1 b 2", "OK"),
+        ("RENAME a c", "OK"),
+        ("WATCH c", "OK"),
+        ("MULTI", "OK"),
+        ("INCR c", "QUEUED"),
+        ("EXEC", "2"),
+        ("KEYS c", "c"),
+    ] {
+        let words: Vec<&str> = request.split(' ').collect();
+        assert_eq!(free.text(&words), reply, "{request}");
+    }
+    mover.send(&["MOVE", "b", "3"]);
+    multi.text(&["MULTI"]);
+    multi.text(&["MOVE", "c", "3"]);
+    multi.send(&["EXEC"]);
+    wait_for("they wait", || metric(&fixture, "slot_waiting") == 3);
+    let keyspace = || server.run(&["INFO", "keyspace"]).text();
+    assert!(!keyspace().contains("db3"), "{}", keyspace());
+    fixture.fill(&spread(&[&server], 0)).unwrap();
+    wait_for("they run", || keyspace().contains("db3:keys=3"));
+}
+
+#[test]
+fn a_write_that_a_hold_abandons_is_not_delivered_later() {
+    let server = Server::start(&[]);
+    let mut with = settings();
+    with.ha_hold = TimeSpan::from_secs(1).into();
+    let fixture = Fixture::online(with, &[&server]);
+    let mut client = fixture.client();
+    assert_eq!(client.text(&["SET", "k", "v"]), "OK");
+    server.signal(Signal::STOP);
+    let before = fixture.stats().ops.total;
+    // The kernel of the stopped server accepts only a part of it.
+    client.send(&["SET", "k", &"x".repeat(8 << 20)]);
+    wait_for("it is in flight", || fixture.stats().ops.total > before);
+    let all = spread(&[&server], 0);
+    fixture.fill(&locked(all.clone())).unwrap();
+    fixture.fill(&all).unwrap();
+    server.signal(Signal::CONT);
+    assert!(client.read().text().contains("unknown"));
+    assert_eq!(client.text(&["STRLEN", "k"]), "1");
+}

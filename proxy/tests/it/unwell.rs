@@ -71,7 +71,7 @@ fn forgetful_server(silenced: &'static str, closed: Sender<()>) -> Fake {
 
 #[test]
 fn a_half_open_connection_is_noticed_without_a_timeout() {
-    for (silenced, write_ack) in [("SET", 0), ("WAIT", 1)] {
+    for (silenced, write_ack) in [("SET\r\n", 0), ("WAIT", 1)] {
         let (closed, has_closed) = channel();
         let server = forgetful_server(silenced, closed);
         let mut with = settings();

@@ -56,6 +56,10 @@ impl Process {
                 _ => Seen::Silent,
             }),
             Kind::Report => dashboard::Answer::Read(match answer {
+                Answer::Position(info) => Ok(Box::new(Reading::Server(ServerReport {
+                    info,
+                    ..ServerReport::default()
+                }))),
                 Answer::Server(ServerAnswer::Info(sight)) => {
                     Ok(Box::new(Reading::Server(ServerReport {
                         master: sight.master.map(|master| master.addr().to_string()),

@@ -66,16 +66,13 @@ impl Process {
                 epoch,
                 floor,
             } => return self.fence((id, limit), sentinel, (group, epoch, floor)),
-            Call::Server {
-                server,
-                call: dashboard::ServerCall::LastInfo,
-                ..
-            } => (Kind::Report, server, ServerCall::Info),
-            // No sentinel is removed or reconfigured, no database is pinned, and servers have no
-            // settings. The jobs that make these calls wait for the rest of the term.
+            Call::Server { server, call, .. } => {
+                return self.call_server((id, limit), &server, &call);
+            }
+            // No sentinel is removed or reconfigured, and no database is pinned. The jobs that make
+            // these calls wait for the rest of the term.
             Call::Forget { .. }
             | Call::CheckPins { .. }
-            | Call::Server { .. }
             | Call::Sentinel { .. }
             | Call::Query(_) => return None,
             Call::Quiesce { source, .. } => {
@@ -93,6 +90,30 @@ impl Process {
         let to = Server::of(&to)?;
         let route = Route::Dashboard { id, kind };
         self.routes.ask(route, limit, Body::Server { to, call });
+        None
+    }
+
+    fn call_server(
+        &mut self,
+        (id, limit): (u64, Duration),
+        server: &str,
+        call: &dashboard::ServerCall,
+    ) -> Option<Input> {
+        let (to, kind) = (Server::of(server)?, Kind::Report);
+        let (limit, body) = match call {
+            dashboard::ServerCall::LastInfo => {
+                let call = ServerCall::Info;
+                (limit, Body::Server { to, call })
+            }
+            dashboard::ServerCall::Position => (ANSWER_MAX, Body::Position(to)),
+            // The simulated network does not retransmit requests.
+            dashboard::ServerCall::Disconnect(_) => {
+                return answer(id, dashboard::Answer::Done(Ok(())));
+            }
+            // Servers have no settings. The jobs that make these calls wait for the whole term.
+            _ => return None,
+        };
+        self.routes.ask(Route::Dashboard { id, kind }, limit, body);
         None
     }
 

@@ -10,10 +10,11 @@ use codis_core::records::Term;
 
 use super::jobs::Task;
 use super::{Happening, Sabotage, World, log};
+use crate::check::Rule;
 use crate::keyspace::Key;
 use crate::node::Life;
 use crate::proxy::From;
-use crate::wire::{ServerAnswer, ServerCall};
+use crate::wire::{Answer, ServerAnswer, ServerCall};
 
 /// How often, and at which intervals, replicas are checked: before a hold, and during it.
 const POLLS: (u32, Duration) = (30, Duration::from_millis(300));
@@ -29,6 +30,8 @@ pub(super) struct Copies {
     followed: BTreeMap<u16, (Option<Term>, u64, u64)>,
     /// The last writer, by server and slot. The connections of earlier writers are closed.
     writers: BTreeMap<(usize, u16), Writer>,
+    /// The version of each key in the last complete copy of its slot.
+    completed: BTreeMap<Key, Option<u64>>,
 }
 
 impl World {
@@ -99,11 +102,34 @@ impl World {
                 run_id: server.run_id.clone(),
                 stream: data.history.clone(),
                 offset: server.offset,
+                successors: Vec::new(),
             },
             previous: previous.filter(|(stream, _)| !stream.is_empty()),
             is_master: server.is_master(),
             is_linked: server.link_up(),
+            ..Report::default()
         }
+    }
+
+    /// The same as fields, if the dashboard of a call reaches the server.
+    pub(super) fn position(&self, from: From, node: usize) -> Option<Answer> {
+        if !self.reaches(from, self.plan.node_host(node)) || !self.is_ready(node) {
+            return None;
+        }
+        let report = self.report(node);
+        let role = if report.is_master { "master" } else { "slave" };
+        let mut fields = vec![
+            ("role", role.to_owned()),
+            ("run_id", report.at.run_id),
+            ("master_replid", report.at.stream),
+            ("master_repl_offset", report.at.offset.to_string()),
+        ];
+        if let Some((stream, end)) = report.previous {
+            fields.push(("master_replid2", stream));
+            fields.push(("second_repl_offset", (end + 1).to_string()));
+        }
+        let fields = fields.into_iter().map(|(name, it)| (name.to_owned(), it));
+        Some(Answer::Position(fields.collect()))
     }
 
     /// Applies the product's rule to a master and the other servers of its group, as the dashboard
@@ -146,6 +172,9 @@ impl World {
         let owner = self.store.slot(slot).group_id;
         let master = self.store.master(owner).map(|server| self.index(server));
         let verdict = match master.zip(self.store.mark(slot)) {
+            Some((master, _)) if self.sabotage == Sabotage::UnprovenSweep => {
+                self.confirm_copy(Some(from), master, &self.report(master).at)
+            }
             Some((master, mark)) => self.confirm_copy(Some(from), master, mark),
             None => Ok(()),
         };
@@ -155,6 +184,9 @@ impl World {
         }
         for key in self.keys_at(node, slot) {
             self.check_sweep(node, key);
+            if let Some(master) = master.filter(|_| self.store.mark(slot).is_some()) {
+                self.check_proof(node, master, key);
+            }
             self.change(node, key, None);
         }
         // The deletions must reach the replicas that the master lists.
@@ -164,6 +196,17 @@ impl World {
         match group.any(|it| self.is_listed(it, node) && self.nodes[it].node.offset < offset) {
             true => ServerAnswer::Failed,
             false => ServerAnswer::Done,
+        }
+    }
+
+    /// A sweep that relies on a mark deletes no copied key that the new owner's master has lost.
+    fn check_proof(&mut self, node: usize, master: usize, key: Key) {
+        let [old, new] = [node, master].map(|it| self.nodes[it].node.keys.get(key));
+        let copied = self.copies.completed.get(&key).copied().flatten();
+        if self.plan.is_product() && self.history.counts(key) && new < copied.min(old) {
+            let (node, master) = (node + 1, master + 1);
+            let text = format!("{key:?} is swept from n{node}, and n{master} has lost its copy");
+            self.fail(Rule::LastCopy, text);
         }
     }
 
@@ -192,6 +235,9 @@ impl World {
             .concat()
         {
             let value = self.nodes[source].node.keys.get(key);
+            if is_complete && self.store.mark(slot).is_none() {
+                self.copies.completed.insert(key, value);
+            }
             if self.nodes[target].node.keys.get(key) != value {
                 self.stats.moved += 1;
                 self.change(target, key, value);

@@ -267,8 +267,17 @@ impl World {
         };
         self.queue
             .push(end, Happening::Board { board, life, input });
-        let at = self.now + self.delay();
+        let at = match body {
+            Body::Position(_) => self.now + Duration::from_millis(1),
+            _ => self.now + self.delay(),
+        };
         match body {
+            Body::Position(server) => {
+                if let Some(answer) = self.position(from, self.index(server)) {
+                    let input = Input::Answer { call, answer };
+                    self.queue.push(at, Happening::Board { board, life, input });
+                }
+            }
             Body::Store(call) => self.send_to_store(from, call),
             Body::Proxy { proxy, term, call } => {
                 let (at, twice) = self.lateness(proxy, &call, at);

@@ -163,7 +163,8 @@ impl World {
             .store
             .mark(slot)
             .map(|mark| self.confirm_copy(None, self.master_of(owner), mark));
-        if verdict == Some(Err(Unconfirmed::History)) {
+        let is_reported = self.sabotage != super::Sabotage::UnprovenSweep;
+        if is_reported && verdict == Some(Err(Unconfirmed::History)) {
             log!(self, "an operator assigns slot {slot} to its owner");
             let record = SlotMapping {
                 id: slot,

@@ -15,9 +15,10 @@ const SEARCH: u64 = 2_000;
 
 /// Each safeguard, the rule that breaks without it, and a seed that shows it. After a change of the
 /// plans or the machines, the ignored test prints new seeds.
-const SAFEGUARDS: [(Sabotage, Rule, u64); 7] = [
+const SAFEGUARDS: [(Sabotage, Rule, u64); 8] = [
     (Sabotage::AnyRevision, Rule::OneWriter, 9),
     (Sabotage::ListedReplicas, Rule::LastCopy, 6),
+    (Sabotage::UnprovenSweep, Rule::LastCopy, 291),
     (Sabotage::NeverEmpty, Rule::LastCopy, 2),
     (Sabotage::UnannouncedLeases, Rule::OneWriter, 124),
     (Sabotage::NoPatience, Rule::EarlyPromotion, 18),

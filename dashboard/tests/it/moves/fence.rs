@@ -2,12 +2,15 @@
 
 use std::ops::{Deref, DerefMut};
 
+use codis_bed::plain::Client;
 use codis_bed::process::{Signal, neighbour};
-use codis_bed::product::{Bed, Product, redis_call, until};
+use codis_bed::product::{Bed, Dashboard, Product, call, redis_call, until, until_leads};
 use codis_bed::relay::{Mode, Relay};
+use codis_bed::stores::Kind;
 use codis_core::model::SlotAction;
 use codis_core::slot::SlotId;
 
+use crate::leadership::Boards;
 use crate::pins;
 
 /// Two groups and a covered proxy; the key `k` is in group 1.
@@ -31,6 +34,18 @@ impl DerefMut for Fenced {
     }
 }
 
+async fn until_covered(board: &Dashboard) {
+    until("the fence covers the proxies", async || {
+        let changes = board.audit("change").await;
+        let proxies = board.stats().await.proxy.models;
+        let mut changes = changes.iter().map(ToString::to_string);
+        changes.any(|it| {
+            it.contains("ha fence") && proxies.iter().all(|proxy| it.contains(&proxy.token))
+        })
+    })
+    .await;
+}
+
 impl Fenced {
     async fn new(proxy_settings: &str) -> Self {
         // These tests wait for leases and holds to end. The cache is in the proxy's directory.
@@ -44,16 +59,7 @@ impl Fenced {
         product.proxies.push(proxy);
         let board = &product.board;
         board.put(&format!("proxy/create/X/{}", relay.addr)).await;
-        until("the fence covers the proxy", async || {
-            let changes = board.audit("change").await;
-            let token = board.stats().await.proxy.models[0].token.clone();
-            let is_fence = |it: &String| it.contains("ha fence") && it.contains(&token);
-            changes
-                .iter()
-                .map(ToString::to_string)
-                .any(|it| is_fence(&it))
-        })
-        .await;
+        until_covered(board).await;
         let stage = Self { product, relay };
         stage.answers(&["SET", "k", "1"], "ok").await;
         stage
@@ -108,6 +114,68 @@ async fn a_proxy_that_misses_a_move_serves_nothing_from_the_old_owner() {
     stage.answers(&["APPEND", "k", "3"], "int(2)").await;
     let value = stage.groups[1][0].call(&["GET", "k"]).await.unwrap();
     assert_eq!(value, redis::Value::BulkString(b"13".to_vec()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_connections_of_a_proxy_that_misses_a_move_end_before_the_sweep() {
+    let stage = Fenced::new("").await;
+    let mut source = pins::connect(&stage.groups[0][0].addr, 0).await;
+    let list: String = pins::ask(&mut source, &["CLIENT", "LIST"]).await.unwrap();
+    let named = list.lines().filter(|it| it.contains("name=codis-proxy:"));
+    let ids: Vec<&str> = named.filter_map(|it| it.split(' ').next()).collect();
+    assert!(!ids.is_empty(), "{list}");
+    stage.proxies[0].process.signal(Signal::STOP);
+    stage.start_move().await;
+    until("the source is swept", async || {
+        pins::ask::<u8>(&mut source, &["DBSIZE"]).await.unwrap() == 0
+    })
+    .await;
+    let after: String = pins::ask(&mut source, &["CLIENT", "LIST"]).await.unwrap();
+    assert!(
+        !after.split_whitespace().any(|it| ids.contains(&it)),
+        "{after}"
+    );
+    stage.proxies[0].process.signal(Signal::CONT);
+    stage.answers(&["APPEND", "k", "2"], "int(2)").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_loses_etcd_inside_a_hold_releases_the_slot() {
+    // The fence waits for the lease of the stopped proxy, which keeps the slot held.
+    let boards = Boards::with_settings(Some(Kind::Etcd), "ha_lease = \"5s\"\n");
+    let board = boards.start();
+    until_leads(&board).await;
+    let (bed, etcd) = boards.into_parts();
+    let builder = Product::groups(&[0, 0]).sentinels().proxies(2);
+    let product = builder.start_with(bed, board).await;
+    until_covered(&product.board).await;
+    for proxy in &product.proxies {
+        until("it writes", async || {
+            redis_call(&proxy.data, &["SET", "k", "1"]).await.is_ok()
+        })
+        .await;
+    }
+    product.proxies[1].process.signal(Signal::STOP);
+    let slot = SlotId::of_key(b"k");
+    product
+        .board
+        .put(&format!("slots/action/create/X/{slot}/2"))
+        .await;
+    until("the slot is held", async || {
+        let held = call(&product.proxies[0].admin, "GET", "/proxy/slots", "").await;
+        held.unwrap().body.contains("locked")
+    })
+    .await;
+    etcd.as_ref().unwrap().signal(Signal::STOP);
+    // The flip queues behind this commit, so it is never submitted.
+    let xauth = codis_core::xauth::dashboard(codis_bed::product::PRODUCT);
+    let path = format!("/api/topom/group/create/{xauth}/9");
+    let addr = product.board.addr.clone();
+    tokio::spawn(async move { call(&addr, "PUT", &path, "").await.is_ok() });
+    let mut client = Client::connect(product.data());
+    assert_eq!(client.text(&["INCR", "k"]), "2");
+    let value = product.groups[0][0].call(&["GET", "k"]).await.unwrap();
+    assert_eq!(value, redis::Value::BulkString(b"2".to_vec()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -127,6 +127,48 @@ async fn a_sweep_waits_for_a_replica_and_continues_after_a_promotion() {
     stage.until_swept().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sweep_continues_after_two_promotions() {
+    let (stage, replica) = stage().await;
+    stage.flip().await;
+    let first = &stage.sites[1].data;
+    for (new, old) in [(&replica, first), (first, &replica)] {
+        let promote = format!("group/promote/X/2/{}", new.addr());
+        until("the replica is promoted", async || {
+            stage.board.try_put(&promote, "").await.status == 200
+        })
+        .await;
+        old.follow(new);
+    }
+    stage.allow_sweep();
+    stage.until_swept().await;
+    assert_eq!(size(first), KEYS);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_skips_the_copy_does_not_confirm_it() {
+    let (stage, _replica) = stage().await;
+    let skipping = Server::start(&["--databases", "1"]);
+    skipping.follow(&stage.sites[1].data);
+    let mut source = stage.sites[0].data.client();
+    source.run(&["SELECT", "1"]);
+    source.run(&["SET", &keys_of(SLOTS, 1)[0], "value"]);
+    stage
+        .board
+        .put(&format!("group/add/X/2/{}", skipping.addr()))
+        .await;
+    stage.board.put("slots/action/create/X/0/2").await;
+    let error = stage
+        .until_error(&[&skipping.addr(), "failed to apply"])
+        .await;
+    assert_eq!(stage.slots().await[0].group_id, 1);
+    stage.run_advice(&error, "group remove-server");
+    until("the slot has moved", async || {
+        stage.slots().await[0].group_id == 2
+    })
+    .await;
+}
+
 /// Neither a new dashboard nor a move back deletes the last copy.
 #[tokio::test(flavor = "multi_thread")]
 async fn old_keys_are_served_again_after_the_target_restarts_empty() {

@@ -116,6 +116,13 @@ impl Batch {
         }
     }
 
+    /// Continues from `view`, in which `releases` have overtaken this commit.
+    pub fn rebase(&mut self, view: View, releases: &[Change]) {
+        self.before = view;
+        let cluster = Arc::make_mut(&mut self.cluster);
+        releases.iter().for_each(|change| cluster.apply(change));
+    }
+
     /// Handles a successful commit. Returns the records to publish, the audit entry, and the
     /// results.
     pub fn stored(self, now: Time) -> (View, Recorded, Vec<Ended>) {
@@ -194,6 +201,7 @@ fn is_known(cluster: &Cluster, change: &Change) -> bool {
         | Change::PutPins(_)
         | Change::PutArrivals(_)
         | Change::HoldAll(_)
+        | Change::HoldDatabases(_)
         | Change::Hold { .. }
         | Change::Lock { .. } => true,
     }

@@ -46,6 +46,8 @@ pub enum Purpose {
     CanMove(u16),
     /// Whether the target of a slot has keys of it.
     Search(u16),
+    /// The end of the connections that these proxies have to a server.
+    Disconnect(String, Vec<String>),
     /// Whether pins may change.
     Pins,
     /// A server of a promotion.

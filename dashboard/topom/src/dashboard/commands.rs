@@ -18,12 +18,16 @@ pub enum ServerCall {
     LastInfo,
     /// Like `Info`, and translates addresses to those in the records: [`Reading::Server`].
     Identify,
+    /// Like `Info`, for the fields of a [`Report`](codis_core::copy::Report): [`Reading::Server`].
+    Position,
     /// Sends `CONFIG GET` for a numeric setting: [`Reading::Setting`].
     Get(&'static str),
     /// Sends `CONFIG SET` and `CONFIG REWRITE`: [`Reading::Done`].
     Set(&'static str, u32),
     /// Makes it a replica of this master, with a time limit for each command: [`Reading::Done`].
     Demote(String, Duration),
+    /// Closes the connections of the proxies with these tokens: [`Reading::Done`].
+    Disconnect(Vec<String>),
 }
 
 /// A call to a sentinel.

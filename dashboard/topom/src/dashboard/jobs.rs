@@ -14,6 +14,7 @@ mod priorities;
 mod reattach;
 mod sentinels;
 mod stock;
+mod successors;
 mod unlisted;
 mod witnesses;
 
@@ -173,6 +174,7 @@ pub fn periodic(write_ack: WriteAck, seed: u64) -> Vec<Box<dyn Job>> {
         Box::new(forget::Forget::default()),
         Box::new(maintenance::Expire::default()),
         Box::new(priorities::RestoreAll::default()),
+        Box::new(successors::Follow::default()),
     ]
 }
 

@@ -264,6 +264,10 @@ impl Leading {
             Purpose::Slot(slot) => self.slots.handle(slot, answer),
             Purpose::CanMove(slot) => self.slots.handle_checked(cx, slot, answer),
             Purpose::Search(slot) => self.slots.handle_searched(cx, slot, answer),
+            Purpose::Disconnect(server, tokens) => {
+                self.slots
+                    .handle_disconnected(cx, &(server, tokens), answer);
+            }
             Purpose::Pins => self.pinning.handle_checked(cx, answer),
             Purpose::Promotion { group, server } => {
                 self.promotions.handle(now, (group, server), answer);
@@ -314,6 +318,7 @@ impl Leading {
                     self.slots.handle_pushed(slot, &over);
                 }
             }
+            Waiter::Sweep(slot, server) => self.slots.disconnect(cx, slot, server, over),
             Waiter::Pins => self.pinning.handle_pushed(cx, &mut self.fences, &over),
             Waiter::Promotion(group) => self.promotions.handle_pushed(cx.now, group, &over),
             Waiter::Fence { token, stalls } => {

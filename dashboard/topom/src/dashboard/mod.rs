@@ -74,6 +74,8 @@ pub use slots::SlotsState;
 
 /// How long a shutdown waits for pending changes to be stored.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
+/// A leader releases its holds this long before its lock expires.
+const RELEASE_BEFORE: Duration = Duration::from_millis(250);
 
 /// The settings of the state machine.
 #[derive(Clone, Debug)]
@@ -205,7 +207,11 @@ impl Dashboard {
     /// Returns when [`Dashboard::handle`] must be called next, with [`Input::Tick`].
     pub fn poll_timeout(&self) -> Option<Time> {
         let leading = self.leading.as_ref().and_then(Leading::poll_timeout);
-        let all = [self.leader.poll_timeout(), leading, self.close_at];
+        let expiry = self.leader.poll_timeout();
+        let has_holds = self.leading.iter().any(|it| it.cx.records.may_release());
+        let left = expiry.filter(|_| has_holds).map(|at| at.since(self.now));
+        let release = left.map(|left| self.now + left.saturating_sub(RELEASE_BEFORE));
+        let all = [expiry, release, leading, self.close_at];
         all.into_iter().flatten().min()
     }
 
@@ -288,10 +294,15 @@ impl Dashboard {
             let Some(leading) = &mut self.leading else {
                 return;
             };
+            let is_expiring = !self.leader.may_act(self.now + RELEASE_BEFORE);
+            leading.cx.records.set_expiring(is_expiring);
             leading.run(self.now);
             self.effects.extend(leading.cx.calls.take());
             if let Some(why) = leading.cx.records.take_fenced() {
                 self.leader.handle_refused(&why, None);
+            } else if leading.cx.records.has_stray_flip() {
+                self.leader
+                    .step_down("a failed commit of a migration could still take effect");
             } else if self.can_close() {
                 self.close_at = None;
                 self.leader.handle_close();

@@ -1,4 +1,4 @@
-//! Changes the pins while all slots are held (`docs/design/0022-pinned-databases.md`).
+//! Changes the pins while their databases are held (`docs/design/0022-pinned-databases.md`).
 //!
 //! ```text
 //! check --> hold --> proxies confirm --> fence --> check again --> store --> proxies confirm
@@ -27,6 +27,8 @@ const CHECK_MAX: Duration = Duration::from_secs(2);
 const PUSH_MAX: Duration = Duration::from_secs(2);
 /// The pause before the end of the hold is retried after the store has failed.
 const RETRY: Duration = Duration::from_millis(200);
+/// A change of more databases holds all of them, because each slot carries the list.
+const LISTED_MAX: usize = 64;
 
 /// The change of pins that is in progress, if any.
 #[derive(Debug, Default)]
@@ -89,8 +91,11 @@ impl Pinning {
             (_, Ok(())) => {
                 let change = attempt.change.clone();
                 let hold = move |cluster: &Cluster| {
-                    change.plan(cluster)?;
-                    Ok(vec![Change::HoldAll(true)])
+                    let databases = change.changed(cluster.pins(), &change.plan(cluster)?);
+                    Ok(vec![match databases.len() {
+                        1..=LISTED_MAX => Change::HoldDatabases(databases),
+                        _ => Change::HoldAll(true),
+                    }])
                 };
                 let audit = Audit::own("db/hold");
                 cx.records.ask(Caller::Pins, audit, Box::new(hold));
@@ -108,13 +113,17 @@ impl Pinning {
                 push(cx, &view);
                 Some(State::Opening)
             }
+            (State::Ending { .. }, Err(_)) if !cx.records.cluster().is_all_held() => {
+                let why = "the coordinator did not respond in time; try again";
+                attempt.finish(cx, Err(unchanged(why)))
+            }
             // The commit may still take effect, so the old pins must not be served again.
             (State::Ending { pins, .. }, Err(error)) => {
                 let (pins, retry_at) = (pins.clone(), Some(cx.now + RETRY));
-                tracing::error!(%error, "all slots are held for a change of pins; retrying");
+                tracing::error!(%error, "databases are held for a change of pins; retrying");
                 let text = format!(
-                    "{error}: all requests wait until the coordinator accepts the pins; the \
-                     dashboard keeps trying"
+                    "{error}: in these databases all requests wait until the coordinator accepts \
+                     the pins; the dashboard keeps trying"
                 );
                 attempt.finish(cx, Err(text));
                 Some(State::Ending { pins, retry_at })
@@ -195,7 +204,11 @@ impl Attempt {
         };
         let stored = pins.clone().map(Change::PutPins);
         let changes = stored.into_iter().chain([Change::HoldAll(false)]).collect();
-        let decide = Box::new(move |_: &Cluster| Ok(changes));
+        // Clients may have written since a hold that ended early.
+        let decide = Box::new(move |cluster: &Cluster| match cluster.is_all_held() {
+            true => Ok(changes),
+            false => Err(Refusal::PinsChanging),
+        });
         cx.records.ask(Caller::Pins, audit, decide);
         let retry_at = None;
         State::Ending { pins, retry_at }

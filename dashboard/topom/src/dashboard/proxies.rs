@@ -222,6 +222,12 @@ impl Proxies {
             && answering.all(|known| known.row.holds(slots, revision))
     }
 
+    /// Returns true if every proxy has confirmed a slot as of `revision`, or later.
+    pub fn all_hold(&self, slot: u16, revision: u64) -> bool {
+        let mut all = self.known.values();
+        all.all(|known| known.row.holds(&[slot], revision))
+    }
+
     /// Makes the calls that are due.
     pub fn call(&mut self, now: Time, layout: &Arc<Layout>, calls: &mut Calls) {
         self.had_leases |= layout.leases;

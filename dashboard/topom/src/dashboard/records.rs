@@ -3,8 +3,10 @@
 //! A change is a decision: a function of the records. Decisions wait in one queue, so they never
 //! race and writes keep their order. Readers use the newest snapshot. After a failed commit the
 //! contents of the store are unknown, so all records are reloaded before the next decision.
+//!
+//! Only the release of holds overtakes the queue, so that clients do not wait for a lost store.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +18,15 @@ use codis_core::time::Time;
 use super::batch::{Asked, Batch};
 use super::calls::{Calls, Purpose};
 use super::effect::{Call, Effect};
+use super::fences::Held;
 use super::input::{Answer, Audit, Decide, EditError, StoreFailure, Ticket, View};
 use crate::edit::Edit;
-use crate::{Cluster, Records};
+use crate::{Change, Cluster, Records};
 
 /// How long one commit or one reading of all records may take.
 const STORE_MAX: Duration = Duration::from_secs(30);
+/// How long a hold waits at least for the commit of other records.
+const STALL_MIN: Duration = Duration::from_secs(1);
 /// The first pause before a reload after a failed commit.
 const RELOAD_MIN: Duration = Duration::from_millis(100);
 /// The longest of them.
@@ -85,6 +90,14 @@ pub struct Owner {
     commit_max: usize,
     queue: VecDeque<Waiting>,
     work: Work,
+    work_began: Time,
+    /// Twice the time of the last commit, so that slots also migrate with a slow store.
+    stall_max: Duration,
+    /// The holds that a commit ends if it takes effect, which it may even after an error.
+    submitted: BTreeSet<Held>,
+    /// The term is about to end, so the result of a commit would stay unknown.
+    is_expiring: bool,
+    has_stray_flip: bool,
     /// The store may hold something else.
     dirty: bool,
     reload: Backoff,
@@ -111,6 +124,11 @@ impl Owner {
             commit_max,
             queue: VecDeque::new(),
             work: Work::Idle,
+            work_began: Time::ZERO,
+            stall_max: STALL_MIN,
+            submitted: BTreeSet::new(),
+            is_expiring: false,
+            has_stray_flip: false,
             dirty: false,
             reload: Backoff::new(RELOAD_MIN, RELOAD_MAX, seed),
             reload_at: None,
@@ -161,7 +179,7 @@ impl Owner {
 
     /// Whether [`Owner::run`] has something to do now.
     pub fn has_work(&self) -> bool {
-        matches!(self.work, Work::Idle) && !self.queue.is_empty()
+        self.may_begin() && !self.queue.is_empty()
     }
 
     /// The next change that has ended.
@@ -176,12 +194,66 @@ impl Owner {
 
     /// When to call [`Owner::run`] at the latest.
     pub fn poll_timeout(&self) -> Option<Time> {
-        self.reload_at.filter(|_| matches!(self.work, Work::Idle))
+        match self.work {
+            Work::Idle => self.reload_at.filter(|_| !self.is_expiring),
+            Work::Reloading | Work::Storing(_) => {
+                self.may_release().then(|| self.work_began + self.stall_max)
+            }
+        }
+    }
+
+    /// Sets whether the leader's lock is about to expire.
+    pub const fn set_expiring(&mut self, is_expiring: bool) {
+        self.is_expiring = is_expiring;
+    }
+
+    /// Returns true if a flip has failed and was not found in the store. It may still arrive there,
+    /// and only a new term excludes that, so this term must not release its slot.
+    pub const fn has_stray_flip(&self) -> bool {
+        self.has_stray_flip
+    }
+
+    const fn may_begin(&self) -> bool {
+        matches!(self.work, Work::Idle) && !self.is_expiring && !self.has_stray_flip
+    }
+
+    /// Returns true if a hold can end without the store.
+    pub fn may_release(&self) -> bool {
+        holds(self.cluster()).any(|it| !self.submitted.contains(&it))
+    }
+
+    /// Ends all such holds. The steps that need them are refused when their turn comes.
+    fn release(&mut self) {
+        let releases: Vec<Change> = holds(self.cluster())
+            .filter(|it| !self.submitted.contains(it))
+            .map(|it| match it {
+                Held::Slot(slot) => Change::Hold { slot, held: false },
+                Held::All => Change::HoldAll(false),
+            })
+            .collect();
+        let count = releases.len();
+        tracing::warn!(count, "the coordinator does not respond; releasing holds");
+        let mut cluster = Cluster::clone(self.cluster());
+        releases.iter().for_each(|change| cluster.apply(change));
+        self.view = self.view.next(Arc::new(cluster));
+        if let Work::Storing(batch) = &mut self.work {
+            batch.rebase(self.view.clone(), &releases);
+        }
     }
 
     /// Starts the next commit or reload.
     pub fn run(&mut self, now: Time, calls: &mut Calls) {
-        while matches!(self.work, Work::Idle) {
+        let is_stalled =
+            !matches!(self.work, Work::Idle) && now >= self.work_began + self.stall_max;
+        let has_failed = matches!(self.work, Work::Idle) && self.dirty;
+        if (is_stalled || has_failed || self.is_expiring) && self.may_release() {
+            self.release();
+        }
+        while self.may_begin() {
+            self.work_began = now;
+            let cluster = &self.view.cluster;
+            self.submitted
+                .retain(|held| holds(cluster).any(|it| it == *held));
             if let Some(Waiting::Reload(_, has_begun)) = self.queue.front_mut() {
                 if *has_begun && !self.dirty {
                     let view = self.view.clone();
@@ -225,7 +297,14 @@ impl Owner {
             return;
         }
         batch.close();
-        if batch.changes().iter().any(crate::Change::is_stored) {
+        if batch.changes().iter().any(Change::is_stored) {
+            for change in batch.changes() {
+                if let Change::PutSlot(slot) = change {
+                    self.submitted.insert(Held::Slot(slot.id));
+                } else if let Change::PutPins(_) = change {
+                    self.submitted.insert(Held::All);
+                }
+            }
             let changes = batch.changes().into();
             calls.call(Purpose::Records, STORE_MAX, Call::Commit(changes));
             self.work = Work::Storing(batch);
@@ -241,7 +320,10 @@ impl Owner {
             (Work::Reloading, Answer::Records(Ok(records))) => self.reloaded(*records),
             (Work::Reloading, Answer::Records(Err(failure))) => self.not_reloaded(&failure),
             (Work::Reloading, _) => self.not_reloaded(&timed_out("load records")),
-            (Work::Storing(batch), Answer::Stored(Ok(()))) => self.stored(now, batch, calls),
+            (Work::Storing(batch), Answer::Stored(Ok(()))) => {
+                self.stall_max = STALL_MIN.max(now.since(self.work_began) * 2);
+                self.stored(now, batch, calls);
+            }
             (Work::Storing(batch), Answer::Stored(Err(failure))) => {
                 self.not_stored(now, batch, failure, calls);
             }
@@ -269,6 +351,10 @@ impl Owner {
     fn reloaded(&mut self, records: Records) {
         let mut cluster = Cluster::load(records);
         cluster.keep_what_is_not_stored(&self.view.cluster);
+        self.has_stray_flip = cluster.held_slots().any(|id| {
+            let is_copied = cluster.slot(id).is_ok_and(|it| cluster.is_copied(it));
+            is_copied && self.submitted.contains(&Held::Slot(id))
+        });
         self.dirty = false;
         self.reload.reset();
         self.reload_at = None;
@@ -301,6 +387,11 @@ impl Owner {
             self.fenced.get_or_insert(why);
         }
     }
+}
+
+fn holds(cluster: &Cluster) -> impl Iterator<Item = Held> {
+    let all = cluster.is_all_held().then_some(Held::All);
+    cluster.held_slots().map(Held::Slot).chain(all)
 }
 
 fn timed_out(what: &str) -> StoreFailure {

@@ -172,6 +172,7 @@ fn is_same_plan(wanted: &Slot, seen: &Slot) -> bool {
     wanted.backend_addr_group_id == seen.backend_addr_group_id
         && wanted.migrate_from_group_id == seen.migrate_from_group_id
         && wanted.locked == seen.locked
+        && (seen.locked_databases.is_empty() || wanted.locked_databases == seen.locked_databases)
         && wanted.pinned == seen.pinned
 }
 

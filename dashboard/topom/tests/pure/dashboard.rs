@@ -3,6 +3,7 @@
 mod health;
 mod jobs;
 mod leading;
+mod moves;
 mod pins;
 
 use std::time::Duration;

@@ -23,6 +23,9 @@ pub struct Slot {
     /// The proxy holds requests for this slot.
     #[serde(skip_serializing_if = "is_zero")]
     pub locked: bool,
+    /// If not empty, `locked` applies only to these databases. An older proxy holds all of them.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub locked_databases: Vec<u16>,
     /// The owner, or the target of a migration; empty means offline.
     #[serde(skip_serializing_if = "is_zero")]
     pub backend_addr: String,
@@ -62,6 +65,16 @@ impl Slot {
     /// The `forward_method` of all slots of a product with pinned databases, whose slots never
     /// migrate key by key. A proxy that does not support pins refuses it.
     pub const FORWARD_PINNED: u8 = 2;
+
+    /// Returns true if the slot is locked for all databases.
+    pub const fn is_fully_locked(&self) -> bool {
+        self.locked && self.locked_databases.is_empty()
+    }
+
+    /// Returns true if the slot is locked for this database.
+    pub fn is_locked_for(&self, db: u16) -> bool {
+        self.is_fully_locked() || (self.locked && self.locked_databases.contains(&db))
+    }
 }
 
 /// `GET /proxy/stats`.

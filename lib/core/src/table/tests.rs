@@ -106,3 +106,21 @@ fn layouts_survive_their_text_and_damaged_text_never_panics() {
         assert!(damaged.routes.len() <= SLOTS, "seed {seed}");
     }
 }
+
+#[test]
+fn a_lock_of_some_databases_counts_only_for_its_own_layout() {
+    let (open, hold) = (slots(&[1]), layout("1.2 leases 1:0"));
+    let mut state = TableState::restored(Some(layout("1.1 leases 1:1")), &open);
+    let (earlier, mut held) = (state.announced(), open.clone());
+    (held[0].locked, held[0].locked_databases) = (true, vec![3]);
+    state.announce(Some(&hold));
+    state.filled(hold.revision, &held);
+    state.settle(&held);
+    assert_eq!(named(&state)[0], "1.2");
+    assert!(!state.admits(earlier, &held[0], &open[0]));
+    for migration in ["1.5 leases 1:0", "1.6 leases 1:2"] {
+        state.announce(Some(&layout(migration)));
+        state.settle(&held);
+        assert_eq!(named(&state)[0], "1.2");
+    }
+}

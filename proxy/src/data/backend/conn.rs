@@ -82,6 +82,8 @@ pub(crate) struct State {
     /// A session would use it once it is up.
     pub wanted: bool,
     pub kill: Option<Rc<str>>,
+    /// The end of a write that was just abandoned, or 0. The link ends unless the server has it.
+    pub abandoned_to: u64,
     pub stale_until: u64,
     /// Nothing more is sent until a reply comes.
     pub stalled: bool,
@@ -148,6 +150,7 @@ impl Conn {
             closing: false,
             wanted: false,
             kill: None,
+            abandoned_to: 0,
             stale_until: 0,
             stalled: false,
             overdue: false,
@@ -349,6 +352,7 @@ impl State {
         self.stalled = false;
         self.overdue = false;
         self.kill = None;
+        self.abandoned_to = 0;
         self.taken = 0;
         self.sent = 0;
         self.progress_at = now;

@@ -45,6 +45,8 @@ enum Step {
     Auth,
     Hello,
     Select,
+    /// A server that refuses the name is still used.
+    Name,
     /// A frozen server still accepts connections; only a reply shows that it is running.
     Ping,
 }
@@ -86,14 +88,20 @@ pub(crate) async fn open_plain(
     }
 }
 
+/// Returns the name of a connection in `CLIENT LIST`.
+pub(super) fn name(backends: &Backends, kind: &str) -> String {
+    let token = backends.shared.token.get().map_or("", String::as_str);
+    format!("{kind}:{token}")
+}
+
 /// The whole handshake, which is sent at once.
-fn handshake(settings: &Settings, to: Endpoint<'_>) -> (Vec<Step>, Vec<u8>) {
+fn handshake(backends: &Backends, to: Endpoint<'_>) -> (Vec<Step>, Vec<u8>) {
     let (mut steps, mut out) = (Vec::new(), Vec::new());
     let mut ask = |step, words: &[&str]| {
         steps.push(step);
         encode_command(&mut out, words);
     };
-    if let Some(auth) = settings.server_login().command() {
+    if let Some(auth) = backends.settings().server_login().command() {
         ask(Step::Auth, &auth);
     }
     if to.protocol == Protocol::Resp3 {
@@ -102,6 +110,8 @@ fn handshake(settings: &Settings, to: Endpoint<'_>) -> (Vec<Step>, Vec<u8>) {
     if to.db != 0 {
         ask(Step::Select, &["SELECT", &to.db.to_string()]);
     }
+    let name = name(backends, "codis-proxy");
+    ask(Step::Name, &["CLIENT", "SETNAME", &name]);
     ask(Step::Ping, &["PING"]);
     (steps, out)
 }
@@ -128,7 +138,7 @@ async fn dial_endpoint(
     let mut stream = connect(to.address, backends.settings())
         .await
         .map_err(say)?;
-    let (steps, asked) = handshake(backends.settings(), to);
+    let (steps, asked) = handshake(backends, to);
     stream.send(&asked).await.map_err(say)?;
     let mut buf = BytesMut::new();
     for step in steps {
@@ -149,6 +159,7 @@ async fn dial_endpoint(
         let is_right = match step {
             Step::Auth | Step::Select => reply.starts_with(b"+"),
             Step::Hello => reply.starts_with(b"%"),
+            Step::Name => true,
             Step::Ping => retry::is_alive(&reply),
         };
         if !is_right {

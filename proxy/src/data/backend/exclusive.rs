@@ -17,7 +17,7 @@ use slotmap::{DefaultKey, SlotMap};
 use tokio::sync::Notify;
 
 pub(crate) use self::ticket::{InFlight, Ticket};
-use super::dial::Endpoint;
+use super::dial::{self, Endpoint};
 use super::plain::Plain;
 use super::pool::Backends;
 use super::{retry, rights};
@@ -118,7 +118,8 @@ impl Reservation {
             protocol,
         };
         let mut plain = Plain::open(&self.backends, to).await?;
-        let named = plain.call(&["CLIENT", "SETNAME", NAME]).await?;
+        let name = dial::name(&self.backends, NAME);
+        let named = plain.call(&["CLIENT", "SETNAME", &name]).await?;
         // Only an old server may refuse this. A missing right or a busy server is reported.
         if rights::is_denial(&named) || !retry::is_final(&named) {
             let settings = self.backends.settings();

@@ -121,6 +121,12 @@ impl Peer for Link {
                 self.reason = reason.to_string();
                 return Next::Close;
             }
+            // The write would otherwise arrive after its slot has left the server.
+            let end = std::mem::take(&mut state.abandoned_to);
+            if end > 0 && end + self.stream.unsent() as u64 > state.sent {
+                "an abandoned write has not reached the server".clone_into(&mut self.reason);
+                return Next::Close;
+            }
         }
         match self.serve(is_event) {
             Ok(()) => Next::Wait,

@@ -103,7 +103,7 @@ impl Backends {
                 }
                 again.push(request);
             }
-            let stalled = state.stalled;
+            let (stalled, mut abandoned_to) = (state.stalled, 0);
             for flight in &mut state.flight {
                 let reached = flight.reached(sent);
                 let cut = |request: &Request| {
@@ -115,8 +115,15 @@ impl Backends {
                 {
                     let reached = if retired { reached } else { Sent::Whole };
                     let reached = suspect(&request, reached, stalled);
+                    if request.access == Access::Write {
+                        abandoned_to = flight.end;
+                    }
                     given_up.push((request, reached));
                 }
+            }
+            if abandoned_to > state.abandoned_to {
+                state.abandoned_to = abandoned_to;
+                state.wake();
             }
         }
         if retired && !given_up.is_empty() {
@@ -154,7 +161,8 @@ impl Backends {
     pub(crate) fn is_misrouted(&self, conn: &Conn, request: &Request) -> bool {
         let table = self.table.borrow();
         request.any_slot(|slot| {
-            table.route(slot).hold.is_held() || !serves(&table, conn.backend, slot, request)
+            table.route(slot).hold_for(request.db).is_held()
+                || !serves(&table, conn.backend, slot, request)
         })
     }
 
@@ -163,7 +171,7 @@ impl Backends {
         let table = self.table.borrow();
         !request.any_slot(|slot| {
             let route = table.route(slot);
-            route.hold.is_held() || !request.belongs_on(route, conn.backend)
+            route.hold_for(request.db).is_held() || !request.belongs_on(route, conn.backend)
         })
     }
 

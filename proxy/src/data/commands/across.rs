@@ -44,7 +44,8 @@ impl Call<'_> {
         let table = self.env.table();
         let routes = || slots.iter().map(|slot| table.route(*slot));
         self.settings().proxy_cross_group_max_bytes.as_usize() > 0
-            && (table.common_master(slots).is_none() || routes().any(|it| it.hold.is_held()))
+            && (table.common_master(slots).is_none()
+                || routes().any(|it| it.hold_for(self.client.db).is_held()))
             && routes().all(|it| it.hold != Hold::Moving)
     }
 }

@@ -142,7 +142,8 @@ impl Task {
             }
             To::Server(_) => fail_removed(request),
             To::Slots(slots) => {
-                let is_held = |slot: &SlotId| self.table().route(*slot).hold != Hold::Open;
+                let is_held =
+                    |slot: &SlotId| self.table().route(*slot).hold_for(self.db) != Hold::Open;
                 let waits = slots.iter().any(is_held);
                 match waits.then(|| router.admit_waiting(request.raw.len())) {
                     Some(Err(Rejection::Reply(reply, outcome))) => {
@@ -190,6 +191,9 @@ impl Task {
 impl Awaited {
     fn target(&self, slots: &[SlotId], request: &Request) -> Result<Target, Failure> {
         self.task.check_pins()?;
+        if self.task.awaits_pin(slots) {
+            return Ok(Target::Park);
+        }
         let router = &self.task.router;
         if let ([slot], 0) = (slots, self.order.leading) {
             return Ok(router.target(*slot, request.access, request.db, request.lane));

@@ -91,6 +91,14 @@ impl Task {
         Ok(())
     }
 
+    /// Returns true if one of `slots` is locked for a change of a pin that the job relies on.
+    pub(super) fn awaits_pin(&self, slots: &[SlotId]) -> bool {
+        let (table, pins) = (self.backends().table.borrow(), self.pins.borrow());
+        let routes = slots.iter().map(|slot| table.route(*slot));
+        let mut locked = routes.flat_map(|route| &route.wire.locked_databases);
+        locked.any(|db| pins.iter().any(|pin| pin.0 == *db))
+    }
+
     /// Waits until the routes, a lease or a connection may have changed.
     pub async fn changed(&self) {
         let _ = timeout(RECHECK, self.backends().changed.notified()).await;
@@ -103,7 +111,7 @@ impl Task {
     pub fn open_master(&self, slots: &[SlotId]) -> Result<Option<BackendId>, Failure> {
         let table = self.backends().table.borrow();
         let routes = || slots.iter().map(|slot| table.route(*slot));
-        if routes().any(|route| route.hold != Hold::Open) {
+        if routes().any(|route| route.hold_for(self.db) != Hold::Open) || self.awaits_pin(slots) {
             return Ok(None);
         }
         if routes().any(|route| route.master.is_none()) {
@@ -122,6 +130,9 @@ impl Task {
         earlier: Option<&InFlight>,
     ) -> Result<Option<Ticket>, Failure> {
         self.check_pins()?;
+        if self.awaits_pin(slots) {
+            return Ok(None);
+        }
         let shared = (self.db, self.lane);
         Ok(self.backends().admit((slots, effect), shared, earlier))
     }

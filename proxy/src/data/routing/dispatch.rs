@@ -132,7 +132,7 @@ impl Router {
     fn target_by_route(&self, slot: SlotId, access: Access, db: u16, lane: Lane) -> Target {
         let table = self.backends.table.borrow();
         let route = table.route(slot);
-        let master = match (route.hold, route.master) {
+        let master = match (route.hold_for(db), route.master) {
             (Hold::Held | Hold::Cut, _) => return Target::Park,
             (Hold::Open | Hold::Moving, None) => return Target::Offline,
             (Hold::Moving, Some(_)) => return Target::Migrate(slot),
@@ -170,7 +170,9 @@ impl Router {
         let mut down = None;
         let is_served = |slot: &SlotId| {
             let route = table.route(*slot);
-            let master = route.master.filter(|_| route.hold == Hold::Open);
+            let master = route
+                .master
+                .filter(|_| route.hold_for(head.db) == Hold::Open);
             let Some(master) = master.filter(|master| down != Some(*master)) else {
                 return false;
             };

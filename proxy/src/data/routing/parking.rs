@@ -62,8 +62,9 @@ impl Router {
 
     /// Removes the requests with a slot that `table` no longer holds.
     pub(super) fn take_opened(&self, table: &Table) -> Vec<Request> {
-        let is_open = |slot| !table.route(slot).hold.is_held();
-        self.parked.borrow_mut().take_if(|it| it.any_slot(is_open))
+        let is_open =
+            |it: &Request| it.any_slot(|slot| !table.route(slot).hold_for(it.db).is_held());
+        self.parked.borrow_mut().take_if(is_open)
     }
 
     /// Returns how long a request may wait for a slot, in microseconds.

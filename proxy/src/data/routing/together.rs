@@ -27,14 +27,14 @@ pub(crate) struct Together {
 }
 
 /// Returns the common target of `slots`, or `None` if they are apart or one is migrating.
-fn common_target(router: &Router, slots: &[SlotId]) -> Option<Target> {
+fn common_target(router: &Router, db: u16, slots: &[SlotId]) -> Option<Target> {
     let table = router.backends.table.borrow();
     let routes = || slots.iter().map(|slot| table.route(*slot));
     let master = routes().next()?.master?;
     let is_there = |route: &Route| {
         route.master == Some(master) && route.migration.is_none() && route.hold != Hold::Moving
     };
-    let is_held = routes().any(|route| route.hold.is_held());
+    let is_held = routes().any(|route| route.hold_for(db).is_held());
     let target = if is_held {
         Target::Park
     } else {
@@ -58,7 +58,7 @@ impl Together {
         head: Head,
         slots: &[SlotId],
     ) -> Result<(), Rejection> {
-        match common_target(router, slots) {
+        match common_target(router, head.db, slots) {
             Some(Target::To(master)) => router.admit_at(session, head, master).map(drop),
             Some(_) => router.admit_waiting(head.len),
             None => Err(Rejection::Reply(reply::cross_group(), Outcome::Refused)),
@@ -129,7 +129,7 @@ impl Composite for Together {
     }
 
     fn dispatch(self: Rc<Self>, _: u32, request: Request) {
-        let target = common_target(&self.router, &self.slots);
+        let target = common_target(&self.router, request.db, &self.slots);
         if target == Some(Target::Park) {
             self.hold_later_requests(request.ticket);
         } else {

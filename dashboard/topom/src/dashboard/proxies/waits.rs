@@ -20,6 +20,8 @@ pub enum Waiter {
     Ticket(Ticket),
     /// A migrating slot.
     Slot(u16),
+    /// The sweep of a slot at this server, its old owner.
+    Sweep(u16, String),
     /// The change of pins. Each proxy must confirm, unless the slot fence covers it.
     Pins,
     /// The promotion of a group.

@@ -181,6 +181,12 @@ fn slots_stay_held_while_the_outcome_of_the_commit_is_unknown() {
     let error = product.pin("store").unwrap_err();
     assert!(error.contains("all requests wait"), "{error}");
     assert_eq!(product.steps, ["check", "hold", "verify", "store"]);
+    assert!(
+        product
+            .forms()
+            .iter()
+            .all(|it| it.is_locked_for(5) && !it.is_locked_for(0))
+    );
     product.fails = "";
     product.run(1000);
     let slot = &product.forms()[2];

@@ -136,7 +136,7 @@ impl Backends {
     ) -> Option<Ticket> {
         self.local.tick();
         let table = self.table.borrow().clone();
-        let passes = |slot: &SlotId| match table.route(*slot).hold {
+        let passes = |slot: &SlotId| match table.route(*slot).hold_for(shared.0) {
             Hold::Open => true,
             Hold::Held => earlier.is_some_and(|it| it.covers(*slot)),
             Hold::Cut | Hold::Moving => false,

@@ -78,10 +78,10 @@ pub(super) async fn settled(task: &Task, slots: &[SlotId]) -> Result<Vec<Owner>,
     loop {
         task.check_pins()?;
         let table = task.table();
-        let any = |test: fn(&Route) -> bool| slots.iter().any(|it| test(table.route(*it)));
-        let obstacle = if any(|route| route.wire.locked) {
+        let any = |test: &dyn Fn(&Route) -> bool| slots.iter().any(|it| test(table.route(*it)));
+        let obstacle = if any(&|route| route.wire.is_locked_for(task.db)) {
             reply::SLOT_LOCKED
-        } else if any(|route| route.migration.is_some()) {
+        } else if any(&|route| route.migration.is_some()) {
             KEY_BY_KEY
         } else {
             return owners(&table, slots).ok_or_else(|| Failure::failed(reply::SLOT_NOT_READY));
