@@ -271,7 +271,6 @@ impl Aftermath {
             groups: vec![GROUP],
             from: Some(self.fault.at),
             until: until.collect(),
-            held: None,
         }
     }
 

@@ -266,8 +266,7 @@ impl Seen {
             && match self.victim {
                 Victim::Source | Victim::Target => text.contains("unknown"),
                 Victim::Proxy => lane.proxy == self.addr,
-                Victim::Dashboard => text.contains("slot is locked for too long"),
-                Victim::Sentinel => false,
+                Victim::Dashboard | Victim::Sentinel => false,
             }
     }
 

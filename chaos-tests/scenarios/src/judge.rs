@@ -85,22 +85,17 @@ pub struct Exposure {
     pub from: Option<Instant>,
     /// By proxy, the time from which no request can have been in flight to the lost master.
     pub until: BTreeMap<Addr, Instant>,
-    /// The lanes of slots that a lost dashboard may have locked: a request waits until the next one
-    /// leads, and is refused when that takes longer than proxies let it wait.
-    pub held: Option<u32>,
 }
 
 impl Exposure {
     /// Returns true if `op` failed because it was in flight: sent before the end of the exposure
     /// and not yet answered at the fault. The error of a write must say that its outcome is
-    /// unknown. A request that was refused, without being sent, because its slot stayed locked is
-    /// excused too.
+    /// unknown.
     pub fn excuses(&self, lane: &Lane, op: &Op) -> bool {
         let until = self.until.get(&lane.proxy);
         let caught = until.is_some_and(|until| op.sent <= *until)
             && self.from.is_some_and(|from| op.done >= from);
-        let in_flight = self.groups.contains(&lane.group) && caught && says_unknown(op);
-        in_flight || (self.held == Some(lane.group) && says_locked(op))
+        self.groups.contains(&lane.group) && caught && says_unknown(op)
     }
 }
 
@@ -115,11 +110,6 @@ fn says_unknown(op: &Op) -> bool {
         | Outcome::Subscribed
         | Outcome::Received(_) => false,
     }
-}
-
-fn says_locked(op: &Op) -> bool {
-    op.error()
-        .is_some_and(|text| text.contains("slot is locked for too long"))
 }
 
 /// All client errors, by text.
@@ -228,7 +218,6 @@ mod tests {
             groups: vec![1],
             from: Some(at(10)),
             until: BTreeMap::from([(Addr::new("p", 1), at(20))]),
-            held: Some(3),
         };
         let unknown = "ERR the outcome is unknown";
         let excused = |group, sent, done, text: &str| {
@@ -243,7 +232,7 @@ mod tests {
         );
         assert!(!excused(1, 5, 11, "ERR no"), "must say that nobody knows");
         let locked = "ERR handle request, slot is locked for too long";
-        assert!(excused(3, 5, 50, locked) && !excused(1, 5, 50, locked));
+        assert!(!excused(1, 5, 50, locked));
     }
 
     #[test]

@@ -130,10 +130,7 @@ impl Aftermath {
     /// Requests to the source and for moving slots can have been in flight to the killed master
     /// until its sockets were closed.
     fn exposure(&self, cluster: &Cluster) -> Exposure {
-        let mut exposure = Exposure {
-            held: Some(MOVING),
-            ..Exposure::default()
-        };
+        let mut exposure = Exposure::default();
         if let Some((_, from, gone)) = &self.blow.master {
             let proxies = cluster.layout().proxies();
             exposure.groups = vec![self.cast.course.from, MOVING];
