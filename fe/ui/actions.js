@@ -237,7 +237,7 @@ export const pinDatabases = (status) => ({
     return [step("db/pin", [list], ["db", "pin", list, value !== "" && `--${name}=${value}`], value === "" ? {} : { [name]: value })];
   },
   effect: () => [t("All keys of each database are kept in one slot, so every command works there."),
-    t("A pin changes only while its database is empty. Proxies hold all requests for a moment.")],
+    t("A pin changes only while its database is empty. Proxies hold its requests for a moment.")],
 });
 
 /** @param {Database} database @returns {Action} */
@@ -245,7 +245,7 @@ export const unpinDatabase = ({ db }) => ({
   title: t("Unpin"),
   steps: () => [step("db/unpin", [db], ["db", "unpin", db])],
   effect: () => [t("Database {db} is sharded over all slots again.", { db }),
-    t("A pin changes only while its database is empty. Proxies hold all requests for a moment.")],
+    t("A pin changes only while its database is empty. Proxies hold its requests for a moment.")],
 });
 
 /** @param {[number, number]} range @returns {Action} */

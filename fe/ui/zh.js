@@ -455,7 +455,7 @@ export const ZH = {
   "Spread over all groups": "分散到所有 group",
   "Or one slot for all of them": "或全部固定到同一个 slot",
   "All keys of each database are kept in one slot, so every command works there.": "每个数据库的全部 key 都保存在一个 slot 中，因此所有命令都可以使用。",
-  "A pin changes only while its database is empty. Proxies hold all requests for a moment.": "只有数据库为空时才能更改固定设置。Proxy 会短暂挂起所有请求。",
+  "A pin changes only while its database is empty. Proxies hold its requests for a moment.": "只有数据库为空时才能更改固定设置。Proxy 会短暂挂起它的请求。",
   "Database {db} is sharded over all slots again.": "数据库 {db} 将重新分片到所有 slot。",
   "Also migrate slots that have pinned databases": "同时迁移含有固定数据库的 slot",
   "Pinned database {a}": "固定了数据库 {a}",
