@@ -13,7 +13,7 @@ use crate::plan::{Blow, Refusal};
 
 pub use draw::{draw, one_master_each};
 pub use scenes::draw_scene;
-pub use unkind::draw_unkind;
+pub use unkind::{crash_before_marks, draw_unkind};
 
 /// Longer than any run.
 pub const FOREVER: Duration = Duration::from_secs(100_000);

@@ -183,8 +183,6 @@ impl Proxy {
     /// Returns true if it forwards requests for a slot, by routes that a dashboard has confirmed.
     pub fn serves(&self, slot: u16) -> bool {
         let held = self.held.contains(&slot) || self.is_locked(&self.table[usize::from(slot)]);
-        let group = self.table[usize::from(slot)].backend_addr_group_id;
-        let held = held || self.keeper.draining.contains_key(&group);
         self.online && !held && self.fence.is_none() && !self.is_excused(slot)
     }
 

@@ -41,6 +41,16 @@ pub fn draw_unkind(rng: &mut Rng, plan: &Plan, at: Moment) -> (Scene, Duration) 
     (scene, Duration::from_secs(seconds))
 }
 
+/// Returns the crash of a master whose replica has writes for which no mark has reached a proxy.
+pub fn crash_before_marks(plan: &Plan, at: Moment) -> Scene {
+    let (replica, gap) = (one(plan.node_host(1)), Duration::from_millis(250));
+    let proxies = (0..plan.proxies).map(|it| 1 << plan.proxy_host(it)).sum();
+    vec![
+        (at, cut(replica, proxies, gap * 2)),
+        (at + gap, crash(Target::Master { group: 0 })),
+    ]
+}
+
 fn slow_commands(rng: &mut Rng, plan: &Plan, group: usize, mut at: Moment) -> Scene {
     let longest = plan.down_after.as_millis() as u64 / 2;
     let command = |_| {

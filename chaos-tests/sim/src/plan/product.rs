@@ -61,6 +61,10 @@ impl Plan {
         self.draw_gone(rng);
         self.draw_wishes(rng);
         self.move_around_faults(rng);
+        if self.profile == Profile::Confirmed && self.seed.is_multiple_of(2) {
+            self.faults
+                .extend(fault::crash_before_marks(self, FIRST_FAULT));
+        }
     }
 
     /// Processes of one kind are on different sites.

@@ -53,7 +53,7 @@ pub(super) struct Keeper {
     retry: Duration,
     last_ticket: u64,
     /// By group: since when requests in flight have delayed the release of its leases.
-    pub(super) draining: BTreeMap<u32, Time>,
+    draining: BTreeMap<u32, Time>,
 }
 
 impl Keeper {

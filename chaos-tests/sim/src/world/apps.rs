@@ -98,6 +98,10 @@ impl World {
         let (kind, key, write) = match rng.index(50) {
             0..10 => (Kind::Get, shared, None),
             10..13 => (Kind::Set, shared, Some(id)),
+            // On a key of its own, no later write hides that a repeated read has seen its `SET`.
+            17..19 if self.plan.reads == Reads::Confirmed => {
+                (Kind::Pipeline, (slot, SHARED, id), None)
+            }
             13..19 => (Kind::Pipeline, shared, None),
             // Pops wait for jobs, while claims have a backlog.
             19..21 => (Kind::Push, (slot, POPPED, 0), Some(QUEUED)),

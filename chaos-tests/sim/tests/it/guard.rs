@@ -17,9 +17,9 @@ const SEARCH: u64 = 2_000;
 /// Each safeguard, the rule that breaks without it, and a seed that shows it. The ignored test
 /// prints the seeds.
 const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 12] = [
-    (Sabotage::PopsAtServer, Rule::LostJob, Profile::Apps, 20),
-    (Sabotage::ClaimsAsPops, Rule::DoubleClaim, Profile::Apps, 11),
-    (Sabotage::NoProbes, Rule::SilentGap, Profile::Apps, 54),
+    (Sabotage::PopsAtServer, Rule::LostJob, Profile::Apps, 36),
+    (Sabotage::ClaimsAsPops, Rule::DoubleClaim, Profile::Apps, 4),
+    (Sabotage::NoProbes, Rule::SilentGap, Profile::Apps, 53),
     (Sabotage::SilentSwitch, Rule::SilentGap, Profile::Apps, 28),
     (
         Sabotage::UnleasedSubscribers,
@@ -37,15 +37,10 @@ const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 12] = [
         Sabotage::UnboundCalls,
         Rule::HalfTransaction,
         Profile::Apps,
-        18,
+        9,
     ),
     (Sabotage::PlainCursors, Rule::ShortScan, Profile::Apps, 0),
-    (
-        Sabotage::UnleasedCaches,
-        Rule::StaleCache,
-        Profile::Apps,
-        11,
-    ),
+    (Sabotage::UnleasedCaches, Rule::StaleCache, Profile::Apps, 4),
     (Sabotage::UnleasedReads, Rule::StaleRead, Profile::Apps, 7),
     (
         Sabotage::UnconfirmedReads,
@@ -57,7 +52,7 @@ const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 12] = [
         Sabotage::NeverOvertaken,
         Rule::Reordered,
         Profile::Confirmed,
-        88,
+        0,
     ),
 ];
 
