@@ -214,6 +214,28 @@ fn a_lock_of_one_database_holds_only_the_requests_that_touch_it() {
 }
 
 #[test]
+fn a_held_request_follows_its_database_to_the_pinned_slot() {
+    let servers = [Server::start(&[]), Server::start(&[])];
+    let fixture = Fixture::online(settings(), &servers.each_ref());
+    let mut slots = spread(&servers.each_ref(), 0);
+    let mut held = locked(slots.clone());
+    held.iter_mut().for_each(|it| it.locked_databases = vec![3]);
+    fixture.fill(&held).unwrap();
+    let mut client = fixture.client();
+    assert_eq!(client.text(&["SELECT", "3"]), "OK");
+    (0..20).for_each(|key| client.send(&["INCR", &key.to_string()]));
+    client.send(&["MSET", "a", "1", "b", "2"]);
+    client.send(&["INCR", "a"]);
+    wait_for("they are read", || fixture.stats().ops.total == 23);
+    slots[0].pinned = vec![3];
+    fixture.fill(&slots).unwrap();
+    (0..20).for_each(|_| assert_eq!(client.read().text(), "1"));
+    (0..2).for_each(|_| assert!(client.read().text().contains("pinned or unpinned")));
+    let keyspace = servers[0].run(&["INFO", "keyspace"]).text();
+    assert!(keyspace.contains("db3:keys=20,"), "{keyspace}");
+}
+
+#[test]
 fn a_write_that_a_hold_abandons_is_not_delivered_later() {
     let server = Server::start(&[]);
     let mut with = settings();

@@ -5,6 +5,7 @@
 //! *dispatched*, whether there is room or not.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
@@ -105,12 +106,21 @@ impl Router {
             again.extend(self.parked.borrow_mut().take_if(is_repinned));
         }
         again.sort_by_key(|request| request.ticket);
-        for request in again {
+        // A retry of a failed request must not run after the later ones of its client.
+        let mut failed = BTreeSet::new();
+        for mut request in again {
             if is_repinned(&request) {
-                request.finish(Reply::Shared(reply::PIN_CHANGED), Outcome::Failed);
-            } else {
-                self.dispatch(request);
+                let session = request.session().map(|it| it.id);
+                let is_plain = matches!(request.origin, Origin::Client(_));
+                let pin = request.slot.and(next.pins.slot(request.db));
+                if pin.is_none() || !is_plain || failed.contains(&session) {
+                    failed.insert(session);
+                    request.finish(Reply::Shared(reply::PIN_CHANGED), Outcome::Failed);
+                    continue;
+                }
+                request.slot = pin;
             }
+            self.dispatch(request);
         }
         self.backends.report_applied();
     }
