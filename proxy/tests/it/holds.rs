@@ -42,6 +42,26 @@ fn a_request_waits_for_as_long_as_the_sentinels_of_the_product_need() {
     assert!(hold_is(&fixture, "3.0"));
 }
 
+/// A dashboard sets down-after just after `SENTINEL MONITOR`.
+#[test]
+fn a_new_down_after_is_read_again_before_the_next_regular_poll() {
+    let server = Server::start(&[]);
+    let sentinel = Sentinel::start("codis-demo-1", &server);
+    let fixture = Fixture::online(settings(), &[&server]);
+    let named = model::Sentinel {
+        servers: vec![sentinel.addr()],
+        out_of_sync: false,
+    };
+    fixture.put_body("sentinels", &named).unwrap();
+    wait_for("the sentinel is asked", || hold_is(&fixture, "7.0"));
+    let began = std::time::Instant::now();
+    let set = "SENTINEL SET codis-demo-1 down-after-milliseconds 3000".split(' ');
+    let reply = Client::connect(&sentinel.addr()).text(&set.collect::<Vec<_>>());
+    assert_eq!(reply, "OK");
+    wait_for("it is asked again", || hold_is(&fixture, "8.0"));
+    assert!(began.elapsed() < Duration::from_secs(9));
+}
+
 const VALUE: usize = 64 * 1024;
 
 /// A proxy without its server, for which as much waits as may, and the client that it came from.

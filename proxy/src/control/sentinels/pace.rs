@@ -16,6 +16,9 @@ use crate::control::readiness::judge::View;
 const ASK_EVERY: Duration = Duration::from_secs(10);
 /// The interval for a sentinel that did not answer, or monitors no group yet.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// The interval after a change. It doubles up to [`ASK_EVERY`]. A new monitor has the default
+/// down-after only until the dashboard's next command.
+const ASK_AFTER_CHANGE: Duration = Duration::from_millis(50);
 /// How long an answer may take.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// The interval while the proxy's readiness depends on the answer.
@@ -29,6 +32,7 @@ pub fn ask_all(control: &Arc<Control>, sentinels: &[String], login: &Login) -> J
 
 async fn ask(control: Arc<Control>, sentinel: String, login: Login) {
     let product = &control.settings().product_name;
+    let (mut known, mut interval) = (None, ASK_EVERY);
     loop {
         let asked = control.uptime();
         let mut pause = ASK_AGAIN;
@@ -36,7 +40,12 @@ async fn ask(control: Arc<Control>, sentinel: String, login: Login) {
         if let Ok(masters) = masters(&sentinel, &login).await {
             let down_after = longest(product, &masters);
             control.set_pace(&sentinel, down_after);
-            pause = down_after.map_or(ASK_AGAIN, |_| ASK_EVERY);
+            interval = if std::mem::replace(&mut known, down_after) == down_after {
+                ASK_EVERY.min(interval * 2)
+            } else {
+                ASK_AFTER_CHANGE
+            };
+            pause = down_after.map_or(ASK_AGAIN, |_| interval);
             let views = masters.iter().filter_map(|it| view(product, it, asked));
             let now = control.uptime();
             control
@@ -44,7 +53,7 @@ async fn ask(control: Arc<Control>, sentinel: String, login: Login) {
                 .handle_answer(now, &sentinel, views.collect());
         }
         loop {
-            tokio::time::sleep(ASK_IN_TROUBLE).await;
+            tokio::time::sleep(ASK_IN_TROUBLE.min(pause)).await;
             if control.uptime().since(asked) >= pause || control.judge().needs_answers() {
                 break;
             }
