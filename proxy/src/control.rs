@@ -104,6 +104,8 @@ pub struct Control {
     xauth: String,
     /// The highest term of a dashboard that called.
     term: AtomicU64,
+    /// Calls from leading dashboards.
+    leader_calls: AtomicU64,
     stale_calls: AtomicU64,
     closed: AtomicBool,
     /// `ha_cache` says that the product uses leases.
@@ -144,6 +146,7 @@ impl Control {
             log,
             xauth,
             term: AtomicU64::new(0),
+            leader_calls: AtomicU64::new(0),
             stale_calls: AtomicU64::new(0),
             closed: AtomicBool::new(false),
             is_fence_cached: AtomicBool::new(false),
@@ -209,6 +212,7 @@ impl Control {
             self.stale_calls.fetch_add(1, Ordering::Relaxed);
             return Err(Error::Stale { claimed, held });
         }
+        self.leader_calls.fetch_add(1, Ordering::Relaxed);
         if claimed > held {
             tracing::info!(term = %claimed, before = %held, "the leading dashboard has a new term");
         }

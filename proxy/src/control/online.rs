@@ -3,8 +3,10 @@
 //! The dashboard is given by address or found through the coordinator, where it has a record while
 //! it runs. Any of several addresses works: a standby dashboard forwards the call to the leader.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
 use codis_coordinator::OpenError;
@@ -19,6 +21,8 @@ use crate::settings::Settings;
 const PAUSE: Duration = Duration::from_secs(3);
 /// How often the leases are checked for an outdated slot table.
 const STALE_CHECK: Duration = Duration::from_millis(500);
+/// A dashboard polls its proxies every second.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 const TRIES_BY_ADDRESS: u32 = 10;
 const TRIES_BY_COORDINATOR: u32 = 30;
 const CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -81,15 +85,28 @@ pub async fn bring_online(
     Ok(())
 }
 
-/// Registers again whenever the sentinels refuse the slot table as outdated: the dashboard then
-/// sends all slots. Runs until it is dropped.
+/// Registers again whenever the slot table is outdated: the dashboard then sends all slots. Runs
+/// until it is dropped.
+///
+/// The sentinels refuse a table that lacks a hold. They accept one that lacks only the end of a
+/// hold, so that case is recognized by the dashboard's silence.
 pub async fn refresh_when_stale(control: &Control, dashboard: Option<&Dashboard>) -> Infallible {
-    let mut before = Vec::new();
+    let (mut was_stale, mut calls, mut called_at) = (false, 0, Instant::now());
     loop {
         tokio::time::sleep(STALE_CHECK).await;
-        let groups = control.leases.stale_groups();
+        let count = control.leader_calls.load(Ordering::Relaxed);
+        // A dashboard of Codis 3.2 has no term, so its calls are not counted.
+        if std::mem::replace(&mut calls, count) != count || count == 0 {
+            called_at = Instant::now();
+        }
+        let mut groups = BTreeSet::from_iter(control.leases.stale_groups());
+        if called_at.elapsed() >= SILENCE_MAX {
+            let table = control.shared.table.load();
+            let held = table.routes.iter().filter(|it| it.wire.locked);
+            groups.extend(held.map(|it| it.wire.backend_addr_group_id));
+        }
         // If the table is stale only briefly, a fill in flight fixes it.
-        if std::mem::replace(&mut before, groups.clone()).is_empty() || groups.is_empty() {
+        if !std::mem::replace(&mut was_stale, !groups.is_empty()) || groups.is_empty() {
             continue;
         }
         let (settings, addr) = (control.settings(), &control.model.admin_addr);
@@ -110,9 +127,9 @@ pub async fn refresh_when_stale(control: &Control, dashboard: Option<&Dashboard>
         tracing::error!(
             ?groups,
             why,
-            "the slot table is outdated, so requests for these groups fail, and the proxy cannot \
-             fetch a new one; make sure that the dashboard reaches {addr}, and if the proxy was \
-             removed, run codis-admin proxy add {addr}"
+            "the slot table is outdated, so requests for these groups wait or fail, and the proxy \
+             cannot fetch a new one; make sure that the dashboard reaches {addr}, and if the proxy \
+             was removed, run codis-admin proxy add {addr}"
         );
         tokio::time::sleep(PAUSE).await;
     }

@@ -2,7 +2,7 @@
 
 use std::ops::{Deref, DerefMut};
 
-use codis_bed::plain::Client;
+use codis_bed::plain::{Client, free_port};
 use codis_bed::process::{Signal, neighbour};
 use codis_bed::product::{Bed, Dashboard, Product, call, redis_call, until, until_leads};
 use codis_bed::relay::{Mode, Relay};
@@ -195,6 +195,31 @@ async fn a_proxy_that_misses_a_pin_writes_nothing_by_the_hash() {
         let value: Option<u8> = pins::ask(&mut direct, &["GET", "k"]).await.unwrap();
         assert_eq!(value, expected);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_that_is_removed_inside_a_hold_registers_again() {
+    let product = Product::groups(&[0]).start().await;
+    let (board, admin) = (&product.board, free_port());
+    let relay = Relay::before(format!("127.0.0.1:{admin}")).await;
+    relay.reject(&["/shutdown/"]);
+    let flags = ["--host-admin", &relay.addr, "--dashboard", &board.addr];
+    let proxy = product.bed.proxy_at(admin, free_port(), &flags).await;
+    until("it writes", async || {
+        redis_call(&proxy.data, &["SET", "k", "1"]).await.is_ok()
+    })
+    .await;
+    let token = board.stats().await.proxy.models.remove(0).token;
+    board.put(&format!("proxy/remove/X/{token}/1")).await;
+    let xauth = codis_core::xauth::proxy(codis_bed::product::PRODUCT, "", &token);
+    let hold = format!(r#"[{{"id":{},"locked":true}}]"#, SlotId::of_key(b"k"));
+    let path = format!("/api/proxy/fillslots/{xauth}");
+    call(&proxy.admin, "PUT", &path, &hold).await.unwrap();
+    until("it registers", async || {
+        !board.stats().await.proxy.models.is_empty()
+    })
+    .await;
+    assert_eq!(Client::connect(&proxy.data).text(&["INCR", "k"]), "2");
 }
 
 #[tokio::test(flavor = "multi_thread")]
