@@ -23,6 +23,8 @@ const RECONNECT: Duration = Duration::from_millis(50);
 const OFF_PERIOD: Duration = Duration::from_secs(1);
 /// The longest delay while replies wait for a sentinel to vouch for a member.
 const VOUCH_PAUSE_MAX: Duration = Duration::from_millis(25);
+/// So many slow answers in a row are logged.
+const SLOW_ANSWERS: u64 = 10;
 
 impl Control {
     /// Renews the leases at each sentinel. The tasks end when the set is dropped.
@@ -51,7 +53,7 @@ impl Control {
         let mut peer = sentinels::connect(sentinel, login, ANSWER_MAX).await?;
         let mut claimed = self.leases.claimed.subscribe();
         let mut noted = self.shared.noted.subscribe();
-        let mut pause = RETRY_MIN;
+        let (mut pause, mut slow_answers) = (RETRY_MIN, 0);
         loop {
             claimed.mark_unchanged();
             noted.mark_unchanged();
@@ -89,11 +91,17 @@ impl Control {
             let lasts = leases.map(|(_, (answer, _))| answer.lasts).max();
             let period = lasts.filter(|lasts| !lasts.is_zero()).map(|it| it / 3);
             let period = period.unwrap_or(OFF_PERIOD);
+            let took = self.leases.now().since(sent);
+            slow_answers = if took > period { slow_answers + 1 } else { 0 };
+            if slow_answers == SLOW_ANSWERS {
+                warn_of_distance(sentinel, took);
+            }
             let is_asking = self.leases.state().leases.awaits_voucher_from(sentinel);
             let delay = match (is_asking, has_all) {
                 (true, _) => pause.min(VOUCH_PAUSE_MAX),
                 (false, false) => pause,
-                (false, true) => period,
+                // A lease counts from its request.
+                (false, true) => period.saturating_sub(took),
             };
             let is_news = tokio::select! {
                 _ = claimed.changed() => true,
@@ -107,6 +115,15 @@ impl Control {
             };
         }
     }
+}
+
+fn warn_of_distance(sentinel: &str, round_trip: Duration) {
+    tracing::warn!(
+        sentinel,
+        ?round_trip,
+        "this sentinel's leases may end before they are renewed; if that applies to most \
+         sentinels, set ha_lease in dashboard.toml to at least four round trips"
+    );
 }
 
 /// Returns the claims to omit after a sentinel has refused a whole request, as an older one does if
