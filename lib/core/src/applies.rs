@@ -17,11 +17,11 @@ pub struct Abilities {
     pub skipped: u64,
 }
 
-/// The family and the minor version of a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The family and the minor version of a server. Older versions sort first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
-    is_valkey: bool,
     number: (u32, u32),
+    is_valkey: bool,
 }
 
 /// Why a replica may lack writes that it has confirmed.
@@ -46,7 +46,7 @@ impl Abilities {
         let version = |name, is_valkey| {
             let mut parts = field(name)?.split('.').map(str::parse);
             let number = (parts.next()?.ok()?, parts.next()?.ok()?);
-            Some(Version { is_valkey, number })
+            Some(Version { number, is_valkey })
         };
         let skipped = field("unexpected_error_replies").and_then(|it| it.parse().ok());
         Self {

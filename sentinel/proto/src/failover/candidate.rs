@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::applies::Version;
 use codis_core::topology::Refusal;
 
 use crate::core::Core;
@@ -20,9 +21,19 @@ use crate::schedule::Who;
 /// down-after.
 const LINK_DOWN_AFTERS: u32 = 10;
 
-/// The sort key of a candidate, best first: the replica role before the master role, more data if a
-/// loss is possible, the lower priority number, the higher offset, the smaller run id.
-pub(crate) type Rank = (bool, Option<Standing>, u32, Reverse<u64>, bool, String);
+/// The sort key of a candidate, best first.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank {
+    is_master: bool,
+    /// `None` for a member of the in-sync set, which loses nothing.
+    data: Option<Standing>,
+    priority: u32,
+    /// Only of a member: the others can stay in the set if they are not older.
+    version: Option<Version>,
+    offset: Reverse<u64>,
+    lacks_run_id: bool,
+    run_id: String,
+}
 
 impl Master {
     /// Chooses the best replica, or checks the one that an operator named. Records the refusals.
@@ -205,12 +216,20 @@ impl Master {
     /// Returns the sort key of a promotable replica.
     pub(crate) fn rank(&self, replica: &Replica) -> Rank {
         let run_id = replica.server.run_id.to_ascii_lowercase();
-        let (master, priority) = replica.info().map_or((true, u32::MAX), |info| {
+        let (is_master, priority) = replica.info().map_or((true, u32::MAX), |info| {
             (info.role == Role::Master, info.priority)
         });
-        let offset = Reverse(self.restarts.offset_of(replica.info()));
-        let data = (!self.in_sync.is_member(replica)).then(|| self.rank_by_data(replica));
-        (master, data, priority, offset, run_id.is_empty(), run_id)
+        let is_member = self.in_sync.is_member(replica);
+        let version = replica.info().and_then(|it| it.abilities.version);
+        Rank {
+            is_master,
+            data: (!is_member).then(|| self.rank_by_data(replica)),
+            priority,
+            version: version.filter(|_| is_member),
+            offset: Reverse(self.restarts.offset_of(replica.info())),
+            lacks_run_id: run_id.is_empty(),
+            run_id,
+        }
     }
 
     /// Returns how long the master may have been a replica itself. It accepted no writes in that

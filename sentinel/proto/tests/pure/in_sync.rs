@@ -146,3 +146,17 @@ fn one_hung_disk_delays_a_failover_only_by_the_passive_time() {
         world.until(ms(4500), "a failover", |it| it.all_say(&server(2)));
     }
 }
+
+#[test]
+fn the_member_with_the_oldest_version_is_promoted_so_that_the_other_stays() {
+    for (older, newer) in [(2, 3), (3, 2)] {
+        let mut world = in_sync(3);
+        for (n, version) in [(1, "7.0.15"), (older, "7.0.15"), (newer, "8.8.0")] {
+            edit(&mut world, n).trouble = format!("redis_version:{version}\r\n");
+        }
+        world.run(ms(2000));
+        world.kill(1);
+        world.until(ms(5000), "a switch", |it| it.all_say(&server(older)));
+        assert_eq!(members(&world), [newer]);
+    }
+}
