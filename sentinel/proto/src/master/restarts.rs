@@ -17,6 +17,8 @@ const ACCEPTED_AFTER: Duration = Duration::from_secs(5);
 /// How long a replica's link may have been down before the master was last seen alive. INFO reports
 /// that time in whole seconds.
 const LINK_DOWN_SLACK: Duration = Duration::from_secs(2);
+/// A master that answers this long after a replica was lost did not fail together with it.
+const OUTLIVED_BY: Duration = Duration::from_millis(250);
 /// The most replication histories that are kept of a master that restarts repeatedly.
 const HISTORIES_MAX: usize = 8;
 
@@ -43,6 +45,8 @@ pub(crate) struct Restart {
     keys_before: Option<u64>,
     /// The replicas that never synced with the previous run.
     unsynced: BTreeSet<Addr>,
+    /// The replicas that the previous run outlived.
+    outlived: BTreeSet<Addr>,
     /// When the new run was first seen. Only later reports of replicas are final.
     seen: Time,
     /// When the previous run was last seen alive.
@@ -158,6 +162,7 @@ impl Restarts {
             histories,
             keys_before: before.keys.map(|keys| keys.saturating_sub(before.expires)),
             unsynced,
+            outlived: BTreeSet::new(),
             seen: now,
             alive: alive.unwrap_or(now),
             ready: None,
@@ -165,6 +170,14 @@ impl Restarts {
             verdict,
             is_reported,
         });
+    }
+
+    /// Records that a replica has been unreachable `since` then.
+    pub(crate) fn note_absent(&mut self, replica: &Addr, since: Time) {
+        let open = self.open.as_mut();
+        if let Some(restart) = open.filter(|it| since + OUTLIVED_BY <= it.alive) {
+            restart.outlived.insert(replica.clone());
+        }
     }
 
     /// Starts to check a run whose predecessor this sentinel never saw.
@@ -258,6 +271,11 @@ impl Restart {
     pub(crate) fn outdates(&self, replica: &Addr, master: &Data) -> bool {
         let is_kept = |(had, has)| had > 0 && has >= had;
         self.unsynced.contains(replica) && self.keys_before.zip(master.keys).is_some_and(is_kept)
+    }
+
+    /// Returns true if the previous run served clients after this replica had failed.
+    pub(crate) fn has_outlived(&self, replica: &Addr) -> bool {
+        self.outlived.contains(replica)
     }
 
     /// Returns true if a replica whose link was last up at `linked_at` had all of the master's

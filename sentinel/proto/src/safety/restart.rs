@@ -80,6 +80,14 @@ impl Master {
         if let Some((_, before)) = &self.server.info {
             self.restarts.begin(core.now, &before.data, unsynced);
         }
+        if may_have_acked && !self.uses_set() {
+            for node in self.replicas.values().map(|it| &it.server.node) {
+                let lost = core.link(node.link).filter(|it| !it.is_up());
+                if let Some(since) = lost.and_then(|it| it.ping.waiting_since) {
+                    self.restarts.note_absent(&node.addr, core.real(since));
+                }
+            }
+        }
     }
 
     /// Handles the master's first INFO since we started. If the master has just started too, as
@@ -259,7 +267,8 @@ impl Master {
 
     /// Returns true if a replica's surplus shows that the restarted master lost data. The extra
     /// keys of a lagging replica may have been deleted since, so it counts only against an emptied
-    /// master, or where offsets decide.
+    /// master, or where offsets decide. So does one that crashed before the master, unless the
+    /// master's file has become shorter.
     fn is_witness(
         &self,
         replica: &Replica,
@@ -267,9 +276,15 @@ impl Master {
         is_emptied: bool,
         has_offsets: bool,
     ) -> bool {
+        let has_outlived = |it: &Restart| it.has_outlived(&replica.server.node.addr);
+        let is_outlived = self.restarts.open().is_some_and(has_outlived)
+            && replica.info().is_some_and(|it| it.master_link_down_ms < 0)
+            && self.server.aof.lost().is_none_or(|bytes| bytes == 0);
         match replica.lag.bytes() {
             _ if !self.measures_lag() => was_linked,
-            0 if !self.in_sync.excludes(replica) => was_linked || replica.lag.was_in_sync(),
+            0 if !self.in_sync.excludes(replica) && !is_outlived => {
+                was_linked || replica.lag.was_in_sync()
+            }
             _ if is_emptied => replica.lag.was_in_sync(),
             _ => has_offsets,
         }

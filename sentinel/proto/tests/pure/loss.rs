@@ -219,6 +219,27 @@ fn the_writes_of_a_master_that_was_cut_off_are_reported_after_a_second_failover(
     assert!(is_return_reported(&mut world), "{}", world.log());
 }
 
+/// The master may have deleted the extra keys after the replica's crash.
+#[test]
+fn a_replica_that_crashed_first_replaces_only_an_emptied_master() {
+    for (gap, keys, master) in [(600, 60, 1), (600, 0, 2), (0, 60, 2)] {
+        let mut world = guarded(2, 0);
+        world.kill(2);
+        world.run(ms(gap));
+        world.kill(1);
+        world.run(ms(100));
+        for (n, keys) in [(1, keys), (2, 100)] {
+            world.revive(n);
+            let back = world.servers.get_mut(&server(n)).unwrap();
+            (back.master, back.link_down_ms) = ((n == 2).then(|| server(1)), -1000);
+            (back.offset, back.has_offsets, back.link_up) = (0, false, false);
+            (back.data.history, back.data.keys) = (format!("new {n}"), keys);
+            world.run(ms(1200));
+        }
+        assert!(world.all_say(&server(master)), "{}", world.log());
+    }
+}
+
 /// The master was accepted with 60 keys and may have received writes since. Only a further loss
 /// counts.
 #[test]
