@@ -2,6 +2,7 @@
 //! delays no other. Servers are polled less often while no client reads their statistics. The
 //! dashboard's machine polls the proxies.
 
+mod causes;
 mod certificates;
 mod commands;
 mod followed;

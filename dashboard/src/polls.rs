@@ -22,6 +22,7 @@ use self::aged::{Answers, Outcome, PeerStats};
 use self::lacking::Lacking;
 use self::movers::Movers;
 use self::names::Names;
+use codis_core::in_sync::InSyncSet;
 use codis_runtime::peer::{Fields, Info};
 use codis_topom::Cluster;
 
@@ -182,6 +183,17 @@ impl Polls {
     pub fn sentinel(&self, addr: &str) -> Option<SentinelStats> {
         let sentinels = held(&self.sentinels);
         sentinels.newest(addr).cloned()
+    }
+
+    /// Returns whether a sentinel reports the in-sync set of this monitor as empty; `None` if none
+    /// reports a set.
+    pub fn is_set_empty(&self, monitor: &str) -> Option<bool> {
+        let sentinels = held(&self.sentinels);
+        let sets = sentinels.answering().filter_map(|(_, stats, _)| {
+            let set = stats.sentinel.get(monitor)?.master.get("in-sync-set")?;
+            set.parse::<InSyncSet>().ok()
+        });
+        sets.map(|set| set.members.is_empty()).max()
     }
 
     /// Returns the signal for each poll of this sentinel, successful or not. It has one waiter.

@@ -7,13 +7,15 @@ use codis_core::addr::Addr;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::{ANSWER_MAX, Followed, commands};
+use super::{ANSWER_MAX, Followed, causes, commands};
 use crate::context::Context;
 use crate::polls::aged::Failure;
 use codis_runtime::peer::{Connection, Error, Info, diagnose};
 
 /// How often a group is asked that has a new master.
 const SETTLE_EVERY: Duration = Duration::from_millis(30);
+/// How long the search for a cause may delay a poll.
+const CAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Polls the server until the task is aborted.
 pub async fn poll(context: Arc<Context>, addr: String) {
@@ -23,7 +25,13 @@ pub async fn poll(context: Arc<Context>, addr: String) {
     loop {
         let begun = std::time::Instant::now();
         let asked = tokio::time::timeout(ANSWER_MAX, ask(&context, &addr, &mut connection)).await;
-        let asked = asked.unwrap_or(Err(Error::TimedOut { addr: addr.clone() }));
+        let mut asked = asked.unwrap_or(Err(Error::TimedOut { addr: addr.clone() }));
+        if let Ok(info) = &mut asked {
+            let cause = tokio::time::timeout(CAUSE_MAX, causes::find(&context, &addr, info)).await;
+            if let Ok(Some((name, value))) = cause {
+                info.push(name, &value);
+            }
+        }
         let master = asked.as_ref().ok().and_then(master_in);
         let run_id = asked.as_ref().ok().and_then(|info| info.field("run_id"));
         let run_id = run_id.map(str::to_owned);

@@ -29,6 +29,7 @@ use std::time::Duration;
 pub use certificates::CheckedCertificate;
 pub use code::Code;
 pub(crate) use observed::{Info, Poll};
+pub use replicas::{SKIPPED_COMMANDS, SLOW_COMMAND};
 pub use sentinels::votes_needed;
 
 use crate::api::{Finding, Problem, Severity, Stats, Traffic};

@@ -40,6 +40,13 @@ async fn until_members(product: &Product, count: usize) {
     .await;
 }
 
+async fn until_detail(product: &Product, code: &str, text: &str) {
+    until(text, async || {
+        product.board.finding(code).await.detail.contains(text)
+    })
+    .await;
+}
+
 async fn set(product: &Product, key: &str) {
     redis_call(product.data(), &["SET", key, "v"])
         .await
@@ -377,6 +384,7 @@ async fn a_replica_that_skips_writes_is_no_member_until_it_has_a_new_copy() {
     let finding = product.board.finding("replica-incompatible").await;
     assert!(finding.summary.contains("skipped 1 writes"), "{finding:?}");
     until_members(&product, 0).await;
+    until_detail(&product, "replica-incompatible", "failed to apply: RPUSH").await;
 
     let replica = &mut product.groups[0][1];
     replica.call(&["CONFIG", "REWRITE"]).await.unwrap();
@@ -387,4 +395,22 @@ async fn a_replica_that_skips_writes_is_no_member_until_it_has_a_new_copy() {
     until_gone(&product.board, "has skipped").await;
     let length = product.groups[0][1].call(&["LLEN", "k"]).await.unwrap();
     assert_eq!(length, redis::Value::Int(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_copy_names_the_delay_and_the_slow_command_of_its_replica() {
+    let product = in_sync(Product::groups(&[1])).await;
+    let replica = &product.groups[0][1];
+    let slow = "local function now() local t = redis.call('TIME') return t[1] * 1e6 + t[2] end \
+                local began = now() while now() < began + 250000 do end";
+    replica.call(&["EVAL_RO", slow, "0"]).await.unwrap();
+    // The replica answers, and applies nothing.
+    let pause = ["CLIENT", "PAUSE", "60000", "WRITE"];
+    replica.call(&pause).await.unwrap();
+    set(&product, "k").await;
+    until_detail(&product, "single-copy", "has run EVAL_RO for ").await;
+    until_detail(&product, "single-copy", "ms behind, at a round trip of").await;
+    replica.call(&["CLIENT", "UNPAUSE"]).await.unwrap();
+    until_members(&product, 1).await;
+    until_gone(&product.board, "No replica is in sync").await;
 }

@@ -100,8 +100,8 @@ fn explain<'a>(
         ),
         (_, Some(own)) => return own,
         ("no-replica-in-step", None) if seen.cluster.fence().sync => format!(
-            "server-[{addr}] joins the in-sync set when it has kept up with its master for some \
-             seconds; if it does not stay there, the log of the proxies has the reason"
+            "server-[{addr}]: {}",
+            why("it joins the in-sync set as soon as it has caught up with its master")
         ),
         ("no-replica-in-step", None) => format!(
             "server-[{addr}] is not in sync: {}",

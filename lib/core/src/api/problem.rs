@@ -28,6 +28,8 @@ impl Problem {
     pub const DATA_LOST: &str = "data-lost";
     /// The slot fence does not cover a proxy.
     pub const NOT_FENCED: &str = "not-fenced";
+    /// A proxy's reason in the text of `master-unreachable`, while its connection is still open.
+    pub const UNANSWERED: &str = "requests are not answered";
 
     /// Creates a problem that names no proxy.
     pub fn new(kind: &str, reason: &str, group: u32, text: impl Into<String>) -> Self {

@@ -75,11 +75,22 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
         let symptom = single(format!(
             "No replica is in sync: only master {addr} has the writes of the last {seconds} s."
         ));
-        let mut reasons = seen.blocked(gid).iter();
-        let why = reasons.find(|it| it.reason == "no-replica-in-step");
-        let symptom = symptom.detail(why.map_or("", |it| &it.text));
+        let symptom = symptom.detail(why_set_is_empty(seen, group));
         out.push(symptom.began(seen.facts.now.saturating_sub_unsigned(seconds)));
     }
+}
+
+/// Returns the sentinels' reason, and the slow commands of the replicas.
+fn why_set_is_empty(seen: &Observed<'_>, group: &Group) -> String {
+    let mut reasons = seen.blocked(group.id).iter();
+    let why = reasons.find(|it| it.reason == "no-replica-in-step");
+    let slow = group.servers.iter().filter_map(|server| {
+        let info = seen.stats.server_poll(&server.addr).up()?;
+        let command = info.0.get(replicas::SLOW_COMMAND)?;
+        Some(format!("{} has run {command}", server.addr))
+    });
+    let parts: Vec<_> = slow.chain(why.map(|it| it.text.clone())).collect();
+    parts.join("; ")
 }
 
 /// Reports why the mode `sync` is not in force.

@@ -12,6 +12,10 @@ use crate::model::Group;
 const NEARLY_FULL_PERCENT: u64 = 90;
 /// After so many seconds without an answer, every sentinel has noticed a dead master.
 const NOTICED_SECONDS: i64 = 10;
+/// A master that has answered the sentinels so recently is running.
+const REACHED_MILLIS: u64 = 3000;
+/// A longer silence is critical, whatever down-after is.
+const BUSY_MILLIS: u64 = 5000;
 
 pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
     let Some(master) = group.servers.first() else {
@@ -42,7 +46,7 @@ fn is_down(seen: &Observed<'_>, group: &Group, addr: &str, down: Down<'_>) -> Sy
             .summary(format!("Master {addr} of group {gid} does not answer."))
             .down(addr, down)
     };
-    if seen.facts.now - down.since >= NOTICED_SECONDS && answers_sentinels(seen, gid) {
+    if seen.facts.now - down.since >= NOTICED_SECONDS && has_answered(seen, gid, REACHED_MILLIS) {
         return silent_master(Warning)
             .effect("The sentinels reach it, so clients may be served.")
             .advice("Check the network from the dashboard to the server, and product_auth.")
@@ -54,6 +58,9 @@ fn is_down(seen: &Observed<'_>, group: &Group, addr: &str, down: Down<'_>) -> Sy
             .effect("Clients get errors if the proxies cannot connect to it either.")
             .advice(TLS_ADVICE)
             .problem(Problem::WRITES_FAIL, "master-down");
+    }
+    if down.is_timeout() && may_be_busy(seen, gid) {
+        return busy(gid, addr).down(addr, down);
     }
     let symptom = if is_lost {
         let mut lost = Symptom::of_group(Critical, Code::GroupLost, gid)
@@ -78,12 +85,27 @@ fn is_down(seen: &Observed<'_>, group: &Group, addr: &str, down: Down<'_>) -> Sy
     .problem(Problem::WRITES_FAIL, "master-down")
 }
 
-/// Returns true if the master has answered all sentinels in the last seconds.
-fn answers_sentinels(seen: &Observed<'_>, gid: u32) -> bool {
+/// Returns true if all sentinels still wait for the master, and its last reply is recent.
+pub(super) fn may_be_busy(seen: &Observed<'_>, gid: u32) -> bool {
+    has_answered(seen, gid, BUSY_MILLIS)
+}
+
+/// Reports a silence that is too short for a failover.
+pub(super) fn busy(gid: u32, addr: &str) -> Symptom {
+    Symptom::new(Warning, Code::MasterDown, addr)
+        .group(gid)
+        .summary(format!("Master {addr} of group {gid} is slow to answer."))
+        .effect("Requests wait. If it stays silent, the sentinels consider it down.")
+        .advice("If this repeats, look for a slow command, and check its network.")
+        .redis_cli(addr, "SLOWLOG GET")
+}
+
+/// Returns true if the master has answered all sentinels in the last `within` milliseconds.
+fn has_answered(seen: &Observed<'_>, gid: u32, within: u64) -> bool {
     let monitors = seen.monitors(gid);
     let is_answered = |fields| {
         let silence = Info(fields).text("last-ok-ping-reply").parse::<u64>();
-        silence.is_ok_and(|millis| millis < 3000) && !Info(fields).text("flags").contains("down")
+        silence.is_ok_and(|millis| millis < within) && !Info(fields).text("flags").contains("down")
     };
     !monitors.is_empty() && monitors.iter().all(|it| it.1.is_some_and(is_answered))
 }

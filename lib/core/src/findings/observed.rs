@@ -7,6 +7,8 @@ use crate::api::{Blocked, GroupSet, MasterFields, ProxyStats, RemoteError, Senti
 use crate::model::Proxy;
 use crate::paths::monitor_name;
 
+const TIMEOUT: &str = "no answer in time";
+
 /// The result of the last poll of a process.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Poll<'a, T> {
@@ -25,6 +27,11 @@ pub(crate) struct Down<'a> {
 }
 
 impl Down<'_> {
+    /// Returns true if the process may only be busy.
+    pub fn is_timeout(self) -> bool {
+        self.error == TIMEOUT
+    }
+
     /// Returns true if the process runs, and a certificate or a TLS setting is the obstacle.
     pub fn is_tls(self) -> bool {
         super::is_tls_failure(self.error)
@@ -77,7 +84,7 @@ impl<'a, T> Poll<'a, T> {
     ) -> Self {
         if error.is_some() || timeout {
             return Self::Down(Down {
-                error: error.map_or("no answer in time", |it| &it.cause),
+                error: error.map_or(TIMEOUT, |it| &it.cause),
                 since: unixtime.saturating_sub_unsigned(age_ms.unwrap_or(0) / 1000),
             });
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::observed::{Observed, Poll};
 use super::sentinels::Quorum;
 use super::symptom::{group_name, quoted};
-use super::{Code, Symptom};
+use super::{Code, Symptom, masters};
 use crate::api::Severity::{Critical, Warning};
 use crate::api::{Problem, ProxyStats};
 use crate::model::{Group, Proxy};
@@ -117,6 +117,13 @@ fn fails(seen: &Observed<'_>, quorum: &Quorum<'_>, proxy: &Proxy, problem: Probl
         .needs_new_poll();
     let group = seen.stats.group.models.iter().find(|it| it.id == gid);
     if let Some(master) = group.and_then(|it| it.servers.first()) {
+        // The text continues if the master has answered the sentinels meanwhile.
+        let is_unanswered = problem
+            .text
+            .ends_with(&format!("({})", Problem::UNANSWERED));
+        if is_unanswered && masters::may_be_busy(seen, gid) {
+            return masters::busy(gid, &master.addr);
+        }
         symptom = symptom
             .group(gid)
             .caused_by(Code::GroupLost, &group_name(gid))

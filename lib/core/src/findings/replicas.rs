@@ -7,6 +7,11 @@ use crate::api::Severity;
 use crate::applies::{Abilities, Defect};
 use crate::model::{ActionState, Group, GroupServer};
 
+/// A field that the dashboard adds to a replica's `INFO`: the commands that it has skipped.
+pub const SKIPPED_COMMANDS: &str = "skipped_commands";
+/// The same for its slowest recent command, while the in-sync set is empty.
+pub const SLOW_COMMAND: &str = "slow_command";
+
 /// The `repl-backlog-size` of the shipped `redis.conf`; `CodisReplicaBehind` has it too.
 const BEHIND_BYTES: u64 = 64 << 20;
 const UNPROTECTED: &str = "It could not replace the master now.";
@@ -48,7 +53,12 @@ fn incompatible(addr: &str, info: Info<'_>, master: Info<'_>) -> Option<Symptom>
     let abilities = |info: Info<'_>| Abilities::read(|name| Some(info.text(name)));
     let defect = abilities(info).defect(abilities(master))?;
     let symptom = Symptom::new(Severity::Warning, Code::ReplicaIncompatible, addr);
-    let symptom = symptom.effect(UNPROTECTED);
+    let symptom = match info.text(SKIPPED_COMMANDS) {
+        "" => symptom.effect(UNPROTECTED),
+        names => symptom
+            .effect(UNPROTECTED)
+            .detail(format!("it lacks, or has failed to apply: {names}")),
+    };
     Some(match defect {
         Defect::Version { replica, master } => symptom
             .summary(format!(

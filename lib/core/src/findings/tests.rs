@@ -188,6 +188,27 @@ impl Product {
 }
 
 #[test]
+fn a_master_is_only_slow_while_the_sentinels_wait_for_it() {
+    for (monitor, is_slow) in [
+        ("last-ok-ping-reply:2000", true),
+        ("last-ok-ping-reply:2000 flags:s_down", false),
+        ("last-ok-ping-reply:6000", false),
+    ] {
+        let mut product = Product::healthy();
+        product.stats.group.stats.get_mut(MASTER).unwrap().timeout = true;
+        let text = format!("no connection to master ({})", Problem::UNANSWERED);
+        let problem = Problem::new(Problem::WRITES_FAIL, "master-unreachable", 1, text);
+        product.proxy().problems.push(problem);
+        let sentinels = product.stats.sentinels.stats.values_mut();
+        let monitors = sentinels.flat_map(|it| it.sentinel.values_mut());
+        monitors.for_each(|it| it.master.extend(fields(monitor)));
+        let finding = product.verdict().findings.remove(0);
+        assert_eq!(finding.severity == Severity::Warning, is_slow, "{monitor}");
+        assert_eq!(finding.command.ends_with("SLOWLOG GET"), is_slow);
+    }
+}
+
+#[test]
 fn a_proxy_is_behind_only_while_it_has_another_master() {
     let mut product = Product::healthy();
     product.proxy().sentinels.switched = true;

@@ -30,6 +30,11 @@ impl Info {
         self
     }
 
+    /// Adds a field from another source. `value` must not contain a line break.
+    pub fn push(&mut self, name: &str, value: &str) {
+        self.text = format!("{}\r\n{name}:{value}\r\n", self.text).into();
+    }
+
     /// Returns the value of a field.
     pub fn field(&self, name: &str) -> Option<&str> {
         let value = |at: usize| {

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use codis_core::api::Problem;
+
 use super::conn::{Conn, LinkState, State};
 use super::pool::Backends;
 use crate::data::reply::{self, Reply};
@@ -53,7 +55,7 @@ impl Conn {
         let is_silent = self.is_silent(backends, &state);
         metrics.set_failure(match &state.link {
             LinkState::Down(_, reason) if self.is_useful(&backends.shared) => Some(&**reason),
-            LinkState::Up if is_silent => Some("requests are not answered"),
+            LinkState::Up if is_silent => Some(Problem::UNANSWERED),
             LinkState::Fresh | LinkState::Dialled(_) | LinkState::Up | LinkState::Down(..) => None,
         });
         metrics.up.set(u64::from(state.link == LinkState::Up));
