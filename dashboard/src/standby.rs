@@ -128,6 +128,12 @@ impl Standby {
         });
     }
 
+    /// Replaces the records from which it answers while no leader does.
+    pub fn set_records(&self, cluster: Arc<Cluster>) {
+        let read = Instant::now();
+        *self.lock() = Some(Records { cluster, read });
+    }
+
     /// Reloads the records periodically while another dashboard leads.
     pub async fn keep_reading(&self, mut leads: watch::Receiver<bool>) {
         loop {
@@ -135,13 +141,7 @@ impl Standby {
                 return;
             }
             match tokio::time::timeout(READ_EVERY, self.store.load()).await {
-                Ok(Ok(records)) => {
-                    let records = Records {
-                        cluster: Arc::new(Cluster::load(records)),
-                        read: Instant::now(),
-                    };
-                    *self.lock() = Some(records);
-                }
+                Ok(Ok(records)) => self.set_records(Arc::new(Cluster::load(records))),
                 Ok(Err(error)) => tracing::debug!(cause = error.cause, "{error}"),
                 Err(_) => tracing::debug!("records not read in time"),
             }

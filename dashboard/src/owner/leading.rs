@@ -156,6 +156,12 @@ impl Owner {
             tracing::info!("{why}");
         } else {
             tracing::warn!("not leading any more: {why}");
+            // Without its coordinator, the standby has only the records from before this term.
+            if let Some(view) = &self.view {
+                self.parts
+                    .standby
+                    .set_records(view.borrow().cluster.clone());
+            }
             self.stand_by(None);
         }
         self.leads.send_replace(false);

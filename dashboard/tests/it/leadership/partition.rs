@@ -59,6 +59,8 @@ async fn cut_off(kind: Kind, mode: Mode) {
     let second = boards.last_leader().await.term;
     assert_eq!(second, first.next());
     assert_eq!(write.await.unwrap(), 800, "nobody says that it was done");
+    let proxies = old.stats().await.proxy.models;
+    assert_eq!(proxies.len(), 1, "it shows the records of its term");
     new.put("group/create/X/2").await;
     until("the proxy hears of the new term", async || {
         proxy.terms().contains(&(second.0, false))
