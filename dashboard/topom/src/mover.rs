@@ -238,21 +238,18 @@ impl Mover {
                     migration.failed(now, why, cluster.is_held(slot));
                     migration.copy = Copy::Stale;
                 }
-                Outcome::Done => {
-                    let failed_to_start = migration.failed_to_start;
-                    migration.done(now);
-                    if failed_to_start && !migration.failed_to_start {
-                        self.status = self.remaining_error();
-                    }
-                }
+                Outcome::Done => migration.done(now),
             }
         }
     }
 
-    /// Returns the status line of a slot that still has an error, or an empty line.
-    fn remaining_error(&self) -> String {
-        let failed = self.moves.iter().find(|(_, it)| !it.error.is_empty());
-        failed.map_or_else(String::new, |(slot, it)| error_line(*slot, &it.error))
+    /// Replaces the status line of an error that has ended by that of another slot, if any.
+    fn drop_ended_error(&mut self) {
+        let failed = self.moves.iter().filter(|(_, it)| !it.error.is_empty());
+        let mut lines = failed.map(|(slot, it)| error_line(*slot, &it.error));
+        if self.status.starts_with("[ERROR]") && lines.clone().all(|it| it != self.status) {
+            self.status = lines.next().unwrap_or_default();
+        }
     }
 
     /// Resumes the slots whose delay has elapsed.
@@ -348,10 +345,11 @@ impl Mover {
         }
         for id in ended {
             self.moves.remove(&id);
-            if !self.status.starts_with("[ERROR]") || self.moves.is_empty() {
+            if !self.status.starts_with("[ERROR]") {
                 self.status.clear();
             }
         }
+        self.drop_ended_error();
         for command in plan::commands(&self.moves, cluster) {
             if let (Some(migration), Ok(record)) = (
                 self.moves.get_mut(&command.slot),

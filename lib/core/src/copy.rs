@@ -162,9 +162,9 @@ pub fn confirm(
     for (addr, report) in replicas {
         let lag = match report {
             None => Lag::Silent,
-            Some(it) if !it.is_linked || it.at.stream != master.at.stream => Lag::Detached,
             Some(it) => match it.abilities.defect(master.abilities) {
                 Some(defect) => Lag::Skips(defect),
+                None if !it.is_linked || it.at.stream != master.at.stream => Lag::Detached,
                 None if it.at.offset < mark.offset => Lag::Behind,
                 None => continue,
             },

@@ -250,7 +250,10 @@ impl Move {
             State::Pushing => self.confirmed = true,
             State::Quiescing => self.quiet = true,
             State::Sweeping => match self.sweeping.take() {
-                Some(group) => self.swept = Some(group),
+                Some(group) => {
+                    self.swept = Some(group);
+                    self.error.clear();
+                }
                 None => self.copy = Copy::Empty,
             },
             State::Copying => {

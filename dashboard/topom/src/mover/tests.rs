@@ -189,6 +189,21 @@ fn a_proxy_that_does_not_take_the_lock_ends_the_hold() {
 }
 
 #[test]
+fn the_error_of_a_slot_ends_with_it_while_another_slot_migrates() {
+    let mut world = World::new();
+    world.queue(SLOT, 2);
+    world.queue(SLOT + 1, 2);
+    let mut mover = world.mover();
+    mover.handle_cluster(now(0), &world.cluster);
+    let why = Outcome::Failed("no answer in time".to_owned());
+    mover.handle_done(now(0), &world.cluster, SLOT, why);
+    assert!(mover.status().starts_with("[ERROR]"));
+    world.cancel_once(SLOT);
+    mover.handle_cluster(now(1), &world.cluster);
+    assert_eq!((mover.status(), mover.progress().len()), ("", 1));
+}
+
+#[test]
 fn a_failure_to_start_is_shown_until_the_slot_has_started() {
     let mut world = World::new();
     world.queue(SLOT, 2);
