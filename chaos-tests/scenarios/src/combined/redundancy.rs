@@ -33,6 +33,7 @@ pub fn redundancy() -> Vec<Script> {
     let single = vec![
         slow_election(),
         older_replica(),
+        crash_after_switchover(),
         proxy_without_replica(),
         failover_without_dashboard(),
     ];
@@ -137,6 +138,22 @@ fn crashes() -> Vec<Script> {
             )
         },
     ]
+}
+
+fn crash_after_switchover() -> Script {
+    script(
+        "crash-after-switchover",
+        "the new master of a switchover crashes before the old one has connected to it",
+        &[
+            Inject(Fault::Distance(host(2), millis(100))),
+            POLLED,
+            REDUNDANT,
+            Inject(Fault::Switchover(1)),
+            Catch(Replaced(1)),
+            Inject(Fault::Stop(replica(1))),
+            RESUMED,
+        ],
+    )
 }
 
 fn distances() -> Vec<Script> {

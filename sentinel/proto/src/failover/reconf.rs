@@ -290,12 +290,21 @@ impl Master {
     }
 
     /// Reconfigures a replica that follows the wrong master. Waits for failover-timeout first,
-    /// because a failover leader would reconfigure it within that time.
+    /// because a failover leader would reconfigure it within that time. No leader does so for a
+    /// member that has followed an aborted promotion.
     pub(crate) fn fix_if_due(&mut self, core: &mut Core, addr: &Addr) {
         let Some(replica) = self.replicas.get(addr) else {
             return;
         };
-        let timeout = self.settings.failover_timeout;
+        let mut timeout = self.settings.failover_timeout;
+        let followed = replica
+            .follows
+            .as_ref()
+            .and_then(|it| self.replicas.get(it));
+        let has_left = replica.follows_since > self.restarts.master_since();
+        if self.uses_set() && followed.is_some() && has_left {
+            timeout = timeout.min(core.timing.convert_after());
+        }
         let astray = replica.follows.as_ref() != Some(self.addr());
         let ordered = replica.ordered_until.is_some_and(|until| core.now < until);
         let due = core.age(replica.follows_since) > timeout

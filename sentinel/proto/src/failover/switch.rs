@@ -32,7 +32,7 @@ impl Master {
             self.fail_candidate(core, to);
             return;
         }
-        let set = self.set_after_promotion(to, kept);
+        let set = self.set_after_promotion(core, to, kept);
         let (old, who) = (self.addr().clone(), Who::Replica(to.clone()));
         let old_alive = self.server.node.s_down.is_none() || self.is_alive_but_unfit(core);
         let coordinated = failover.coordinated;

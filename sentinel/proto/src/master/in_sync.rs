@@ -30,6 +30,8 @@ pub(crate) type Asker = (String, u8);
 pub(crate) struct InSync {
     /// `None` if writes are acknowledged without a set.
     set: Option<InSyncSet>,
+    /// The set of the previous master, while that process is a member.
+    parent: Option<InSyncSet>,
     /// The snapshot that holds it.
     durable_with: PersistId,
     adopted_at: Time,
@@ -78,8 +80,17 @@ impl InSync {
     /// Replaces the set, and discards what was observed about the previous one.
     pub(crate) fn replace(&mut self, core: &Core, set: Option<InSyncSet>) {
         let is_empty = set.as_ref().is_some_and(|set| set.members.is_empty());
+        let parent = set.as_ref().zip(self.set.take()).and_then(|(set, last)| {
+            let parent = if set.continues(&last) {
+                self.parent.take()?
+            } else {
+                last
+            };
+            set.has(&parent.master).then_some(parent)
+        });
         *self = Self {
             set,
+            parent,
             adopted_at: core.now,
             adopted_after: core.out.last_command(),
             empty_since: is_empty.then(|| self.empty_since.unwrap_or(core.now)),
@@ -100,7 +111,24 @@ impl InSync {
     /// Returns true if a replica's last report shows that it has all acknowledged writes.
     pub(crate) fn is_member(&self, replica: &Replica) -> bool {
         let both = self.set().zip(replica.info());
-        both.is_some_and(|(set, info)| set.has(&info.run_id) && has_stream(&set.history, info))
+        both.is_some_and(|(set, info)| set.has(&info.run_id) && self.has_writes(set, info))
+    }
+
+    fn has_writes(&self, set: &InSyncSet, member: &Info) -> bool {
+        has_stream(&set.history, member) || self.is_previous_master(member)
+    }
+
+    /// Returns true if a member is the previous master, and still has its own stream. No later
+    /// write is acknowledged before it follows the new master.
+    fn is_previous_master(&self, member: &Info) -> bool {
+        let parent = self.parent.as_ref();
+        parent.is_some_and(|it| it.master == member.run_id && has_stream(&it.history, member))
+    }
+
+    /// Returns since when the previous master has been connecting to the new one.
+    pub(crate) fn connecting_since(&self, member: &Replica) -> Option<Time> {
+        let info = member.info().filter(|it| !it.master_link_up)?;
+        self.is_previous_master(info).then_some(self.adopted_at)
     }
 
     /// Returns true if there is a set, and no member had this replica's address. It may then be
@@ -114,7 +142,7 @@ impl InSync {
     /// Returns true if a replica has reported that it lacks the replication stream of the set.
     pub(crate) fn has_diverged(&self, replica: &Replica) -> bool {
         let both = self.set().zip(self.report(&replica.server));
-        both.is_some_and(|(set, info)| !info.loading && !has_stream(&set.history, info))
+        both.is_some_and(|(set, info)| !info.loading && !self.has_writes(set, info))
     }
 
     /// Returns true if the master is another process than the set names, or has another stream.

@@ -160,3 +160,39 @@ fn the_member_with_the_oldest_version_is_promoted_so_that_the_other_stays() {
         assert_eq!(members(&world), [newer]);
     }
 }
+
+/// Starts a switchover to server 2, and returns when that server has taken the master role.
+fn begin_switchover(servers: u8) -> World {
+    let mut world = in_sync(servers);
+    let machine = &mut world.sentinels[0].machine;
+    machine.failover(world.now, NAME, Some(server(2))).unwrap();
+    let is_promoted = |it: &World| it.servers[&server(2)].master.is_none();
+    world.until(ms(1000), "a promotion", is_promoted);
+    world
+}
+
+#[test]
+fn a_switchover_survives_the_death_of_its_target_at_any_moment() {
+    for (servers, millis) in (0..30).flat_map(|it| [(2, it), (3, it)]) {
+        let mut world = begin_switchover(servers);
+        world.run(ms(millis));
+        world.kill(2);
+        world.run(ms(6000));
+        let master = [1, 3].into_iter().find(|it| world.all_say(&server(*it)));
+        let master = server(master.unwrap_or_else(|| panic!("{}", world.log())));
+        for (addr, it) in world.servers.iter().filter(|it| it.1.alive) {
+            let expected = (*addr != master).then_some(&master);
+            assert_eq!(it.master.as_ref(), expected, "{}", world.log());
+        }
+        assert_eq!(world.count("+failover-loss"), 0, "after {millis} ms");
+    }
+}
+
+#[test]
+fn a_member_that_follows_another_replica_is_corrected_before_failover_timeout() {
+    let mut world = in_sync(3);
+    world.kill(2);
+    edit(&mut world, 3).master = Some(server(2));
+    let is_back = |it: &World| it.servers[&server(3)].master == Some(server(1));
+    world.until(ms(11_000), "a correction", is_back);
+}

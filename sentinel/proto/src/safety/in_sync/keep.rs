@@ -1,18 +1,19 @@
 //! The members that a failover keeps (`docs/design/0027-keeping-members.md`).
 //!
 //! No lease lasts between the promotion and the publication of its epoch. So a replica that passes
-//! a probe of the new master in that time has every acknowledged write, as in a join.
+//! a probe of the new master in that time has every acknowledged write, as in a join. The
+//! master that a switchover replaces has them all without a probe.
 
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::in_sync::InSyncSet;
+use codis_core::in_sync::{InSyncSet, MEMBERS_MAX, Member};
 use codis_core::time::Time;
 
 use super::change::{ASK_PERIOD, empty_set};
 use crate::core::Core;
 use crate::failover::steps::Next;
-use crate::info::Role;
+use crate::info::{Info, Role};
 use crate::instance::Replica;
 use crate::master::Master;
 use crate::master::course::{Keep, Stage};
@@ -23,9 +24,11 @@ use crate::schedule::Who;
 /// How long a replica may take to follow the new master, besides round trips.
 const FOLLOW_MAX: Duration = Duration::from_millis(500);
 /// The round trips of the command, the replication handshake and the report.
-const ROUND_TRIPS: u32 = 6;
+pub(super) const ROUND_TRIPS: u32 = 6;
 /// The part of the leader's time that is reserved for a last report of the new master.
 const RESERVE: Duration = Duration::from_millis(700);
+/// The end of the leader's time is noticed within this time, unless the process was stalled.
+const TIMER_SLACK: Duration = Duration::from_millis(100);
 
 impl Master {
     /// Returns true if the promoted server is still the member that was chosen, with its data.
@@ -39,7 +42,8 @@ impl Master {
             .zip(chosen)
             .is_some_and(|((set, info), chosen)| {
                 // It may have followed a member whose promotion was never published.
-                set.has(&info.run_id) && chosen.histories.iter().any(|it| has_stream(it, info))
+                let mut histories = chosen.histories.iter().chain([&set.history]);
+                set.has(&info.run_id) && histories.any(|it| has_stream(it, info))
             })
     }
 
@@ -91,7 +95,7 @@ impl Master {
         let master = self.replicas.get(&keep.to).map(|it| &it.server);
         let is_valid = core.now < keep.until && self.is_chosen_member(&keep.to);
         let Some(master) = master.filter(|it| is_valid && it.role == Role::Master) else {
-            return self.fail_candidate(core, &keep.to);
+            return self.abandon(core, &keep);
         };
         keep.probe.read(master);
         let replicas = keep.replicas.iter().filter_map(|it| self.replicas.get(it));
@@ -101,7 +105,7 @@ impl Master {
             .partition(|it| self.has_passed(keep.probe, master, it));
         // An empty set must not replace the old one unless its master is alive.
         if kept.is_empty() && master.node.is_lost(core) {
-            return self.fail_candidate(core, &keep.to);
+            return self.abandon(core, &keep);
         }
         let is_over = match &master.info {
             Some((at, _)) if kept.is_empty() => *at >= keep.follow_by,
@@ -118,9 +122,53 @@ impl Master {
         Next::At(Some(core.now + ASK_PERIOD))
     }
 
+    /// Aborts the promotion. If the old master still runs, the replicas return to it.
+    fn abandon(&mut self, core: &mut Core, keep: &Keep) -> Next {
+        let next = self.fail_candidate(core, &keep.to);
+        let is_leader = core.now < keep.until + TIMER_SLACK && !core.stall.is_tilt();
+        if is_leader && self.running_master(core).is_some() {
+            for addr in &keep.replicas {
+                self.order_to_follow(core, addr, Some("+fix-slave-config"));
+            }
+        }
+        next
+    }
+
+    /// Returns the master's last report, if it is up and still has all acknowledged writes.
+    fn running_master(&self, core: &Core) -> Option<&Info> {
+        let info = self.in_sync.set().and(self.in_sync.report(&self.server))?;
+        let is_running = info.role == Role::Master
+            && !self.server.node.is_lost(core)
+            && !self.in_sync.has_master_changed(&self.server);
+        is_running.then_some(info)
+    }
+
+    /// Returns the master that a switchover replaces by `new`, if it needs no full sync.
+    fn kept_master(&self, core: &Core, new: &Info) -> Option<Member> {
+        self.server.info_after(self.selection.paused_by()?)?;
+        let old = self.running_master(core)?;
+        let can_follow = !old.data.history.is_empty()
+            && old.data.history == new.data.history_before
+            && old.offset <= new.data.offset_before
+            && old.abilities.defect(new.abilities).is_none();
+        can_follow.then(|| Member {
+            run_id: old.run_id.clone(),
+            addr: self.server.node.shown.clone(),
+        })
+    }
+
     /// Returns the set after the promotion of `to`.
-    pub(crate) fn set_after_promotion(&self, to: &Addr, kept: &[Addr]) -> Option<InSyncSet> {
-        let set = empty_set(self.next_min()?, self.replicas.get(to)?.info()?)?;
-        Some(self.with_members(set, kept))
+    pub(crate) fn set_after_promotion(
+        &self,
+        core: &Core,
+        to: &Addr,
+        kept: &[Addr],
+    ) -> Option<InSyncSet> {
+        let master = self.replicas.get(to)?.info()?;
+        let mut set = self.with_members(empty_set(self.next_min()?, master)?, kept);
+        if self.is_chosen_member(to) && set.members.len() < MEMBERS_MAX {
+            set.members.extend(self.kept_master(core, master));
+        }
+        Some(set)
     }
 }

@@ -8,6 +8,7 @@ use codis_core::in_sync::Member;
 use codis_core::lease::Verdict;
 use codis_core::time::Time;
 
+use super::keep::ROUND_TRIPS;
 use crate::core::Core;
 use crate::instance::Replica;
 use crate::master::Master;
@@ -15,7 +16,7 @@ use crate::schedule::Key;
 
 /// How long a member may show no progress, besides round trips, forks and slow commands.
 const PATIENCE: Duration = Duration::from_millis(200);
-/// An excuse ends after down-after, or this if it is longer.
+/// Slow commands and forks excuse a member for down-after, or this if it is longer.
 const EXCUSE_MIN: Duration = Duration::from_secs(2);
 
 impl Master {
@@ -66,7 +67,8 @@ impl Master {
         if probe.is_passed(&self.server, &replica.server) {
             return Some((Verdict::Granted, Duration::ZERO));
         }
-        let limit = probe.began + self.settings.down_after.max(EXCUSE_MIN);
+        let excuse_max = self.settings.down_after.max(EXCUSE_MIN);
+        let limit = probe.began + excuse_max + PATIENCE + self.distance(core, replica) * 2;
         let until = self.excused_until(core, replica, probe.began).min(limit);
         self.drive_probe(core, probe, addr);
         Some((Verdict::Refused, until.since(core.now)))
@@ -79,7 +81,13 @@ impl Master {
         // A replica that has never forked needs about as long for that as its master.
         let reports = self.server.info.iter().chain(&replica.server.info);
         let fork = reports.map(|(_, info)| info.fork).max().unwrap_or_default();
+        let handshake = self.distance(core, replica) * ROUND_TRIPS;
+        let connected = self
+            .in_sync
+            .connecting_since(replica)
+            .map(|at| at + handshake);
         let from = since
+            .max(connected.unwrap_or_default())
             .max(replica.advanced_at)
             .max(busy_until.unwrap_or_default());
         from + PATIENCE + (self.distance(core, replica) + fork) * 2
