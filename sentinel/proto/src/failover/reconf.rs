@@ -13,6 +13,7 @@ use crate::info::Role;
 use crate::instance::{Reconf, Replica};
 use crate::master::Master;
 use crate::master::course::{Course, Failover, Order, Stage};
+use crate::master::in_sync::has_stream;
 use crate::schedule::{Key, Who, sooner};
 
 /// The minimum time between two `SLAVEOF` commands to one replica.
@@ -301,8 +302,11 @@ impl Master {
             .follows
             .as_ref()
             .and_then(|it| self.replicas.get(it));
-        let has_left = replica.follows_since > self.restarts.master_since();
-        if self.uses_set() && followed.is_some() && has_left {
+        let set = self.in_sync.set().filter(|it| !it.history.is_empty());
+        let has_left = set
+            .zip(replica.info())
+            .is_some_and(|(set, info)| has_stream(&set.history, info));
+        if followed.is_some() && has_left {
             timeout = timeout.min(core.timing.convert_after());
         }
         let astray = replica.follows.as_ref() != Some(self.addr());

@@ -111,7 +111,16 @@ impl InSync {
     /// Returns true if a replica's last report shows that it has all acknowledged writes.
     pub(crate) fn is_member(&self, replica: &Replica) -> bool {
         let both = self.set().zip(replica.info());
-        both.is_some_and(|(set, info)| set.has(&info.run_id) && self.has_writes(set, info))
+        both.is_some_and(|(set, info)| {
+            set.has(&info.run_id) && self.has_writes(set, info) && !self.awaits_demotion(info)
+        })
+    }
+
+    /// Returns true if the previous master has not become a replica yet. That command may still
+    /// arrive, and would undo a promotion.
+    fn awaits_demotion(&self, member: &Info) -> bool {
+        let parent = self.parent.as_ref();
+        member.role == Role::Master && parent.is_some_and(|it| it.history == member.data.history)
     }
 
     fn has_writes(&self, set: &InSyncSet, member: &Info) -> bool {

@@ -66,11 +66,6 @@ impl Restarts {
         self.open.as_ref()
     }
 
-    /// Returns since when this server has been the master.
-    pub(crate) const fn master_since(&self) -> Time {
-        self.master_since
-    }
-
     /// Returns since when the master has been missing data that a replica has.
     pub(crate) fn lost_data(&self) -> Option<Time> {
         self.open()?.verdict

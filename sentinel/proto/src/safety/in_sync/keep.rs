@@ -147,7 +147,8 @@ impl Master {
     fn kept_master(&self, core: &Core, new: &Info) -> Option<Member> {
         self.server.info_after(self.selection.paused_by()?)?;
         let old = self.running_master(core)?;
-        let can_follow = !old.data.history.is_empty()
+        let can_follow = self.server.orders.refusal.is_none()
+            && !old.data.history.is_empty()
             && old.data.history == new.data.history_before
             && old.offset <= new.data.offset_before
             && old.abilities.defect(new.abilities).is_none();
