@@ -141,6 +141,10 @@ impl Proxy {
         let of_group = self.links.all.iter_mut();
         for (server, link) in of_group.filter(|(it, _)| it.group == master.group && **it != master)
         {
+            // A real successor has replicated these messages, between two markers.
+            if link.kept.as_ref().is_some_and(|it| !it.is_empty()) {
+                self.out.push(Do::CloseSubscribers);
+            }
             if link.role == Role::Master {
                 (link.role, link.probed) = (Role::Retiring(now + SWITCH_MAX), link.probed + 1);
                 self.out.push(Do::Probe(*server, link.probed));

@@ -199,8 +199,9 @@ impl Links {
         }
         if kind == Channels::Plain && channel == PROMOTED_CHANNEL {
             // At an old master, the marker arrives by replication, and duplicates follow it.
-            link.kept = Some((Vec::new(), 0));
-            return !is_current;
+            // Messages between two markers are those of a master that the proxy has missed.
+            let skipped = link.kept.replace((Vec::new(), 0));
+            return !is_current && skipped.is_none_or(|(messages, _)| messages.is_empty());
         }
         if kind == Channels::Plain && channel == names::SLOTS {
             link.mark(&message.payload);

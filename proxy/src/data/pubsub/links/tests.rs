@@ -198,6 +198,19 @@ fn only_a_window_of_commands_is_in_flight() {
 }
 
 #[test]
+fn the_messages_of_a_master_that_the_proxy_has_missed_are_a_gap() {
+    let mut world = World::with_candidate();
+    world.publish("b", PROMOTED_CHANNEL, "");
+    world.publish("b", "c", "1");
+    world.publish("b", PROMOTED_CHANNEL, "");
+    world.open("b", true);
+    world.fill(slot(0, 1, "b", 3));
+    world.pong("a");
+    world.pass(SWITCH_MAX);
+    assert_eq!(world.seen(), "gap");
+}
+
+#[test]
 fn a_switchover_delivers_each_message_once_and_in_order() {
     let mut world = World::with_candidate();
     world.publish("a", "c", "1");
