@@ -148,6 +148,9 @@ impl Leading {
         has_moved |= self.syncs.run(cx);
         has_moved |= self.jobs.run(cx);
         self.removals.run(cx);
+        for token in self.starts.take_interrupted() {
+            self.watchers.resend(&token);
+        }
         self.watchers.run(cx);
         self.marks.run(cx, &self.sentinels);
         has_moved

@@ -57,6 +57,8 @@ pub struct Starts {
     of: BTreeMap<u64, Start>,
     /// Proxies whose health waits for the end of the start.
     ended: Vec<String>,
+    /// Proxies that may accept clients without having the list of sentinels.
+    interrupted: Vec<String>,
 }
 
 impl Starts {
@@ -105,6 +107,11 @@ impl Starts {
     /// The proxies that were started because they took no clients, or could not be.
     pub fn take_ended(&mut self) -> Vec<String> {
         std::mem::take(&mut self.ended)
+    }
+
+    /// Returns the proxies whose start has failed after they received their slots.
+    pub fn take_interrupted(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.interrupted)
     }
 
     /// A call has ended.
@@ -214,6 +221,7 @@ impl Starts {
         };
         let token = &start.token;
         tracing::warn!(proxy = token, step, cause, "proxy not started");
+        self.interrupted.push(token.clone());
         let text = format!("proxy-[{token}] {step} failed");
         self.end(cx, id, Err(text));
     }

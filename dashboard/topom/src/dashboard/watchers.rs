@@ -105,6 +105,13 @@ impl Watchers {
         }
     }
 
+    /// Sends the list to a proxy again: the process that accepted it may have ended.
+    pub fn resend(&mut self, token: &str) {
+        for (_, peer) in self.proxies.iter_mut().filter(|(key, _)| key.0 == token) {
+            peer.taken = None;
+        }
+    }
+
     fn retain(&mut self, cluster: &Cluster) {
         let is_known = |token: &str, addr: &str| {
             let proxy = cluster.proxy(token);
