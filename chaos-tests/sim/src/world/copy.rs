@@ -30,6 +30,8 @@ pub(super) struct Copies {
     followed: BTreeMap<u16, (Option<Term>, u64, u64)>,
     /// The last writer, by server and slot. The connections of earlier writers are closed.
     writers: BTreeMap<(usize, u16), Writer>,
+    /// By term and slot: the call of the last sweep, which ends that dashboard's earlier copies.
+    swept: BTreeMap<(Option<Term>, u16), u64>,
     /// The version of each key in the last complete copy of its slot.
     completed: BTreeMap<Key, Option<u64>>,
 }
@@ -45,7 +47,14 @@ impl World {
         let writer = (term, from.2);
         let (target, mark, is_complete, polls) = match call {
             ServerCall::Sweep { slot } => {
+                let last = self.copies.swept.entry((term, slot)).or_default();
+                *last = from.2.max(*last);
                 return Some(self.guarded_sweep(from, node, slot, writer));
+            }
+            ServerCall::Copy { slot, .. }
+                if self.copies.swept.get(&(term, slot)) > Some(&from.2) =>
+            {
+                return Some(ServerAnswer::Lost);
             }
             ServerCall::Copy {
                 slot,

@@ -85,3 +85,24 @@ fn seeds_that_have_found_a_defect_hold() {
         assert!(violation.is_none(), "{defect}: {violation:?}");
     }
 }
+
+#[test]
+fn rare_sequences_break_no_rule() {
+    for (seed, profile, what) in [
+        (1990, Profile::Unkind, "a slow command at a distant member"),
+        (
+            7485,
+            Profile::Confirmed,
+            "the source of a cancelled copy resumes",
+        ),
+        (8476, Profile::Apps, "a proxy is cut off during its start"),
+        (
+            15148,
+            Profile::Apps,
+            "a proxy misses one of two switchovers",
+        ),
+    ] {
+        let violation = runner::run(seed, profile).violation;
+        assert!(violation.is_none(), "{what}: {violation:?}");
+    }
+}
