@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::Addr;
+use codis_core::guard::gaps::Tenure;
 use codis_sentinel_proto::ids::{CommandId, LinkId};
 use codis_sentinel_proto::{Channel, Command, DisconnectReason, Input, Reply};
 use tokio::sync::mpsc;
@@ -155,6 +156,19 @@ impl Links {
     }
 
     /// Like [`Self::send`], for the promotion of a replica whose group has leases.
+    pub fn promote_after(
+        &mut self,
+        link: LinkId,
+        id: CommandId,
+        replaced: Tenure,
+    ) -> Option<Input> {
+        self.queue(link, Channel::Command, |renames| {
+            command::marked_promotion(id, renames, &replaced.to_string())
+        })
+    }
+
+    /// Like [`Self::promote_after`], with an empty marker.
+    #[doc(hidden)]
     pub fn promote(&mut self, link: LinkId, id: CommandId) -> Option<Input> {
         self.queue(link, Channel::Command, |renames| {
             command::promotion(id, renames)

@@ -123,6 +123,8 @@ pub enum Sabotage {
     NoProbes,
     /// It ignores how the link to a replaced master has ended.
     SilentSwitch,
+    /// It ignores which master the marker of a promotion names.
+    AnyMarker,
     /// It keeps its subscribers without a lease.
     UnleasedSubscribers,
     /// It assumes that servers have every script.
@@ -143,7 +145,7 @@ pub enum Sabotage {
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 27] = [
+    pub const FIXES: [(&str, Self); 28] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("sweep-proof", Self::UnprovenSweep),
@@ -163,6 +165,7 @@ impl Sabotage {
         ("confirmed-claims", Self::ClaimsAsPops),
         ("link-probes", Self::NoProbes),
         ("link-ending", Self::SilentSwitch),
+        ("marker-tenure", Self::AnyMarker),
         ("subscriber-lease", Self::UnleasedSubscribers),
         ("script-check", Self::UncheckedCalls),
         ("script-binding", Self::UnboundCalls),

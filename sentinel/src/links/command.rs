@@ -169,16 +169,26 @@ pub fn encode(id: CommandId, command: &Command, renames: &BTreeMap<String, Strin
 
 /// Encodes a promotion that keeps the server's subscribers, and publishes a marker for them.
 /// Proxies subscribe before the promotion, and use the messages that follow the marker.
-pub fn promotion(id: CommandId, renames: &BTreeMap<String, String>) -> Outgoing {
+pub fn marked_promotion(
+    id: CommandId,
+    renames: &BTreeMap<String, String>,
+    marker: &str,
+) -> Outgoing {
     let word = |name: &str| renamed(renames, name);
     let [role, rewrite, kill_normal, _] = reconfiguration(None, renames);
-    let marker = vec![word("PUBLISH"), PROMOTED_CHANNEL.into(), Vec::new()];
+    let marker = vec![word("PUBLISH"), PROMOTED_CHANNEL.into(), marker.into()];
     let (begin, end) = (vec![word("MULTI")], vec![word("EXEC")]);
     outgoing(
         id,
         &[begin, role, marker, rewrite, kill_normal, end],
         Expect::Reconfigured,
     )
+}
+
+/// Like [`marked_promotion`], with an empty marker.
+#[doc(hidden)]
+pub fn promotion(id: CommandId, renames: &BTreeMap<String, String>) -> Outgoing {
+    marked_promotion(id, renames, "")
 }
 
 fn outgoing(id: CommandId, commands: &[Words], expect: Expect) -> Outgoing {

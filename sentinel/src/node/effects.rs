@@ -48,12 +48,10 @@ impl Node {
             Effect::Resolve { host } => self.resolve(host),
             Effect::Disconnect { link, channel } => self.links.disconnect(link, channel),
             Effect::Send { link, id, command } => {
-                let is_marked = matches!(command, Command::Reconfigure { follow: None })
-                    && (self.machine.settings_behind(link)).is_some_and(|it| !it.lease.is_zero());
-                let lost = if is_marked {
-                    self.links.promote(link, id)
-                } else {
-                    self.links.send(link, id, &command)
+                let promotes = matches!(command, Command::Reconfigure { follow: None });
+                let lost = match promotes.then(|| self.machine.marker_behind(link)).flatten() {
+                    Some(replaced) => self.links.promote_after(link, id, replaced),
+                    None => self.links.send(link, id, &command),
                 };
                 if let Some(lost) = lost {
                     self.machine.handle_input(self.now(), lost);

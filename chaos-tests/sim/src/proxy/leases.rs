@@ -71,6 +71,10 @@ impl Keeper {
         self.masters.values().filter_map(|(_, it)| Server::of(it))
     }
 
+    pub(super) fn epoch_of(&self, group: u32) -> Epoch {
+        self.masters.get(&group).map_or(Epoch::ZERO, |it| it.0)
+    }
+
     fn period(&self) -> Duration {
         self.lasts.map_or(PERIOD, |lasts| lasts / 3)
     }

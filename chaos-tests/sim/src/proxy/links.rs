@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use codis_core::guard::gaps::{CACHE_GRACE, Ending, Outage, PROBE_PERIOD, stops_subscribers};
+use codis_core::guard::gaps::{
+    CACHE_GRACE, Ending, Outage, PROBE_PERIOD, Tenure, stops_subscribers,
+};
 use codis_core::time::Time;
 
 use super::{Do, HOLD, Proxy};
@@ -18,9 +20,10 @@ const SWITCH_MAX: Duration = Duration::from_millis(250);
 /// What arrives on a link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Push {
-    /// The subscription is confirmed. A server that is a master already sends no marker of its
-    /// promotion.
-    Subscribed { is_master: bool },
+    /// The subscription is confirmed by this process.
+    Subscribed { process: Option<u64> },
+    /// The server was promoted in place of this master.
+    Promoted(Tenure),
     /// A message that was published at this server.
     Message(u64),
     /// A key has changed.
@@ -49,8 +52,10 @@ struct Link {
     /// The number of its last probe.
     probed: u64,
     silence: Outage,
-    /// The messages of a candidate since its promotion; `None` if it was subscribed too late.
-    kept: Option<Vec<u64>>,
+    /// Its process, and the last epoch at which it was the master.
+    tenure: Tenure,
+    /// The last marker of a candidate, and the messages since.
+    kept: Option<(Tenure, Vec<u64>)>,
 }
 
 /// The links of a proxy, and its timers for missing leases.
@@ -79,16 +84,20 @@ impl Proxy {
             return;
         };
         match (push, link.role) {
-            (Push::Subscribed { is_master }, Role::Candidate) => {
-                (link.ending, link.kept) = (None, (!is_master).then(Vec::new));
+            (Push::Subscribed { process }, Role::Candidate) => {
+                (link.ending, link.tenure.process, link.kept) = (None, process, None);
             }
-            (Push::Subscribed { .. }, _) => {
-                link.ending = None;
+            (Push::Promoted(replaced), Role::Candidate) => link.kept = Some((replaced, Vec::new())),
+            (Push::Promoted(_), _) => self.out.push(Do::CloseSubscribers),
+            (Push::Subscribed { process }, _) => {
+                (link.ending, link.tenure.process) = (None, process);
                 link.silence.end();
                 self.out.push(Do::CloseSubscribers);
                 self.invalidate(None);
             }
-            (Push::Message(id), Role::Candidate) => link.kept.iter_mut().for_each(|it| it.push(id)),
+            (Push::Message(id), Role::Candidate) => {
+                link.kept.iter_mut().for_each(|it| it.1.push(id))
+            }
             (Push::Message(id), _) => self.out.push(Do::Message(id)),
             (Push::Invalidate(key), _) => self.invalidate(Some(key)),
             (Push::Pong(number), Role::Retiring(_)) if number == link.probed => {
@@ -130,6 +139,7 @@ impl Proxy {
             ending: Some(Ending::Broken),
             probed: 0,
             silence: Outage::default(),
+            tenure: Tenure::default(),
             kept: None,
         };
         self.links.all.insert(server, link);
@@ -138,14 +148,11 @@ impl Proxy {
 
     /// Moves the subscription of a group to its new master.
     fn switch_link(&mut self, now: Time, master: Server) {
-        let of_group = self.links.all.iter_mut();
+        let (of_group, mut followed) = (self.links.all.iter_mut(), Tenure::default());
         for (server, link) in of_group.filter(|(it, _)| it.group == master.group && **it != master)
         {
-            // A real successor has replicated these messages, between two markers.
-            if link.kept.as_ref().is_some_and(|it| !it.is_empty()) {
-                self.out.push(Do::CloseSubscribers);
-            }
             if link.role == Role::Master {
+                followed = link.tenure;
                 (link.role, link.probed) = (Role::Retiring(now + SWITCH_MAX), link.probed + 1);
                 self.out.push(Do::Probe(*server, link.probed));
             }
@@ -154,8 +161,13 @@ impl Proxy {
         match link.filter(|it| it.role == Role::Candidate && it.ending.is_none()) {
             Some(link) => {
                 link.role = Role::Master;
-                match link.kept.take() {
-                    Some(kept) => self.out.extend(kept.into_iter().map(Do::Message)),
+                let is_trusted = self.sabotage == Sabotage::AnyMarker;
+                match link
+                    .kept
+                    .take()
+                    .filter(|it| is_trusted || it.0.is_same_as(followed))
+                {
+                    Some((_, kept)) => self.out.extend(kept.into_iter().map(Do::Message)),
                     None => self.out.push(Do::CloseSubscribers),
                 }
             }
@@ -182,7 +194,13 @@ impl Proxy {
             .filter(|it| !is_followed(it))
             .collect();
         new.into_iter().for_each(|it| self.switch_link(now, it));
-        self.links.all.retain(|_, link| {
+        self.links.all.retain(|server, link| {
+            if link.role == Role::Master {
+                let epoch = self.keeper.epoch_of(server.group);
+                if std::mem::replace(&mut link.tenure.epoch, epoch) < epoch {
+                    link.ending = link.ending.map(|_| Ending::Broken);
+                }
+            }
             let ending = match (link.role, link.ending) {
                 (Role::Retiring(_), Some(ending)) => ending,
                 (Role::Retiring(until), None) if until <= now => Ending::Broken,

@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use codis_core::guard::Reads;
-use codis_core::guard::gaps::Ending;
+use codis_core::guard::gaps::{Ending, Tenure, process_of};
+use codis_sentinel_proto::ids::CommandId;
 
 use super::proxies::Arrival;
 use super::{World, log};
 use crate::check::Rule;
 use crate::moment::Moment;
-use crate::net::GIVE_UP;
+use crate::net::{ConnId, GIVE_UP};
 use crate::node::Life;
 use crate::proxy::{HOLD, Proxy, Push};
 
@@ -44,6 +45,8 @@ pub(super) struct Links {
     owed: BTreeMap<(usize, u64), Moment>,
     /// By proxy: the master at which it publishes.
     routes: BTreeMap<usize, String>,
+    /// The markers of the promotions in flight.
+    pub(super) markers: BTreeMap<(ConnId, CommandId), Tenure>,
     /// The messages whose publisher has a reply.
     pub(super) acked: BTreeSet<u64>,
 }
@@ -55,13 +58,13 @@ impl World {
         let hosts = (self.plan.proxy_host(proxy), self.plan.node_host(node));
         if self.net.connects(hosts.0, hosts.1) && self.is_ready(node) {
             let server = &self.nodes[node].node;
-            let is_master = server.is_master();
+            let (is_master, process) = (server.is_master(), process_of(&server.run_id));
             let pipe = Pipe {
                 life: self.proxies[proxy].life,
                 started: server.started,
                 is_master,
                 probe: None,
-                pushes: vec![(self.now, Push::Subscribed { is_master })],
+                pushes: vec![(self.now, Push::Subscribed { process })],
                 ending: None,
             };
             self.links.pipes.insert((proxy, node), pipe);

@@ -12,6 +12,7 @@ use codis_sentinel_proto::{Channel, Command, OrderProbe, Reply};
 use super::{Message, Sabotage, World, log};
 use crate::net::{ConnId, Dir, Host, Packet};
 use crate::node::Life;
+use crate::proxy::Push;
 
 impl World {
     /// A command reaches the host of a connection's server.
@@ -67,7 +68,14 @@ impl World {
             | Command::AbortHandOver
             | Command::PauseWrites { .. }
             | Command::ResumeWrites => Reply::Reconfigured(Err("ERR unknown command".into())),
-            Command::Reconfigure { follow } => self.reconfigure(node, id, follow.as_ref()),
+            Command::Reconfigure { follow } => {
+                let reply = self.reconfigure(node, id, follow.as_ref());
+                let marker = self.links.markers.remove(&(id, command));
+                if let (Reply::Reconfigured(Ok(())), Some(replaced)) = (&reply, marker) {
+                    self.broadcast(node, Push::Promoted(replaced));
+                }
+                reply
+            }
         };
         self.transmit(id, Dir::Down, Packet::Reply(command, reply));
     }

@@ -433,6 +433,12 @@ impl World {
                 return;
             }
         }
+        if matches!(command, Command::Reconfigure { follow: None })
+            && let Some(brain) = &self.sentinels[who].brain
+            && let Some(marker) = brain.ours().and_then(|it| it.marker_behind(link))
+        {
+            self.links.markers.insert((socket.conn, id), marker);
+        }
         self.transmit(socket.conn, Dir::Up, Packet::Command(id, command));
     }
 

@@ -16,10 +16,11 @@ const SEARCH: u64 = 2_000;
 
 /// Each safeguard, the rule that breaks without it, and a seed that shows it. The ignored test
 /// prints the seeds.
-const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 12] = [
+const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 13] = [
     (Sabotage::PopsAtServer, Rule::LostJob, Profile::Apps, 36),
     (Sabotage::ClaimsAsPops, Rule::DoubleClaim, Profile::Apps, 4),
     (Sabotage::NoProbes, Rule::SilentGap, Profile::Apps, 53),
+    (Sabotage::AnyMarker, Rule::SilentGap, Profile::Apps, 15148),
     (Sabotage::SilentSwitch, Rule::SilentGap, Profile::Apps, 28),
     (
         Sabotage::UnleasedSubscribers,
@@ -82,8 +83,10 @@ fn a_known_seed_fails_without_each_safeguard() {
 #[test]
 #[ignore = "searches up to 2,000 seeds for each safeguard"]
 fn a_search_finds_the_fault_without_each_safeguard() {
-    let found = SAFEGUARDS.map(|(sabotage, rule, profile, _)| {
-        let seed = (0..SEARCH).find(|seed| shows((sabotage, rule, profile, *seed)));
+    let found = SAFEGUARDS.map(|(sabotage, rule, profile, known)| {
+        // A rare fault is searched for in the block of its known seed.
+        let first = known - known % SEARCH;
+        let seed = (first..first + SEARCH).find(|seed| shows((sabotage, rule, profile, *seed)));
         println!("{sabotage:?} breaks {rule:?} at seed {seed:?}");
         seed
     });

@@ -1,9 +1,11 @@
 //! When a proxy must assume that its subscribers have missed messages, or its clients' caches
 //! invalidations.
 
+use std::fmt;
 use std::time::Duration;
 
 use super::{Effect, Permit};
+use crate::epoch::Epoch;
 use crate::time::Time;
 
 /// How often a proxy probes its links to the masters, and checks its leases, for these clients.
@@ -27,6 +29,45 @@ impl Ending {
     pub const fn is_gap(self) -> bool {
         matches!(self, Self::Broken)
     }
+}
+
+/// One process as the master of its group. The marker of a promotion names the tenure that it ends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tenure {
+    /// The last known epoch of that master.
+    pub epoch: Epoch,
+    /// The result of [`process_of`], if the run id is known.
+    pub process: Option<u64>,
+}
+
+impl Tenure {
+    /// Parses a marker. Returns `None` for that of an older sentinel, which is empty.
+    pub fn parse(marker: &[u8]) -> Option<Self> {
+        let mut words = std::str::from_utf8(marker).ok()?.split(' ');
+        Some(Self {
+            epoch: Epoch(words.next()?.parse().ok()?),
+            process: words.next().and_then(process_of),
+        })
+    }
+
+    /// Returns true if the promotion that ended this tenure has replaced the master that a proxy
+    /// has `followed`. Otherwise there may have been another master, with messages of its own.
+    pub fn is_same_as(self, followed: Self) -> bool {
+        let processes = self.process.zip(followed.process);
+        self.epoch <= followed.epoch && processes.is_none_or(|(one, other)| one == other)
+    }
+}
+
+impl fmt::Display for Tenure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.epoch)?;
+        self.process.map_or(Ok(()), |it| write!(f, " {it:016x}"))
+    }
+}
+
+/// Returns the first 64 bits of a run id.
+pub fn process_of(run_id: &str) -> Option<u64> {
+    u64::from_str_radix(run_id.get(..16)?, 16).ok()
 }
 
 /// Returns true if a missing lease counts as an outage for subscribers. It does where it stops

@@ -103,3 +103,25 @@ fn an_outage_is_reported_again_while_it_lasts() {
     assert_eq!(reports, [false, false, true, false, true]);
     assert!(!observe(400, false) && !observe(450, true) && observe(550, true));
 }
+
+#[test]
+fn a_marker_is_parsed_as_it_was_written_and_other_bytes_do_not_panic() {
+    use super::gaps::Tenure;
+    use crate::epoch::Epoch;
+
+    let mut rng = crate::rng::SplitMix64::new(1);
+    for _ in 0..2_000 {
+        let tenure = Tenure {
+            epoch: Epoch(rng.below(u64::MAX) >> rng.below(64)),
+            process: rng
+                .percent(80)
+                .then(|| rng.below(u64::MAX) >> rng.below(64)),
+        };
+        let mut text = tenure.to_string().into_bytes();
+        assert_eq!(Tenure::parse(&text), Some(tenure));
+        let at = rng.below(text.len() as u64) as usize;
+        text[at] = rng.below(256) as u8;
+        let _ = Tenure::parse(&text);
+    }
+    assert_eq!(Tenure::parse(b""), None);
+}

@@ -12,14 +12,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use codis_core::guard::gaps::Ending;
+use codis_core::guard::gaps::{Ending, process_of};
 use codis_core::resp::{Limits, ReplyScanner, encode_command};
 use codis_runtime::tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
-use super::links::LinkId;
+use super::links::{Greeting, LinkId};
 use crate::data::backend::dial::{connect, read_reply};
 use crate::data::backend::rights;
 use crate::data::request::raw;
@@ -38,7 +38,7 @@ const READ_BYTES: usize = 32 * 1024;
 /// What a connection reports to the hub.
 #[derive(Debug)]
 pub(super) enum Event {
-    Opened { is_master: bool },
+    Opened(Greeting),
     Frames(Vec<Frame>),
     Lost(String, Ending),
 }
@@ -111,11 +111,11 @@ async fn run(
     reporter: &Reporter,
 ) -> (String, Ending) {
     let opened = tokio::time::timeout(OPEN_MAX, open(address, settings)).await;
-    let (stream, is_master) = match opened.unwrap_or_else(|_| Err("i/o timeout".to_owned())) {
+    let (stream, greeting) = match opened.unwrap_or_else(|_| Err("i/o timeout".to_owned())) {
         Ok(opened) => opened,
         Err(reason) => return (reason, Ending::Broken),
     };
-    reporter.send(Event::Opened { is_master }).await;
+    reporter.send(Event::Opened(greeting)).await;
     let (reader, writer) = tokio::io::split(stream);
     let on_error = |reply: &[u8]| rights::note(settings, address, "the subscription", reply);
     let witness = Witness::default();
@@ -185,14 +185,14 @@ async fn listen(address: &str, settings: &Settings) -> io::Result<Infallible> {
     Err(io::ErrorKind::UnexpectedEof.into())
 }
 
-/// Authenticates, and turns keyspace notifications on. Returns whether the server is a master.
-async fn open(address: &str, settings: &Settings) -> Result<(Stream, bool), String> {
+/// Authenticates, and turns keyspace notifications on.
+async fn open(address: &str, settings: &Settings) -> Result<(Stream, Greeting), String> {
     let stream = connect(address, settings).await;
     let mut stream = stream.map_err(|error| error.to_string())?;
     let login = settings.server_login();
     let flags = &settings.backend_notify_keyspace_events;
     let mut commands = Vec::from_iter(login.command());
-    commands.push(vec!["INFO", "replication"]);
+    commands.extend([vec!["INFO", "server"], vec!["INFO", "replication"]]);
     if !flags.is_empty() {
         commands.push(vec!["CONFIG", "SET", "notify-keyspace-events", flags]);
     }
@@ -200,7 +200,7 @@ async fn open(address: &str, settings: &Settings) -> Result<(Stream, bool), Stri
     commands.iter().for_each(|it| encode_command(&mut out, it));
     let written = stream.send(&out).await;
     written.map_err(|error| error.to_string())?;
-    let (mut buf, mut is_master) = (BytesMut::new(), true);
+    let (mut buf, mut is_master, mut process) = (BytesMut::new(), true, None);
     for command in &commands {
         let reply = read_reply(&mut stream, &mut buf).await?;
         rights::note(settings, address, "", &reply);
@@ -214,10 +214,14 @@ async fn open(address: &str, settings: &Settings) -> Result<(Stream, bool), Stri
                 );
             }
             (name, Some(error)) => return Err(format!("{name}: {error}")),
-            (_, None) => is_master &= !reply.lines().any(|line| line == "role:slave"),
+            (_, None) => {
+                is_master &= !reply.lines().any(|line| line == "role:slave");
+                let run_id = reply.lines().find_map(|line| line.strip_prefix("run_id:"));
+                process = process.or(run_id.and_then(process_of));
+            }
         }
     }
-    Ok((stream, is_master))
+    Ok((stream, Greeting { is_master, process }))
 }
 
 async fn read(

@@ -269,10 +269,10 @@ impl Hub {
         };
         let (now, backend) = (self.now(), &*address);
         match event {
-            Event::Opened { is_master } => {
+            Event::Opened(greeting) => {
                 self.failed.remove(backend);
                 let subscribe = || subscriptions(&self.shared, self.peers.channel());
-                self.links.opened(now, id, is_master, subscribe);
+                self.links.opened(now, id, greeting, subscribe);
             }
             Event::Frames(frames) => {
                 let lasting = |frame: &Frame| match frame {

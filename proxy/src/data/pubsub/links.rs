@@ -5,6 +5,7 @@
 //! a server that cannot save, or is loading, stale or busy, refuses `PING`. Times are microseconds.
 
 mod pipeline;
+mod promotion;
 mod receive;
 mod shares;
 #[cfg(test)]
@@ -15,11 +16,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use codis_core::guard::gaps::{Ending, Outage};
+use codis_core::guard::gaps::{Ending, Outage, Tenure};
 use codis_core::time::Time;
 
 pub(super) use self::pipeline::{Change, Commands};
 use self::pipeline::{Pipeline, Purpose};
+use self::promotion::Kept;
+pub(super) use self::receive::Greeting;
 use self::shares::{Share, masters};
 use crate::data::shared::pubsub::message::Message;
 use crate::route::{SlotSet, Table};
@@ -60,8 +63,8 @@ enum Role {
     Master,
     /// An election may promote it.
     Candidate { until: u64 },
-    /// It was promoted. Its messages wait for the marker, and for those of the old master.
-    Successor { until: u64 },
+    /// It was promoted. Its messages wait for the marker, and for those of the `followed` master.
+    Successor { until: u64, followed: Tenure },
     /// It is no longer a master. It is read up to the answer to the last `PING`.
     Retiring,
 }
@@ -99,8 +102,9 @@ struct Link {
     ending: Ending,
     /// Why messages may be missing by the time that it is connected.
     gap: Option<&'static str>,
-    /// The messages since the marker of a promotion, and their size.
-    kept: Option<(Vec<Message>, usize)>,
+    /// The process that its last connection has reached.
+    process: Option<u64>,
+    kept: Option<Kept>,
     retry: u64,
 }
 
@@ -179,14 +183,28 @@ impl Links {
     /// Follows another table.
     pub fn set_table(&mut self, now: u64, table: Arc<Table>) {
         let mut wanted = masters(&table);
-        let (mut replaced, mut changed) = (Vec::new(), Vec::new());
+        let (mut replaced, mut changed) = (BTreeMap::new(), Vec::new());
         for (id, link) in &mut self.all {
             if matches!(link.role, Role::Master | Role::Successor { .. }) {
                 match wanted.remove(&*link.address) {
                     Some(share) if share == link.share => continue,
-                    Some(share) => link.share = share,
+                    Some(share) => {
+                        // It may have been replaced, and promoted again, since the link ended.
+                        if link.state != State::Up && share.epoch > link.share.epoch {
+                            link.ending = Ending::Broken;
+                        }
+                        link.share = share;
+                    }
                     None => {
-                        replaced.push(link.share.group);
+                        // A successor that is replaced in turn has never delivered its messages.
+                        let followed = match link.role {
+                            Role::Successor { followed, .. } => followed,
+                            _ => Tenure {
+                                epoch: link.share.epoch,
+                                process: link.process,
+                            },
+                        };
+                        replaced.insert(link.share.group, followed);
                         link.role = Role::Retiring;
                     }
                 }
@@ -200,8 +218,8 @@ impl Links {
             }
         }
         for (address, share) in wanted {
-            if share.group != 0 && replaced.contains(&share.group) {
-                self.succeed(now, address, share);
+            if let Some(followed) = replaced.get(&share.group).filter(|_| share.group != 0) {
+                self.succeed(now, address, share, *followed);
             } else {
                 let gap = self.has_confirmed.then_some(receive::LATE);
                 self.add(now, address, Role::Master, share, gap);
@@ -212,7 +230,7 @@ impl Links {
     }
 
     /// Makes the server at `address` the next master of a group.
-    fn succeed(&mut self, now: u64, address: &str, share: Share) {
+    fn succeed(&mut self, now: u64, address: &str, share: Share, followed: Tenure) {
         let mut is_subscribed = false;
         for link in self.all.values_mut() {
             if !matches!(link.role, Role::Candidate { .. }) || link.share.group != share.group {
@@ -221,7 +239,7 @@ impl Links {
             link.role = Role::Candidate { until: now };
             if &*link.address == address && link.state == State::Up {
                 let until = now + SWITCH_MAX;
-                (link.role, link.share) = (Role::Successor { until }, share);
+                (link.role, link.share) = (Role::Successor { until, followed }, share);
                 link.passing = share.owned;
                 is_subscribed = true;
             }
@@ -283,6 +301,7 @@ impl Links {
             outage: Outage::default(),
             ending: Ending::Broken,
             gap,
+            process: None,
             kept: None,
             retry: RETRY.0,
         };
@@ -354,7 +373,7 @@ impl Links {
                     deadline.map(|at| at.since_origin().as_micros() as u64)
                 }
                 Role::Candidate { until } => Some(until),
-                Role::Successor { until } => link.kept.is_none().then_some(until),
+                Role::Successor { until, .. } => link.kept.is_none().then_some(until),
                 Role::Retiring => Some(link.active_at + SILENCE_MAX),
             };
             let is_awaited = link.owes_answer() && !link.is_silent;
@@ -374,7 +393,7 @@ impl Links {
                     broken.extend((link.state == State::Up).then_some(*id));
                     "the master does not answer"
                 }
-                Role::Successor { until } if now >= until && link.kept.is_none() => {
+                Role::Successor { until, .. } if now >= until && link.kept.is_none() => {
                     link.role = Role::Master;
                     receive::UNANNOUNCED
                 }
@@ -418,12 +437,19 @@ impl Links {
             let is_up = link.state == State::Up;
             let sent = std::iter::from_fn(|| is_up.then(|| link.pipeline.poll_send())?);
             self.effects.extend(sent.map(|raw| Effect::Send(*id, raw)));
-            if matches!(link.role, Role::Successor { .. })
+            if let Role::Successor { followed, .. } = link.role
                 && !retiring.contains(&link.share.group)
-                && let Some((kept, _)) = link.kept.take()
+                && let Some(kept) = link.kept.take()
             {
                 link.role = Role::Master;
-                let passed = kept.into_iter().filter(|it| link.passes(&self.table, it));
+                if !kept.follows(followed) {
+                    self.effects
+                        .push_back(Effect::Gap(link.address.clone(), receive::SKIPPED));
+                }
+                let passed = kept
+                    .messages
+                    .into_iter()
+                    .filter(|it| link.passes(&self.table, it));
                 self.effects.extend(passed.map(Effect::Deliver));
             }
         }

@@ -139,6 +139,7 @@ impl Master {
             target,
             loss: None,
             histories: Vec::new(),
+            marker: None,
             started: core.now,
             since: core.now,
             stage: Stage::WaitStart {

@@ -21,6 +21,7 @@ use crate::core::Core;
 use crate::detection::link::Purpose;
 use crate::effect::Command;
 use crate::failover::steps::{LEAD_TIME_MAX, Next};
+use crate::ids::LinkId;
 use crate::info::{HandOver, Role};
 use crate::instance::Server;
 use crate::master::Master;
@@ -139,6 +140,10 @@ impl Master {
         let is_master = replica.server.role == Role::Master;
         let gone = lost || self.server.node.s_down.is_some();
         if is_master && (self.server.role == Role::Replica || gone) && !core.stall.is_tilt() {
+            let link = replica.server.node.link;
+            if self.awaits_marker(core, link) && core.now < until {
+                return Next::At(Some(until));
+            }
             self.promoted(core, &to, &[]);
             return Next::Again;
         }
@@ -164,6 +169,20 @@ impl Master {
             Order::Answered => {}
         }
         Next::At(Some(until))
+    }
+
+    /// With leases, sends the promotion and its marker to the server that has taken over. Returns
+    /// true until that is answered: proxies drop the messages that precede the marker.
+    fn awaits_marker(&mut self, core: &mut Core, link: LinkId) -> bool {
+        let Course::Failover(failover) = &mut self.course else {
+            return false;
+        };
+        if failover.marker.is_none() && !self.settings.lease.is_zero() {
+            let command = Command::Reconfigure { follow: None };
+            failover.marker = core.send(link, Purpose::Reconfigure, command);
+        }
+        let sent = failover.marker.zip(core.link(link));
+        sent.is_some_and(|(command, link)| link.waits_for(Some(command)))
     }
 
     /// Records that the master has processed `FAILOVER`, so later INFO replies reflect it.

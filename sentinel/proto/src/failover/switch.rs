@@ -1,6 +1,7 @@
 //! The switch of a master to another address, after our own failover or a hello.
 
 use codis_core::addr::Addr;
+use codis_core::guard::gaps::{Tenure, process_of};
 
 use crate::core::Core;
 use crate::detection::link::Purpose;
@@ -13,6 +14,15 @@ use crate::master::course::{Course, Stage};
 use crate::schedule::{Key, Who};
 
 impl Master {
+    /// Returns the current master. With an in-sync set, only the set's process has had leases.
+    pub(crate) fn tenure(&self) -> Tenure {
+        let set = self.in_sync.set();
+        Tenure {
+            epoch: self.config.epoch(),
+            process: process_of(set.map_or(&self.server.run_id, |it| &it.master)),
+        }
+    }
+
     /// Completes the promotion once the chosen replica reports the master role. The replicas in
     /// `kept` already follow it.
     pub(crate) fn promoted(&mut self, core: &mut Core, to: &Addr, kept: &[Addr]) {
@@ -35,7 +45,7 @@ impl Master {
         let set = self.set_after_promotion(core, to, kept);
         let (old, who) = (self.addr().clone(), Who::Replica(to.clone()));
         let old_alive = self.server.node.s_down.is_none() || self.is_alive_but_unfit(core);
-        let coordinated = failover.coordinated;
+        let (coordinated, is_marked) = (failover.coordinated, failover.marker.is_some());
         self.config.raise(failover.epoch);
         self.emit_for(core, "+promoted-slave", &who);
         if let Some(loss) = failover.loss {
@@ -55,7 +65,7 @@ impl Master {
             }
             self.emit_for(core, "+slave-reconf-sent", &Who::Replica(addr.clone()));
         }
-        if coordinated {
+        if coordinated && !is_marked {
             // It is already a master, but must still rewrite its config and disconnect its clients.
             let command = Command::Reconfigure { follow: None };
             core.send(self.server.node.link, Purpose::Reconfigure, command);

@@ -33,6 +33,8 @@ pub(crate) struct Failover {
     pub(crate) confirms: bool,
     /// The master hands over by itself.
     pub(crate) coordinated: bool,
+    /// The command that marks the end of a hand-over for the subscribers at the new master.
+    pub(crate) marker: Option<CommandId>,
     /// The replica that the operator named.
     pub(crate) target: Option<Addr>,
     /// The data that the chosen replica is missing.

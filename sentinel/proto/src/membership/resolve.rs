@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use codis_core::addr::Addr;
+use codis_core::guard::gaps::Tenure;
 use codis_core::time::Time;
 
 use crate::core::Core;
@@ -65,6 +66,13 @@ impl Machine {
             Who::Master | Who::Replica(_) => self.masters.get(id).map(|it| &it.settings),
             Who::Peer(_) => None,
         }
+    }
+
+    /// Returns the marker for the promotion of a link's server; `None` if its group has no leases.
+    pub fn marker_behind(&self, link: LinkId) -> Option<Tenure> {
+        let (id, _) = self.core.link(link)?.users.first()?;
+        let master = self.masters.get(id)?;
+        (!master.settings.lease.is_zero()).then(|| master.tenure())
     }
 
     /// Handles a lookup result; `answers` is empty if the lookup failed.

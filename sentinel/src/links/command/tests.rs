@@ -22,13 +22,13 @@ fn a_reconfiguration_is_six_commands() {
 
 #[test]
 fn a_promotion_with_leases_marks_the_stream_and_keeps_subscribers() {
-    let out = promotion(CommandId(1), &BTreeMap::new());
+    let out = marked_promotion(CommandId(1), &BTreeMap::new(), "7");
     let text = String::from_utf8(out.bytes).unwrap();
     let is_word = |word: &&str| !word.is_empty() && !word.starts_with(['*', '$']);
     let words: Vec<&str> = text.split("\r\n").filter(is_word).collect();
     assert_eq!(
         words.join(" "),
-        "MULTI SLAVEOF NO ONE PUBLISH codis:pubsub:promoted CONFIG REWRITE \
+        "MULTI SLAVEOF NO ONE PUBLISH codis:pubsub:promoted 7 CONFIG REWRITE \
          CLIENT KILL TYPE normal EXEC"
     );
     assert_eq!(out.expect.count(), 6);

@@ -6,6 +6,7 @@ use codis_core::guard::gaps::Ending;
 use codis_core::topology::PROMOTED_CHANNEL;
 
 use super::pipeline::{Pipeline, Purpose};
+use super::promotion::Kept;
 use super::{Change, Commands, Effect, Link, LinkId, Links, RETRY, Role, State, time};
 use crate::data::backend::retry;
 use crate::data::shared::pubsub::message::{Frame, Message};
@@ -14,9 +15,16 @@ use crate::route::Table;
 
 pub(super) const UNANNOUNCED: &str = "the proxy was not subscribed at its promotion";
 pub(super) const LATE: &str = "it had slots before the proxy was subscribed there";
+pub(super) const SKIPPED: &str = "the proxy may have missed the master before it";
 const RECONNECTED: &str = "the connection was lost";
-/// The messages of a promoted replica that may wait until the proxy adopts it.
-const KEPT_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// What a server reports when a link opens.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::data::pubsub) struct Greeting {
+    pub is_master: bool,
+    /// The start of its run id.
+    pub process: Option<u64>,
+}
 
 impl Link {
     /// Returns false for a keyspace notification that a copy or the proxy itself has caused.
@@ -60,14 +68,14 @@ impl Links {
         &mut self,
         now: u64,
         id: LinkId,
-        is_master: bool,
+        greeting: Greeting,
         subscribe: impl FnOnce() -> Commands,
     ) {
         let Some(link) = self.all.get_mut(&id) else {
             return;
         };
         if link.role == Role::Master {
-            if !is_master {
+            if !greeting.is_master {
                 // It would repeat the messages of another server.
                 return self.lost(now, id, Ending::Broken);
             }
@@ -76,7 +84,7 @@ impl Links {
             self.effects.extend(gap);
         }
         (link.state, link.is_silent, link.gap) = (State::Up, false, None);
-        link.passing = link.share.owned;
+        (link.passing, link.process) = (link.share.owned, greeting.process);
         link.pipeline.push(&subscribe(), &Purpose::Opening);
         self.ping(now, id);
         self.settle(now);
@@ -199,18 +207,15 @@ impl Links {
         }
         if kind == Channels::Plain && channel == PROMOTED_CHANNEL {
             // At an old master, the marker arrives by replication, and duplicates follow it.
-            // Messages between two markers are those of a master that the proxy has missed.
-            let skipped = link.kept.replace((Vec::new(), 0));
-            return !is_current && skipped.is_none_or(|(messages, _)| messages.is_empty());
+            link.kept = Some(Kept::new(&message.payload, link.kept.take()));
+            return !is_current;
         }
         if kind == Channels::Plain && channel == names::SLOTS {
             link.mark(&message.payload);
         } else if is_current && link.passes(&self.table, &message) {
             self.effects.push_back(Effect::Deliver(message));
-        } else if let Some((kept, bytes)) = &mut link.kept {
-            *bytes += message.frame.len() + size_of::<Message>();
-            kept.push(message);
-            return *bytes <= KEPT_BYTES_MAX;
+        } else if let Some(kept) = &mut link.kept {
+            return kept.push(message);
         }
         true
     }

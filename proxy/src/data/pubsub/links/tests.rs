@@ -31,6 +31,12 @@ fn slot(id: u16, group: u32, master: &str, epoch: u64) -> Slot {
     }
 }
 
+/// Every server of these tests has the same run id.
+const fn greeting(is_master: bool) -> Greeting {
+    let process = Some(0xa);
+    Greeting { is_master, process }
+}
+
 impl World {
     /// Server `a` has slot 0 and the slot of the key `k`.
     fn new() -> Self {
@@ -68,7 +74,7 @@ impl World {
     fn open(&mut self, address: &str, is_master: bool) {
         let id = self.id(address);
         self.links
-            .opened(self.now, id, is_master, Commands::default);
+            .opened(self.now, id, greeting(is_master), Commands::default);
         self.pong(address);
     }
 
@@ -171,7 +177,9 @@ fn a_new_link_reports_a_refusal_to_the_change_that_caused_it() {
     }
     world.pong("a");
     let opening = || Commands::new([("subscribe", &b"c"[..])]);
-    world.links.opened(0, world.id("b"), true, opening);
+    world
+        .links
+        .opened(0, world.id("b"), greeting(true), opening);
     world.receive("b", Frame::Reply(None));
     (0..2).for_each(|_| world.refuse("b", "-NOPERM no\r\n"));
     world.pong("b");
@@ -203,11 +211,52 @@ fn the_messages_of_a_master_that_the_proxy_has_missed_are_a_gap() {
     world.publish("b", PROMOTED_CHANNEL, "");
     world.publish("b", "c", "1");
     world.publish("b", PROMOTED_CHANNEL, "");
-    world.open("b", true);
     world.fill(slot(0, 1, "b", 3));
     world.pong("a");
-    world.pass(SWITCH_MAX);
     assert_eq!(world.seen(), "gap");
+}
+
+#[test]
+fn a_promotion_must_replace_the_epoch_and_process_that_the_proxy_has_followed() {
+    for (marker, seen) in [
+        ("4 000000000000000a", "1"),
+        ("4", "1"),
+        ("5 000000000000000a", "gap 1"),
+        ("4 000000000000000b", "gap 1"),
+    ] {
+        let mut world = World::with_candidate();
+        world.fill(slot(0, 1, "a", 4));
+        world.publish("b", PROMOTED_CHANNEL, marker);
+        world.publish("b", "c", "1");
+        world.fill(slot(0, 1, "b", 6));
+        world.pong("a");
+        assert_eq!(world.seen(), seen, "{marker}");
+    }
+}
+
+#[test]
+fn a_master_that_was_elected_again_since_its_link_ended_is_a_gap() {
+    let mut world = World::with_candidate();
+    world.links.lost(0, world.id("a"), Ending::Closed);
+    world.fill(slot(0, 1, "a", 3));
+    world.publish("b", PROMOTED_CHANNEL, "3");
+    world.fill(slot(0, 1, "b", 4));
+    assert_eq!(world.seen(), "gap");
+}
+
+#[test]
+fn a_switchover_that_is_aborted_and_repeated_is_no_gap() {
+    let mut world = World::with_candidate();
+    world.publish("b", PROMOTED_CHANNEL, "1");
+    world.fill(slot(0, 1, "a", 3));
+    for server in ["a", "b"] {
+        world.publish(server, "c", "1");
+    }
+    world.publish("b", PROMOTED_CHANNEL, "3");
+    world.publish("b", "c", "2");
+    world.fill(slot(0, 1, "b", 4));
+    world.pong("a");
+    assert_eq!(world.seen(), "1 2");
 }
 
 #[test]
@@ -238,7 +287,9 @@ fn an_old_master_is_not_read_beyond_the_replicated_marker() {
         world.links.received(0, world.id(server), frames.into());
     }
     let id = world.id("a");
-    world.links.opened(0, id, false, Commands::default);
+    world
+        .links
+        .opened(0, id, greeting(false), Commands::default);
     world.fill(slot(0, 1, "b", 2));
     assert_eq!(world.seen(), "1");
 }
