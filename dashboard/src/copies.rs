@@ -2,6 +2,7 @@
 
 mod libraries;
 mod product;
+mod receipts;
 mod stops;
 
 use std::sync::Arc;
@@ -34,6 +35,9 @@ impl Copies {
         let may_write = move || own.order().map(drop).map_err(|it| it.to_string());
         let names = Names::new(&model.product_name, &process).guarded(may_write);
         let login = context.settings.server_login();
+        context
+            .lease
+            .spawn(receipts::delete_unused(context.clone()));
         Self {
             migrations: Migrations::new(Leader::new(context.clone()), login, names),
             context,

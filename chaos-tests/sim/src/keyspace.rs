@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use codis_core::copy::Receipt;
+
 use crate::moment::Moment;
 
 /// A key: its slot, the client that owns it, and its number among that client's keys in the slot.
@@ -37,6 +39,8 @@ pub struct Keyspace {
     aside: BTreeMap<Key, u64>,
     /// The newest version of each key that a power cut or an emptied disk has destroyed.
     destroyed: BTreeMap<Key, u64>,
+    /// The receipt of the last copy, and when this server stored it.
+    receipt: Option<(Receipt, Moment)>,
 }
 
 impl Keyspace {
@@ -63,6 +67,16 @@ impl Keyspace {
     /// The newest version of a key that a fault has destroyed on this server.
     pub fn destroyed(&self, key: Key) -> Option<u64> {
         self.destroyed.get(&key).copied()
+    }
+
+    /// The receipt of the last copy.
+    pub fn receipt(&self) -> Option<Receipt> {
+        self.receipt.clone().map(|(receipt, _)| receipt)
+    }
+
+    /// Stores a receipt. It is replicated with the change at its offset.
+    pub fn store_receipt(&mut self, at: Moment, receipt: Receipt) {
+        self.receipt = Some((receipt, at));
     }
 
     /// When its files were last written.
@@ -123,11 +137,16 @@ impl Keyspace {
         {
             self.write(now, change.offset, change.key, change.value);
         }
+        let receipt = master.receipt().filter(|it| it.offset <= to);
+        if let Some(receipt) = receipt.filter(|it| self.receipt().as_ref() != Some(it)) {
+            self.store_receipt(now, receipt);
+        }
     }
 
     /// Replaces all keys by those of `master`, which is at `offset`.
     pub fn load(&mut self, now: Moment, master: &Self, offset: u64) {
         self.written = now;
+        self.receipt = master.receipt().map(|it| (it, now));
         self.keys.clear();
         for (key, value) in &master.keys {
             self.put(*key, Some(*value));
@@ -143,6 +162,7 @@ impl Keyspace {
 
     /// Undoes the changes after `synced`, which had not reached the disk when the power failed.
     pub fn lose_after(&mut self, synced: Moment) {
+        self.receipt.take_if(|(_, at)| *at > synced);
         while let Some(change) = self.backlog.pop_if(|change| change.at > synced) {
             self.put(change.key, change.before);
             if let Some(value) = change.value {
@@ -156,6 +176,7 @@ impl Keyspace {
         for (key, value) in std::mem::take(&mut self.keys) {
             raise(&mut self.destroyed, key, value);
         }
+        self.receipt = None;
         self.aside.clear();
         self.backlog.clear();
     }

@@ -4,12 +4,18 @@
 //! `WAIT` counts replicas but does not identify them. So each registered server is asked for its
 //! own position, which is compared with a [`Mark`]: the master's position after the last copied
 //! write. A server that does not answer is assumed not to have the copy.
+//!
+//! A restart from an append-only file erases the position. So the master also stores the mark with
+//! its data, as a [`Receipt`].
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::applies::{Abilities, Defect};
+
+/// The library of functions that holds a [`Receipt`], and its only function.
+pub const RECEIPT_LIBRARY: &str = "codis_copy_receipt";
 
 /// A mark keeps this many of its newest successors.
 const SUCCESSORS_MAX: usize = 32;
@@ -63,6 +69,30 @@ impl Mark {
     }
 }
 
+/// A mark that a server stores after the copied keys. Any data set that contains it has the copy,
+/// whether it was replicated or loaded from a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Receipt {
+    /// The replication id of the mark.
+    pub stream: String,
+    /// The offset of the mark.
+    pub offset: u64,
+}
+
+impl Receipt {
+    /// Returns the receipt for what a master has now. Without a backlog there is none: the offset
+    /// does not advance, so the receipt would cover later copies too.
+    pub fn of(master: &Report) -> Option<Self> {
+        let (stream, offset) = (master.at.stream.clone(), master.at.offset);
+        (!master.lacks_backlog).then_some(Self { stream, offset })
+    }
+
+    /// Returns true if it was stored at or after the mark.
+    pub fn covers(&self, mark: &Mark) -> bool {
+        self.stream == mark.stream && self.offset >= mark.offset
+    }
+}
+
 /// What a server reports in `INFO`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
@@ -78,6 +108,8 @@ pub struct Report {
     pub lacks_backlog: bool,
     /// The commands that it can apply.
     pub abilities: Abilities,
+    /// The receipt in its data, if that was read too.
+    pub receipt: Option<Receipt>,
 }
 
 impl Report {
@@ -104,6 +136,7 @@ impl Report {
             is_linked: field("master_link_status") == Some("up"),
             lacks_backlog: field("repl_backlog_active") == Some("0"),
             abilities: Abilities::read(&field),
+            receipt: None,
         })
     }
 }
@@ -156,16 +189,22 @@ pub fn confirm(
     let master = master
         .filter(|it| it.is_master)
         .ok_or(Unconfirmed::Master)?;
-    if !mark.is_continued_by(master) {
+    let has_receipt = master.receipt.as_ref().is_some_and(|it| it.covers(mark));
+    let goal = if mark.is_continued_by(master) {
+        mark.offset
+    } else if has_receipt && master.abilities.skipped == 0 {
+        // The mark's offset is of another stream.
+        master.at.offset
+    } else {
         return Err(Unconfirmed::History);
-    }
+    };
     for (addr, report) in replicas {
         let lag = match report {
             None => Lag::Silent,
             Some(it) => match it.abilities.defect(master.abilities) {
                 Some(defect) => Lag::Skips(defect),
                 None if !it.is_linked || it.at.stream != master.at.stream => Lag::Detached,
-                None if it.at.offset < mark.offset => Lag::Behind,
+                None if it.at.offset < goal => Lag::Behind,
                 None => continue,
             },
         };
@@ -243,6 +282,40 @@ mod tests {
         actions.note_flip(2, &master("a", "s", 101).at);
         let verdict = confirm(&actions.flips[0].mark, Some(&promoted("t", "s", 100)), &[]);
         assert_eq!(verdict, Err(Unconfirmed::History), "t lacks the later copy");
+    }
+
+    #[test]
+    fn a_restarted_master_has_the_copy_if_it_has_loaded_the_receipt() {
+        let mark = master("a", "s", 100).at;
+        let restarted = |stream, offset| Report {
+            receipt: Receipt::of(&master("a", stream, offset)),
+            ..master("b", "t", 5)
+        };
+        let mut alone = master("a", "s", 0);
+        alone.lacks_backlog = true;
+        assert_eq!(Receipt::of(&alone), None);
+        let mut skipping = restarted("s", 100);
+        skipping.abilities.skipped = 1;
+        for (report, has_copy) in [
+            (restarted("s", 100), true),
+            (restarted("s", 200), true),
+            (restarted("s", 99), false),
+            (restarted("other", 100), false),
+            (skipping, false),
+        ] {
+            assert_eq!(
+                confirm(&mark, Some(&report), &[]).is_ok(),
+                has_copy,
+                "{report:?}"
+            );
+        }
+        for (stream, offset, has_copy) in [("t", 5, true), ("t", 4, false), ("s", 100, false)] {
+            let mut replica = master("c", stream, offset);
+            (replica.is_master, replica.is_linked) = (false, true);
+            let replicas = [("r:1".to_owned(), Some(replica))];
+            let verdict = confirm(&mark, Some(&restarted("s", 100)), &replicas);
+            assert_eq!(verdict.is_ok(), has_copy, "{stream}");
+        }
     }
 
     #[test]

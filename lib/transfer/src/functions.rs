@@ -1,5 +1,6 @@
 //! Copies the libraries of functions: a client may call them on any server that has its keys.
 
+use codis_core::copy::RECEIPT_LIBRARY;
 use codis_core::resp::Value;
 use codis_runtime::peer::Login;
 
@@ -121,7 +122,7 @@ fn refuse(target: &Link, library: &Library, reason: &str) -> Error {
     })
 }
 
-/// Returns all libraries; none before Redis 7.
+/// Returns the libraries of clients; none before Redis 7.
 pub async fn libraries(link: &mut Link) -> Result<Vec<Library>, Error> {
     let list = match link.call(&["FUNCTION", "LIST", "WITHCODE"]).await {
         Ok(list) => list,
@@ -143,9 +144,12 @@ pub async fn libraries(link: &mut Link) -> Result<Vec<Library>, Error> {
             code: value(it, "library_code")?,
         })
     };
+    let is_of_clients = |it: &&Value| {
+        value(it, "library_name").is_none_or(|name| name != RECEIPT_LIBRARY.as_bytes())
+    };
     let libraries = list
         .as_array()
-        .and_then(|it| it.iter().map(library).collect());
+        .and_then(|it| it.iter().filter(is_of_clients).map(library).collect());
     libraries.ok_or_else(|| broken(link.addr(), &"unexpected reply to FUNCTION LIST"))
 }
 

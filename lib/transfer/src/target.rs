@@ -18,6 +18,7 @@ use crate::functions::Library;
 use crate::link::{Link, broken, field};
 use crate::obstacle::{Obstacle, Unsupported};
 use crate::preflight::{Memory, count_databases};
+use crate::receipt;
 use crate::replicas;
 use crate::request::Failure;
 use crate::witness::{self, Records, Witness};
@@ -313,7 +314,12 @@ impl Target {
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }
-        let confirmed = match witness::report(&mut self.link).await {
+        let marked = async {
+            let report = witness::report(&mut self.link).await?;
+            receipt::store(&mut self.link, &report).await?;
+            Ok::<_, Error>(report)
+        };
+        let confirmed = match marked.await {
             Ok(report) => witness.complete((self.addr(), report), records).await,
             Err(error) => Err(Failure::Lost(error.to_string())),
         };

@@ -5,13 +5,14 @@ use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
 use codis_core::addr::Addr;
-use codis_core::copy::{Lag, Mark, Report, Unconfirmed, confirm};
+use codis_core::copy::{Lag, Mark, Receipt, Report, Unconfirmed, confirm};
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
 
 use crate::error::Error;
 use crate::link::{Link, broken, field};
 use crate::obstacle::Obstacle;
+use crate::receipt;
 use crate::request::Failure;
 
 /// How long replicas may take to reach a mark. Clients of held slots wait that long.
@@ -59,7 +60,10 @@ impl Witness {
         master: &str,
         replicas: &[String],
     ) -> Result<(), Unconfirmed> {
-        let report = self.ask(master).await.ok_or(Unconfirmed::Master)?;
+        let mut report = self.ask(master).await.ok_or(Unconfirmed::Master)?;
+        if mark.is_some_and(|it| confirm(it, Some(&report), &[]) == Err(Unconfirmed::History)) {
+            report.receipt = self.read_receipt(master).await;
+        }
         let mark = mark.unwrap_or(&report.at);
         self.wait(mark, (master, &report), replicas).await
     }
@@ -118,6 +122,15 @@ impl Witness {
             };
         }
         Some(report)
+    }
+
+    /// Uses the connection of the last `INFO`, so that both describe one process.
+    async fn read_receipt(&mut self, addr: &str) -> Option<Receipt> {
+        let mut link = self.links.remove(addr)?;
+        let read = tokio::time::timeout(REPLICAS_MAX, receipt::read(&mut link));
+        let receipt = read.await.ok()?.ok()?;
+        self.links.insert(addr.to_owned(), link);
+        receipt
     }
 
     async fn ask(&mut self, addr: &str) -> Option<Report> {

@@ -52,6 +52,27 @@ fn functions_change_on_every_master() {
 }
 
 #[test]
+fn the_receipt_of_a_migration_in_a_dump_is_not_restored() {
+    let (servers, fixture) = start(&[]);
+    let receipt = "#!lua name=codis_copy_receipt\n\
+                   redis.register_function('codis_copy_receipt', function() return 1 end)";
+    let mut first = servers[0].client();
+    for code in [receipt, LIBRARY] {
+        first.run(&["FUNCTION", "LOAD", code]);
+    }
+    first.send(&["FUNCTION", "DUMP"]);
+    let dump = first.try_read_raw().unwrap();
+    assert_eq!(first.text(&["FUNCTION", "DELETE", "lib"]), "OK");
+    let mut client = fixture.client();
+    client.send_raw(&[b"*3\r\n$8\r\nFUNCTION\r\n$7\r\nRESTORE\r\n", &dump[..]].concat());
+    assert_eq!(client.read().text(), "OK");
+    for server in &servers {
+        let list = server.run(&["FUNCTION", "LIST"]).text();
+        assert!(list.contains("add") && !list.contains("receipt"), "{list}");
+    }
+}
+
+#[test]
 fn the_advice_after_a_partial_change_of_functions_works() {
     let (servers, fixture) = start(&[]);
     let mut client = fixture.client();

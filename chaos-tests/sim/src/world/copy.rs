@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use codis_core::copy::{Mark, Report, Unconfirmed, confirm};
+use codis_core::copy::{Mark, Receipt, Report, Unconfirmed, confirm};
 use codis_core::records::Term;
 
 use super::jobs::Task;
@@ -67,7 +67,12 @@ impl World {
                     self.copies.followed.remove(&slot);
                     return Some(ServerAnswer::Lost);
                 }
-                (target, self.report(target).at, is_complete, 0)
+                let report = self.report(target);
+                if let Some(receipt) = Receipt::of(&report).filter(|_| is_complete) {
+                    let keys = &mut self.nodes[target].node.keys;
+                    keys.store_receipt(self.now, receipt);
+                }
+                (target, report.at, is_complete, 0)
             }
             ServerCall::Confirm {
                 mark,
@@ -101,7 +106,7 @@ impl World {
         }
     }
 
-    /// What a server reports in `INFO`.
+    /// What a server reports in `INFO`, and its receipt.
     fn report(&self, node: usize) -> Report {
         let server = &self.nodes[node].node;
         let data = &server.data;
@@ -116,6 +121,7 @@ impl World {
             previous: previous.filter(|(stream, _)| !stream.is_empty()),
             is_master: server.is_master(),
             is_linked: server.link_up(),
+            receipt: server.keys.receipt(),
             ..Report::default()
         }
     }

@@ -169,6 +169,35 @@ async fn a_replica_that_skips_the_copy_does_not_confirm_it() {
     .await;
 }
 
+/// The new process has another replication id, and its replica was cut off before.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sweep_continues_after_the_target_restarts_from_its_file() {
+    let (mut stage, replica) = stage().await;
+    let target = &stage.sites[1].data;
+    target.run(&["CONFIG", "SET", "appendonly", "yes"]);
+    until("the file is written", async || {
+        let info = target.run(&["INFO", "persistence"]).text();
+        info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
+    })
+    .await;
+    let dir = target.run(&["CONFIG", "GET", "dir"]).as_array().unwrap()[1].text();
+    stage.flip().await;
+    replica.run(&["REPLICAOF", "127.0.0.1", "1"]);
+    let port = target.port;
+    stage.sites[1].data.kill();
+    let restarted = Server::start_at(port, &["--appendonly", "yes", "--dir", &dir]);
+    stage.until_error(&["old keys", &replica.addr()]).await;
+    stage.allow_sweep();
+    replica.follow(&restarted);
+    stage.until_swept().await;
+    assert_eq!([size(&restarted), size(&replica)], [KEYS; 2]);
+    until("the receipt is deleted", async || {
+        let libraries = restarted.run(&["FUNCTION", "LIST"]);
+        libraries.as_array().unwrap().is_empty()
+    })
+    .await;
+}
+
 /// Neither a new dashboard nor a move back deletes the last copy.
 #[tokio::test(flavor = "multi_thread")]
 async fn old_keys_are_served_again_after_the_target_restarts_empty() {

@@ -5,11 +5,13 @@
 
 use bytes::Bytes;
 use codis_core::command::{Access, Function};
+use codis_core::copy::RECEIPT_LIBRARY;
 
 use super::accepted;
 use super::owners::{self, Owner};
 use crate::data::jobs::{Answer, Task};
 use crate::data::reply::{self, Failure};
+use crate::data::request::raw::encode;
 
 const REPEAT: &str = "Repeat it when that group works";
 const REPEAT_REPLACING: &str = "Repeat it with REPLACE when that group works";
@@ -21,7 +23,14 @@ pub(crate) async fn flush(task: Task, raw: Bytes) -> Answer {
 
 /// Runs a sub-command of `FUNCTION` that changes libraries.
 pub(crate) async fn change_functions(task: Task, kind: Function, raw: Bytes) -> Answer {
+    let restores = matches!(kind, Function::Restore);
+    if restores {
+        delete_receipts(&task).await?;
+    }
     let mut answers = run(&task, &raw).await?;
+    if restores {
+        delete_receipts(&task).await?;
+    }
     let succeeded = answers.iter().filter(|(_, answer)| answer.is_ok());
     let succeeded: Vec<_> = succeeded.map(|(owner, _)| owner.master).collect();
     answers.retain(|(owner, answer)| {
@@ -35,6 +44,13 @@ pub(crate) async fn change_functions(task: Task, kind: Function, raw: Bytes) -> 
     });
     let adds = matches!(kind, Function::Load | Function::Restore);
     conclude(&answers, if adds { REPEAT_REPLACING } else { REPEAT })
+}
+
+/// A dump may contain the receipt of a migration. It must neither collide with that of a master,
+/// nor stay there as proof of keys that the dump does not have.
+async fn delete_receipts(task: &Task) -> Result<(), Failure> {
+    let delete = encode(&["FUNCTION", "DELETE", RECEIPT_LIBRARY]);
+    run(task, &delete).await.map(drop)
 }
 
 async fn run(task: &Task, raw: &Bytes) -> Result<Vec<(Owner, Answer)>, Failure> {
