@@ -118,6 +118,11 @@ pub(crate) const REBOUND: Bytes = Bytes::from_static(
 pub const SCRIPT_TOO_LARGE: Bytes =
     Bytes::from_static(b"-ERR handle request, script is larger than 4 MiB\r\n");
 
+/// The reply to `FUNCTION LOAD` of a migration's receipt.
+pub(crate) const RESERVED_LIBRARY: Bytes = Bytes::from_static(
+    b"-ERR the library name codis_copy_receipt is reserved for migrations: skip this library\r\n",
+);
+
 /// Replaces a reply that does not fit the memory for replies.
 pub(crate) const TOO_LARGE: Bytes = Bytes::from_static(
     b"-ERR the reply is too large for session_max_buffered: request less at a time. The command \

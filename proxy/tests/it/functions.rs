@@ -52,7 +52,7 @@ fn functions_change_on_every_master() {
 }
 
 #[test]
-fn the_receipt_of_a_migration_in_a_dump_is_not_restored() {
+fn the_receipt_of_a_migration_is_neither_loaded_nor_restored() {
     let (servers, fixture) = start(&[]);
     let receipt = "#!lua name=codis_copy_receipt\n\
                    redis.register_function('codis_copy_receipt', function() return 1 end)";
@@ -66,6 +66,8 @@ fn the_receipt_of_a_migration_in_a_dump_is_not_restored() {
     let mut client = fixture.client();
     client.send_raw(&[b"*3\r\n$8\r\nFUNCTION\r\n$7\r\nRESTORE\r\n", &dump[..]].concat());
     assert_eq!(client.read().text(), "OK");
+    let refusal = client.text(&["FUNCTION", "LOAD", "REPLACE", receipt]);
+    assert!(refusal.contains("is reserved"), "{refusal}");
     for server in &servers {
         let list = server.run(&["FUNCTION", "LIST"]).text();
         assert!(list.contains("add") && !list.contains("receipt"), "{list}");

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use codis_core::command::{Access, Args, Command, Function, Handling, Script};
+use codis_core::copy::RECEIPT_LIBRARY;
 
 use super::call::{Action, Call, Destination};
 use crate::data::jobs::keyspace::writes;
@@ -50,6 +51,10 @@ impl Call<'_> {
             return Action::answer(error);
         }
         match (kind, self.pin()) {
+            // At a server that has lost a copy, it would permit the deletion of the last one.
+            (Function::Load, _) if is_receipt(self.get(self.count() - 1)) => {
+                Action::Reply(reply::RESERVED_LIBRARY, Outcome::Refused)
+            }
             (Function::Dump | Function::List | Function::Stats, Some(slot)) => {
                 Action::Forward(command.access(), slot)
             }
@@ -62,4 +67,11 @@ impl Call<'_> {
             }
         }
     }
+}
+
+/// Returns true if the first line of a library has the name of a migration's receipt.
+fn is_receipt(code: &[u8]) -> bool {
+    let header = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let mut words = header.split(|byte| !byte.is_ascii_alphanumeric() && *byte != b'_');
+    words.any(|word| word == RECEIPT_LIBRARY.as_bytes())
 }
