@@ -177,6 +177,7 @@ async fn operate(version: &str) -> BTreeSet<String> {
     migrate(&board, &proxy, &first[0]).await;
     let source = import(&bed, &board, &proxy, version).await;
 
+    hand_over(&board, &sentinels[0], &mut second).await;
     admin(&board, "write-ack 1");
     until("a write has waited for a replica", async || {
         run(&mut Client::connect(&proxy), "SET counted 1") == "OK"
@@ -197,7 +198,6 @@ async fn operate(version: &str) -> BTreeSet<String> {
         first[1].run("PUBSUB CHANNELS").contains("codis:ack:")
     })
     .await;
-    hand_over(&board, &sentinels[0], &mut second).await;
     let mut used = fail_over(&board, &sentinels, &mut first).await;
     until_writes(&proxy).await;
     stray(&second).await;

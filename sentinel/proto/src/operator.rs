@@ -277,7 +277,11 @@ impl Machine {
             return Err(OrderError::NoGoodReplica);
         }
         master.start_election(&mut self.core, true, to);
-        master.course.set_coordinated(coordinated);
+        // With an in-sync set, the plain switchover loses no write either, and the other sentinels
+        // recover from the loss of its leader.
+        master
+            .course
+            .set_coordinated(coordinated && master.in_sync.set().is_none());
         self.core.touch(Key::Master(id));
         self.settle();
         Ok(())

@@ -196,3 +196,14 @@ fn a_member_that_follows_another_replica_is_corrected_before_failover_timeout() 
     let is_back = |it: &World| it.servers[&server(3)].master == Some(server(1));
     world.until(ms(11_000), "a correction", is_back);
 }
+
+#[test]
+fn a_coordinated_failover_is_an_ordinary_switchover() {
+    let mut world = in_sync(2);
+    let machine = &mut world.sentinels[0].machine;
+    machine.hand_over(world.now, NAME, None).unwrap();
+    world.drain(0);
+    world.until(ms(3000), "the end", |it| it.count("+failover-end ") == 1);
+    assert_eq!(world.causes(), ["operator"]);
+    assert_eq!(members(&world), [1]);
+}
