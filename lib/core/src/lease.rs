@@ -170,6 +170,13 @@ impl Leases {
         is_changed
     }
 
+    /// Returns true if a sentinel has voted in a later epoch than that of a group's master.
+    pub fn has_open_vote(&self, group: u32) -> bool {
+        self.groups
+            .get(&group)
+            .is_some_and(|it| it.fence > it.epoch)
+    }
+
     /// Returns the epoch of the master that a group's requests are routed to.
     pub fn epoch(&self, group: u32) -> Epoch {
         let held = self.groups.get(&group);

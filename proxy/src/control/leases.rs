@@ -44,7 +44,7 @@ pub struct LeaseManager {
     state: Mutex<State>,
     /// Counts changes of the claims.
     claimed: watch::Sender<u64>,
-    /// Counts votes and newly granted leases.
+    /// Counts votes, new epochs and newly granted leases.
     events: watch::Sender<u64>,
 }
 
@@ -54,8 +54,8 @@ struct State {
     shown: BTreeMap<u32, Arc<WriteLease>>,
     /// The sentinels that report a group's master as down.
     down: BTreeMap<u32, BTreeSet<String>>,
-    /// The replicas of each group that were up in the last record.
-    replicas: BTreeMap<u32, Vec<String>>,
+    /// The servers of each group that were up in the last record.
+    servers: BTreeMap<u32, Vec<String>>,
     /// Groups whose requests are parked for an election.
     stopped: BTreeSet<u32>,
 }
@@ -160,6 +160,7 @@ impl LeaseManager {
         drop(state);
         if is_news {
             self.claimed.send_modify(|count| *count += 1);
+            self.events.send_modify(|count| *count += 1);
         }
     }
 
@@ -204,7 +205,7 @@ impl LeaseManager {
     /// Returns the replicas that an election may promote, and how long to wait for them.
     fn candidates(&self, group: u32) -> (Vec<String>, Duration) {
         let state = self.state();
-        let replicas = state.replicas.get(&group).cloned().unwrap_or_default();
+        let replicas = state.servers.get(&group).cloned().unwrap_or_default();
         let is_late = state.shown.get(&group).is_some_and(|it| it.late() != 0);
         (replicas, if is_late { LATE_MEMBER_MAX } else { DRAIN_MAX })
     }
@@ -329,11 +330,16 @@ impl Control {
             state.leases.record_vote(group, record.fence_epoch);
             let is_up = |it: &&Replica| !it.flags.iter().any(|flag| flag == "s_down");
             let up = record.replicas.iter().filter(is_up);
+            let is_down = record.flags.iter().any(|flag| flag == "s_down");
+            // The master in the record of a slow sentinel may be a replica by now.
+            let up = up
+                .map(|it| &it.addr)
+                .chain((!is_down).then_some(&record.master));
             state
-                .replicas
-                .insert(group, up.map(|it| it.addr.to_string()).collect());
+                .servers
+                .insert(group, up.map(ToString::to_string).collect());
             let by = state.down.entry(group).or_default();
-            if record.flags.iter().any(|flag| flag == "s_down") {
+            if is_down {
                 by.insert(record.sentinel.clone());
             } else {
                 by.remove(&record.sentinel);
@@ -353,13 +359,20 @@ impl Control {
     async fn stop_for_vote(self: Arc<Self>, group: u32, is_down: bool) {
         let mut events = self.leases.events.subscribe();
         let began = Instant::now();
-        let (replicas, limit) = self.leases.candidates(group);
-        let subscribed = timeout(limit, self.shared.pubsub.connect(Some((group, replicas))));
-        let (is_quiet, _) = tokio::join!(self.park(group, is_down), subscribed);
+        let mut subscribed_for = self.master_in_election(group);
+        let (is_quiet, ()) = tokio::join!(self.park(group, is_down), self.subscribe(group));
         let until = tokio::time::Instant::now() + self.shared.hold.duration();
         loop {
             events.mark_unchanged();
-            if let Some(epoch) = self.leases.vote(group).filter(|_| is_quiet) {
+            let vote = self.leases.vote(group);
+            // The next election can begin before the requests have resumed, and its votes can
+            // arrive before the result of the last one.
+            let master = self.master_in_election(group);
+            if master.is_some() && master != subscribed_for {
+                subscribed_for = master;
+                self.subscribe(group).await;
+            }
+            if let Some(epoch) = vote.filter(|_| is_quiet) {
                 tracing::info!(group, %epoch, is_down, "writes stopped for a master election");
                 self.leases.release(group, epoch);
             }
@@ -377,6 +390,19 @@ impl Control {
         }
         drop(routes);
         self.stop_for_votes();
+    }
+
+    /// Returns the epoch of a group's master in the published table, if an election may replace it.
+    fn master_in_election(&self, group: u32) -> Option<Epoch> {
+        let (_published, state) = (self.route_state(), self.leases.state());
+        let leases = &state.leases;
+        leases.has_open_vote(group).then(|| leases.epoch(group))
+    }
+
+    /// Subscribes at the replicas that an election may promote.
+    async fn subscribe(&self, group: u32) {
+        let (replicas, limit) = self.leases.candidates(group);
+        let _late = timeout(limit, self.shared.pubsub.connect(Some((group, replicas)))).await;
     }
 
     /// Parks the requests of a group and waits until none is in flight. Requests sent to a master

@@ -21,7 +21,7 @@ const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 13] = [
     (Sabotage::ClaimsAsPops, Rule::DoubleClaim, Profile::Apps, 4),
     (Sabotage::NoProbes, Rule::SilentGap, Profile::Apps, 53),
     (Sabotage::AnyMarker, Rule::SilentGap, Profile::Apps, 15148),
-    (Sabotage::SilentSwitch, Rule::SilentGap, Profile::Apps, 28),
+    (Sabotage::SilentSwitch, Rule::SilentGap, Profile::Apps, 100),
     (
         Sabotage::UnleasedSubscribers,
         Rule::SilentGap,

@@ -83,6 +83,27 @@ fn a_switchover_loses_and_repeats_no_message() {
 }
 
 #[test]
+fn switchovers_in_quick_succession_disconnect_no_subscriber() {
+    let (master, replica) = (Server::start(&[]), Server::start(&[]));
+    replica.follow(&master);
+    let sentinels = sentinels(&master, 1);
+    let proxies = proxies(&master, &sentinels);
+    let mut sentinel = Client::connect(&sentinels[0].addr());
+    check_stream(&proxies, || {
+        for next in [&replica, &master, &replica, &master] {
+            let port = next.port.to_string();
+            let order = ["SENTINEL", "FAILOVER", NAME, "TO", "127.0.0.1", &port];
+            wait_for("a failover is possible", || sentinel.text(&order) == "OK");
+        }
+        wait_for("the first master is back", || {
+            let named = sentinel.text(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME]);
+            named.ends_with(&master.port.to_string())
+                && proxies.iter().all(|it| follows(it, &master))
+        });
+    });
+}
+
+#[test]
 fn subscribers_survive_the_crash_of_a_master() {
     let (mut master, replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);

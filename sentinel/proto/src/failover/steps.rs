@@ -36,6 +36,9 @@ pub(crate) const LEAD_TIME_MAX: Duration = Duration::from_secs(3);
 const FRESH_INFO_MAX: Duration = Duration::from_millis(100);
 /// The same where a late replica may have acknowledged writes, so that no other can be chosen.
 const FINAL_OFFSETS_MAX: Duration = Duration::from_millis(500);
+/// With leases, a switchover replaces no master sooner after its promotion. A proxy delays the
+/// votes until it has subscribed at the replicas, but only if it has a lease for this master yet.
+const TENURE_MIN: Duration = Duration::from_millis(300);
 /// The most refusals that are listed in the event when no replica can be promoted.
 const REASONS_MAX: usize = 8;
 /// An upper bound on the steps in one sweep.
@@ -129,8 +132,12 @@ impl Master {
         };
         let tally = self.count(core, failover);
         let over = core.now >= ends || is_unnecessary || core.disk.refuses();
+        let subscribed_by = self.server.role_since + TENURE_MIN;
+        let is_planned = failover.forced && self.server.node.s_down.is_none();
+        let is_early = is_planned && !self.settings.lease.is_zero() && core.now < subscribed_by;
         match tally {
             Tally::Won if !over && failover.confirms => self.begin_check(core, failover),
+            Tally::Won if !over && is_early => Next::At(Some(subscribed_by.min(ends))),
             Tally::Won if !over && !core.stall.is_tilt() => {
                 self.candidacy.note_won(core.now);
                 self.emit_for(core, "+elected-leader", &Who::Master);
