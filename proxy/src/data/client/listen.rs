@@ -143,7 +143,7 @@ async fn secure(
     peer: Option<SocketAddr>,
 ) -> Option<Stream> {
     let (shared, copy) = (clients.local.shared.clone(), port.clone());
-    let running = async move { handshake::run(&shared, &copy, accepted).await };
+    let running = async move { copy.count(handshake::run(&shared, &copy, accepted)).await };
     let outcome = port.threads.spawn(running).await;
     let counters = &clients.local.counters().tls;
     match outcome.unwrap_or_else(|error| Err(error.into())) {

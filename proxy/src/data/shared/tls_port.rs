@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use codis_runtime::tls::Tls;
 use rustix::process::{Resource, getrlimit, nice};
@@ -29,6 +30,8 @@ pub struct TlsPort {
     /// Limits the log lines of each [`Reason`].
     pub(in crate::data) logged: [LogLimit; Reason::ALL.len()],
     permits_max: usize,
+    /// The handshakes that are running. Their permits are released later, by a worker.
+    running: AtomicUsize,
     runtime: Option<Runtime>,
 }
 
@@ -56,13 +59,22 @@ impl TlsPort {
             permits: Arc::new(Semaphore::new(permits_max)),
             logged: Default::default(),
             permits_max,
+            running: AtomicUsize::new(0),
             runtime: Some(runtime),
         })
     }
 
-    /// Returns true if more than half of the permits are in use.
+    /// Counts a handshake while it runs.
+    pub(in crate::data) async fn count<T>(&self, handshake: impl Future<Output = T>) -> T {
+        self.running.fetch_add(1, Ordering::Relaxed);
+        let outcome = handshake.await;
+        self.running.fetch_sub(1, Ordering::Relaxed);
+        outcome
+    }
+
+    /// Returns true if running handshakes use more than half of the permits.
     pub(in crate::data) fn is_crowded(&self) -> bool {
-        self.permits.available_permits() < self.permits_max.div_ceil(2)
+        self.running.load(Ordering::Relaxed) > self.permits_max / 2
     }
 }
 
