@@ -36,8 +36,8 @@ pub(crate) const LEAD_TIME_MAX: Duration = Duration::from_secs(3);
 const FRESH_INFO_MAX: Duration = Duration::from_millis(100);
 /// The same where a late replica may have acknowledged writes, so that no other can be chosen.
 const FINAL_OFFSETS_MAX: Duration = Duration::from_millis(500);
-/// With leases, a switchover replaces no master sooner after its promotion. A proxy delays the
-/// votes until it has subscribed at the replicas, but only if it has a lease for this master yet.
+/// With leases, the leader of a switchover waits this long after the last promotion. Proxies need
+/// the time to subscribe at the replicas, and cannot delay the votes until they have a lease.
 const TENURE_MIN: Duration = Duration::from_millis(300);
 /// The most refusals that are listed in the event when no replica can be promoted.
 const REASONS_MAX: usize = 8;
