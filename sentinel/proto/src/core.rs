@@ -268,6 +268,7 @@ impl Core {
             master: self.hosts.announced(master.addr()),
             config_epoch: master.config.epoch(),
             wanted_min: master.settings.wanted_min(),
+            checks_versions: master.settings.wanted_min().is_some(),
             set: master.in_sync.set().cloned(),
         };
         let command = Command::Publish(hello);

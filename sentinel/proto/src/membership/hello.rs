@@ -1,6 +1,7 @@
 //! The hello that sentinels exchange about a master: eight comma-separated fields on the channel
 //! `__sentinel__:hello` (Redis Sentinel documentation, "Sentinels and replicas auto discovery").
-//! A sentinel that uses an in-sync set adds two fields, each of which may be empty.
+//! A sentinel that uses an in-sync set adds two fields, each of which may be empty. The first
+//! begins with `+` if the sender checks the versions of members; 0.1 reads it as the same number.
 
 use std::fmt;
 use std::str::FromStr;
@@ -31,6 +32,8 @@ pub struct Hello {
     pub config_epoch: Epoch,
     /// The sender's `in-sync-min`, if it is configured to use an in-sync set.
     pub wanted_min: Option<u8>,
+    /// Whether the sender admits only members that can apply all writes of their master.
+    pub checks_versions: bool,
     /// The in-sync set of the config epoch.
     pub set: Option<InSyncSet>,
 }
@@ -61,6 +64,7 @@ impl Hello {
             master_name: name.to_owned(),
             master: Addr::new(master_ip, master_port.parse().ok()?),
             config_epoch: Epoch(config_epoch.parse().ok()?),
+            checks_versions: wanted_min.starts_with('+'),
             wanted_min: optional(wanted_min).ok()?,
             set: optional(set).ok()?,
         })
@@ -88,7 +92,8 @@ impl fmt::Display for Hello {
         if self.wanted_min.is_none() && self.set.is_none() {
             return Ok(());
         }
-        let min = self.wanted_min.map(|it| it.to_string());
+        let sign = if self.checks_versions { "+" } else { "" };
+        let min = self.wanted_min.map(|it| format!("{sign}{it}"));
         let set = self.set.as_ref().map(InSyncSet::to_string);
         write!(
             f,

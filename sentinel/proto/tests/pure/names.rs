@@ -130,6 +130,7 @@ impl Fed {
             master,
             config_epoch: Epoch(config_epoch),
             wanted_min: None,
+            checks_versions: false,
             set: None,
         }));
     }

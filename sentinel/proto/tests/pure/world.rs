@@ -65,6 +65,8 @@ pub struct Sentinel {
     pub disk_works: bool,
     /// True if snapshot writes start but do not complete.
     pub disk_hangs: bool,
+    /// True if its hellos are those of 0.1.
+    pub sends_old_hellos: bool,
     hung: Vec<(PersistId, Box<Snapshot>)>,
     /// True while the process is paused; its inputs are queued.
     stalled: bool,
@@ -178,6 +180,7 @@ impl World {
             running: true,
             disk_works: true,
             disk_hangs: false,
+            sends_old_hellos: false,
             hung: Vec::new(),
             stalled: false,
             backlog: Vec::new(),

@@ -16,6 +16,7 @@ use crate::instance::Server;
 use crate::master::Master;
 use crate::master::course::{Failover, Stage};
 use crate::master::lag::SAMPLE_PERIOD;
+use crate::master::peers::LastHello;
 use crate::master::probe::Probe;
 use crate::schedule::Who;
 
@@ -48,6 +49,13 @@ impl Master {
         }
     }
 
+    /// Returns false while a sentinel of 0.1 maintains the set. It would readmit a member that was
+    /// removed for its version, and each of these changes pauses writes.
+    fn all_check_versions(&self) -> bool {
+        let is_old = |it: &LastHello| it.wanted_min.is_some() && !it.checks_versions;
+        self.peers.count_hellos(is_old) == 0
+    }
+
     /// Returns true if a member should leave. Being unreachable from this sentinel is not enough.
     fn is_leaving(&self, core: &Core, member: &Member) -> bool {
         let Some(replica) = self.replica_of(core, member) else {
@@ -56,6 +64,7 @@ impl Master {
         let is_excused = !replica.server.node.is_lost(core)
             && core.now < self.excused_until(core, replica, Time::ZERO) + SAMPLE_PERIOD;
         let master = self.in_sync.report(&self.server);
+        let master = master.filter(|_| self.all_check_versions());
         let abilities = master.map(|it| it.abilities).unwrap_or_default();
         let is_unfit =
             |info: &Info| info.priority == 0 || info.abilities.defect(abilities).is_some();

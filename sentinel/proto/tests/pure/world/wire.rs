@@ -149,7 +149,14 @@ impl World {
             Effect::Disconnect { link, channel } => {
                 self.sockets.remove(&(n, link, channel));
             }
-            Effect::Send { link, id, command } => {
+            Effect::Send {
+                link,
+                id,
+                mut command,
+            } => {
+                if let Command::Publish(hello) = &mut command {
+                    hello.checks_versions &= !self.sentinels[n].sends_old_hellos;
+                }
                 let socket = (n, link, command.channel());
                 if let Some((generation, to)) = self.sockets.get(&socket).cloned() {
                     *self.sent.entry((n, to, kind(&command))).or_default() += 1;
