@@ -40,6 +40,8 @@ use observed::Observed;
 use requests::Requests;
 use symptom::Symptom;
 
+/// Seconds by which a loss may seem later than it was: the sentinels' polls report its age.
+const LOSS_TIME_SLACK: i64 = 3;
 /// How long a data loss is reported.
 pub const LOSS_SHOWN_FOR: Duration = Duration::from_secs(15 * 60);
 /// Seconds that servers, sentinels and proxies get to apply a change of the records.
@@ -170,10 +172,17 @@ impl Judge {
         symptoms.extend(settling(&seen, &early));
         self.date(facts.now, &mut symptoms);
 
+        let losses = symptoms.iter().filter(|it| it.code == Code::DataLost);
+        let losses: Vec<_> = losses.map(|it| (it.finding.id.clone(), it.began)).collect();
         let mut findings = causes::fold(symptoms);
         for finding in &mut findings {
             let stored = facts.acknowledged.and_then(|all| all.get(&finding.id));
-            finding.acknowledged = stored.filter(|it| it.severity >= finding.severity).cloned();
+            let own = losses.iter().filter(|(id, _)| *id == finding.id);
+            let last_loss = own.filter_map(|(_, at)| *at).max();
+            let applies = |it: &&Acknowledgement| {
+                it.severity >= finding.severity && last_loss <= Some(it.at + LOSS_TIME_SLACK)
+            };
+            finding.acknowledged = stored.filter(applies).cloned();
         }
         Verdict { findings, problems }
     }

@@ -17,6 +17,7 @@ struct Product {
     judge: Judge,
     now: i64,
     acknowledged: BTreeMap<String, Acknowledgement>,
+    losses: Vec<LostWrites>,
 }
 
 impl Product {
@@ -82,6 +83,7 @@ impl Product {
             judge: Judge::default(),
             now: 0,
             acknowledged: BTreeMap::new(),
+            losses: Vec::new(),
         };
         product.poll_after(1000);
         assert_eq!(product.codes(), "");
@@ -161,6 +163,7 @@ impl Product {
             product: "demo",
             now: self.now,
             acknowledged: Some(&self.acknowledged),
+            losses: &self.losses,
             ..Facts::default()
         };
         self.judge.judge(&self.stats, &facts)
@@ -439,4 +442,29 @@ fn an_older_proxy_is_judged_by_its_leases() {
 #[test]
 fn an_address_cannot_add_words_to_a_command() {
     assert_eq!(symptom::quoted("a';reboot:1"), r"'a'\'';reboot:1'");
+}
+
+#[test]
+fn the_acknowledgement_of_a_loss_does_not_cover_a_later_one() {
+    let mut product = Product::healthy();
+    let lose = |product: &mut Product| {
+        product.losses.push(LostWrites {
+            group: 1,
+            from: MASTER.to_owned(),
+            size: "5 bytes".to_owned(),
+            bytes: 5,
+            at: product.now,
+        });
+        product.verdict().findings.remove(0)
+    };
+    let first = lose(&mut product);
+    let seen = Acknowledgement {
+        at: product.now,
+        severity: first.severity,
+        ..Acknowledgement::default()
+    };
+    product.acknowledged.insert(first.id, seen);
+    product.poll_after(10);
+    assert!(product.verdict().findings[0].acknowledged.is_some());
+    assert_eq!(lose(&mut product).acknowledged, None);
 }
