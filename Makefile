@@ -172,6 +172,7 @@ drills: build setup
 	@$(DRILL) run pairs --seed 1-200 --jobs 8
 	@$(DRILL) run single-faults --times 10 --jobs 4
 	@$(DRILL) run pairs --seed 1-200 --jobs 8 --write-ack sync
+	@$(DRILL) run pairs --seed 1-200 --jobs 8 --write-ack sync --fsync-always
 
 soak: build setup
 	@$(DRILL) run soak --duration $(DURATION) --state run/soak

@@ -186,8 +186,8 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
                 if let Ok(scenario) = Scenario::named(&scenario) {
                     anyhow::ensure!(
                         selection == combined::Selection::default(),
-                        "--seed, --write-ack, --no-read-ack, --duration and --jobs apply only to \
-                         scenarios that need root"
+                        "--seed, --write-ack, --no-read-ack, --fsync-always, --duration and --jobs \
+                         apply only to scenarios that need root"
                     );
                     return drill(scenario, options, times, keep, output, &progress).await;
                 }

@@ -51,6 +51,8 @@ pub struct Script {
     pub write_ack: WriteAck,
     /// What the proxies promise about reads. If they need a lease, a stale read breaks it.
     pub reads: Reads,
+    /// Whether the servers have `appendfsync always`. A power cut then excuses no loss.
+    pub syncs_each_write: bool,
     /// If set, the only client errors allowed are on one write in flight per client of this group.
     /// Group 0 has no clients.
     errors_only_in: Option<u32>,
@@ -80,6 +82,7 @@ impl Script {
             about: about.to_owned(),
             write_ack,
             reads: Reads::Unleased,
+            syncs_each_write: false,
             errors_only_in: None,
             applications: Vec::new(),
             forbids_silent_gaps: false,
@@ -188,6 +191,7 @@ pub async fn run(script: &Script, options: &Options) -> anyhow::Result<Verdict> 
     options.net = Net::ISOLATED;
     options.settings.write_ack = script.write_ack;
     options.settings.reads = script.reads;
+    options.settings.syncs_each_write = script.syncs_each_write;
     (script.adjust)(&mut options.settings);
     let adds_replica = |step: &Step| matches!(step, Step::Inject(Fault::PreferredReplica(_)));
     options.settings.has_spare = script.steps.iter().any(adds_replica);

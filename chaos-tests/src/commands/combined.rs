@@ -51,6 +51,9 @@ pub struct Selection {
     /// Replace `proxy_read_ack` with `ha_read_lease`, and keep the checks, which should then fail.
     #[arg(long)]
     no_read_ack: bool,
+    /// Run the servers with `appendfsync always`, so that a power cut must lose nothing.
+    #[arg(long)]
+    fsync_always: bool,
     /// For `soak`: how long the load runs [default: 30m].
     #[arg(long, value_parser = duration)]
     duration: Option<Duration>,
@@ -156,6 +159,7 @@ impl Selection {
         };
         for (_, script) in &mut scripts {
             script.write_ack = self.write_ack.unwrap_or(script.write_ack);
+            script.syncs_each_write = self.fsync_always;
             if self.no_read_ack && script.reads == Reads::Confirmed {
                 script.reads = Reads::Leased;
             }
@@ -243,6 +247,7 @@ impl Run {
                 .map(|it| format!("--duration={}ms", it.as_millis())),
         );
         args.extend(selection.no_read_ack.then(|| "--no-read-ack".to_owned()));
+        args.extend(selection.fsync_always.then(|| "--fsync-always".to_owned()));
         let plan = Plan {
             program: std::env::current_exe()?,
             args,

@@ -98,6 +98,8 @@ pub struct Sample {
 #[derive(Clone, Debug)]
 pub struct Facts {
     pub write_ack: WriteAck,
+    /// The servers have `appendfsync always`.
+    pub syncs_each_write: bool,
     pub began: Instant,
     /// Writes acknowledged before this were on the disks of both servers before the first fault.
     pub durable_before: Instant,
@@ -135,6 +137,7 @@ impl Facts {
     pub fn new(script: &Script) -> Self {
         Self {
             write_ack: script.write_ack,
+            syncs_each_write: script.syncs_each_write,
             began: Instant::now(),
             durable_before: Instant::now(),
             no_loss_from: None,
