@@ -41,4 +41,6 @@ jobs:
       - env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
-        run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file NOTES.md SHA256SUMS ./*.deb ./*.tar.gz
+        run: >-
+          gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file NOTES.md
+          SHA256SUMS ./*.deb ./*.rpm ./*.tar.gz

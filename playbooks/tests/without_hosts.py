@@ -344,6 +344,15 @@ class Source(unittest.TestCase):
         with self.assertRaisesRegex(AssertionError, f"use the tag v{version}"):
             run(ROOT / "scripts/release-notes", "v0.0.1")
 
+    def test_each_unit_translates_to_systemd_219(self):
+        units = runpy.run_path(str(ROOT / "packages/rpm/units.py"))
+        derive = units["derive"]
+        for file in (ROOT / "conf/systemd").iterdir():
+            derive(file.name, file.read_text())
+        for line in ("ProtectFuture=true", "ExecStop=+/bin/true"):
+            with self.subTest(line), self.assertRaises(units["UnitError"]):
+                derive("some.service", f"[Service]\n{line}\n")
+
     def test_the_license_is_that_of_cargo(self):
         name = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["license"]
         self.assertTrue((ROOT / "LICENSE").read_text().startswith(f"{name} License"))
