@@ -35,10 +35,11 @@
     - name: Install nftables on the host of the master
       ansible.builtin.include_role:
         name: package
-        tasks_from: debian
+        tasks_from: distribution
         apply: {delegate_to: "{{ drill_host }}"}
       vars:
         package_debian: [nftables]
+        package_redhat: [nftables]
       when: fault == 'network'
 
     - name: Copy the clients

@@ -24,7 +24,9 @@
     - name: Check that the packages overwrite no old program
       ansible.builtin.shell: |
         for program in /usr/bin/codis-*; do
-            [ ! -e "$program" ] || dpkg --search "$program" || exit 1
+            [ ! -e "$program" ] || dpkg --search "$program" 2>/dev/null ||
+                rpm --query --file "$program" 2>/dev/null ||
+                { echo "$program belongs to no package" >&2; exit 1; }
         done
       register: own_programs
       changed_when: false

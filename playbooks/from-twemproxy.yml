@@ -26,9 +26,10 @@
         seconds: 10
 
     - name: Install redis-cli
-      ansible.builtin.include_role: {name: package, tasks_from: debian}
+      ansible.builtin.include_role: {name: package, tasks_from: distribution}
       vars:
         package_debian: [redis-tools]
+        package_redhat: "{{ [codis_redhat_server] | select | list }}"
 
 - name: Import each server
   hosts: twemproxies

@@ -6,6 +6,9 @@
   hosts: servers:sentinels:proxies:dashboards:web:coordinators:monitoring
   roles: [codis]
   tasks:
+    - name: Check the distribution
+      ansible.builtin.import_role: {name: package, tasks_from: check}
+
     - name: Compare the passwords
       ansible.builtin.import_tasks: tasks/compare-passwords.yml
 

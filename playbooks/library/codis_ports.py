@@ -15,8 +15,8 @@ DOCUMENTATION = r"""
 module: codis_ports
 short_description: Finds the ports that the firewall must leave open, or checks that ports can be reached
 description:
-  - Without options it returns the ports of C(ssh), those of the C(servers) that run, and whether the
-    firewall's table is C(loaded).
+  - Without options it returns the ports of C(ssh), those of the C(servers) that run, whether the
+    firewall's table is C(loaded), and whether C(firewalld) runs.
 options:
   reach: {description: Fail if packets to one of these addresses are dropped., type: list, elements: str}
 """
@@ -33,7 +33,8 @@ def ssh_ports(module: Any) -> list[int]:
     """Returns the ports in the settings of sshd, those where it listens now, and those of its socket unit."""
     found = re.findall(r"(?m)^(?:port |listenaddress \S*:)(\d+)", output_of(module, "sshd", "-T"))
     found += re.findall(r'(?m)^\S+ +\d+ +\d+ +(?!127\.|\[::1\])\S*:(\d+) .*"sshd"', output_of(module, "ss", "-ltnpH"))
-    found += re.findall(r":(\d+) \(Stream\)", output_of(module, "systemctl", "show", "--property=Listen", "ssh.socket"))
+    sockets = output_of(module, "systemctl", "show", "-p", "Listen", "ssh.socket", "sshd.socket")
+    found += re.findall(r":(\d+) \(Stream\)", sockets)
     return sorted({22, *map(int, found)})
 
 
@@ -62,7 +63,9 @@ def main() -> None:
     module = AnsibleModule(argument_spec={"reach": {"type": "list", "elements": "str"}}, supports_check_mode=True)
     if module.params["reach"] is None:
         loaded = "table inet codis" in output_of(module, "nft", "list", "tables").splitlines()
-        module.exit_json(changed=False, ssh=ssh_ports(module), servers=server_ports(module), loaded=loaded)
+        firewalld = output_of(module, "systemctl", "is-active", "firewalld").strip() == "active"
+        ports = {"ssh": ssh_ports(module), "servers": server_ports(module)}
+        module.exit_json(changed=False, loaded=loaded, firewalld=firewalld, **ports)
     with ThreadPoolExecutor(32) as pool:
         faults = [fault for fault in pool.map(fault_of, module.params["reach"]) if fault]
     if faults:

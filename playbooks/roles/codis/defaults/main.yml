@@ -3,8 +3,8 @@
 
 codis_product: codis-demo
 
-# The folder with the packages on this machine. Empty: apt finds them. By default that of `make packages`,
-# or for the playbooks of codis-tools `packages` in the current folder.
+# The folder with the packages on this machine. Empty: apt or dnf finds them. By default that of
+# `make packages`, or for the playbooks of codis-tools `packages` in the current folder.
 codis_packages: "{{ 'packages' if codis_is_packaged else playbook_dir ~ '/../target/packages' }}"
 
 # The groups of Redis servers. The first server of a new group becomes its master; later the
@@ -48,8 +48,10 @@ codis_tls_ca_file: ""
 codis_tls_cert_file: ""
 codis_tls_key_file: ""
 
-# Debian packages for the hosts of servers and sentinels.
+# Packages of the distribution for the hosts of servers and sentinels.
 codis_extra_packages: [logrotate]
+# The package with Redis 6.2 or newer, or Valkey, on the Red Hat family. Empty: you install a server.
+codis_redhat_server: redis
 
 # How long a server may fail to answer before it counts as down, as in the shipped
 # dashboard.toml. One command that runs longer than this causes a failover.

@@ -1,7 +1,8 @@
 - name: Install nftables
-  ansible.builtin.include_role: {name: package, tasks_from: debian}
+  ansible.builtin.include_role: {name: package, tasks_from: distribution}
   vars:
     package_debian: [nftables]
+    package_redhat: [nftables]
 
 # sudo drops this variable.
 - name: Read the port of this ssh connection
@@ -35,18 +36,23 @@
     mode: "0644"
   loop: "{{ firewall_units | dict2items }}"
 
-- name: Load the rules, and check them
+# Always, since an earlier run may have stopped between writing and loading them.
+- name: Load the rules
+  ansible.builtin.systemd:
+    name: codis-firewall
+    enabled: true
+    state: reloaded
+    daemon_reload: true
+  changed_when: firewall_rules is changed or not firewall_listening.loaded
+  when: not ansible_check_mode
+
+- name: Configure firewalld
+  ansible.builtin.import_tasks: firewalld.yml
+  when: firewall_listening.firewalld
+
+- name: Check the rules
   when: not ansible_check_mode
   block:
-    # Always, since an earlier run may have stopped between writing and loading them.
-    - name: Load the rules
-      ansible.builtin.systemd:
-        name: codis-firewall
-        enabled: true
-        state: reloaded
-        daemon_reload: true
-      changed_when: firewall_rules is changed or not firewall_listening.loaded
-
     - name: Record the ports of this host
       ansible.builtin.set_fact:
         firewall_targets: "{{ firewall_ports | map('string') | map('regex_replace', '^', codis_address ~ ':') | list }}"

@@ -1,4 +1,5 @@
 firewall_file: /etc/codis-firewall.nft
+firewall_service: /etc/firewalld/services/codis.xml
 firewall_units:
   codis-firewall.service: /etc/systemd/system/codis-firewall.service
   nftables.conf: /etc/systemd/system/nftables.service.d/codis.conf

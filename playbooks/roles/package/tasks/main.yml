@@ -1,9 +1,12 @@
+- name: Find the family of the distribution
+  ansible.builtin.import_tasks: family.yml
+
 - name: Read the installed versions
-  ansible.builtin.command: dpkg-query --show --showformat '${db:Status-Status} ${Package}_${Version}\n' codis-*
+  ansible.builtin.command: "{{ package_format.query }}"
   register: package_installed
   changed_when: false
   check_mode: false
-  # Without any such package the exit code is 1.
+  # Without any such package the exit code of dpkg-query is 1.
   failed_when: package_installed.rc > 1
 
 - name: Compare the versions
@@ -18,15 +21,21 @@
   ansible.builtin.assert:
     that: package_wanted | length == package_names | length
     fail_msg: "{{ package_folder }} has {{ package_wanted }}, but one of each is needed of
-      {{ package_names }}: run `make packages`, put the .deb files there, or set codis_packages"
+      {{ package_names }}: run `make packages`, put the .{{ package_format.extension }} files
+      there, or set codis_packages"
     quiet: true
   when: codis_packages | length > 0
 
 - name: Install the dependencies
-  ansible.builtin.include_tasks: debian.yml
+  ansible.builtin.include_tasks: "{{ package_family }}.yml"
   vars:
     package_debian: "{{ package_needed }}"
+    package_redhat: "{{ package_needed }}"
   when: package_needed | length > 0
+
+- name: Check the server
+  ansible.builtin.include_tasks: server.yml
+  when: package_family == 'redhat' and 'codis-server' in package_names and not ansible_check_mode
 
 - name: Install
   when: package_missing | length > 0
@@ -34,7 +43,7 @@
     - name: Update the package lists
       ansible.builtin.apt:
         update_cache: true
-      when: codis_packages | length == 0 and not ansible_check_mode
+      when: package_family == 'debian' and codis_packages | length == 0 and not ansible_check_mode
 
     - name: Create a folder for the packages
       ansible.builtin.file:
@@ -60,13 +69,20 @@
         set -o pipefail
         running=$(systemctl list-units --plain --no-legend --state=active 'codis-*.service' 'codis-*.socket' | cut -d ' ' -f 1)
         apt-get install --yes --quiet --no-install-recommends --allow-downgrades --option Dpkg::Options::=--force-confold {{
-          package_files | map('basename') | map('regex_replace', '^', '/var/cache/codis/') | join(' ') or package_names | join(' ') }}
+          package_arguments | join(' ') }}
         status=$?
         [ -z "$running" ] || systemctl start $running || status=$?
         exit $status
       args: {executable: /bin/bash}
       environment: {DEBIAN_FRONTEND: noninteractive}
       changed_when: true
+      when: package_family == 'debian'
+
+    - name: Install the RPMs
+      ansible.builtin.command:
+        argv: "{{ package_dnf + package_arguments }}"
+      changed_when: true
+      when: package_family == 'redhat'
 
     - name: Show what would be installed
       ansible.builtin.debug:
@@ -77,7 +93,7 @@
 # Without the programs a check can compare nothing else of this host.
 - name: Record whether the host has no programs yet
   ansible.builtin.set_fact:
-    codis_is_bare: "{{ ansible_check_mode and package_installed.rc != 0 }}"
+    codis_is_bare: "{{ ansible_check_mode and package_installed.stdout | length == 0 }}"
 
 - name: Configure the dashboard addresses for codis-admin
   ansible.builtin.lineinfile:
