@@ -13,6 +13,25 @@ pub use objects::{
 };
 pub use values::{Databases, ProxyName, Slots};
 
+const APPLY_HELP: &str = r#"The file is TOML. Only the groups are required:
+  write_ack = "sync"      # or a number of replicas
+  sentinels = ["s1:26379", "s2:26379", "s3:26379"]
+  rebalance = true        # the default: migrate slots to groups that have none
+
+  [[groups]]
+  id = 1
+  servers = ["a:6379", "b:6379"]    # the first is the master of a new group
+
+  [pins]
+  "1-15" = "any"          # or { group = 1 }, or { slot = 17 }
+
+It counts the keys of new servers itself, with the password in CODIS_PRODUCT_AUTH or
+CODIS_PRODUCT_AUTH_FILE. For an ACL user, set CODIS_PRODUCT_AUTH_USER and CODIS_PRODUCT_AUTH_PASS.
+
+Examples:
+  codis-admin apply product.toml --dry-run
+  codis-admin apply product.toml --wait 10m --prune"#;
+
 /// A validated command line.
 #[derive(Debug, clap::Parser)]
 #[command(
@@ -159,6 +178,9 @@ pub enum DashboardCommand {
         #[arg(long, value_name = "N", default_value_t = 25)]
         limit: usize,
     },
+    /// Make the product match a file that lists its groups, sentinels, pins and write mode
+    #[command(after_help = APPLY_HELP)]
+    Apply(Apply),
     /// List and change groups and their servers
     #[command(subcommand, alias = "groups", after_help = objects::GROUP_EXAMPLES)]
     Group(GroupCommand),
@@ -198,6 +220,26 @@ pub enum DashboardCommand {
     /// Sets the dashboard's log level.
     #[command(skip)]
     LogLevel(String),
+}
+
+/// The arguments of `apply`.
+#[derive(Args, Debug)]
+pub struct Apply {
+    /// The description of the product; - is standard input
+    pub file: String,
+    /// Check and print the differences, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Wait this long, such as 10m, for processes that are starting, replicas and migrations
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
+    pub wait: Option<u64>,
+    /// Remove what the file does not list; the slots of a group migrate to the others first
+    #[arg(long)]
+    pub prune: bool,
+    /// Add servers that have keys, which replicas lose. With --prune, also remove sentinels and
+    /// groups without slots that do not answer; safe only if they have stopped
+    #[arg(long)]
+    pub force: bool,
 }
 
 /// Which entries of the audit log to list.

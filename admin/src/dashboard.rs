@@ -2,6 +2,7 @@
 
 mod actions;
 mod addresses;
+mod apply;
 mod databases;
 mod failovers;
 mod groups;
@@ -63,8 +64,12 @@ pub async fn run(
     use DashboardCommand as Cmd;
     let addrs = addresses::parse(common.dashboard.as_deref().unwrap_or_default())?;
     let as_json = common.output == Format::Json;
+    if let Cmd::Apply(command) = command {
+        return Box::pin(apply::run(client, addrs, command, as_json)).await;
+    }
     let connected = Dashboard::connect(client, addrs).await;
     match command {
+        Cmd::Apply(_) => unreachable!("it connects by itself, since it may wait for a dashboard"),
         Cmd::Status => status::run(connected, common.watch.is_none()).await,
         Cmd::Ack {
             finding,

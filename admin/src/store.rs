@@ -10,6 +10,7 @@ mod records;
 mod restore;
 
 pub use convert::run as convert;
+pub use file::read as read_file;
 
 use anyhow::Context;
 use codis_coordinator::Named;

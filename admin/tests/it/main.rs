@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
 
 mod advice;
+mod apply;
 mod calls;
 mod conditions;
 mod dumps;

@@ -1,0 +1,287 @@
+//! `apply`: makes a product match its description in a file.
+//!
+//! [`plan`] compares the description with the state of the product, and returns either the steps
+//! or the obstacles. No progress is stored: each step leaves a state from which the remaining steps
+//! are planned again, so the next run completes an interrupted one.
+
+mod execute;
+mod file;
+mod observe;
+mod plan;
+mod state;
+mod step;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, bail};
+use codis_runtime::http::ClientError;
+use codis_runtime::peer::Login;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use self::file::Description;
+use self::plan::{Permits, Plan};
+use self::state::State;
+use self::step::Step;
+use super::Dashboard;
+use crate::command::Apply;
+use crate::output::{self, Answer, printable};
+use crate::verbose_client::{VerboseClient, is_locked};
+
+/// The least time for the first check: the dashboard may not have polled a new server yet.
+const CHECK_MIN: Duration = Duration::from_secs(3);
+/// The least time for each step, and for the verification.
+const STEP_MIN: Duration = Duration::from_secs(30);
+/// A longer `--wait` would overflow the clock.
+const WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+/// The pause before a sentinel is removed. Earlier steps cause elections that the dashboard does
+/// not report, and the votes for a removed candidate would block the group's slot fence.
+const ELECTIONS_END: Duration = Duration::from_secs(3);
+const POLL: Duration = Duration::from_millis(300);
+const UNCHANGED: &str = "nothing was changed";
+
+/// One run of the command.
+struct Run<'a> {
+    dashboard: &'a Dashboard,
+    wanted: &'a Description,
+    permits: Permits,
+    /// The login at servers that the product does not have yet.
+    login: Login,
+    waiting: Waiting,
+}
+
+/// The limit of `--wait`, and the reasons for waiting that have been printed.
+struct Waiting {
+    end: Option<Instant>,
+    printed: BTreeSet<String>,
+}
+
+/// The value of `--output json`.
+#[derive(Serialize)]
+struct Report<'a> {
+    dry_run: bool,
+    changes: Vec<Change<'a>>,
+    notes: &'a [String],
+}
+
+#[derive(Serialize)]
+struct Change<'a> {
+    #[serde(flatten)]
+    step: &'a Step,
+    text: String,
+}
+
+/// Checks the file and the product, prints the differences, removes them, and verifies the result.
+pub async fn run(
+    client: VerboseClient,
+    addrs: Vec<String>,
+    command: &Apply,
+    as_json: bool,
+) -> anyhow::Result<Answer> {
+    let wanted = file::load(&command.file)?;
+    let login = Login::from_environment(None)?;
+    let mut waiting = Waiting::new(command.wait.map(Duration::from_secs));
+    let dashboard = connect(&client, &addrs, &mut waiting).await?;
+    let mut run = Run {
+        dashboard: &dashboard,
+        wanted: &wanted,
+        permits: Permits {
+            prune: command.prune,
+            force: command.force,
+        },
+        login,
+        waiting,
+    };
+    let Plan { steps, notes, .. } = run.check().await.context(UNCHANGED)?;
+    if !as_json {
+        output::print(lines(&steps).as_bytes())?;
+    }
+    let notes = match command.dry_run {
+        true if steps.is_empty() => notes,
+        true => [notes, vec![format!("{UNCHANGED}: this is a dry run")]].concat(),
+        false => {
+            run.execute_all(&steps).await?;
+            run.verify(!steps.is_empty()).await?
+        }
+    };
+    let change = |step| Change {
+        step,
+        text: Step::to_string(step),
+    };
+    let report = Report {
+        dry_run: command.dry_run,
+        changes: steps.iter().map(change).collect(),
+        notes: &notes,
+    };
+    let notes = notes.iter().map(|it| note_line(it)).collect();
+    Answer::lines_and_notes(String::new(), notes, &report)
+}
+
+async fn connect(
+    client: &VerboseClient,
+    addrs: &[String],
+    waiting: &mut Waiting,
+) -> anyhow::Result<Dashboard> {
+    let deadline = waiting.deadline(Duration::ZERO);
+    loop {
+        match Dashboard::connect(client.clone(), addrs.to_vec()).await {
+            Ok(dashboard) => return Ok(dashboard),
+            Err(error) if is_permanent(&error) => return Err(error),
+            Err(error) => waiting.pause(deadline, &[format!("{error:#}")]).await?,
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Reads the product and its future members, and plans.
+    async fn plan(&self) -> anyhow::Result<(Plan, State)> {
+        let mut state = self.state().await?;
+        observe::probe_new(&mut state, self.wanted, &self.login).await;
+        Ok((plan::plan(self.wanted, &state, self.permits), state))
+    }
+
+    async fn state(&self) -> anyhow::Result<State> {
+        Ok(observe::state(&self.dashboard.fresh_stats().await?))
+    }
+
+    /// Returns a plan without obstacles.
+    async fn check(&mut self) -> anyhow::Result<Plan> {
+        let deadline = self.waiting.deadline(CHECK_MIN);
+        loop {
+            let reasons = match self.plan().await {
+                Ok((plan, _)) if !plan.refusals.is_empty() => {
+                    bail!(list(&[plan.refusals, plan.waits].concat()));
+                }
+                Ok((plan, _)) if plan.waits.is_empty() => return Ok(plan),
+                Ok((plan, _)) => plan.waits,
+                Err(error) if is_permanent(&error) => return Err(error),
+                Err(error) => vec![format!("{error:#}")],
+            };
+            self.waiting.pause(deadline, &reasons).await?;
+        }
+    }
+
+    async fn execute_all(&mut self, steps: &[Step]) -> anyhow::Result<()> {
+        for (done, step) in steps.iter().enumerate() {
+            if done > 0 && matches!(step, Step::RemoveSentinel { force: false, .. }) {
+                sleep(ELECTIONS_END).await;
+            }
+            self.execute(step).await.with_context(|| {
+                format!(
+                    "{done} of {} changes were made, and the next run continues; cannot {step}",
+                    steps.len()
+                )
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Waits until nothing differs, and returns the notes. Without `--wait`, work that the product
+    /// completes by itself is a note.
+    async fn verify(&mut self, has_changed: bool) -> anyhow::Result<Vec<String>> {
+        const UNVERIFIED: &str = "all changes were made, but the product does not match yet";
+        let is_patient = self.waiting.end.is_some();
+        let mut deadline = self.waiting.deadline(STEP_MIN);
+        loop {
+            let reasons = match self.plan().await {
+                Ok((plan, state)) if plan.is_empty() => {
+                    let migrates = self.wanted.rebalance && state.migrations().next().is_some();
+                    if migrates && is_patient {
+                        self.await_migrations(&state).await.context(UNVERIFIED)?;
+                        deadline = self.waiting.deadline(STEP_MIN);
+                        continue;
+                    }
+                    let pending = plan::pending(self.wanted, &state);
+                    let is_over = !has_changed || Instant::now() >= deadline;
+                    if pending.is_empty() || (is_over && !is_patient) {
+                        let migration = migrates.then(|| state.migration_text());
+                        return Ok([plan.notes, pending, Vec::from_iter(migration)].concat());
+                    }
+                    if !is_patient {
+                        sleep(POLL).await;
+                        continue;
+                    }
+                    pending
+                }
+                Ok((plan, _)) => {
+                    let steps = plan.steps.iter().map(|it| format!("not in effect: {it}"));
+                    [steps.collect(), plan.refusals, plan.waits].concat()
+                }
+                Err(error) => vec![format!("{error:#}")],
+            };
+            let paused = self.waiting.pause(deadline, &reasons).await;
+            paused.context(UNVERIFIED)?;
+        }
+    }
+}
+
+impl Waiting {
+    fn new(limit: Option<Duration>) -> Self {
+        Self {
+            end: limit.map(|limit| Instant::now() + limit.min(WAIT_MAX)),
+            printed: BTreeSet::new(),
+        }
+    }
+
+    /// Returns the end of `--wait`, but at least `least` from now.
+    fn deadline(&self, least: Duration) -> Instant {
+        let least = Instant::now() + least;
+        self.end.map_or(least, |end| end.max(least))
+    }
+
+    /// Sleeps before a retry, or fails with the reasons after the deadline. With `--wait`, it
+    /// prints each reason once.
+    async fn pause(&mut self, deadline: Instant, reasons: &[String]) -> anyhow::Result<()> {
+        if Instant::now() >= deadline {
+            return Err(match self.end {
+                Some(_) => anyhow!(list(reasons)).context("the time of --wait is over"),
+                None => anyhow!(list(reasons)),
+            });
+        }
+        for reason in reasons {
+            if self.end.is_some() && self.printed.insert(reason.clone()) {
+                output::note(&note_line(&format!("waiting: {reason}")));
+            }
+        }
+        sleep(POLL).await;
+        Ok(())
+    }
+}
+
+/// Returns true if repeating the call cannot help. The dashboard's refusals have no codes.
+fn is_permanent(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(|error| match error {
+        ClientError::Remote(text) => {
+            let is_temporary = text.contains("try again") || text.contains("does not answer");
+            let is_refusal = text.contains("can't be added:") || text.contains("can't be sync");
+            is_refusal && !is_temporary
+        }
+        ClientError::Status { code, .. } => is_locked(error) || *code == 404,
+        ClientError::Url(_) | ClientError::Withheld(_) => true,
+        ClientError::Connect { .. }
+        | ClientError::Timeout { .. }
+        | ClientError::Broken { .. }
+        | ClientError::Answer { .. } => false,
+    })
+}
+
+fn lines(steps: &[Step]) -> String {
+    match steps {
+        [] => "nothing changes\n".to_owned(),
+        steps => steps.iter().map(|step| format!("{step}\n")).collect(),
+    }
+}
+
+fn note_line(text: &str) -> String {
+    format!("codis-admin: {}\n", printable(text))
+}
+
+/// Formats one problem, or several on lines of their own.
+fn list(problems: &[String]) -> String {
+    let problems: Vec<String> = problems.iter().map(|it| printable(it)).collect();
+    match problems.as_slice() {
+        [only] => only.clone(),
+        all => format!("{} problems\n  {}", all.len(), all.join("\n  ")),
+    }
+}

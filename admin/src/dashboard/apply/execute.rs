@@ -1,0 +1,211 @@
+//! Executes the steps of a plan with the code of the other sub-commands.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, bail};
+use codis_core::model::SlotMapping;
+use tokio::time::{Instant, timeout_at};
+
+use super::file::Place;
+use super::state::State;
+use super::step::{self, Blocker, Step};
+use super::{POLL, Run, STEP_MIN, is_permanent, note_line};
+use crate::command::{Databases, DbCommand, GroupCommand, SentinelCommand, SlotsCommand};
+use crate::dashboard::{databases, groups, sentinels, slots, wait, write_ack};
+use crate::output;
+
+/// The longest delay before a failed call is repeated. Each one is audited, and may hold requests.
+const RETRY_MAX: Duration = Duration::from_secs(5);
+
+impl Run<'_> {
+    /// Repeats a step until it succeeds or the records show its effect, since a call may fail after
+    /// it has made its change.
+    pub(super) async fn execute(&mut self, step: &Step) -> anyhow::Result<()> {
+        let mut deadline = self.waiting.deadline(STEP_MIN);
+        let (mut keys_least, mut failure) = (u64::MAX, None::<String>);
+        let (mut delay, mut retry_at) = (POLL, Instant::now());
+        loop {
+            let state = match self.state().await {
+                Ok(state) => state,
+                Err(error) => {
+                    self.waiting
+                        .pause(deadline, &[format!("{error:#}")])
+                        .await?;
+                    continue;
+                }
+            };
+            if step.is_done(&state) {
+                output::note(&failure.as_deref().map(note_line).unwrap_or_default());
+                return Ok(());
+            }
+            let reason = match step.blocker(self.wanted, &state, self.permits) {
+                None if Instant::now() < retry_at => failure.clone().unwrap_or_default(),
+                None => match self.send(step, &state).await {
+                    Ok(()) => return Ok(()),
+                    Err(error) if is_permanent(&error) => return Err(error),
+                    Err(error) => {
+                        (retry_at, delay) = (Instant::now() + delay, RETRY_MAX.min(delay * 2));
+                        failure.insert(format!("{error:#}")).clone()
+                    }
+                },
+                Some(Blocker::Migrations) => {
+                    self.await_migrations(&state).await?;
+                    deadline = self.waiting.deadline(STEP_MIN);
+                    continue;
+                }
+                Some(Blocker::Keys { master, count }) => {
+                    // The old keys of migrated slots are being deleted while their number falls.
+                    if count < keys_least {
+                        (keys_least, deadline) = (count, self.waiting.deadline(STEP_MIN));
+                    }
+                    format!(
+                        "its master {master} still has keys. If they remain, no client can read \
+                         them: save those that you need, and run FLUSHALL there"
+                    )
+                }
+                Some(Blocker::Other(reason)) => reason,
+            };
+            self.waiting.pause(deadline, &[reason]).await?;
+        }
+    }
+
+    /// Waits for the migrations that `state` has, until the end of `--wait`.
+    pub(super) async fn await_migrations(&self, state: &State) -> anyhow::Result<()> {
+        let Some(end) = self.waiting.end else {
+            bail!("{}: add --wait, or run it later", state.migration_text());
+        };
+        let migrations = state.migrations().collect();
+        if let Ok(outcome) = timeout_at(end, wait::until_moved(self.dashboard, &migrations)).await {
+            return outcome;
+        }
+        let now = self.state().await;
+        let text = now.as_ref().unwrap_or(state).migration_text();
+        Err(anyhow!(text).context("the time of --wait is over"))
+    }
+
+    async fn send(&self, step: &Step, state: &State) -> anyhow::Result<()> {
+        let dashboard = self.dashboard;
+        let sentinel =
+            async |command: SentinelCommand| sentinels::run(dashboard, &command).await.map(drop);
+        let db = async |command: DbCommand| databases::run(dashboard, &command).await.map(drop);
+        match step.clone() {
+            Step::CreateGroup { group } => self.group(GroupCommand::Create { group }).await,
+            Step::AddServer {
+                group,
+                server,
+                force,
+            } => {
+                let command = GroupCommand::AddServer {
+                    group,
+                    server,
+                    datacenter: None,
+                    force,
+                };
+                self.group(command).await
+            }
+            Step::Replicate { server, .. } => {
+                let cancel = false;
+                self.group(GroupCommand::Replicate { server, cancel }).await
+            }
+            Step::ReplaceMaster { group, .. } => self.replace_master(group, state).await,
+            Step::RemoveServer { group, server } => {
+                let command = GroupCommand::RemoveServer { group, server };
+                self.group(command).await
+            }
+            Step::RemoveGroup { group } => self.remove_group(group, state).await,
+            Step::AddSentinel { addr } => sentinel(SentinelCommand::Add { addr }).await,
+            Step::RemoveSentinel { addr, force } => {
+                sentinel(SentinelCommand::Remove { addr, force }).await
+            }
+            Step::WriteAck { to, .. } => write_ack::run(dashboard, &to.to_string()).await.map(drop),
+            Step::AssignSlots { groups } => self.assign(&groups).await,
+            Step::Rebalance { .. } => self.rebalance().await,
+            Step::Drain { group } => self.drain(group, state).await,
+            Step::Pin { databases, place } => {
+                let (slot, group) = match place {
+                    Place::Any => (None, None),
+                    Place::Group(group) => (None, Some(group)),
+                    Place::Slot(slot) => (Some(slot), None),
+                };
+                let dbs = argument(&databases)?;
+                db(DbCommand::Pin { dbs, slot, group }).await
+            }
+            Step::Unpin { databases } => {
+                let dbs = argument(&databases)?;
+                db(DbCommand::Unpin { dbs }).await
+            }
+        }
+    }
+
+    async fn group(&self, command: GroupCommand) -> anyhow::Result<()> {
+        Box::pin(groups::run(self.dashboard, &command)).await?;
+        Ok(())
+    }
+
+    async fn slots(&self, command: SlotsCommand) -> anyhow::Result<()> {
+        Box::pin(slots::run(self.dashboard, &command, false)).await?;
+        Ok(())
+    }
+
+    async fn replace_master(&self, group: u32, state: &State) -> anyhow::Result<()> {
+        let server = step::successor(self.wanted, state, group).context("no replica is in sync")?;
+        let command = GroupCommand::Promote {
+            group,
+            server: server.clone(),
+            force: false,
+            prints_listing: false,
+        };
+        self.group(command).await
+    }
+
+    /// Removes the servers, the master last, and then the group.
+    async fn remove_group(&self, group: u32, state: &State) -> anyhow::Result<()> {
+        for server in state.servers(group).iter().rev().cloned() {
+            let command = GroupCommand::RemoveServer { group, server };
+            self.group(command).await?;
+        }
+        self.group(GroupCommand::Remove { group }).await
+    }
+
+    /// Assigns all slots in one call, so that no interruption leaves a part of them offline.
+    async fn assign(&self, groups: &[u32]) -> anyhow::Result<()> {
+        let mapping = |(id, group_id)| SlotMapping {
+            id,
+            group_id,
+            ..SlotMapping::default()
+        };
+        let all: Vec<_> = (0..).zip(step::first_owners(groups)).map(mapping).collect();
+        let path = self.dashboard.path("slots/assign", &[]);
+        slots::send(self.dashboard, &path, &all).await
+    }
+
+    async fn rebalance(&self) -> anyhow::Result<()> {
+        let command = SlotsCommand::Rebalance {
+            by: None,
+            move_pinned: false,
+            confirm: true,
+            wait: false,
+        };
+        self.slots(command).await
+    }
+
+    async fn drain(&self, group: u32, state: &State) -> anyhow::Result<()> {
+        for (to, count) in step::shares(self.wanted, state, group) {
+            let command = SlotsCommand::Move {
+                slots: None,
+                from: Some(group),
+                count: Some(count),
+                to,
+                wait: false,
+            };
+            self.slots(command).await?;
+        }
+        Ok(())
+    }
+}
+
+fn argument(databases: &BTreeSet<u16>) -> anyhow::Result<Vec<Databases>> {
+    let parsed = step::ranges(databases).parse::<Databases>();
+    Ok(vec![parsed.map_err(anyhow::Error::msg)?])
+}

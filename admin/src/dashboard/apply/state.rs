@@ -1,0 +1,159 @@
+//! The product as the planner needs it: its records, and the last answer of each process.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use codis_core::write_ack::WriteAck;
+
+/// The state of a product, and of the processes that are to join it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct State {
+    pub groups: BTreeMap<u32, Group>,
+    pub sentinels: Vec<String>,
+    /// Indexed by slot.
+    pub slots: Vec<Slot>,
+    /// The slot of each pinned database.
+    pub pins: BTreeMap<u16, u16>,
+    pub write_ack: WriteAck,
+    /// Why that mode is not in force yet.
+    pub write_ack_pending: Vec<String>,
+    pub are_migrations_paused: bool,
+    /// Why a migration fails, if one does.
+    pub migration_error: Option<String>,
+    /// Servers and sentinels by address. One that has not been polled yet is absent.
+    pub answers: BTreeMap<String, Answer>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Group {
+    /// The master first.
+    pub servers: Vec<String>,
+    /// The servers with a queued command to replicate.
+    pub queued: BTreeSet<String>,
+    /// The servers that have accepted such a command.
+    pub ordered: BTreeSet<String>,
+    /// The in-sync set, if the group needs one.
+    pub members: Option<Vec<String>>,
+    /// A promotion or a failover is in progress.
+    pub is_changing: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Slot {
+    /// 0 if the slot is offline.
+    pub owner: u32,
+    /// The group that it migrates to.
+    pub target: Option<u32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    Up(Info),
+    /// It does not answer, for this reason.
+    Down(String),
+    /// It answers, but cannot have its role, for this reason.
+    Unfit(String),
+}
+
+/// The relevant fields of `INFO`. An unknown text is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Info {
+    pub run_id: String,
+    /// The master of a replica.
+    pub master: Option<String>,
+    /// The link to that master is up.
+    pub is_linked: bool,
+    /// The id of its replication stream.
+    pub stream: String,
+    /// By database.
+    pub keys: BTreeMap<u16, u64>,
+}
+
+impl Info {
+    pub fn key_count(&self) -> u64 {
+        self.keys.values().sum()
+    }
+}
+
+impl Slot {
+    /// Returns the owner after the migration.
+    pub fn destination(self) -> u32 {
+        self.target.unwrap_or(self.owner)
+    }
+}
+
+impl State {
+    /// Returns the servers of a group, the master first; none if the group does not exist.
+    pub fn servers(&self, group: u32) -> &[String] {
+        self.groups.get(&group).map_or(&[], |it| &it.servers)
+    }
+
+    pub fn group_of(&self, server: &str) -> Option<u32> {
+        let has = |id: &u32| self.servers(*id).iter().any(|it| it == server);
+        self.groups.keys().copied().find(has)
+    }
+
+    pub fn info(&self, addr: &str) -> Option<&Info> {
+        match self.answers.get(addr)? {
+            Answer::Up(info) => Some(info),
+            Answer::Down(_) | Answer::Unfit(_) => None,
+        }
+    }
+
+    /// Describes a process that has no [`Self::info`].
+    pub fn silence(&self, addr: &str) -> String {
+        match self.answers.get(addr) {
+            Some(Answer::Down(why)) => format!("{addr} does not answer ({why})"),
+            Some(Answer::Unfit(why)) => format!("{addr} {why}"),
+            Some(Answer::Up(_)) | None => format!("the dashboard has not polled {addr} yet"),
+        }
+    }
+
+    /// Returns true if `server` is a replica of `master`, possibly under another address.
+    pub fn follows(&self, server: &str, master: &str) -> bool {
+        let Some(info) = self.info(server).filter(|it| it.master.is_some()) else {
+            return false;
+        };
+        let has_stream = |master: &Info| !info.stream.is_empty() && master.stream == info.stream;
+        info.master.as_deref() == Some(master)
+            || (info.is_linked && self.info(master).is_some_and(has_stream))
+    }
+
+    /// Returns true if `server` is the group's master, or a replica that has its data.
+    pub fn is_in_sync(&self, group: u32, server: &String) -> bool {
+        let Some((record, master)) = self.groups.get(&group).zip(self.servers(group).first())
+        else {
+            return false;
+        };
+        let is_linked = self.info(server).is_some_and(|it| it.is_linked);
+        let is_member = record.members.as_ref().is_none_or(|it| it.contains(server));
+        server == master || (is_linked && is_member && self.follows(server, master))
+    }
+
+    /// Returns the number of slots that a group has once the migrations have ended.
+    pub fn slot_count(&self, group: u32) -> usize {
+        let slots = self.slots.iter();
+        slots.filter(|it| it.destination() == group).count()
+    }
+
+    /// Returns true if no slot has been assigned.
+    pub fn is_new(&self) -> bool {
+        self.slot_count(0) == self.slots.len()
+    }
+
+    /// Iterates over the migrating slots, each with its target.
+    pub fn migrations(&self) -> impl Iterator<Item = (u16, u32)> + '_ {
+        let slots = (0..).zip(&self.slots);
+        slots.filter_map(|(id, slot)| Some((id, slot.target?)))
+    }
+
+    pub fn migration_text(&self) -> String {
+        let count = self.migrations().count();
+        match &self.migration_error {
+            _ if self.are_migrations_paused => {
+                format!("the migration of {count} slots is paused (codis-admin slots resume)")
+            }
+            Some(error) => format!("the migration of {count} slots is being retried ({error})"),
+            None => format!("{count} slots are migrating"),
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! The steps of a plan: what each one waits for, and how its effect shows in the state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use codis_core::slot::SLOTS;
+use codis_core::write_ack::WriteAck;
+use serde::Serialize;
+
+use super::file::{Description, Place};
+use super::plan::{Permits, pending};
+use super::state::State;
+
+/// One change of the product.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "action", rename_all = "kebab-case")]
+pub enum Step {
+    CreateGroup {
+        group: u32,
+    },
+    AddServer {
+        group: u32,
+        server: String,
+        /// The server replicates a master outside the group.
+        force: bool,
+    },
+    Replicate {
+        group: u32,
+        server: String,
+        /// The number of its own keys, which are deleted.
+        keys: u64,
+    },
+    /// Promotes a listed replica in place of the master `server`.
+    ReplaceMaster {
+        group: u32,
+        server: String,
+    },
+    RemoveServer {
+        group: u32,
+        server: String,
+    },
+    /// Removes a group without slots, with its servers.
+    RemoveGroup {
+        group: u32,
+    },
+    AddSentinel {
+        addr: String,
+    },
+    RemoveSentinel {
+        addr: String,
+        /// The sentinel does not answer.
+        force: bool,
+    },
+    WriteAck {
+        from: WriteAck,
+        to: WriteAck,
+    },
+    /// Assigns an equal range of slots to each group.
+    AssignSlots {
+        groups: Vec<u32>,
+    },
+    /// Queues the dashboard's plan, because these groups have no slots.
+    Rebalance {
+        groups: Vec<u32>,
+    },
+    /// Queues all slots of a group for migration to the listed groups.
+    Drain {
+        group: u32,
+    },
+    Pin {
+        databases: BTreeSet<u16>,
+        place: Place,
+    },
+    Unpin {
+        databases: BTreeSet<u16>,
+    },
+}
+
+/// Why a step cannot run yet.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Blocker {
+    Migrations,
+    /// The master of a group without slots has keys.
+    Keys {
+        master: String,
+        count: u64,
+    },
+    Other(String),
+}
+
+impl Step {
+    /// Returns true if the state shows the effect of the step.
+    pub fn is_done(&self, state: &State) -> bool {
+        match self {
+            Self::CreateGroup { group } => state.groups.contains_key(group),
+            Self::AddServer { group, server, .. } => state.servers(*group).contains(server),
+            Self::Replicate { group, server, .. } => {
+                let record = state.groups.get(group);
+                let is_master = |master: &String| master == server || state.follows(server, master);
+                record.is_some_and(|it| it.queued.contains(server))
+                    || state.servers(*group).first().is_some_and(is_master)
+            }
+            Self::ReplaceMaster { group, server } => state.servers(*group).first() != Some(server),
+            Self::RemoveServer { group, server } => !state.servers(*group).contains(server),
+            Self::RemoveGroup { group } => !state.groups.contains_key(group),
+            Self::AddSentinel { addr } => state.sentinels.contains(addr),
+            Self::RemoveSentinel { addr, .. } => !state.sentinels.contains(addr),
+            Self::WriteAck { to, .. } => state.write_ack == *to,
+            Self::AssignSlots { .. } => !state.is_new(),
+            Self::Rebalance { groups } => groups.iter().all(|it| state.slot_count(*it) > 0),
+            Self::Drain { group } => state.slot_count(*group) == 0,
+            Self::Pin { databases, .. } => databases.iter().all(|db| state.pins.contains_key(db)),
+            Self::Unpin { databases } => databases.iter().all(|db| !state.pins.contains_key(db)),
+        }
+    }
+
+    /// Returns what the step must wait for. Earlier steps of the plan cause it, or end it.
+    pub fn blocker(&self, wanted: &Description, state: &State, may: Permits) -> Option<Blocker> {
+        let migrations = |test: &dyn Fn(u32, u32) -> bool| {
+            let mut slots = state.slots.iter();
+            let any = slots.any(|it| it.target.is_some_and(|target| test(it.owner, target)));
+            any.then_some(Blocker::Migrations)
+        };
+        let out_of_sync = |group: &u32| {
+            let mut servers = wanted.servers(*group).iter();
+            let late = servers.find(|it| !state.is_in_sync(*group, it))?;
+            Some(Blocker::Other(not_in_sync(*group, late)))
+        };
+        match self {
+            Self::Replicate { group, .. } => {
+                let is_changing = state.groups.get(group).is_some_and(|it| it.is_changing);
+                is_changing.then(|| Blocker::Other(changing(*group)))
+            }
+            Self::ReplaceMaster { group, .. } => {
+                migrations(&|from, to| from == *group || to == *group).or(out_of_sync(group))
+            }
+            // A working copy is removed only when the listed servers have theirs.
+            Self::RemoveServer { group, server } => state.info(server).and(out_of_sync(group)),
+            Self::RemoveGroup { group } => migrations(&|from, _| from == *group)
+                .or_else(|| not_empty(state, *group, may.force)),
+            // Writes would fail until enough replicas have their copy.
+            Self::WriteAck { to, .. } => wanted.groups.keys().find_map(|group| {
+                let servers = state.servers(*group).iter();
+                let copies = servers.filter(|it| state.is_in_sync(*group, it)).count();
+                let is_short = to.replicas() > 0 && copies <= usize::from(to.replicas());
+                is_short.then(|| out_of_sync(group)).flatten()
+            }),
+            Self::Rebalance { groups } => {
+                migrations(&|_, _| true).or_else(|| groups.iter().find_map(out_of_sync))
+            }
+            Self::Drain { group } => migrations(&|_, to| to == *group),
+            Self::Pin { .. } | Self::Unpin { .. } => migrations(&|_, _| true),
+            // It may lead an election that changes an in-sync set.
+            Self::RemoveSentinel { force: false, .. } => {
+                pending(wanted, state).pop().map(Blocker::Other)
+            }
+            Self::CreateGroup { .. }
+            | Self::AddServer { .. }
+            | Self::AddSentinel { .. }
+            | Self::RemoveSentinel { .. }
+            | Self::AssignSlots { .. } => None,
+        }
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = match self {
+            Self::CreateGroup { group } => format!("create group {group}"),
+            Self::AddServer { group, server, .. } => format!("add {server} to group {group}"),
+            Self::Replicate {
+                group,
+                server,
+                keys,
+            } => match keys {
+                0 => format!("make {server} a replica in group {group}"),
+                _ => format!("make {server} a replica in group {group}, deleting its {keys} keys"),
+            },
+            Self::ReplaceMaster { group, server } => {
+                format!("promote a replica of group {group} in place of {server}")
+            }
+            Self::RemoveServer { group, server } => format!("remove {server} from group {group}"),
+            Self::RemoveGroup { group } => format!("remove group {group} with its servers"),
+            Self::AddSentinel { addr } => format!("add sentinel {addr}"),
+            Self::RemoveSentinel { addr, .. } => format!("remove sentinel {addr}"),
+            Self::WriteAck { from, to } => format!("change write_ack from {from} to {to}"),
+            Self::AssignSlots { groups } => format!("assign all slots to {}", group_names(groups)),
+            Self::Rebalance { groups } => format!("rebalance slots onto {}", group_names(groups)),
+            Self::Drain { group } => format!("migrate all slots away from group {group}"),
+            Self::Pin { databases, place } => format!("pin db {} to {place}", ranges(databases)),
+            Self::Unpin { databases } => format!("unpin db {}", ranges(databases)),
+        };
+        f.write_str(&text)
+    }
+}
+
+/// Returns why a group cannot be removed. Its keys may be the only copy of migrated slots, so no
+/// flag overrides them.
+fn not_empty(state: &State, group: u32, force: bool) -> Option<Blocker> {
+    if state.slot_count(group) > 0 {
+        let text = "it still has slots: their migrations were cancelled, or it got new ones";
+        return Some(Blocker::Other(text.to_owned()));
+    }
+    let master = state.servers(group).first()?.clone();
+    match state.info(&master).map(|info| info.key_count()) {
+        Some(0) => None,
+        Some(count) => Some(Blocker::Keys { master, count }),
+        None if force => None,
+        None => Some(Blocker::Other(state.silence(&master))),
+    }
+}
+
+pub fn not_in_sync(group: u32, server: &str) -> String {
+    format!("{server} is not in sync with the master of group {group}")
+}
+
+pub fn changing(group: u32) -> String {
+    format!("group {group} is changing its master")
+}
+
+/// Returns the first listed server that can replace an unlisted master.
+pub fn successor<'a>(wanted: &'a Description, state: &State, group: u32) -> Option<&'a String> {
+    let mut servers = wanted.servers(group).iter();
+    servers.find(|it| state.is_in_sync(group, it))
+}
+
+/// Iterates over the owners of all slots of a new product.
+pub fn first_owners(groups: &[u32]) -> impl Iterator<Item = u32> + '_ {
+    let end = |index: usize| SLOTS * index / groups.len();
+    let owners = groups.iter().enumerate();
+    owners.flat_map(move |(at, group)| std::iter::repeat_n(*group, end(at + 1) - end(at)))
+}
+
+/// Returns how many slots of `group` each listed group gets. The smallest ones get them.
+pub fn shares(wanted: &Description, state: &State, group: u32) -> BTreeMap<u32, u32> {
+    let groups = wanted.groups.keys();
+    let mut sizes: BTreeSet<_> = groups.map(|id| (state.slot_count(*id), *id)).collect();
+    let mut shares = BTreeMap::new();
+    for _ in 0..state.slot_count(group) {
+        if let Some((size, id)) = sizes.pop_first() {
+            *shares.entry(id).or_default() += 1;
+            sizes.insert((size + 1, id));
+        }
+    }
+    shares
+}
+
+/// Formats numbers as `1-3,7`.
+pub fn ranges<'a, T: Copy + Into<u32> + 'a>(numbers: impl IntoIterator<Item = &'a T>) -> String {
+    let numbers: Vec<u32> = numbers.into_iter().map(|it| (*it).into()).collect();
+    let runs = numbers.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    });
+    runs.collect::<Vec<_>>().join(",")
+}
+
+fn group_names(groups: &[u32]) -> String {
+    let plural = if groups.len() == 1 { "" } else { "s" };
+    format!("group{plural} {}", ranges(groups))
+}
