@@ -6,17 +6,9 @@
 - name: Set up the new hosts and servers
   ansible.builtin.import_playbook: site.yml
 
-- name: Slots
+- name: Rebalance the slots without interrupting clients
   hosts: dashboards[0]
-  roles: [codis]
-  tasks:
-    - name: Rebalance the slots without interrupting clients
-      codis_rebalance: {env: "{{ codis_environment }}"}
-      register: rebalance
-
-    - name: Show the number of migrated slots
-      ansible.builtin.debug:
-        msg: "{{ rebalance.slots }} slots migrate"
+  roles: [codis, {role: product, product_rebalance: true, when: not codis_is_bare | default(false)}]
 
 - name: Check that the product serves
   ansible.builtin.import_playbook: verify.yml

@@ -131,23 +131,43 @@ class Admin:
     def __init__(self, environment: dict[str, Any]) -> None:
         self.environment = text_values(environment)
 
-    def run(self, *arguments: str) -> subprocess.CompletedProcess[bytes]:
+    def run(self, *arguments: str, text: str = "") -> subprocess.CompletedProcess[bytes]:
         try:
             return subprocess.run(
                 ["codis-admin", *arguments, "--output=json"],
                 env=os.environ | tls_environment() | self.environment,
-                stdin=subprocess.DEVNULL,
+                input=text.encode(),
                 capture_output=True,
                 check=False,
             )
         except FileNotFoundError:
             raise CodisError("codis-admin is not installed on this host: run site.yml") from None
 
-    def __call__(self, *arguments: str) -> Any:
-        done = self.run(*arguments)
+    def __call__(self, *arguments: str, text: str = "") -> Any:
+        done = self.run(*arguments, text=text)
         if done.returncode:
             raise CodisError(f"codis-admin {' '.join(arguments)}: {done.stderr.decode(errors='replace').strip()}")
         return json.loads(done.stdout)
+
+    def can_apply(self) -> bool:
+        return self.run("apply", "--help").returncode == 0
+
+    def apply(self, text: str, *flags: str) -> list[str]:
+        """Runs `codis-admin apply` on the text of a product file, and returns the changes."""
+        if not self.can_apply():
+            raise CodisError("the installed codis-admin has no `apply`: run upgrade.yml first")
+        return [change["text"] for change in self("apply", "-", *flags, text=text)["changes"]]
+
+    def apply_and_migrate(self, text: Callable[[], str], *flags: str) -> None:
+        """Like `apply`, and waits for the migrations for as long as they make progress.
+
+        The file is built for each run, since the records may change during a long migration.
+        """
+        wait_for_moves(self)
+        # It fails if a change must wait for the migrations. The second run reports any other error.
+        self.run("apply", "-", *flags, text=text())
+        wait_for_moves(self)
+        self.apply(text(), *flags, f"--wait={STALL_SECONDS}s")
 
     def findings(self) -> list[Finding]:
         """Returns the findings of `codis-admin status`, each followed by its consequences."""
@@ -267,6 +287,20 @@ def wait_for_moves(admin: Admin) -> None:
                 "retrying. Fix the cause, and run the play again"
             )
         time.sleep(1)
+
+
+def servers_in(stats: dict[str, Any]) -> dict[int, list[str]]:
+    """Returns the servers of each group, the master first."""
+    return {group["id"]: [server["server"] for server in group["servers"]] for group in stats["group"]["models"]}
+
+
+def product_file(groups: dict[Any, list[str]], pin: bool = False, **keys: Any) -> str:
+    """Returns a file for `codis-admin apply`, without empty groups and without keys that are None."""
+    lines = [f"{key} = {json.dumps(value)}" for key, value in keys.items() if value is not None]
+    for group, servers in groups.items():
+        lines += ["[[groups]]", f"id = {group}", f"servers = {json.dumps(servers)}"] if servers else []
+    lines += ["[pins]", '"1-15" = "any"'] if pin else []
+    return "\n".join([*lines, ""])
 
 
 def slot_of(key: bytes) -> int:

@@ -201,6 +201,23 @@ class Coordinator(unittest.TestCase):
             self.assertEqual(levels(found, wanted), expected)
 
 
+class ProductFile(unittest.TestCase):
+    def describe(self, owner, stored=False, write_ack=None):
+        module, _ = load_module("codis_product")
+        params = {"groups": {"1": ["a:1", "b:1"]}, "sentinels": ["s:1"], "pin": True, "rebalance": False}
+        stats = {"slots": [{"group_id": owner}], "write_ack": {"stored": stored}}
+        return tomllib.loads(module["describe_inventory"](params | {"write_ack": write_ack}, stats))
+
+    def test_only_a_new_product_gets_sync_and_pins(self):
+        common = {"groups": [{"id": 1, "servers": ["a:1", "b:1"]}], "sentinels": ["s:1"], "rebalance": False}
+        self.assertEqual(self.describe(0), common | {"write_ack": "sync", "pins": {"1-15": "any"}})
+        self.assertEqual(self.describe(1), common)
+
+    def test_the_mode_of_the_inventory_replaces_only_a_stored_one(self):
+        self.assertEqual(self.describe(1, stored=True, write_ack="1")["write_ack"], "1")
+        self.assertNotIn("write_ack", self.describe(0, write_ack="1"))
+
+
 class Twemproxy(unittest.TestCase):
     def test_each_style_of_entry_is_replaced(self):
         for servers in ("\n  - 'h:1:2 one'", '\n  - "h:1:2 one" # note', "\n  - h:1:2 one", " [h:1:2 one]"):
