@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_runtime::host;
-use codis_topom::{Cluster, Refusal, edit};
+use codis_topom::{Cluster, Refusal, edit, identities};
 
 use crate::context::Context;
 use crate::failure::Failure;
@@ -31,7 +31,8 @@ pub struct NewServer {
 }
 
 /// Adds a server that answers as a Redis server, and returns warnings for the operator. `force`
-/// overrides the findings that do not rule the server out.
+/// overrides the findings that do not rule the server out, and accepts another process in place of
+/// a server of the group that has an id.
 pub async fn add_server(
     context: &Context,
     audit: Audit,
@@ -46,14 +47,32 @@ pub async fn add_server(
     if !addr.parse::<Addr>().is_ok_and(|parsed| parsed.port() > 0) {
         return Err(Refusal::BadServerAddress.into());
     }
-    let probe = probe::probe(context, group, &addr).await?;
-    edit::check_add_server(&context.state.cluster(), group, &addr)?;
+    let (probe, id) = probe::probe(context, group, &addr).await?;
+    let cluster = context.state.cluster();
+    let replaces = force
+        && cluster
+            .ids_of(group)
+            .any(|it| *it.0 == addr && Some(it.1) != id);
+    if !replaces {
+        edit::check_add_server(&cluster, group, &addr)?;
+    } else if let Some(owner) = id.and_then(|id| cluster.server_with(id)) {
+        return Err(Failure::new(format!(
+            "server-[{addr}] has the disk of server-[{owner}]: remove that one first (group/del)"
+        )));
+    }
     let warnings = probe.judge(&addr, group, force).map_err(Failure::new)?;
     for warning in &warnings {
         tracing::warn!(who = %audit.who, group, force, "{warning}");
     }
     let at = host::now_rfc3339();
-    let decide = move |cluster: &Cluster| edit::add_server(cluster, group, &addr, &datacenter, &at);
+    let decide = move |cluster: &Cluster| {
+        let mut changes = match replaces {
+            true => Vec::new(),
+            false => edit::add_server(cluster, group, &addr, &datacenter, &at)?,
+        };
+        changes.extend(identities::set_id(cluster, group, &addr, id));
+        Ok(changes)
+    };
     context.state.edit(audit, decide).await?;
     Ok(warnings)
 }

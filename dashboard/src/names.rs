@@ -35,9 +35,9 @@ pub async fn resolve_all(context: Arc<Context>) {
 
 async fn resolve(hosts: &BTreeSet<String>) -> BTreeMap<String, IpAddr> {
     let resolved = hosts.iter().map(async |host| {
-        let found = tokio::net::lookup_host((host.as_str(), 0));
+        let found = codis_runtime::resolver::resolve(host);
         let found = tokio::time::timeout(RESOLVE_MAX, found).await.ok()?.ok();
-        Some((host.clone(), found?.next()?.ip()))
+        Some((host.clone(), *found?.first()?))
     });
     join_all(resolved).await.into_iter().flatten().collect()
 }

@@ -4,11 +4,13 @@
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_runtime::identity;
 use codis_runtime::peer::{Error, Login, Peer};
 use codis_runtime::sentinels;
 use redis::{Cmd, FromRedisValue};
 
 use crate::context::Context;
+use crate::sentinels::address_for;
 use crate::state::Audit;
 
 /// What follows one of these words in a command is a secret.
@@ -38,6 +40,13 @@ pub async fn follow(
     limit: Duration,
 ) -> Result<(), Error> {
     let login = context.settings.server_login();
+    // A bound server needs a `masterauth`, even if the product has no password.
+    let is_identified = identity::expected(server).is_some();
+    let masterauth = login
+        .masterauth()
+        .filter(|it| !(it.is_empty() && is_identified));
+    let resolved = for_replicas(context, master).await;
+    let master = resolved.as_deref().or(master);
     let words = match master.map(|master| (master, master.parse::<Addr>())) {
         None => "SLAVEOF NO ONE".to_owned(),
         Some((_, Ok(addr))) => format!("SLAVEOF {} {}", addr.host(), addr.port()),
@@ -46,15 +55,27 @@ pub async fn follow(
     let work = async {
         let mut peer = context.connect(server, limit).await?;
         may_order(context)?;
-        match peer.follow_as(master, &login).await {
+        match peer.follow_with(master, masterauth).await {
             Err(Error::Refused(why)) if is_discarded(&why) => {
                 tracing::info!(server, why, "changing the role without a transaction");
-                follow_singly(&mut peer, master, login.masterauth()).await
+                follow_singly(&mut peer, master, masterauth).await
             }
             outcome => outcome,
         }
     };
     context.audit.ordered(audit, server, words, work).await
+}
+
+/// Returns the IP address of a master that the sentinels know by name. They repoint its replicas
+/// when it moves, and a replica would block while it resolves the name.
+async fn for_replicas(context: &Context, master: Option<&str>) -> Option<String> {
+    let cluster = context.state.cluster();
+    let master = master.filter(|it| cluster.has_sentinels() && identity::expected(it).is_some());
+    let master: Addr = master?.parse().ok()?;
+    let ip = address_for(&master, &cluster.sentinel().servers)
+        .await
+        .ok()?;
+    Some(Addr::new(ip, master.port()).to_string())
 }
 
 /// Sends the parts of a change of role one by one. Only `SLAVEOF` must succeed.

@@ -251,6 +251,7 @@ impl Owner {
             publisher.send_if_modified(|known| {
                 let is_newer = known.revision != view.revision;
                 if is_newer {
+                    crate::identities::expect(&view.cluster);
                     known.clone_from(view);
                 }
                 is_newer

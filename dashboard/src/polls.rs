@@ -1,6 +1,7 @@
 //! What the servers, the proxies and the sentinels answered last.
 
 pub mod aged;
+mod identities;
 mod lacking;
 mod movers;
 mod names;
@@ -48,6 +49,7 @@ pub struct Polls {
     /// Notified after each poll of a sentinel, by its address.
     asked: Mutex<BTreeMap<String, Arc<Notify>>>,
     losses: Mutex<Vec<LostWrites>>,
+    unbound: Mutex<Vec<codis_core::findings::Unbound>>,
     certificates: Mutex<Vec<CheckedCertificate>>,
 }
 
@@ -153,6 +155,14 @@ impl Polls {
         let proxies = held(&self.proxies);
         let traffic = proxies.answering().flat_map(|(_, it, _)| &it.traffic);
         traffic.map(|it| it.held).sum()
+    }
+
+    /// Returns whether the last poll of a proxy has succeeded; `None` before the first.
+    pub fn proxy_answers(&self, token: &str) -> Option<bool> {
+        let proxies = held(&self.proxies);
+        proxies
+            .knows(token)
+            .then(|| proxies.newest(token).is_some())
     }
 
     /// Stores the outcome of a proxy's poll.

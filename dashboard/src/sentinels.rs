@@ -7,6 +7,7 @@ mod epoch;
 mod failovers;
 mod listen;
 mod sync;
+mod wanted;
 
 #[expect(deprecated, reason = "a public path")]
 pub use crate::deprecated::{forget_who_left, keep_in_sync};
@@ -30,14 +31,14 @@ pub async fn resolve_ip(addr: &Addr) -> io::Result<String> {
     if addr.host().parse::<IpAddr>().is_ok() {
         return Ok(addr.host().to_owned());
     }
-    let lookup = tokio::net::lookup_host((addr.host(), addr.port()));
+    let lookup = codis_runtime::resolver::resolve(addr.host());
     let found = tokio::time::timeout(RESOLVE_MAX, lookup).await;
-    let mut found =
+    let found =
         found.map_err(|_| io::Error::other(format!("resolve {addr}: no answer in time")))??;
     let first = found
-        .next()
+        .first()
         .ok_or_else(|| io::Error::other(format!("resolve {addr}: no address")))?;
-    Ok(first.ip().to_string())
+    Ok(first.to_string())
 }
 
 /// The address of a server for the sentinels, which is the same for all: they agree about an

@@ -88,6 +88,7 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
         acknowledged: Some(&cluster.maintenance().acknowledged),
         doubted_slots: doubted.len(),
         losses: &context.polls.losses(),
+        unbound: &context.polls.unbound(),
         certificates: &context.polls.certificates(),
     };
     let verdict = judge.judge(&stats, &facts);

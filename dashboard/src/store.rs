@@ -121,6 +121,10 @@ impl Store {
                 .read(&paths::ha_arrivals(product), "ha arrivals")
                 .await?
                 .unwrap_or_default(),
+            identities: self
+                .read(&paths::ha_identities(product), "ha identities")
+                .await?
+                .unwrap_or_default(),
         })
     }
 
@@ -267,6 +271,7 @@ impl Store {
             Change::PutSlotActions(_) => paths::ha_slot_action(product),
             Change::PutPins(_) => paths::ha_pins(product),
             Change::PutArrivals(_) => paths::ha_arrivals(product),
+            Change::PutIdentities(_) => paths::ha_identities(product),
             Change::Lock { .. }
             | Change::Hold { .. }
             | Change::HoldAll(_)
@@ -330,6 +335,7 @@ pub fn value(change: &Change) -> Option<Vec<u8>> {
             (!pins.is_empty()).then(|| json::encode(&PinRecord::new(pins.clone())))
         }
         Change::PutArrivals(arrivals) => Some(json::encode(arrivals)),
+        Change::PutIdentities(all) => Some(json::encode(all)),
         Change::DeleteGroup(_)
         | Change::DeleteProxy(_)
         | Change::Lock { .. }

@@ -45,6 +45,7 @@ const EMBEDDED: &[(&str, &[u8])] = embedded![
     "views/slots.js",
     "views/start.js",
     "views/traffic.js",
+    "zh-findings.js",
     "zh.js",
 ];
 

@@ -23,6 +23,7 @@ pub mod sentinels;
 pub mod slowlog;
 pub mod snapshot;
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -34,6 +35,7 @@ use codis_core::model;
 use codis_core::records::Term;
 use codis_core::xauth;
 use codis_runtime::build;
+use codis_runtime::identity;
 use codis_runtime::shutdown::Shutdown;
 use codis_runtime::telemetry;
 use tokio::sync::{Notify, watch};
@@ -265,6 +267,13 @@ impl Control {
         // Leases first: no worker may see a new group without its lease.
         self.leases.set_table(routes.fence().revisions());
         self.leases.apply(routes.leases());
+        let ids = table.routes.iter().flat_map(|route| &route.wire.server_ids);
+        let ids: BTreeMap<_, _> = ids.collect();
+        identity::expect(
+            ids.into_iter()
+                .map(|(addr, id)| (addr.clone(), *id))
+                .collect(),
+        );
         self.shared.table.store(Arc::new(table));
         self.shared.wake_workers();
         self.changed.notify_one();

@@ -51,6 +51,8 @@ pub struct Config {
     /// The epoch lines that were read: master names for `leader-epoch`, and the empty string for
     /// `current-epoch`.
     pub epochs_told: BTreeSet<String>,
+    /// A master has `product-ids`, so servers may have names without `resolve-hostnames`.
+    pub has_roster: bool,
     /// The state's copy of the operator's settings, as the words after [`layers::SAID`].
     pub said: Vec<Vec<String>>,
     /// The users that the operator's file defines, if the state is kept separately.

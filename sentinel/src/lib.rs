@@ -21,7 +21,6 @@ pub mod port;
 pub mod process;
 pub mod pubsub;
 pub mod random;
-pub mod resolver;
 pub mod scripts;
 pub mod simulate;
 pub mod start;
@@ -29,3 +28,5 @@ pub mod state;
 pub mod supervisor;
 pub use codis_runtime::tls;
 pub mod wall;
+
+pub use codis_runtime::resolver;

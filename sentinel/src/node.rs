@@ -296,6 +296,9 @@ impl Node {
 
     /// Passes a hello to the machine, unless its epochs are implausible.
     fn handle_hello(&mut self, now: Time, hello: Hello) {
+        if !self.accepts_hosts_of(&hello) {
+            return;
+        }
         let seen = self.machine.current_epoch();
         let told = [hello.current_epoch, hello.config_epoch];
         if told.iter().all(|epoch| epochs::is_plausible(*epoch, seen)) {
@@ -304,6 +307,16 @@ impl Node {
             let text = format!("Ignored a hello with an impossible epoch: {hello}");
             self.log.write(Level::Verbose, &text);
         }
+    }
+
+    /// Returns false if a hello has a name that the state file could not hold.
+    fn accepts_hosts_of(&self, hello: &Hello) -> bool {
+        let members = hello.set.iter().flat_map(|set| &set.members);
+        let mut hosts = members
+            .map(|it| it.addr.host())
+            .chain([hello.master.host()]);
+        let names = self.globals.resolve_hostnames;
+        hosts.all(|it| crate::conf::hosts::is_usable(it, names) || self.machine.has_on_record(it))
     }
 
     fn keep_info(&mut self, link: LinkId, now: Time, info: &Arc<codis_sentinel_proto::info::Info>) {

@@ -212,6 +212,8 @@ mod tests {
             voters: None,
             has_seen_master: false,
             member_has_acks: None,
+            roster: Default::default(),
+            master_ip: None,
         }]]
     }
 

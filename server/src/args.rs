@@ -13,6 +13,10 @@ pub enum Invocation {
     Help,
     /// Start a server.
     Start(Arguments),
+    /// Have a running master replaced.
+    HandOver(Arguments),
+    /// Check that a running server is a master, or in sync.
+    Ready(Arguments),
 }
 
 /// How to start.
@@ -31,6 +35,11 @@ pub const HELP: &str = "\
 Starts a stock Redis or Valkey server in the role that the sentinels assign to it
 
 Usage: codis-server-start FILE [options]
+       codis-server-start --hand-over|--ready FILE [options]
+
+With the arguments of its start, for a server that is running:
+  --hand-over       before a stop: if it is a master, promote a replica; always exits with 0
+  --ready           exit with 0 if it is a master, or a replica that is in sync
 
 Arguments:
   FILE              settings of the server, in the form of redis.conf; never written
@@ -70,6 +79,13 @@ pub fn parse(words: &[String]) -> Result<Invocation, String> {
     match first {
         "-v" | "--version" => return Ok(Invocation::Version),
         "-h" | "--help" => return Ok(Invocation::Help),
+        "--hand-over" | "--ready" => {
+            return Ok(match parse(rest)? {
+                Invocation::Start(it) if first == "--ready" => Invocation::Ready(it),
+                Invocation::Start(it) => Invocation::HandOver(it),
+                other => other,
+            });
+        }
         _ if first.starts_with('-') => {
             let first = without_value(first);
             return Err(format!(

@@ -7,17 +7,19 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::findings::is_tls_failure;
+use codis_core::identity::{Binding, ID_PREFIX, Roster, ServerId};
 use codis_runtime::peer::{Error, Fields, Login, Peer, diagnose};
 use codis_runtime::sentinels::connect;
-use codis_runtime::tls;
+use codis_runtime::{identity, tls};
 use sd_notify::NotifyState;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::admit::{Facts, Probed, admit, awaits_member, is_unwatched, replica_at_risk, to_probe};
 use crate::decide::{Before, Decision, FAILING_OVER, Group, Role, is_majority};
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, resolve};
 use crate::followers;
+use crate::locate::{Disk, Place, ids, locate};
 
 /// How long a sentinel may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -60,55 +62,194 @@ pub struct Starting<'a> {
     pub tls: &'a tls::Settings,
 }
 
-/// Queries the sentinels until the role is decided.
+/// How the server starts.
+#[derive(Clone, Debug)]
+pub(crate) struct Settlement {
+    pub(crate) role: Role,
+    pub(crate) group: Option<String>,
+    pub(crate) binding: Option<Binding>,
+    /// The server whose lost disk it replaces.
+    pub(crate) replaces: Option<ServerId>,
+}
+
+/// Queries the sentinels until the role of a server without an id is decided.
 pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
-    let (before, begun) = (server.before, Instant::now());
+    let disk = Disk {
+        id: ServerId(0),
+        binding: None,
+        is_blank: false,
+        hostname: String::new(),
+    };
+    let settled = settle_as(question, server, &disk, false).await;
+    (settled.role, settled.group)
+}
+
+/// Queries the sentinels until the role is decided. A server that `has_moved` may have the address
+/// of its successor, so it does not start without them.
+pub(crate) async fn settle_as(
+    question: &Question,
+    server: &Starting<'_>,
+    disk: &Disk,
+    has_moved: bool,
+) -> Settlement {
+    let begun = Instant::now();
     sign_of_life("asking the sentinels for the master");
     loop {
         let round = Instant::now();
         let (answers, failures) = ask_all(question).await;
-        let groups = || answers.iter().flatten();
-        let listed = groups().flat_map(|group| group.replicas.iter().chain([&group.master]));
-        let facts = Facts {
-            sentinels: question.sentinels.len(),
-            answers: &answers,
-            own: &server.endpoint.own(listed).await,
-            before,
-            has_data: server.has_data || server.permit.exists(),
-            servers: &BTreeMap::new(),
-            waited: begun.elapsed(),
-            wait: question.wait,
-        };
-        let servers = &probe_all(to_probe(&facts), server.login).await;
         let failures = match failures.is_empty() {
             true => String::new(),
             false => format!(" ({})", failures.join("; ")),
         };
+        let is_confirmed = is_majority(question.sentinels.len(), &answers);
+        let round_of = Round {
+            question,
+            server,
+            answers: &answers,
+            failures: &failures,
+            waited: begun.elapsed(),
+        };
+        let outcome = if has_moved && !is_confirmed && server.before.master_of.is_some() {
+            Err(format!(
+                "this host has a new address, and too few sentinels answer{failures}; waiting \
+                 indefinitely"
+            ))
+        } else {
+            round_of.decide(disk).await
+        };
+        let status = match outcome {
+            Ok(settled) => return settled,
+            Err(status) => status,
+        };
+        tracing::info!("{status}");
+        sign_of_life(&status);
+        let (next, limit) = (round + ROUND, begun + question.wait);
+        sleep_until(if limit > Instant::now() {
+            next.min(limit)
+        } else {
+            next
+        })
+        .await;
+    }
+}
+
+/// One query of all sentinels.
+struct Round<'a> {
+    question: &'a Question,
+    server: &'a Starting<'a>,
+    answers: &'a [Vec<Group>],
+    /// The errors of the other sentinels, for messages.
+    failures: &'a str,
+    waited: Duration,
+}
+
+impl Round<'_> {
+    /// Returns how the server starts, or what it waits for.
+    async fn decide(&self, disk: &Disk) -> Result<Settlement, String> {
+        let (server, failures) = (self.server, self.failures);
+        let place = self.locate(disk).await?;
+        let facts = Facts {
+            sentinels: self.question.sentinels.len(),
+            answers: &place.answers,
+            own: &place.own,
+            before: server.before,
+            has_data: server.has_data || server.permit.exists(),
+            servers: &BTreeMap::new(),
+            waited: self.waited,
+            wait: self.question.wait,
+        };
+        let servers = &probe_all(to_probe(&facts), server.login).await;
         let mut decision = admit(&Facts { servers, ..facts });
-        if is_unwatched(&facts, &decision) {
+        if is_unwatched(
+            &Facts {
+                answers: self.answers,
+                ..facts
+            },
+            &decision,
+        ) {
             decision = check_followers(server).await.unwrap_or(decision);
         }
-        let missing = match decision {
+        let (role, group, reason) = match decision {
             Decision::Start {
                 role,
                 group,
                 reason,
-            } => {
-                if group.is_some() || is_majority(facts.sentinels, &answers) {
-                    tracing::info!("starts as {role}: {reason}");
-                } else {
-                    tracing::warn!(
-                        "starts as {role}, {reason}{failures}. If another server was promoted \
-                         meanwhile, the sentinels reconfigure this one later"
-                    );
-                }
-                return (role, group.or_else(|| before.master_of.clone()));
-            }
-            Decision::AskAgain(missing) => missing + &failures,
+            } => (role, group, reason),
+            Decision::AskAgain(missing) => return Err(self.status(&facts, &(missing + failures))),
         };
-        let left = question.wait.saturating_sub(begun.elapsed());
-        let (last, seconds) = (&before.role, left.as_secs_f64().ceil());
-        let status = if awaits_member(&facts).is_some() {
+        if group.is_some() || is_majority(facts.sentinels, self.answers) {
+            tracing::info!("starts as {role}: {reason}");
+        } else {
+            tracing::warn!(
+                "starts as {role}, {reason}{failures}. If another server was promoted meanwhile, \
+                 the sentinels reconfigure this one later"
+            );
+        }
+        Ok(Settlement {
+            role: self.by_ip(role).await,
+            group: group.or_else(|| server.before.master_of.clone()),
+            binding: place.binding,
+            replaces: place.replaces,
+        })
+    }
+
+    async fn locate(&self, disk: &Disk) -> Result<Place, String> {
+        let groups = self.answers.iter().flatten();
+        let listed = groups.flat_map(|it| {
+            it.replicas
+                .iter()
+                .chain([&it.master])
+                .chain(it.roster.servers.keys())
+        });
+        let here = self.server.endpoint.own(listed).await;
+        let mut place = locate(disk, self.answers, &here, self.waited)?;
+        // Groups that were left out may be the only ones that count the sentinels.
+        if !is_majority(self.question.sentinels.len(), &place.answers)
+            && place.answers.iter().all(Vec::is_empty)
+            && is_majority(self.question.sentinels.len(), self.answers)
+        {
+            place
+                .answers
+                .resize(self.question.sentinels.len(), Vec::new());
+        }
+        identity::expect(ids(self.answers));
+        if let Some(addr) = &place.elsewhere
+            && probe(addr, self.server.login).await.is_some()
+        {
+            return Err(format!(
+                "{addr} runs with the id of this server, {}: if this disk is a copy, remove its \
+                 directory {ID_PREFIX}{}",
+                disk.id, disk.id
+            ));
+        }
+        Ok(place)
+    }
+
+    /// Replaces the name of a master that the sentinels follow. A replica would block while it
+    /// resolves the name, and could not be promoted then.
+    async fn by_ip(&self, role: Role) -> Role {
+        let Role::ReplicaOf(master) = &role else {
+            return role;
+        };
+        let groups = self.answers.iter().flatten();
+        let named: Vec<_> = groups
+            .filter(|it| it.master == *master && it.roster.id_at(master).is_some())
+            .collect();
+        let ip = match named.iter().find_map(|it| it.master_ip) {
+            None if !named.is_empty() => resolve(master.host()).await.first().copied(),
+            ip => ip,
+        };
+        match (ip, &self.server.before.role) {
+            (Some(ip), _) => Role::ReplicaOf(Addr::new(ip.to_string(), master.port())),
+            (None, last @ Role::ReplicaOf(_)) if !named.is_empty() => last.clone(),
+            (None, _) => role,
+        }
+    }
+
+    fn status(&self, facts: &Facts<'_>, missing: &str) -> String {
+        let left = self.question.wait.saturating_sub(self.waited);
+        let (last, seconds) = (&facts.before.role, left.as_secs_f64().ceil());
+        if awaits_member(facts).is_some() {
             format!("{missing}; waiting indefinitely (see codis-admin status)")
         } else if facts.has_data {
             format!("{missing}; retrying for {seconds} s, then starting as {last}")
@@ -116,18 +257,9 @@ pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
             format!(
                 "{missing}. This server has no data, and as master it would empty its replicas. \
                  If no server of its group has data, run: touch {}",
-                server.permit.display()
+                self.server.permit.display()
             )
-        };
-        tracing::info!("{status}");
-        sign_of_life(&status);
-        let next = round + ROUND;
-        sleep_until(if left.is_zero() {
-            next
-        } else {
-            next.min(begun + question.wait)
-        })
-        .await;
+        }
     }
 }
 
@@ -198,12 +330,15 @@ async fn ask_all(question: &Question) -> (Vec<Vec<Group>>, Vec<String>) {
         silent.insert(task.id(), sentinel);
     }
     let (mut answers, mut failures) = (Vec::new(), Vec::new());
+    let mut counted = BTreeSet::new();
     let mut deadline = Instant::now() + ANSWER_MAX;
     while let Ok(Some(ended)) = timeout_at(deadline, asked.join_next_with_id()).await {
         let Ok((id, outcome)) = ended else { continue };
         let sentinel = silent.remove(&id);
         match (outcome, sentinel) {
-            (Ok(groups), _) => answers.push(groups),
+            // Two names may lead to one sentinel while addresses change.
+            (Ok((Some(id), _)), _) if !counted.insert(id.clone()) => {}
+            (Ok((_, groups)), _) => answers.push(groups),
             (Err(error @ Error::Refused(_)), Some(sentinel)) => {
                 failures.push(format!("{sentinel}: {error}"));
             }
@@ -218,12 +353,15 @@ async fn ask_all(question: &Question) -> (Vec<Vec<Group>>, Vec<String>) {
     (answers, failures)
 }
 
-/// Lists all groups of a sentinel. A stock sentinel needs one more request for each group.
-async fn list(sentinel: &str, login: &Login) -> Result<Vec<Group>, Error> {
+/// Returns the id and all groups of a sentinel. A stock one needs a request for each group.
+async fn list(sentinel: &str, login: &Login) -> Result<(Option<String>, Vec<Group>), Error> {
     let mut peer = connect(sentinel, login, ANSWER_MAX).await?;
     match peer.topology("*").await {
-        Ok(records) => Ok(records.into_iter().map(Group::from).collect()),
-        Err(error) if error.is_refusal() => list_stock(&mut peer).await,
+        Ok(records) => {
+            let id = records.first().map(|it| it.sentinel.clone());
+            Ok((id, records.into_iter().map(Group::from).collect()))
+        }
+        Err(error) if error.is_refusal() => Ok((None, list_stock(&mut peer).await?)),
         Err(error) => Err(error),
     }
 }
@@ -261,5 +399,7 @@ fn of_fields(name: &str, master: &Fields, replicas: &[Fields]) -> Option<Group> 
         voters: others.filter(|_| knows_others).map(|others| others + 1),
         has_seen_master,
         member_has_acks: None,
+        roster: Roster::default(),
+        master_ip: None,
     })
 }

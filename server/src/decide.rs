@@ -7,9 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::IpAddr;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_core::identity::Roster;
 use codis_core::topology::Topology;
 
 /// The flag of a group whose master is being replaced.
@@ -58,6 +60,10 @@ pub struct Group {
     /// A member of the in-sync set may have acknowledged writes that are not on the master's disk.
     /// `None` if the sentinel knows no set.
     pub member_has_acks: Option<bool>,
+    /// The ids of its servers.
+    pub roster: Roster,
+    /// The last address of the master, if that has a name.
+    pub master_ip: Option<IpAddr>,
 }
 
 impl From<Topology> for Group {
@@ -73,6 +79,8 @@ impl From<Topology> for Group {
             voters: record.voters,
             has_seen_master: !record.run_id.is_empty(),
             member_has_acks: record.in_sync.map(|_| record.member_has_acks),
+            roster: record.roster,
+            master_ip: record.master_ip,
         }
     }
 }

@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_runtime::resolver;
 
 /// How long a name may take to resolve.
 const RESOLVE_MAX: Duration = Duration::from_millis(500);
@@ -76,6 +77,9 @@ impl Endpoint {
     pub async fn own(&self, listed: impl IntoIterator<Item = &Addr>) -> BTreeSet<Addr> {
         let same_port = listed.into_iter().filter(|addr| addr.port() == self.port);
         let same_port: BTreeSet<&Addr> = same_port.collect();
+        same_port
+            .iter()
+            .for_each(|it| resolver::prefetch(it.host()));
         let mut ips = Vec::new();
         for host in &self.hosts {
             ips.extend(resolve(host).await);
@@ -104,15 +108,9 @@ fn is_loopback(host: &str) -> bool {
 }
 
 /// Resolves a host. Returns no addresses on a timeout.
-async fn resolve(host: &str) -> Vec<IpAddr> {
-    if let Ok(ip) = host.parse() {
-        return vec![ip];
-    }
-    let found = tokio::time::timeout(RESOLVE_MAX, tokio::net::lookup_host((host, 0))).await;
-    match found {
-        Ok(Ok(found)) => found.map(|addr| addr.ip()).collect(),
-        Ok(Err(_)) | Err(_) => Vec::new(),
-    }
+pub(crate) async fn resolve(host: &str) -> Vec<IpAddr> {
+    let found = tokio::time::timeout(RESOLVE_MAX, resolver::resolve(host)).await;
+    found.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Returns true if an interface has this address, which is then the source of packets sent to it.

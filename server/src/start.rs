@@ -14,17 +14,20 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_core::addr::Addr;
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
-use codis_runtime::{build, signals, telemetry, tls};
+use codis_runtime::{build, host, signals, telemetry, tls};
 use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::runtime::Builder;
 
 use crate::admit::sets_aside;
 use crate::args::{Arguments, HELP, Invocation, parse};
-use crate::ask::{Question, Starting, probe, settle};
+use crate::ask::{Question, Settlement, Starting, probe, settle_as};
 use crate::data::DataFiles;
 use crate::decide::Role;
+use crate::identity::{Identity, binding_lines};
+use crate::locate::Disk;
 use crate::operator::{Operator, WILDCARDS};
+use crate::running::Running;
 use crate::state::State;
 use crate::tls::Directives;
 use crate::{owner, preserver};
@@ -62,6 +65,14 @@ pub fn main() -> ExitCode {
         Ok(Invocation::Version) => build::text() + "\n",
         Ok(Invocation::Help) => HELP.to_owned(),
         Ok(Invocation::Start(arguments)) => return fail(start(&arguments)),
+        Ok(Invocation::HandOver(arguments)) => match of_running(&arguments, Running::hand_over) {
+            Ok(result) => format!("{result}\n"),
+            Err(error) => format!("the server stops without a hand-over: {error:#}\n"),
+        },
+        Ok(Invocation::Ready(arguments)) => match of_running(&arguments, Running::check_ready) {
+            Ok(()) => "ready\n".to_owned(),
+            Err(error) => return fail(Err(error.context("not ready"))),
+        },
         Err(error) => return fail(Err(anyhow!(error))),
     };
     match std::io::stdout().write_all(printed.as_bytes()) {
@@ -75,6 +86,32 @@ fn fail(Err(error): anyhow::Result<Infallible>) -> ExitCode {
     ExitCode::FAILURE
 }
 
+/// Runs `ask` for the server that was started with these arguments. It changes no file.
+fn of_running<T>(
+    arguments: &Arguments,
+    ask: impl AsyncFnOnce(&Running) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let operator = Operator::read(&arguments.file, &arguments.lines)?;
+    let dir = state_dir(arguments.state_dir.as_deref(), &operator)?;
+    let running = Running {
+        endpoint: operator.endpoint()?,
+        id: Identity::find(&dir)?.map(|it| it.id),
+        role: State::open(&dir)?.before(&operator)?.role,
+        question: question()?,
+    };
+    install_tls(&Directives::new(&operator, &dir))?;
+    block_on(ask(&running))
+}
+
+fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.context("start the async runtime")?;
+    let outcome = runtime.block_on(work);
+    // Do not wait for a pending name lookup.
+    runtime.shutdown_background();
+    outcome
+}
+
 /// Decides the role, writes the `redis.conf`, and executes the server.
 fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let log = telemetry::init(telemetry::Options::default())?;
@@ -85,40 +122,38 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let dir = state_dir(arguments.state_dir.as_deref(), &operator)?;
     crate::default_user::check_not_open(&operator, &dir)?;
     let (state, lock) = open_state(&dir, &operator)?;
-    if state.drops_tls_port(&operator) {
-        let file = operator.file.display();
-        tracing::warn!("the server last ran with TLS, and starts without: {file} has no tls-port");
-    }
     let data_lock = owner::lock_data(&operator, &dir, state.is_appending(&operator))?;
     let permit = dir.join(START_EMPTY);
     let mut files = DataFiles::of_form(&operator, &dir, state.is_appending(&operator))?;
-    if state.is_appending(&operator) {
-        crate::default_user::warn_if_restricted(&operator, &dir);
-    }
+    warn_of_settings(&state, &operator, &dir);
     files.trim_unwritten()?;
     let before = state.before(&operator)?;
-    let (role, group) = match question {
+    let (identity, login) = (Identity::open(&dir)?, state.login(&operator));
+    let disk = Disk {
+        id: identity.id,
+        binding: state.binding(),
+        is_blank: !files.has_data() || !before.is_saved,
+        hostname: host::hostname(),
+    };
+    let settled = match question {
         Some(question) => {
-            let runtime = Builder::new_current_thread().enable_all().build();
-            let runtime = runtime.context("start the async runtime")?;
             let starting = Starting {
                 endpoint: &server,
                 before: &before,
                 has_data: files.has_data(),
                 permit: &permit,
-                login: &state.login(&operator),
+                login: &login,
                 tls: &install_tls(&Directives::new(&operator, &dir))?,
             };
-            let settled = runtime.block_on(settle(&question, &starting));
-            // After the role is decided: a snapshot may be old, so a replica with data must be
-            // preferred to it.
-            let kept = files
-                .adopt_snapshot(&operator)
-                .and_then(|()| runtime.block_on(keep_files(&files, &starting, &settled.0)));
-            // Do not wait for a pending name lookup; executing the server ends it.
-            runtime.shutdown_background();
-            kept?;
-            settled
+            block_on(async {
+                let settled = settle_as(&question, &starting, &disk, identity.has_moved()).await;
+                // After the role is decided: a snapshot may be old, so a replica with data must be
+                // preferred to it.
+                files.adopt_snapshot(&operator)?;
+                keep_files(&files, &starting, &settled.role)
+                    .await
+                    .map(|()| settled)
+            })?
         }
         None => {
             tracing::info!(
@@ -126,23 +161,64 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
                 before.role
             );
             files.adopt_snapshot(&operator)?;
-            (before.role, before.master_of)
+            Settlement {
+                role: before.role,
+                group: before.master_of,
+                binding: disk.binding,
+                replaces: None,
+            }
         }
     };
-    operator.check_copy(&role)?;
-    if role == Role::Master {
-        files.check_no_newer_log(&operator)?;
-    }
-    if permit.exists() {
-        std::fs::remove_file(&permit).with_context(|| format!("remove {}", permit.display()))?;
-    }
-    let is_notified = env::var_os(NOTIFY_SOCKET).is_some();
-    state.write(&state.render(&operator, &role, group.as_deref(), is_notified))?;
+    check_start(&operator, &files, &settled.role, &permit)?;
+    let file = identity.record(&state.file(), settled.replaces)?;
+    state.write(&settings(&state, &operator, &dir, &settled))?;
     log.flush();
     // The server would rewrite the file as world-readable, and it may contain passwords.
     umask(umask(Mode::empty()) | Mode::RWXO);
     preserver::spawn(&dir, lock, data_lock)?;
-    execute(&program, &state.file())
+    execute(&program, &file)
+}
+
+fn warn_of_settings(state: &State, operator: &Operator, dir: &Path) {
+    if state.drops_tls_port(operator) {
+        let file = operator.file.display();
+        tracing::warn!("the server last ran with TLS, and starts without: {file} has no tls-port");
+    }
+    if state.is_appending(operator) {
+        crate::default_user::warn_if_restricted(operator, dir);
+    }
+}
+
+/// Returns the text of the `redis.conf` for this start.
+fn settings(state: &State, operator: &Operator, dir: &Path, settled: &Settlement) -> String {
+    let is_notified = env::var_os(NOTIFY_SOCKET).is_some();
+    let mut text = state.render(
+        operator,
+        &settled.role,
+        settled.group.as_deref(),
+        is_notified,
+    );
+    if let Some(binding) = &settled.binding {
+        text += &binding_lines(binding, operator, dir, &state.login(operator).password);
+    }
+    text
+}
+
+/// Runs the checks that depend on the role, and uses up the permit to start empty.
+fn check_start(
+    operator: &Operator,
+    files: &DataFiles,
+    role: &Role,
+    permit: &Path,
+) -> anyhow::Result<()> {
+    operator.check_copy(role)?;
+    if *role == Role::Master {
+        files.check_no_newer_log(operator)?;
+    }
+    if permit.exists() {
+        std::fs::remove_file(permit).with_context(|| format!("remove {}", permit.display()))?;
+    }
+    Ok(())
 }
 
 /// Replaces this process with the server, which must not inherit the secrets of the start.

@@ -11,6 +11,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use codis_core::identity::{Binding, NO_PASSWORD};
 use codis_core::lex::{quote, split_text};
 use codis_runtime::config::read_text;
 use codis_runtime::peer::Login;
@@ -172,7 +173,7 @@ impl State {
         }
         let last = self.last_values(kept.names);
         let last = last.and_then(<[String]>::first).map(String::as_str);
-        last.filter(|value| !value.is_empty())
+        last.filter(|value| !value.is_empty() && *value != NO_PASSWORD)
             .or(kept.default)
             .map(str::to_owned)
     }
@@ -187,6 +188,11 @@ impl State {
             user: user.unwrap_or_default().to_owned(),
             password: password.or_else(own).unwrap_or_default(),
         }
+    }
+
+    /// Returns the group that the server was bound to in its last run.
+    pub(crate) fn binding(&self) -> Option<Binding> {
+        Binding::parse(self.last_values(&["masteruser", "primaryuser"])?.first()?)
     }
 
     /// Returns true if the server had a TLS port in its last run, and the operator's file has none.

@@ -6,6 +6,7 @@
 mod findings;
 mod force;
 mod groups;
+mod identities;
 mod monitors;
 mod moves;
 mod operator;

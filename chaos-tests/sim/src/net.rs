@@ -84,6 +84,8 @@ pub struct Conn {
     pub client: Host,
     /// The host that it connects to.
     pub server: Host,
+    /// The host whose address the client has dialled.
+    pub dialled: Host,
     /// The client's link that it belongs to.
     pub link: LinkId,
     /// Its channel within that link.

@@ -364,6 +364,11 @@ impl Plan {
         self.profile.parts() == Parts::InSync
     }
 
+    /// Whether servers have ids, and other servers inherit the addresses of dead ones.
+    pub fn reuses_addresses(&self) -> bool {
+        self.profile == Profile::Addresses
+    }
+
     /// Whether applications share keys, and use queues, scripts, scans, pub/sub and caches.
     pub const fn has_apps(&self) -> bool {
         matches!(self.profile, Profile::Apps | Profile::Confirmed)

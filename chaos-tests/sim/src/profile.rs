@@ -103,6 +103,8 @@ pub enum Profile {
     Unkind,
     /// The same, together with faults of any kind.
     Slow,
+    /// Like `Sync`, and a server of another group answers at the address of each dead one.
+    Addresses,
 }
 
 impl Profile {
@@ -189,7 +191,7 @@ impl Profile {
             Self::Promote => weights::PROMOTE,
             Self::Late => weights::LATE,
             Self::Migrate | Self::Whole => weights::MIGRATE,
-            Self::Pairs | Self::Sync | Self::Slow => weights::PAIRS,
+            Self::Pairs | Self::Sync | Self::Slow | Self::Addresses => weights::PAIRS,
             Self::Fence => weights::FENCE,
             Self::Behind | Self::Members => weights::BEHIND,
             Self::Power | Self::Outage => weights::POWER,
@@ -278,6 +280,7 @@ impl Parts {
                 Profile::Confirmed,
                 Profile::Unkind,
                 Profile::Slow,
+                Profile::Addresses,
             ],
         }
     }

@@ -141,11 +141,21 @@ pub enum Sabotage {
     UnconfirmedReads,
     /// It does not note that a write has followed a read.
     NeverOvertaken,
+    /// Sentinels see the expected id in every INFO.
+    SentinelsSkipIds,
+    /// Proxies check no ids.
+    ProxiesSkipIds,
+    /// Dashboards check no ids.
+    BoardsSkipIds,
+    /// Replicas log in anywhere.
+    Unbound,
+    /// A server finds its group by its address.
+    StartsByAddress,
 }
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 28] = [
+    pub const FIXES: [(&str, Self); 33] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("sweep-proof", Self::UnprovenSweep),
@@ -174,6 +184,11 @@ impl Sabotage {
         ("read-lease", Self::UnleasedReads),
         ("read-ack", Self::UnconfirmedReads),
         ("read-order", Self::NeverOvertaken),
+        ("sentinel-ids", Self::SentinelsSkipIds),
+        ("proxy-ids", Self::ProxiesSkipIds),
+        ("dashboard-ids", Self::BoardsSkipIds),
+        ("group-user", Self::Unbound),
+        ("start-ids", Self::StartsByAddress),
     ];
 
     /// The name of the safeguard that it switches off, if the command line has one.

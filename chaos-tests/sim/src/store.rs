@@ -28,6 +28,7 @@ enum Key {
     Actions,
     Pins,
     Arrivals,
+    Identities,
     Fence,
 }
 
@@ -247,6 +248,7 @@ impl Store {
             | Key::Fence
             | Key::Pins
             | Key::Arrivals
+            | Key::Identities
             | Key::Actions => section == Section::Ha,
         };
         let found = self.records.iter().filter(|(key, _)| wanted(key));
@@ -267,6 +269,7 @@ impl Store {
             Change::PutFence(_) => Key::Fence,
             Change::PutPins(_) => Key::Pins,
             Change::PutArrivals(_) => Key::Arrivals,
+            Change::PutIdentities(_) => Key::Identities,
             Change::DeleteGroup(id) => {
                 self.records.remove(&Key::Group(*id));
                 return;
@@ -298,6 +301,7 @@ pub fn take(records: &mut Records, change: Change) {
         Change::PutMaintenance(record) => records.maintenance = record,
         Change::PutFence(fence) => records.fence = fence,
         Change::PutPins(pins) => records.pins = pins,
+        Change::PutIdentities(all) => records.identities = all,
         Change::PutArrivals(arrivals) => records.arrivals = arrivals,
         Change::DeleteGroup(_)
         | Change::DeleteProxy(_)

@@ -162,6 +162,7 @@ fn one(cluster: &Cluster, change: &Change) -> Changed {
             told("ha slot-action".to_owned(), 0, before, shown(actions))
         }
         Change::PutPins(pins) => replaced("ha group-pins", cluster.pins(), pins),
+        Change::PutIdentities(all) => replaced("ha identities", cluster.identities(), all),
         Change::PutArrivals(arrivals) => replaced("ha arrivals", cluster.arrivals(), arrivals),
         Change::HoldDatabases(held) => replaced("databases held", &Vec::<u16>::new(), held),
         Change::HoldAll(held) => replaced("slots held", &cluster.is_all_held(), held),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::findings::is_tls_failure;
+use codis_core::identity::{Binding, INFO_FIELD, ServerId, Shown};
 use codis_core::model::Group;
 use codis_runtime::peer::{self, Error, Fields, Login, Peer, master_of};
 use codis_topom::admission::{Finding, Keys, Probe, judge_info, kind, total_keys};
@@ -11,6 +12,7 @@ use tokio::net::TcpStream;
 
 use crate::context::Context;
 use crate::failure::Failure;
+use crate::identities;
 use crate::pollers::Followed;
 
 /// How long a new server may take to answer.
@@ -18,24 +20,38 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// How long the store may take to tell of other products.
 const PRODUCTS_MAX: Duration = Duration::from_secs(2);
 
-/// Asks a server that is to join `group` what it is.
+/// Asks a server that is to join `group` what it is, and for its id.
 ///
 /// # Errors
 /// It does not answer, in its own words or those of the network.
-pub async fn probe(context: &Context, group: u32, addr: &str) -> Result<Probe, Failure> {
+pub async fn probe(
+    context: &Context,
+    group: u32,
+    addr: &str,
+) -> Result<(Probe, Option<ServerId>), Failure> {
     let asked = tokio::time::timeout(ANSWER_MAX, ask(context, addr));
     let asked = asked
         .await
         .unwrap_or_else(|_| Err(Failure::new(format!("{addr}: no answer in time"))))?;
-    let mut findings = Vec::new();
+    let (mut findings, mut id) = (Vec::new(), None);
     match asked {
         Asked::Wrong(finding) => findings.push(finding),
-        Asked::Server { mut info, keys } => {
+        Asked::Server {
+            mut info,
+            keys,
+            binding,
+        } => {
             name_master(context, &mut info).await;
             let cluster = context.state.cluster();
             let same = info
                 .get("run_id")
                 .and_then(|run_id| context.polls.server_of(run_id));
+            id = info.get(INFO_FIELD).and_then(|it| Shown::of_path(it).id);
+            let same = id.and_then(|id| cluster.server_with(id).cloned()).or(same);
+            let foreign = binding.filter(|it| it.product != context.settings.product_name);
+            findings.extend(
+                foreign.map(|Binding { product, group, .. }| Finding::Bound { product, group }),
+            );
             let same = same.filter(|known| known != addr).and_then(|known| {
                 let group = cluster.find_server(&known)?.0.id;
                 Some(Finding::SameServer { addr: known, group })
@@ -45,7 +61,7 @@ pub async fn probe(context: &Context, group: u32, addr: &str) -> Result<Probe, F
             findings.extend(other_product(context, addr).await);
         }
     }
-    Ok(Probe { findings })
+    Ok((Probe { findings }, id))
 }
 
 /// Writes the address of its master as the records do, if it is one of them.
@@ -63,7 +79,11 @@ async fn name_master(context: &Context, info: &mut Fields) {
 
 enum Asked {
     Wrong(Finding),
-    Server { info: Fields, keys: Keys },
+    Server {
+        info: Fields,
+        keys: Keys,
+        binding: Option<Binding>,
+    },
 }
 
 async fn ask(context: &Context, addr: &str) -> Result<Asked, Failure> {
@@ -99,7 +119,16 @@ async fn ask(context: &Context, addr: &str) -> Result<Asked, Failure> {
         Ok(counted) => Keys::BySlot(counted.into_iter().collect()),
         Err(_) => Keys::Total(total_keys(&info)),
     };
-    Ok(Asked::Server { info, keys })
+    let user = match info.get(INFO_FIELD).and_then(|it| Shown::of_path(it).id) {
+        Some(_) => identities::setting(&mut peer, "masteruser").await?,
+        None => None,
+    };
+    let binding = user.as_deref().and_then(Binding::parse);
+    Ok(Asked::Server {
+        info,
+        keys,
+        binding,
+    })
 }
 
 async fn greet(addr: &str, login: &Login) -> Result<(Peer, Fields), Error> {

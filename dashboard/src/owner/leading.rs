@@ -124,6 +124,7 @@ impl Owner {
         else {
             return;
         };
+        crate::identities::expect(&view.cluster);
         let (publisher, views) = watch::channel(view.clone());
         self.view = Some(publisher);
         self.shown.send_replace(Arc::default());
@@ -305,6 +306,8 @@ pub(super) async fn next_lock_poll(lock: Option<&Lock>) {
 fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(health::watch(context.clone()));
+    tasks.spawn(crate::identities::manage(context.clone()));
+    tasks.spawn(crate::replaced::remove_proxies(context.clone()));
     tasks.spawn(names::resolve_all(context.clone()));
     tasks.spawn(pollers::watch(context.clone()));
     tasks.spawn(sentinels::listen_all(context.clone()));

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::{ANSWER_MAX, Followed, causes, commands};
 use crate::context::Context;
 use crate::polls::aged::Failure;
+use codis_runtime::identity;
 use codis_runtime::peer::{Connection, Error, Info, diagnose};
 
 /// How often a group is asked that has a new master.
@@ -108,6 +109,13 @@ async fn ask(
     }
     let mut open = Connection::open_as(addr, &context.settings.server_login()).await?;
     let info = open.full_info().await?;
+    if let Some(peer) = open
+        .peer_addr()
+        .filter(|_| identity::expected(addr).is_some())
+    {
+        // Its replicas name it by this address.
+        context.polls.learn_verified(&peer.to_string(), addr);
+    }
     *connection = Some(open);
     Ok(info)
 }

@@ -102,6 +102,13 @@ impl Polls {
         }
     }
 
+    /// Learns that a server has shown its id at `addr`, which another one may have had before.
+    pub fn learn_verified(&self, addr: &str, server: &str) {
+        if addr != server {
+            held(&self.names.aliases).insert(addr, server);
+        }
+    }
+
     /// Learns that the process with this run id is at `addr`.
     pub fn learn_one(&self, addr: &str, info: &Fields) {
         let run_id = info.get("run_id").cloned().unwrap_or_default();

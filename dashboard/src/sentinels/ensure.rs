@@ -1,10 +1,8 @@
 //! Syncs one sentinel with the records: reads its monitors, compares them by
 //! [`codis_topom::watchlist`], and sends the commands that correct them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use codis_core::addr::Addr;
-use codis_core::paths;
 use codis_core::time::Time;
 use codis_topom::dashboard::{Input, Task};
 use codis_topom::watchlist::{self, Leasing, Options, Order, Plan, Wanted, Watchlist};
@@ -12,7 +10,8 @@ use codis_topom::{Cluster, write_ack};
 use redis::Value;
 
 use super::command::command;
-use super::{address_for, epoch};
+use super::epoch;
+use super::wanted::{by_other_names, wanted};
 use crate::config::Settings;
 use crate::context::Context;
 use crate::failure::Failure;
@@ -146,63 +145,6 @@ pub async fn forget(context: &Context, audit: &Audit, addr: &str) -> Result<(), 
         give(context, audit, &mut peer, &Order::Remove { name }).await?;
     }
     Ok(())
-}
-
-/// The groups as each sentinel should watch them.
-pub async fn wanted(context: &Context, cluster: &Cluster) -> Result<Vec<Wanted>, Error> {
-    let (settings, table) = (&context.settings, context.state.view().layout.revision);
-    let refused = |error: &dyn std::fmt::Display| Error::Refused(error.to_string());
-    let mut wanted = Vec::new();
-    for group in cluster.groups().filter(|group| !group.servers.is_empty()) {
-        let master: Addr = cluster
-            .master(group.id)
-            .parse()
-            .map_err(|error| refused(&error))?;
-        let mut replicas = BTreeSet::new();
-        let others = group.servers.iter().map(|server| &server.addr);
-        let others = others.filter(|addr| *addr != cluster.master(group.id));
-        for addr in others.filter_map(|addr| addr.parse::<Addr>().ok()) {
-            // A replica whose name does not resolve must not keep its master unmonitored. It is
-            // listed by name, because it may have the last copy.
-            let ip = address_for(&addr, &cluster.sentinel().servers).await;
-            let host = ip.as_deref().unwrap_or(addr.host());
-            replicas.insert(Addr::new(host, addr.port()).to_string());
-        }
-        let pause = cluster.maintenance().paused.get(&group.id);
-        wanted.push(Wanted {
-            replicas,
-            name: paths::monitor_name(&settings.product_name, group.id),
-            ip: address_for(&master, &cluster.sentinel().servers)
-                .await
-                .map_err(|error| refused(&error))?,
-            port: master.port(),
-            also: BTreeSet::new(),
-            epoch: cluster.epoch(group.id),
-            table,
-            paused_until: pause.map_or(0, |pause| pause.until),
-        });
-    }
-    Ok(wanted)
-}
-
-/// Puts in by which other addresses the sentinels may know the masters.
-pub fn by_other_names(context: &Context, cluster: &Cluster, wanted: &mut [Wanted]) {
-    let product = &context.settings.product_name;
-    let masters = cluster.groups().filter(|group| !group.servers.is_empty());
-    let sentinels = &cluster.sentinel().servers;
-    for (one, group) in wanted.iter_mut().zip(masters) {
-        let own = Addr::new(one.ip.as_str(), one.port).to_string();
-        context.polls.learn_resolved(&own, cluster.master(group.id));
-        let also = context.polls.other_addrs(cluster.master(group.id));
-        if also.is_empty() {
-            continue;
-        }
-        let name = paths::monitor_name(product, group.id);
-        let shown = sentinels
-            .iter()
-            .filter_map(|sentinel| context.polls.watched(sentinel, &name));
-        one.choose(also, shown, sentinels.len());
-    }
 }
 
 fn options(settings: &Settings, cluster: &Cluster) -> Options {

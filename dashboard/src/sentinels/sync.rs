@@ -14,7 +14,8 @@ use codis_topom::dashboard::{Input, Reading, SyncStatus};
 use codis_topom::watchlist::Wanted;
 use tokio::time::Instant;
 
-use super::ensure::{self, SentinelSync};
+use super::ensure::SentinelSync;
+use super::wanted;
 use crate::context::Context;
 use crate::orders::may_order;
 use crate::state::{Audit, View};
@@ -86,6 +87,7 @@ struct Known {
 #[derive(Debug)]
 struct Resolved {
     revision: u64,
+    has_names: bool,
     until: Instant,
     wanted: Vec<Wanted>,
 }
@@ -104,7 +106,7 @@ impl Known {
         if let Some(stats) = polled.filter(same) {
             let now = self.now();
             let mut wanted = self.resolve(context, view).await?;
-            ensure::by_other_names(context, &view.cluster, &mut wanted);
+            wanted::by_other_names(context, &view.cluster, &mut wanted);
             let seen = stats
                 .sentinel
                 .into_iter()
@@ -133,16 +135,19 @@ impl Known {
 
     /// Returns the wanted monitors, cached until the records change or the names expire.
     async fn resolve(&mut self, context: &Context, view: &View) -> Result<Vec<Wanted>, Error> {
-        let now = Instant::now();
+        let (now, has_names) = (Instant::now(), wanted::accept_names(context));
         if let Some(held) = &self.wanted
             && held.revision == view.revision
+            && held.has_names == has_names
+            && held.wanted.iter().all(|it| !it.ip.is_empty())
             && now < held.until
         {
             return Ok(held.wanted.clone());
         }
-        let wanted = ensure::wanted(context, &view.cluster).await?;
+        let wanted = wanted::wanted(context, &view.cluster).await?;
         self.wanted = Some(Resolved {
             revision: view.revision,
+            has_names,
             until: now + RESOLVE_EVERY,
             wanted: wanted.clone(),
         });

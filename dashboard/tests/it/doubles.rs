@@ -175,6 +175,8 @@ impl SentinelDouble {
         let record = Topology {
             in_sync: None,
             member_has_acks: false,
+            roster: Default::default(),
+            master_ip: None,
             name: format!("{PRODUCT}-{group}"),
             epoch: Epoch(epoch),
             master: master.parse().unwrap(),

@@ -45,6 +45,13 @@ pub enum Finding {
         /// The group there.
         group: u32,
     },
+    /// It is bound to a group of another product.
+    Bound {
+        /// The product.
+        product: String,
+        /// The group there.
+        group: u32,
+    },
     /// It could not be found out whether another product has it.
     ProductsUnknown {
         /// Why.
@@ -90,6 +97,7 @@ impl Finding {
             | Self::WrongPassword { .. } => Weight::Refuse,
             Self::SameServer { .. }
             | Self::OtherProduct { .. }
+            | Self::Bound { .. }
             | Self::ProductsUnknown { .. }
             | Self::ReplicaOf { .. }
             | Self::Loading => Weight::Force,
@@ -124,6 +132,9 @@ impl Finding {
             Self::OtherProduct { product, group } => format!(
                 "it belongs to group-[{group}] of product [{product}] in the same store: remove \
                  it there first"
+            ),
+            Self::Bound { product, group } => format!(
+                "its disk belongs to group-[{group}] of product [{product}]: remove it there first"
             ),
             Self::ProductsUnknown { why } => {
                 format!("cannot check whether another product has it ({why}): try again")

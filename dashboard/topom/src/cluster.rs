@@ -6,7 +6,8 @@ use codis_core::epoch::Epoch;
 use codis_core::model::{ActionState, Group, Proxy, Sentinel, SlotMapping};
 use codis_core::pins::Pins;
 use codis_core::records::{
-    Arrivals, Fence, GroupTopology, LeavingProxies, LeavingSentinels, Maintenance, SlotActions,
+    Arrivals, Fence, GroupTopology, Identities, LeavingProxies, LeavingSentinels, Maintenance,
+    SlotActions,
 };
 use codis_core::slot::{SLOTS, SlotId};
 
@@ -35,6 +36,7 @@ pub struct Records {
     pub pins: Pins,
     /// When slots reached their owners.
     pub arrivals: Arrivals,
+    pub identities: Identities,
 }
 
 /// All records of a product, and the locks of the promotions and migrations in progress.
@@ -52,6 +54,7 @@ pub struct Cluster {
     slot_actions: SlotActions,
     pins: Pins,
     arrivals: Arrivals,
+    identities: Identities,
     locked: BTreeSet<u32>,
     held: BTreeSet<u16>,
     is_all_held: bool,
@@ -105,6 +108,7 @@ impl Cluster {
             held: BTreeSet::new(),
             pins: records.pins,
             arrivals,
+            identities: records.identities,
             is_all_held: false,
             held_databases: Vec::new(),
         }
@@ -125,6 +129,7 @@ impl Cluster {
             Change::PutSlotActions(actions) => self.slot_actions = actions.clone(),
             Change::PutPins(pins) => self.pins = pins.clone(),
             Change::PutArrivals(arrivals) => self.arrivals = arrivals.clone(),
+            Change::PutIdentities(all) => self.identities = all.clone(),
             Change::HoldAll(held) => (self.is_all_held, self.held_databases) = (*held, Vec::new()),
             Change::HoldDatabases(all) => {
                 (self.is_all_held, self.held_databases) = (true, all.clone())
@@ -258,6 +263,11 @@ impl Cluster {
     /// Returns when slots reached their owners.
     pub const fn arrivals(&self) -> &Arrivals {
         &self.arrivals
+    }
+
+    /// Returns the ids of the servers.
+    pub const fn identities(&self) -> &Identities {
+        &self.identities
     }
 
     /// Returns the index of a group in the cursor of SCAN; 0 for no group.

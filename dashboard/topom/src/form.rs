@@ -104,6 +104,10 @@ pub fn one(cluster: &Cluster, slot: &SlotMapping, method: u8, viewer: Option<&Vi
     form.pinned = cluster.pinned(slot.id).collect();
     form.arrival = cluster.arrivals().of(slot.id).max(u32::from(group != 0));
     form.group_index = cluster.group_index(group);
+    let ids = cluster
+        .ids_of(group)
+        .chain(cluster.ids_of(form.migrate_from_group_id));
+    form.server_ids = ids.map(|(addr, id)| (addr.clone(), id)).collect();
     form
 }
 

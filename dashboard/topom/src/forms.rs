@@ -140,6 +140,7 @@ fn changed_groups(old: &Cluster, new: &Cluster) -> BTreeSet<u32> {
         old.group(*id).ok() != new.group(*id).ok()
             || old.topology(*id) != new.topology(*id)
             || old.is_locked(*id) != new.is_locked(*id)
+            || old.identity(*id) != new.identity(*id)
             || old.group_index(*id) != new.group_index(*id)
     };
     all.into_iter().filter(differs).collect()

@@ -23,6 +23,7 @@ pub mod form;
 pub mod forms;
 pub mod goal;
 pub mod handover;
+pub mod identities;
 pub mod inquiry;
 pub mod leader;
 pub mod mover;

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_core::identity::Roster;
 use codis_core::paths;
 use codis_core::table::Revision;
 use codis_core::time::Time;
@@ -47,6 +48,8 @@ pub(crate) const WRITE_ACK_SYNC: &str = "write-ack-sync";
 pub const PAUSED_UNTIL: &str = "failover-paused-until";
 /// Its option for the servers on record.
 const SERVERS: &str = "product-servers";
+/// Its option for their ids and names.
+pub const ROSTER: &str = "product-ids";
 
 /// The fields of a monitored master, as the sentinel shows them.
 pub type Fields = BTreeMap<String, String>;
@@ -56,7 +59,7 @@ pub type Fields = BTreeMap<String, String>;
 pub struct Wanted {
     /// The name of the monitor.
     pub name: String,
-    /// The master's address, in numbers.
+    /// The master's address, in numbers; empty while its name does not resolve.
     pub ip: String,
     /// The master's port.
     pub port: u16,
@@ -64,6 +67,8 @@ pub struct Wanted {
     pub also: BTreeSet<String>,
     /// The other servers on record, in numbers.
     pub replicas: BTreeSet<String>,
+    /// The ids of the servers.
+    pub roster: Roster,
     /// The stored epoch of the group.
     pub epoch: Epoch,
     /// The revision of the slot table: the floor for a monitor that has none.
@@ -364,6 +369,9 @@ impl Watchlist {
 
     /// A monitor that is not there, or that `first` takes away.
     fn renew(&self, plan: &mut Plan, wanted: &Wanted, options: &Options, first: Option<Order>) {
+        if wanted.ip.is_empty() {
+            return;
+        }
         plan.orders.extend(first);
         plan.orders.push(Order::Monitor {
             name: wanted.name.clone(),
@@ -401,6 +409,11 @@ impl Watchlist {
         let differs: Vec<_> = floor
             .into_iter()
             .chain(can_pause.then(|| (PAUSED_UNTIL, wanted.paused_until.to_string())))
+            .chain(
+                fields
+                    .get(ROSTER)
+                    .map(|_| (ROSTER, wanted.roster.to_string())),
+            )
             .chain(options.settings(fields))
             .chain(wanted.servers(fields).map(|servers| (SERVERS, servers)))
             .filter(|(option, value)| field(option) != value)

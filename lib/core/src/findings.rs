@@ -5,13 +5,14 @@
 //! suppresses the symptoms that an outdated poll may explain, and `causes` merges the rest into one
 //! finding per cause.
 //!
-//! `fe/ui/zh.js` translates the sentences by their format strings, so these use named arguments.
+//! `fe/ui/zh-findings.js` translates them by their format strings, so these use named arguments.
 
 mod causes;
 mod certificates;
 mod code;
 mod copies;
 mod groups;
+mod identities;
 mod masters;
 mod observed;
 mod proxies;
@@ -28,6 +29,7 @@ use std::time::Duration;
 
 pub use certificates::CheckedCertificate;
 pub use code::Code;
+pub use identities::Unbound;
 pub(crate) use observed::{Info, Poll};
 pub use replicas::{SKIPPED_COMMANDS, SLOW_COMMAND};
 pub use sentinels::votes_needed;
@@ -79,6 +81,8 @@ pub struct Facts<'a> {
     pub doubted_slots: usize,
     /// Recent losses.
     pub losses: &'a [LostWrites],
+    /// The groups that cannot be bound.
+    pub unbound: &'a [Unbound],
     /// The TLS certificates of the product.
     pub certificates: &'a [CheckedCertificate],
     /// Acknowledgements by finding id.

@@ -19,6 +19,7 @@ pub mod fuzzing;
 pub mod glob;
 pub mod guard;
 pub mod history;
+pub mod identity;
 pub mod in_sync;
 pub mod json;
 pub mod lease;

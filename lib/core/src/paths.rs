@@ -122,6 +122,11 @@ pub fn ha_arrivals(product: &str) -> String {
     format!("{ROOT}/{product}/ha/arrivals")
 }
 
+/// The ids of the servers.
+pub fn ha_identities(product: &str) -> String {
+    format!("{ROOT}/{product}/ha/identities")
+}
+
 /// The current leader and its term.
 pub fn ha_leader(product: &str) -> String {
     format!("{ROOT}/{product}/ha/leader")

@@ -9,6 +9,7 @@
 //! - `maintenance`: pauses and acknowledged findings
 //! - `group-pins`: the pinned databases
 //! - `arrivals`: the order of slots for SCAN
+//! - `identities`: the ids of the servers
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::Severity;
 use crate::copy::Mark;
 use crate::epoch::Epoch;
+use crate::identity::ServerId;
 use crate::pins::Pins;
 use crate::write_ack::WriteAck;
 
@@ -245,6 +247,28 @@ pub struct Pause {
     pub until: i64,
     /// The operator's reason.
     pub note: String,
+}
+
+/// The ids of the servers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Identities {
+    /// The groups in which a server has an id.
+    pub groups: BTreeMap<u32, GroupIdentity>,
+}
+
+/// The ids of one group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GroupIdentity {
+    /// The servers that have an id, by address.
+    pub servers: BTreeMap<String, ServerId>,
+    /// The name of the group's user; empty until it is chosen.
+    pub user: String,
+    /// All servers have had that user, so replicas log in with it.
+    pub is_bound: bool,
+    /// The `masteruser` that it has replaced.
+    pub previous_user: String,
 }
 
 /// An operator has seen a finding.

@@ -4,11 +4,14 @@
 //! that could replace the master. A record with a lower epoch than the one held is never applied;
 //! one with an equal epoch refreshes flags and replicas but cannot move the master.
 
+use std::net::IpAddr;
+
 use serde::{Deserialize, Serialize};
 
 use crate::addr::Addr;
 use crate::api::Blocked;
 use crate::epoch::Epoch;
+use crate::identity::Roster;
 
 /// The channel that carries records on every change.
 pub const CHANNEL: &str = "+topology";
@@ -61,6 +64,12 @@ pub struct Topology {
     /// A member may have acknowledged writes in memory, so a restarted master must not open.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub member_has_acks: bool,
+    /// The ids of the group's servers.
+    #[serde(default, skip_serializing_if = "Roster::is_empty")]
+    pub roster: Roster,
+    /// The last address of `master`, if that is a name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub master_ip: Option<IpAddr>,
 }
 
 /// A replica as one sentinel knows it.

@@ -3,6 +3,7 @@
 mod connection;
 mod diagnose;
 mod first_login;
+mod follow;
 mod history;
 mod info;
 mod lease;
@@ -13,7 +14,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_core::addr::Addr;
 use codis_core::history::Record;
 use codis_core::topology::Topology;
 use redis::aio::MultiplexedConnection;
@@ -22,7 +22,7 @@ use redis::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::tls;
+use crate::{identity, tls};
 
 pub use connection::{Connection, ConnectionOptions};
 pub use diagnose::diagnose;
@@ -232,11 +232,28 @@ impl Peer {
         Self::connect_as(addr, &Login::with_password(auth), limit).await
     }
 
-    /// Like [`Self::connect`], with a user.
+    /// Like [`Self::connect`], with a user. A server must show its [expected id](crate::identity).
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn connect_as(addr: &str, login: &Login, limit: Duration) -> Result<Self, Error> {
+        let mut peer = Self::connect_unchecked(addr, login, limit).await?;
+        if identity::expected(addr).is_some() {
+            let info: String = peer.call(Cmd::new().arg(&identity::COMMAND)).await?;
+            identity::check_peer(addr, &info)?;
+        }
+        Ok(peer)
+    }
+
+    /// Connects to whatever process is at `addr`, to find out which one that is.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn connect_unchecked(
+        addr: &str,
+        login: &Login,
+        limit: Duration,
+    ) -> Result<Self, Error> {
         let config = AsyncConnectionConfig::new().set_response_timeout(Some(limit));
         let settings = settings(login);
         let setup = |stream| MultiplexedConnection::new_with_config(&settings, stream, config);
@@ -314,55 +331,6 @@ impl Peer {
         Ok(info.with_maxmemory(self.maxmemory().await?))
     }
 
-    /// Makes the server a replica of `master`, or a master for `None`, and rewrites its config
-    /// file.
-    ///
-    /// The commands run as one transaction. Each reply is checked, because a Redis transaction
-    /// continues after a failed command.
-    ///
-    /// # Errors
-    /// The server rejected one of the commands. Running without a config file is not an error: the
-    /// change applies, but is not persisted.
-    pub async fn follow(&mut self, master: Option<&str>, masterauth: &str) -> Result<(), Error> {
-        self.follow_as(master, &Login::with_password(masterauth))
-            .await
-    }
-
-    /// Like [`Self::follow`], for a caller with this login; see [`Login::masterauth`].
-    ///
-    /// # Errors
-    /// See [`Self::follow`].
-    pub async fn follow_as(&mut self, master: Option<&str>, login: &Login) -> Result<(), Error> {
-        let (host, port) = match master.map(str::parse::<Addr>) {
-            None => ("NO".to_owned(), "ONE".to_owned()),
-            Some(Ok(addr)) => (addr.host().to_owned(), addr.port().to_string()),
-            Some(Err(error)) => return Err(Error::Refused(error.to_string())),
-        };
-        let mut pipe = redis::pipe();
-        pipe.atomic().ignore_errors();
-        if let Some(password) = login.masterauth() {
-            let command = pipe.cmd("CONFIG").arg("SET");
-            command.arg("masterauth").arg(password);
-        }
-        let skipped = usize::from(login.masterauth().is_none());
-        pipe.cmd("SLAVEOF").arg(host).arg(port);
-        pipe.cmd("CONFIG").arg("REWRITE");
-        pipe.cmd("CLIENT").arg("KILL").arg("TYPE").arg("normal");
-        let replies: Result<Vec<Result<redis::Value, RedisError>>, _> =
-            pipe.query_async(&mut self.connection).await;
-        let replies = replies.map_err(|it| self.explain_abort(&FOLLOW_PARTS[skipped..], it))?;
-        let mut refused = vec![None; skipped];
-        refused.extend(replies.iter().map(|it| it.as_ref().err().map(refusal_text)));
-        match judge_follow(&self.addr, &refused)? {
-            Kept::InFile => {}
-            Kept::InMemory => tracing::warn!(
-                server = self.addr,
-                "change applied, but not saved: the server has no config file"
-            ),
-        }
-        Ok(())
-    }
-
     /// `SENTINEL TOPOLOGY`; records that do not parse are left out.
     ///
     /// # Errors
@@ -410,84 +378,4 @@ pub fn parse_topology(record: &str) -> Option<Topology> {
     parsed
         .inspect_err(|error| tracing::warn!(%error, "malformed topology record dropped"))
         .ok()
-}
-
-/// The commands of [`Peer::follow`], in the order in which they are sent.
-const FOLLOW_PARTS: [&str; 4] = [
-    "CONFIG SET masterauth",
-    "SLAVEOF",
-    "CONFIG REWRITE",
-    "CLIENT KILL TYPE normal",
-];
-/// Part of the error that `CONFIG REWRITE` returns on a server without a config file.
-const WITHOUT_FILE: &str = "running without a config file";
-
-/// Where a server has stored its new role.
-#[derive(Debug, PartialEq, Eq)]
-enum Kept {
-    InFile,
-    InMemory,
-}
-
-/// Returns the server's error reply to one command.
-fn refusal_text(error: &RedisError) -> String {
-    match (error.code(), error.detail()) {
-        (Some(code), Some(detail)) => format!("{code} {detail}"),
-        (Some(code), None) => code.to_owned(),
-        (None, _) => error.to_string(),
-    }
-}
-
-/// Checks the replies to [`FOLLOW_PARTS`]. `refused` has the error of each failed command.
-fn judge_follow(addr: &str, refused: &[Option<String>]) -> Result<Kept, Error> {
-    if refused.len() != FOLLOW_PARTS.len() {
-        return Err(Error::Broken {
-            addr: addr.to_owned(),
-            reason: format!(
-                "{} replies to {} commands",
-                refused.len(),
-                FOLLOW_PARTS.len()
-            ),
-        });
-    }
-    let mut kept = Kept::InFile;
-    let mut failed = Vec::new();
-    for (part, text) in FOLLOW_PARTS.iter().zip(refused) {
-        match text {
-            None => {}
-            Some(text) if *part == "CONFIG REWRITE" && text.contains(WITHOUT_FILE) => {
-                kept = Kept::InMemory;
-            }
-            Some(text) => failed.push(format!("{part}: {text}")),
-        }
-    }
-    if failed.is_empty() {
-        Ok(kept)
-    } else {
-        Err(Error::Refused(format!("{addr}: {}", failed.join("; "))))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_part_of_an_order_is_judged() {
-        let text = |text: &str| Some(text.to_owned());
-        let no_file = "ERR The server is running without a config file";
-        assert_eq!(
-            judge_follow("s", &[None, None, None, None]).unwrap(),
-            Kept::InFile
-        );
-        assert_eq!(
-            judge_follow("s", &[None, None, text(no_file), None]).unwrap(),
-            Kept::InMemory
-        );
-        let both = judge_follow("s", &[None, text("ERR no"), text(no_file), None]);
-        assert_eq!(both.unwrap_err().to_string(), "s: SLAVEOF: ERR no");
-        let full = judge_follow("s", &[None, None, text("ERR Rewriting: No space"), None]);
-        assert!(full.unwrap_err().is_refusal());
-        assert!(judge_follow("s", &[None]).is_err());
-    }
 }

@@ -6,6 +6,7 @@
 //! does not depend on the timing of this module.
 
 mod renew;
+mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -42,6 +43,7 @@ pub struct LeaseManager {
     holder: String,
     origin: Instant,
     state: Mutex<State>,
+    voters: voters::Voters,
     /// Counts changes of the claims.
     claimed: watch::Sender<u64>,
     /// Counts votes, new epochs and newly granted leases.
@@ -107,6 +109,7 @@ impl LeaseManager {
             ),
             origin,
             state: Mutex::default(),
+            voters: voters::Voters::default(),
             claimed: watch::Sender::default(),
             events: watch::Sender::default(),
         }

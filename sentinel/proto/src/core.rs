@@ -150,6 +150,12 @@ impl Core {
         self.link(id).is_some_and(Link::is_up)
     }
 
+    /// Returns true if the link is up, and its server has shown the expected id.
+    pub(crate) fn link_is_trusted(&self, id: LinkId) -> bool {
+        self.link(id)
+            .is_some_and(|it| it.is_up() && it.identity.is_trusted())
+    }
+
     /// Returns the link for a new instance. A sentinel's link is shared; a server gets a new one.
     pub(crate) fn join_link(
         &mut self,
@@ -179,8 +185,10 @@ impl Core {
                     pass: settings.auth_pass.clone(),
                 },
             };
-            self.links
-                .insert(id, Link::new(id, addr.clone(), auth, pace));
+            let mut link = Link::new(id, addr.clone(), auth, pace);
+            link.identity
+                .require(peer.is_none() && !settings.product_ids.is_empty());
+            self.links.insert(id, link);
             id
         });
         if let Some(peer) = peer {

@@ -220,6 +220,9 @@ impl Machine {
     fn connected(&mut self, id: LinkId, channel: Channel, local_ip: String) {
         if let Some(link) = self.core.links.get_mut(&id) {
             link.connected(self.core.now, channel, local_ip);
+            if channel == Channel::Command {
+                self.core.check_new_connection(id);
+            }
             self.core.touch(Key::Link(id));
             self.core.touch_users(id);
         }
@@ -249,7 +252,7 @@ impl Machine {
                 if let Some((user, info)) = self.server_behind(id).zip(info)
                     && let Some(master) = self.masters.get_mut(&user.0)
                 {
-                    master.handle_info(&mut self.core, &user.1, command, info);
+                    master.handle_checked_info(&mut self.core, &user.1, command, info);
                 }
             }
             Reply::Published(accepted) => {

@@ -65,6 +65,8 @@ pub(crate) struct Master {
     // Instances.
     /// The server that is currently the master: it changes at the promotion.
     pub(crate) server: Server,
+    /// The server that it replicates, by the address under which we know that one.
+    pub(crate) followed: Option<Addr>,
     pub(crate) replicas: Replicas,
     pub(crate) peers: Peers,
 
@@ -109,6 +111,7 @@ impl Master {
             settings,
             config: Config::default(),
             server: Server::new(node, Role::Master, core.now),
+            followed: None,
             replicas: Replicas::default(),
             peers: Peers::default(),
             o_down: ObjectiveDown::default(),

@@ -8,5 +8,6 @@ pub(crate) mod discovery;
 pub(crate) mod forget;
 pub mod hello;
 pub mod hosts;
+mod identity;
 pub mod recorded;
 pub(crate) mod resolve;

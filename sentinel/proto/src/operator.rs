@@ -71,6 +71,7 @@ impl Machine {
             self.core.removed.insert(name.to_owned(), pair);
             master.close(&mut self.core);
         }
+        self.pin_names();
         self.repace();
         self.core.disk.want();
         self.settle();
@@ -89,12 +90,17 @@ impl Machine {
     ) -> Result<(), OrderError> {
         self.enter(now);
         let id = *self.names.get(name).ok_or(OrderError::NoSuchMaster)?;
-        if let Some(master) = self.masters.get_mut(&id) {
-            let before = std::mem::replace(&mut master.settings, settings);
+        let master = self.masters.get_mut(&id);
+        let before = master.map(|it| std::mem::replace(&mut it.settings, settings));
+        self.pin_names();
+        if let Some((master, before)) = self.masters.get_mut(&id).zip(before) {
             master.quorum = quorum.max(1);
             let auth = |it: &MasterSettings| (it.auth_user.clone(), it.auth_pass.clone());
             if auth(&before) != auth(&master.settings) {
                 master.reconnect_servers(&mut self.core);
+            }
+            if before.product_ids != master.settings.product_ids {
+                master.apply_roster(&mut self.core);
             }
             if before.renamed_commands != master.settings.renamed_commands {
                 master.reprobe_orders(&mut self.core);

@@ -117,6 +117,8 @@ impl Machine {
         for (name, epoch) in &snapshot.epoch_floors {
             self.core.raise_floor(name, *epoch);
         }
+        let rosters = snapshot.masters.values().map(|it| &it.settings.product_ids);
+        self.core.hosts.pin(rosters.flat_map(|it| it.names()));
         for (name, stored) in snapshot.masters {
             let id = self.add_master(&name, stored.addr, stored.quorum, stored.settings);
             let epoch = stored.config_epoch;

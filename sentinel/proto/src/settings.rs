@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use codis_core::identity::Roster;
 use codis_core::table::Floor;
 
 use crate::ids::SentinelId;
@@ -64,6 +65,8 @@ pub struct MasterSettings {
     pub product_sentinels: u32,
     /// `product-servers`: the servers of the group that a dashboard has on record.
     pub product_servers: ServerList,
+    /// `product-ids`: their ids, and the names under which they are monitored.
+    pub product_ids: Roster,
     /// `master-lost-data-failover`: a master that restarted with less data than its replicas is
     /// failed over, and not only reported.
     pub lost_data_failover: bool,
@@ -163,6 +166,7 @@ impl Default for MasterSettings {
             paused_until: 0,
             product_sentinels: 0,
             product_servers: ServerList::default(),
+            product_ids: Roster::default(),
             lost_data_failover: true,
             write_check: WriteCheck::No,
         }

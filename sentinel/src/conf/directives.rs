@@ -116,7 +116,7 @@ fn monitor(config: &mut Config, args: &[&str]) -> Result<(), String> {
     };
     let quorum = table::count::<1>(quorum)?;
     let port = number(port, 0, u16::MAX)?;
-    let host = hosts::configured(host, &config.globals)?;
+    let host = hosts::configured(host, &for_servers(config))?;
     if config.masters.contains_key(*name) {
         return Err(format!("duplicate master name `{name}`"));
     }
@@ -143,7 +143,7 @@ fn apply_detail(config: &mut Config, keyword: &str, args: &[&str]) -> Result<(),
     if keyword == "epoch-floor" {
         return epoch_floor(config, name, args);
     }
-    let globals = config.globals.clone();
+    let globals = for_servers(config);
     let dir = config.server.dir.clone().unwrap_or_default();
     let Some(master) = config.masters.get_mut(*name) else {
         return Err(format!("no such master with the name `{name}`"));
@@ -251,6 +251,13 @@ pub fn lease(value: &str) -> Result<Duration, String> {
     let millis = number(value, 100, 5000);
     let millis = millis.map_err(|_| format!("`{value}`: must be 0 or an integer in 100..=5000"))?;
     Ok(Duration::from_millis(millis))
+}
+
+/// Returns the settings by which the addresses of a monitor are checked.
+fn for_servers(config: &Config) -> super::Globals {
+    let mut globals = config.globals.clone();
+    globals.resolve_hostnames |= config.has_roster;
+    globals
 }
 
 fn address(host: &str, port: &str, globals: &super::Globals) -> Result<Addr, String> {

@@ -117,6 +117,8 @@ impl Loader {
             }
         }
         self.queue.sort_by_key(|queued| group_of(&queued.words));
+        let mut options = self.queue.iter().filter_map(|it| it.words.first());
+        self.config.has_roster = options.any(|it| it.eq_ignore_ascii_case("product-ids"));
         for mut queued in std::mem::take(&mut self.queue) {
             if let Err(reason) = directives::apply(&mut self.config, &queued.words) {
                 queued.place.reason = reason;

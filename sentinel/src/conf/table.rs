@@ -74,6 +74,7 @@ pub(super) const EXTENSIONS: &[Setting] = &[
     ),
     setting!("product-sentinels", product_sentinels, count::<0>),
     setting!("product-servers", product_servers, str::parse),
+    setting!("product-ids", product_ids, str::parse),
     setting!("write-ack-replicas", write_ack, count::<0>),
     setting!("write-ack-sync", write_ack_sync, yes_no, as_yes_no),
     setting!("failover-paused-until", paused_until, unix_time),

@@ -89,14 +89,15 @@ fn hello(value: &Value, target: &Target) -> Option<Hello> {
     foreign_hello(payload.as_str()?, &target.myid, target.names)
 }
 
-/// Parses a hello. Returns `None` if it contains our id anywhere, or has an unusable address.
+/// Parses a hello. Returns `None` if it contains our id anywhere, or has an unusable address. The
+/// master may have a name even without `names`, because a roster may allow it.
 pub fn foreign_hello(payload: &str, myid: &str, names: bool) -> Option<Hello> {
     if payload.contains(myid) {
         return None;
     }
     let hello = Hello::parse(payload)?;
-    let usable = |addr: &Addr| addr.port() != 0 && hosts::is_usable(addr.host(), names);
-    (usable(&hello.from) && usable(&hello.master)).then_some(hello)
+    let usable = |addr: &Addr, names| addr.port() != 0 && hosts::is_usable(addr.host(), names);
+    (usable(&hello.from, names) && usable(&hello.master, true)).then_some(hello)
 }
 
 #[cfg(test)]

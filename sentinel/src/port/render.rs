@@ -72,6 +72,7 @@ pub fn master(view: &MasterView) -> Value {
         in_sync,
         product_sentinels,
         product_servers,
+        product_ids,
         notification_script,
         client_reconfig_script,
         blocked,
@@ -103,6 +104,7 @@ pub fn master(view: &MasterView) -> Value {
     map.number("write-ack-replicas", write_ack);
     map.number("product-sentinels", product_sentinels);
     map.text("product-servers", product_servers);
+    map.text("product-ids", product_ids);
     in_sync_part(&mut map, in_sync);
     if !blocked.is_empty() {
         let each = blocked.iter().map(|it| match it.server.as_str() {
@@ -277,6 +279,7 @@ mod tests {
             in_sync: InSyncView::default(),
             product_sentinels: 0,
             product_servers: String::new(),
+            product_ids: String::new(),
             notification_script: None,
             client_reconfig_script: None,
             blocked: Vec::new(),

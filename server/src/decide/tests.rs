@@ -18,6 +18,8 @@ fn group(name: &str, epoch: u64, master: u16, replicas: &[u16]) -> Group {
         voters: None,
         has_seen_master: true,
         member_has_acks: None,
+        roster: Roster::default(),
+        master_ip: None,
     }
 }
 

@@ -184,7 +184,8 @@ impl Facts {
     /// On how many hosts of `group` the faults destroyed all writes of `gap`.
     fn destroyed(&self, group: u32, gap: &Gap) -> usize {
         let covers = |it: &&Damage| {
-            it.from.is_none_or(|from| gap.first + TAIL >= from) && gap.last_sent <= it.until
+            let is_unsynced = |from| !self.syncs_each_write && gap.first + TAIL >= from;
+            it.from.is_none_or(is_unsynced) && gap.last_sent <= it.until
         };
         let hosts: BTreeSet<_> = self
             .damages

@@ -106,6 +106,8 @@ pub enum Rule {
     TakenBack,
     /// A read does not return a later write of its own client.
     Reordered,
+    /// No request, replica or role reaches a server that has inherited the address of another.
+    WrongServer,
 }
 
 /// A broken rule.

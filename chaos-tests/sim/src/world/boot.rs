@@ -1,12 +1,13 @@
 //! How a server starts: by itself, or through the decision of `codis-server-start`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::topology::Topology;
 use codis_server::admit::{Facts, Probed, admit, sets_aside};
 use codis_server::decide::{Before, Decision, Group, Role};
+use codis_server::locate::Place;
 
 use super::letters::Letter;
 use super::{Happening, Sabotage, World, log};
@@ -143,7 +144,9 @@ impl World {
             is_saved: member.boot.is_saved,
             master_of: member.boot.master_of.clone(),
         };
-        let own = BTreeSet::from([member.node.addr.clone()]);
+        let Some(Place { answers, own, .. }) = self.place(node, answers, waited) else {
+            return false;
+        };
         let keys = &self.nodes[node].node.keys;
         let (has_keys, data_age) = (keys.count() > 0, self.now.since(keys.written()));
         let servers = self.probe(node);
@@ -161,6 +164,7 @@ impl World {
         let Decision::Start { role, group, .. } = decision else {
             return false;
         };
+        self.check_group(node, group.as_deref());
         let master = match &role {
             Role::ReplicaOf(master) => servers.get(master),
             Role::Master => None,

@@ -297,7 +297,7 @@ impl World {
             Body::Server { to, call } => {
                 let at = self.lateness_of_orders(at);
                 let term = self.boards[board].process.as_ref().and_then(Process::term);
-                let node = self.index(to);
+                let node = self.checked(self.index(to), Sabotage::BoardsSkipIds);
                 let job = self.job(Task::Order { from, term, call });
                 self.queue.push(at, Happening::Job(node, job));
             }

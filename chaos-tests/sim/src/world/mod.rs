@@ -13,6 +13,7 @@
 //! | the checks of a run | `phase`, `blow`, `rest`; data safety: `data`, `acks`, `in_sync` |
 
 mod acks;
+mod addresses;
 mod apps;
 mod blow;
 mod boot;

@@ -312,7 +312,7 @@ impl World {
                     to,
                     excused,
                 } => {
-                    let node = self.index(to);
+                    let node = self.checked(self.index(to), Sabotage::ProxiesSkipIds);
                     log!(self, "proxy {proxy} -> n{}: {leg:?} {op:?}", node + 1);
                     let job = self.job(Task::Leg {
                         proxy,

@@ -11,8 +11,9 @@ impl World {
         for node in 0..self.nodes.len() {
             let follows = self.nodes[node].node.follows.as_ref();
             let master = follows.and_then(|addr| self.node_at(addr));
-            let master = master.filter(|master| *master != node);
-            let upstream = follows.map(|_| self.upstream(node, master));
+            let (is_replica, master) = (follows.is_some(), master.filter(|it| *it != node));
+            let master = master.map(|it| self.logged_in_at(node, it));
+            let upstream = is_replica.then(|| self.upstream(node, master));
             let server = &mut self.nodes[node].node;
             let was_up = server.link_up();
             let transfer = server.step(self.now, upstream, &mut self.node_rng);

@@ -30,6 +30,11 @@ impl World {
     /// A server executes a command.
     pub(super) fn execute(&mut self, node: usize, id: ConnId, command: CommandId, body: Command) {
         let now = self.now;
+        let dialled = self.conns.get(&id).and_then(|it| self.node_of(it.dialled));
+        let dialled = dialled.unwrap_or(node);
+        if !matches!(body, Command::Ping | Command::Info) {
+            self.check_recipient(dialled, node, "a sentinel's command");
+        }
         let reply = match body {
             Command::Ping => Reply::Ping(self.nodes[node].node.ping(now)),
             Command::Info => {
@@ -51,6 +56,7 @@ impl World {
                     info.offset = 0;
                     info.data = Data::default();
                 }
+                info.id = self.shown_id(node, dialled);
                 self.falsify_member(node, &mut info);
                 Reply::Info(Some(Arc::new(info)))
             }

@@ -280,7 +280,10 @@ fn snapshots(plan: &Plan, sabotage: Sabotage, nodes: &[Member], rng: &mut Rng) -
                 .addr
                 .clone(),
             quorum: shape.quorum,
-            settings: settings.clone(),
+            settings: MasterSettings {
+                product_ids: super::addresses::roster(plan, group),
+                ..settings.clone()
+            },
             config_epoch: Epoch::ZERO,
             leader_epoch: Epoch::ZERO,
             replicas: Vec::new(),

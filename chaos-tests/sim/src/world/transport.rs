@@ -12,15 +12,18 @@ use crate::node::Life;
 impl World {
     /// A sentinel opens a connection.
     pub(super) fn open(&mut self, who: usize, link: LinkId, channel: Channel, addr: &Addr) {
-        let Some(server) = self.hosts.get(addr).copied() else {
+        let Some(dialled) = self.hosts.get(addr).copied() else {
             let text = format!("s{} connects to {addr}, which was never in use", who + 1);
             return self.fail(Rule::Contract, text);
         };
+        let node = self.node_of(dialled);
+        let server = node.map_or(dialled, |it| self.plan.node_host(self.occupant(it)));
         let id = ConnId(self.next_conn);
         self.next_conn += 1;
         let conn = Conn {
             client: who,
             server,
+            dialled,
             link,
             channel,
             client_end: ClientEnd::Opening,

@@ -106,3 +106,21 @@ fn rare_sequences_break_no_rule() {
         assert!(violation.is_none(), "{what}: {violation:?}");
     }
 }
+
+#[test]
+fn nothing_reaches_the_heir_of_an_address_unless_a_check_is_missing() {
+    let run = |seed, it| runner::run_with(seed, Profile::Addresses, it, Sink::Counted).violation;
+    for seed in 0..20 {
+        assert_eq!(run(seed, Sabotage::None), None, "seed {seed}");
+    }
+    for sabotage in [
+        Sabotage::SentinelsSkipIds,
+        Sabotage::ProxiesSkipIds,
+        Sabotage::BoardsSkipIds,
+        Sabotage::Unbound,
+        Sabotage::StartsByAddress,
+    ] {
+        let is_caught = |seed| run(seed, sabotage).is_some_and(|it| it.rule == Rule::WrongServer);
+        assert!((0..60).any(is_caught), "{sabotage:?}");
+    }
+}

@@ -200,6 +200,7 @@ fn is_known(cluster: &Cluster, change: &Change) -> bool {
         | Change::PutSlotActions(_)
         | Change::PutPins(_)
         | Change::PutArrivals(_)
+        | Change::PutIdentities(_)
         | Change::HoldAll(_)
         | Change::HoldDatabases(_)
         | Change::Hold { .. }

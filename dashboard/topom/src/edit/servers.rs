@@ -6,7 +6,7 @@ use codis_core::records::GroupTopology;
 
 use super::{Edit, group_unless_promoting, sentinels_out_of_sync};
 use crate::cluster::place_of;
-use crate::{Change, Cluster, Refusal};
+use crate::{Change, Cluster, Refusal, identities};
 
 /// Runs the checks that do not need to contact the server.
 pub fn check_add_server(cluster: &Cluster, id: u32, addr: &str) -> Result<(), Refusal> {
@@ -62,6 +62,7 @@ pub fn remove_server(cluster: &Cluster, id: u32, addr: &str) -> Edit {
     group.out_of_sync |= removed.replica_group;
     group.out_of_sync &= !group.servers.is_empty();
     let mut changes = vec![Change::PutGroup(group)];
+    changes.extend(identities::set_id(cluster, id, addr, None));
     changes.extend(sentinels_out_of_sync(cluster));
     Ok(changes)
 }

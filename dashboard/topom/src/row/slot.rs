@@ -109,6 +109,10 @@ impl SlotState {
         {
             (slot.arrival, slot.group_index) = (sent.arrival, sent.group_index);
         }
+        // It drops the ids too.
+        if let Some(sent) = self.seen.as_ref().filter(|_| slot.server_ids.is_empty()) {
+            slot.server_ids.clone_from(&sent.server_ids);
+        }
         let behind = epochs && is_behind(wanted, &slot);
         if agrees(wanted, &slot) || !is_same_plan(wanted, &slot) || behind {
             self.disputes = 0;

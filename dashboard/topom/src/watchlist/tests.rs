@@ -4,6 +4,7 @@ use super::*;
 
 fn wanted(group: u32, epoch: u64) -> Wanted {
     Wanted {
+        roster: Roster::default(),
         paused_until: 0,
         table: Revision::ZERO,
         name: format!("demo-{group}"),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::epoch::Epoch;
+use crate::identity::ServerId;
 use crate::model;
 use crate::table::Revision;
 
@@ -59,6 +60,9 @@ pub struct Slot {
     /// A small number of the owner's group, which never changes; 0 if unknown.
     #[serde(skip_serializing_if = "is_zero")]
     pub group_index: u16,
+    /// The ids of the servers of the owner's and the source's group, by address.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub server_ids: BTreeMap<String, ServerId>,
 }
 
 impl Slot {

@@ -25,6 +25,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
         found.extend(paused(seen, group.id));
         masters::check(seen, group, &mut found);
         replicas::check(seen, group, &mut found);
+        super::identities::check(seen, group, &mut found);
         if has_slots {
             copies::check(seen, group, &mut found);
             no_failover(seen, group, &mut found);
@@ -135,8 +136,12 @@ fn losses(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     };
     for loss in seen.facts.losses {
         let (gid, from, size) = (loss.group, &loss.from, &loss.size);
+        let mut symptom = lost(gid, loss.at);
+        if size.starts_with("possibly") {
+            symptom = symptom.effect("Writes that clients saw acknowledged may be gone.");
+        }
         out.push(
-            lost(gid, loss.at)
+            symptom
                 .summary(format!(
                     "In group {gid}, the failover from {from} lost {size}."
                 ))

@@ -132,6 +132,7 @@ pub(super) fn caused_by(symptom: Symptom, addr: &str) -> Symptom {
         Code::ReplicaSyncing,
         Code::ReplicaBehind,
         Code::ReplicaIncompatible,
+        Code::ReplicaHidden,
     ];
     let codes = codes.into_iter();
     codes.fold(symptom, |symptom, code| symptom.caused_by(code, addr))

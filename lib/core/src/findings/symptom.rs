@@ -4,6 +4,7 @@ use super::Code;
 use super::observed::{Down, host};
 use crate::addr::Addr;
 use crate::api::{Finding, Problem, Severity};
+use crate::identity::MISMATCH;
 
 #[derive(Debug)]
 pub(super) struct Symptom {
@@ -97,6 +98,7 @@ impl Symptom {
         let symptom = self.began(down.since).detail(down.error);
         match down.is_tls() {
             true => symptom.caused_by(Code::TlsFails, ""),
+            false if down.error.contains(MISMATCH) => symptom.caused_by(Code::WrongServer, addr),
             false => symptom.caused_by(Code::HostDown, host(addr)),
         }
     }

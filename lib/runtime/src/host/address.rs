@@ -111,13 +111,20 @@ fn is_global_unicast(ip: &IpAddr) -> bool {
 fn interface_ip(v4_only: bool) -> Option<IpAddr> {
     let routed_v4 = || route_source((Ipv4Addr::UNSPECIFIED, 0).into(), "192.0.2.1:9");
     let routed_v6 = || route_source((Ipv6Addr::UNSPECIFIED, 0).into(), "[2001:db8::1]:9");
-    let listed = || {
-        let table = fs::read_to_string("/proc/net/fib_trie").unwrap_or_default();
-        local_addresses(&table).into_iter().find(is_global_unicast)
-    };
+    let listed = || addresses().into_iter().next();
     routed_v4()
         .or_else(listed)
         .or_else(|| if v4_only { None } else { routed_v6() })
+}
+
+/// Returns the IPv4 addresses of this host that other hosts could connect to.
+pub fn addresses() -> Vec<IpAddr> {
+    let table = fs::read_to_string("/proc/net/fib_trie").unwrap_or_default();
+    let mut found = local_addresses(&table);
+    found.retain(is_global_unicast);
+    found.sort();
+    found.dedup();
+    found
 }
 
 /// The source address of packets to `target`. Connecting a datagram socket sends nothing.

@@ -14,6 +14,7 @@ use codis_core::resp::{Limits, ReplyScanner, Value, encode_command};
 use tokio::io::AsyncReadExt as _;
 
 use super::{CONNECT_MAX, Error, Info, Login, explain_denial};
+use crate::identity;
 use crate::tls::{self, Stream};
 
 /// The limit of a polled reply: a hundred times the usual `INFO`.
@@ -92,11 +93,27 @@ impl Connection {
         })
     }
 
-    /// Sends `AUTH`, unless the login is empty.
+    /// Sends `AUTH`, unless the login is empty, and checks the [server's id](crate::identity).
     ///
     /// # Errors
-    /// Any error reply is [`Error::WrongPassword`].
+    /// Any error reply to `AUTH` is [`Error::WrongPassword`].
     pub async fn log_in(&mut self, login: &Login) -> Result<(), Error> {
+        self.authenticate(login).await?;
+        if identity::expected(&self.addr).is_none() {
+            return Ok(());
+        }
+        let len = self.request(&identity::COMMAND).await?;
+        let info = self.take_result(len)?;
+        let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
+        identity::check_peer(&self.addr, &info)
+    }
+
+    /// Returns the IP address and port of the server.
+    pub fn peer_addr(&self) -> Option<std::net::SocketAddr> {
+        self.stream.tcp().peer_addr().ok()
+    }
+
+    async fn authenticate(&mut self, login: &Login) -> Result<(), Error> {
         let Some(auth) = login.command() else {
             return Ok(());
         };

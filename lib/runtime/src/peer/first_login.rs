@@ -22,7 +22,7 @@ pub async fn first_login(
         addr: addr.to_owned(),
         reason: reason.to_owned(),
     };
-    let mut peer = Peer::connect(addr, "", limit).await?;
+    let mut peer = Peer::connect_unchecked(addr, &Login::default(), limit).await?;
     match peer.info().await.map_err(Error::at_first_request) {
         Ok(info) if login.password.is_empty() => return Ok((peer, info)),
         Ok(_) => return Err(unfit("it has no password")),
@@ -42,7 +42,7 @@ pub async fn first_login(
         Err(error) if refuses_password(&error) => {}
         Err(error) => return Err(error),
     }
-    let mut peer = Peer::connect_as(addr, login, limit).await?;
+    let mut peer = Peer::connect_unchecked(addr, login, limit).await?;
     let info = peer.info().await?;
     Ok((peer, info))
 }

@@ -151,7 +151,15 @@ fn parse(addr: &str) -> io::Result<Addr> {
 }
 
 async fn open(addr: &Addr) -> io::Result<TcpStream> {
-    let tcp = TcpStream::connect((addr.host(), addr.port())).await?;
+    let tcp = match addr.host().contains('%') {
+        // An IP address cannot carry the zone of a link-local one.
+        true => TcpStream::connect((addr.host(), addr.port())).await?,
+        false => {
+            let ips = crate::resolver::resolve(addr.host()).await?;
+            let with_port = |ip| std::net::SocketAddr::new(ip, addr.port());
+            TcpStream::connect(&*Vec::from_iter(ips.into_iter().map(with_port))).await?
+        }
+    };
     tcp.set_nodelay(true)?;
     Ok(tcp)
 }

@@ -1,11 +1,12 @@
 //! The task that sends a proxy's claims to one sentinel.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::lease::{Answer, Claim};
 use codis_core::paths::monitor_name;
-use codis_runtime::peer::{Error, Login};
+use codis_runtime::peer::{Error, Login, Peer};
 use codis_runtime::sentinels;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -33,14 +34,17 @@ impl Control {
         sentinels: &[String],
         login: &Login,
     ) -> JoinSet<()> {
-        let renewing = |sentinel: &String| self.clone().renew(sentinel.clone(), login.clone());
+        let has_names = sentinels.iter().any(|it| it.parse::<SocketAddr>().is_err());
+        let renewing = |it: &String| self.clone().renew(it.clone(), login.clone(), has_names);
         sentinels.iter().map(renewing).collect()
     }
 
-    async fn renew(self: Arc<Self>, sentinel: String, login: Login) {
+    async fn renew(self: Arc<Self>, sentinel: String, login: Login, has_names: bool) {
         loop {
             // The topology subscription reports an unreachable sentinel.
-            let Err(_lost) = self.renew_while_connected(&sentinel, &login).await;
+            let Err(_lost) = self
+                .renew_while_connected(&sentinel, &login, has_names)
+                .await;
             sleep(RECONNECT).await;
         }
     }
@@ -49,8 +53,10 @@ impl Control {
         self: &Arc<Self>,
         sentinel: &str,
         login: &Login,
+        has_names: bool,
     ) -> Result<std::convert::Infallible, Error> {
         let mut peer = sentinels::connect(sentinel, login, ANSWER_MAX).await?;
+        let process = process(&mut peer, has_names).await?;
         let mut claimed = self.leases.claimed.subscribe();
         let mut noted = self.shared.noted.subscribe();
         let (mut pause, mut slow_answers) = (RETRY_MIN, 0);
@@ -82,15 +88,13 @@ impl Control {
                 }
                 answers => answers?,
             };
+            self.count_once(process.as_deref(), sentinel, &answers)?;
             let (has_all, is_regained) = self.leases.answered(sentinel, sent, &claims, &answers);
             if is_regained {
                 self.shared.wake_workers();
             }
             self.stop_for_votes();
-            let leases = claims.iter().zip(&answers).filter(|it| !it.0.1.is_report());
-            let lasts = leases.map(|(_, (answer, _))| answer.lasts).max();
-            let period = lasts.filter(|lasts| !lasts.is_zero()).map(|it| it / 3);
-            let period = period.unwrap_or(OFF_PERIOD);
+            let period = renewal_period(&claims, &answers);
             let took = self.leases.now().since(sent);
             slow_answers = if took > period { slow_answers + 1 } else { 0 };
             if slow_answers == SLOW_ANSWERS {
@@ -115,6 +119,44 @@ impl Control {
             };
         }
     }
+
+    /// Fails if the leases of this sentinel process already count under another address.
+    fn count_once<T>(
+        &self,
+        process: Option<&str>,
+        sentinel: &str,
+        answers: &[(Answer, T)],
+    ) -> Result<(), Error> {
+        let lasts = answers.iter().map(|(answer, _)| answer.lasts).max();
+        let (now, voters) = (self.leases.now(), &self.leases.voters);
+        if process.is_none_or(|it| voters.admit(now, it, sentinel, now + lasts.unwrap_or_default()))
+        {
+            return Ok(());
+        }
+        Err(Error::Refused(format!(
+            "{sentinel} leads to another sentinel"
+        )))
+    }
+}
+
+/// Returns the run id of a sentinel, if names could lead to it twice and it shows one.
+async fn process(peer: &mut Peer, has_names: bool) -> Result<Option<String>, Error> {
+    if !has_names {
+        return Ok(None);
+    }
+    match peer.info().await {
+        Err(error) if error.is_refusal() => Ok(None),
+        info => Ok(info?.remove("run_id")),
+    }
+}
+
+/// Returns how often the leases in these answers are renewed.
+fn renewal_period<T>(claims: &[(u32, Claim)], answers: &[(Answer, T)]) -> Duration {
+    let leases = claims.iter().zip(answers).filter(|it| !it.0.1.is_report());
+    let lasts = leases.map(|(_, (answer, _))| answer.lasts).max();
+    lasts
+        .filter(|it| !it.is_zero())
+        .map_or(OFF_PERIOD, |it| it / 3)
 }
 
 fn warn_of_distance(sentinel: &str, round_trip: Duration) {

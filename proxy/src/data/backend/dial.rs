@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use codis_core::addr::unix_path;
 use codis_core::resp::{Limits, Protocol, ReplyScanner, Value, encode_command};
-use codis_runtime::tls;
+use codis_runtime::{identity, tls};
 use tokio::io::AsyncReadExt;
 
 use super::conn::Conn;
@@ -258,12 +258,40 @@ pub(crate) async fn read_reply(
     }
 }
 
-/// Connects under `tls_redis`. A Unix socket never uses TLS.
+/// Connects under `tls_redis`, and checks the server's id. A Unix socket never uses TLS.
 pub(crate) async fn connect(address: &str, settings: &Settings) -> io::Result<tls::Stream> {
     if let Some(path) = unix_path(address) {
         return socket::dial_path(path).await.map(tls::Stream::Plain);
     }
-    let stream = Box::pin(tls::connect(address)).await?;
+    let mut stream = Box::pin(tls::connect(address)).await?;
     socket::keepalive(stream.tcp(), settings.backend_keepalive_period.duration())?;
+    if identity::expected(address).is_some() {
+        let checked = check_identity(address, settings, &mut stream).await;
+        checked.map_err(io::Error::other)?;
+    }
     Ok(stream)
+}
+
+/// Logs in, and compares the server's id with that on record.
+async fn check_identity(
+    address: &str,
+    settings: &Settings,
+    stream: &mut tls::Stream,
+) -> Result<(), String> {
+    let (login, mut out, mut buf) = (settings.server_login(), Vec::new(), BytesMut::new());
+    let auth = login.command();
+    auth.iter().for_each(|it| encode_command(&mut out, it));
+    encode_command(&mut out, &identity::COMMAND);
+    stream.send(&out).await.map_err(say)?;
+    let login = match auth {
+        Some(_) => Some(read_reply(stream, &mut buf).await?),
+        None => None,
+    };
+    let info = read_reply(stream, &mut buf).await?;
+    match login.iter().chain([&info]).find(|it| it.starts_with(b"-")) {
+        Some(refusal) => Err(rights::explain(settings, address, "INFO", refusal)),
+        None => {
+            identity::check(address, &String::from_utf8_lossy(&info)).map_err(|it| it.to_string())
+        }
+    }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::applies::Abilities;
+use codis_core::identity::{INFO_FIELD, ServerId, Shown};
 
 /// A parsed INFO reply.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -19,6 +20,8 @@ pub struct Info {
     pub unconfirmed: Vec<Addr>,
     /// The offsets that the other replicas have acknowledged.
     pub confirmed: Vec<(Addr, u64)>,
+    /// The id on its disk.
+    pub id: Option<ServerId>,
     /// `uptime_in_seconds`.
     pub uptime: Option<Duration>,
     /// `master_host` and `master_port`.
@@ -129,6 +132,7 @@ impl Info {
                 continue;
             };
             match key {
+                INFO_FIELD => info.id = Shown::of_path(value).id,
                 "run_id" => value.clone_into(&mut info.run_id),
                 "uptime_in_seconds" => info.uptime = value.parse().ok().map(Duration::from_secs),
                 "role" if value == "slave" => info.role = Role::Replica,

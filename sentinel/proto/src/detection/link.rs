@@ -5,7 +5,7 @@
 //! [`crate::detection::stall`]): silence counts only while this process was able to receive
 //! replies.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
@@ -17,12 +17,15 @@ use crate::ids::{CommandId, LinkId};
 use crate::input::{Channel, DisconnectReason, PingReply};
 use crate::schedule::{MasterId, User, sooner};
 
+mod identity;
 mod latency;
+mod outbox;
 mod pace;
 mod probe;
 mod recheck;
 mod refusals;
 
+pub(crate) use outbox::Outbox;
 pub(crate) use pace::Pace;
 pub(crate) use refusals::Refusals;
 
@@ -30,28 +33,6 @@ pub(crate) use refusals::Refusals;
 const LONG_OPEN: Duration = pace::CONNECT_TIMEOUT_MIN;
 /// The most commands in flight per user of a link.
 const PENDING_MAX: usize = 100;
-
-/// The queue of effects that the shell drains.
-#[derive(Default, Debug)]
-pub(crate) struct Outbox {
-    effects: VecDeque<Effect>,
-    commands: u64,
-}
-
-impl Outbox {
-    /// Returns the id of the last command that was sent. Later ones have higher ids.
-    pub(crate) const fn last_command(&self) -> CommandId {
-        CommandId(self.commands)
-    }
-
-    pub(crate) fn push(&mut self, effect: Effect) {
-        self.effects.push_back(effect);
-    }
-
-    pub(crate) fn pop(&mut self) -> Option<Effect> {
-        self.effects.pop_front()
-    }
-}
 
 /// The reason why a command in flight was sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -138,6 +119,7 @@ pub(crate) struct Link {
     pub(crate) down: BTreeSet<User>,
     pub(crate) pending: BTreeMap<CommandId, Purpose>,
     pub(crate) ping: Ping,
+    pub(crate) identity: identity::Identity,
     /// The local address of the command connection.
     pub(crate) local_ip: String,
     /// The number of command connections opened so far.
@@ -172,6 +154,7 @@ impl Link {
             down: BTreeSet::new(),
             pending: BTreeMap::new(),
             ping: Ping::default(),
+            identity: identity::Identity::default(),
             local_ip: String::new(),
             opened: 0,
             attempts: 0,
@@ -208,14 +191,15 @@ impl Link {
         command.is_some_and(|id| self.pending.contains_key(&id))
     }
 
-    /// Sends a command, unless the link is down or has too many commands in flight.
+    /// Sends a command, unless the link is down, full, or not yet trusted with it.
     pub(crate) fn send(
         &mut self,
         out: &mut Outbox,
         purpose: Purpose,
         command: Command,
     ) -> Option<CommandId> {
-        if !self.is_up() || self.pending.len() >= PENDING_MAX * self.users.len().max(1) {
+        let is_full = self.pending.len() >= PENDING_MAX * self.users.len().max(1);
+        if !self.is_up() || is_full || !self.identity.allows(&command) {
             return None;
         }
         out.commands += 1;
@@ -263,6 +247,7 @@ impl Link {
             Channel::Command => {
                 self.note_refusal(awake, reason);
                 self.forget_hang();
+                self.identity.reset();
                 self.down_since.get_or_insert(awake);
                 self.pending
                     .retain(|_, purpose| *purpose == Purpose::WriteProbe);
@@ -316,7 +301,9 @@ impl Link {
         self.ping.replied = Some(awake);
         self.ping.denied = reply == PingReply::NoAuth;
         let alive = match reply {
-            PingReply::Pong | PingReply::Loading | PingReply::MasterDown => true,
+            PingReply::Pong | PingReply::Loading | PingReply::MasterDown => {
+                self.identity.is_trusted()
+            }
             PingReply::Busy | PingReply::Misconf | PingReply::NoAuth | PingReply::Other => false,
         };
         if alive {
@@ -341,6 +328,13 @@ impl Link {
             if let Some(conn) = self.conn_mut(channel) {
                 conn.attempted = None;
             }
+        }
+    }
+
+    /// Closes all connections to a wrong process. They are reopened at the usual pace.
+    pub(crate) fn reject(&mut self, awake: Time, out: &mut Outbox) {
+        for channel in CHANNELS {
+            self.drop_conn(awake, channel, out);
         }
     }
 
@@ -421,7 +415,8 @@ impl Link {
     fn retry_at(&self, stalled: Duration, channel: Channel) -> Option<Time> {
         let conn = self.conn(channel)?;
         let useless = channel == Channel::Probe && !self.is_up();
-        if conn.state != State::Idle || useless {
+        let is_early = channel != Channel::Command && !self.identity.is_trusted();
+        if conn.state != State::Idle || useless || is_early {
             return None;
         }
         let attempted = conn.attempted.unwrap_or(Time::ZERO);

@@ -163,20 +163,7 @@ impl Master {
             self.replicas.note_successor(&self.config, &info);
         }
         let now = core.now;
-        let follows = info.master.as_ref().map(|addr| self.known(core, addr));
-        if let Some(addr) = &follows
-            && core.hosts.is_unknown(addr.host())
-        {
-            core.resolve(addr.host());
-        }
-        if let Who::Replica(addr) = who
-            && let Some(replica) = self.replicas.get_mut(addr)
-            && info.role == Role::Replica
-            && replica.follows != follows
-        {
-            replica.follows = follows;
-            replica.follows_since = now;
-        }
+        self.note_followed(core, who, &info);
         if let Who::Replica(addr) = who {
             self.replicas.keep_data(addr, &info);
             self.replicas.note_progress(now, addr, &info);
@@ -208,6 +195,27 @@ impl Master {
             Who::Master => self.act_on_master_info(core, role),
             Who::Replica(addr) => self.act_on_replica_info(core, addr, role),
             Who::Peer(_) => {}
+        }
+    }
+
+    /// Records which server this one replicates.
+    fn note_followed(&mut self, core: &mut Core, who: &Who, info: &Info) {
+        let follows = info.master.as_ref().map(|addr| self.known(core, addr));
+        if let Some(addr) = &follows
+            && core.hosts.is_unknown(addr.host())
+        {
+            core.resolve(addr.host());
+        }
+        if *who == Who::Master {
+            self.followed.clone_from(&follows);
+        }
+        if let Who::Replica(addr) = who
+            && let Some(replica) = self.replicas.get_mut(addr)
+            && info.role == Role::Replica
+            && replica.follows != follows
+        {
+            replica.follows = follows;
+            replica.follows_since = core.now;
         }
     }
 

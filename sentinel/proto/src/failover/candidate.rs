@@ -210,7 +210,9 @@ impl Master {
     /// data.
     pub(crate) fn follows(&self, addr: &Addr) -> bool {
         let info = self.server.info.as_ref().map(|(_, info)| info);
-        info.is_some_and(|info| info.role == Role::Replica && info.master.as_ref() == Some(addr))
+        let followed =
+            |info: &Info| [&info.master, &self.followed].map(|it| it.as_ref() == Some(addr));
+        info.is_some_and(|info| info.role == Role::Replica && followed(info).contains(&true))
     }
 
     /// Returns the sort key of a promotable replica.

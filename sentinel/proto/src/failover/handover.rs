@@ -93,7 +93,7 @@ impl Master {
     /// Before that, the master rejects the command or pauses writes until the timeout.
     fn ready_at_master(&mut self, core: &mut Core, to: &Addr) -> Option<Addr> {
         let since = self.failover()?.since;
-        let listed = self.name_at_master(to)?;
+        let listed = self.name_at_master(core, to)?;
         let info = self.server.info.as_ref();
         if info.is_some_and(|(at, info)| *at >= since && !info.unconfirmed.contains(&listed)) {
             return Some(listed);
@@ -105,14 +105,14 @@ impl Master {
     /// Returns the address under which the master lists the replica at `to`; `FAILOVER` accepts no
     /// other. A server with several addresses is matched by its run id. Returns `None` while the
     /// run id of a listed replica is unknown.
-    fn name_at_master(&self, to: &Addr) -> Option<Addr> {
+    fn name_at_master(&self, core: &Core, to: &Addr) -> Option<Addr> {
         let info = self.server.info.as_ref().map(|(_, info)| info);
         let info = info.filter(|info| info.role == Role::Master && !info.replicas.contains(to));
         let (Some(info), Some(chosen)) = (info, self.replicas.get(to)) else {
             return Some(to.clone());
         };
         let others = info.replicas.iter().filter_map(|addr| {
-            let replica = self.replicas.get(addr)?;
+            let replica = self.replicas.get(&self.known(core, addr))?;
             Some((addr, &replica.server))
         });
         let mut is_open = false;

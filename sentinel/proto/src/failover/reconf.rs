@@ -16,6 +16,8 @@ use crate::master::course::{Course, Failover, Order, Stage};
 use crate::master::in_sync::has_stream;
 use crate::schedule::{Key, Who, sooner};
 
+/// How long a replica may follow an earlier address of its master.
+const MOVED_AFTER: Duration = Duration::from_secs(1);
 /// The minimum time between two `SLAVEOF` commands to one replica.
 const ORDER_PAUSE: Duration = Duration::from_secs(1);
 /// How long a hello counts as a sentinel's current view. Hellos are sent every 2 s.
@@ -98,7 +100,7 @@ impl Master {
 
     fn master_to_follow(&self, core: &Core) -> Addr {
         core.hosts
-            .announced(self.course.promoted().unwrap_or(self.addr()))
+            .for_replicas(self.course.promoted().unwrap_or(self.addr()))
     }
 
     /// Points a replica at the master, emits `event` and requests INFO. Returns false if the
@@ -290,6 +292,18 @@ impl Master {
         agreeing + 1 >= self.majority()
     }
 
+    /// Returns true if a replica seems to follow an earlier address of a master that has a name.
+    /// A master that has restarted is first compared with the replicas.
+    fn has_moved_from(&self, core: &Core, replica: &Replica) -> bool {
+        let is_old = |it: &Addr| *it == replica.server.node.addr || !self.config.is_former(it);
+        let restart = self.restarts.open();
+        core.hosts.is_pinned(self.addr().host())
+            && core.link_is_trusted(self.server.node.link)
+            && restart.is_none_or(|it| core.age(it.seen()) > MOVED_AFTER)
+            && replica.info().is_some_and(|it| !it.master_link_up)
+            && replica.follows.as_ref().is_some_and(is_old)
+    }
+
     /// Reconfigures a replica that follows the wrong master. Waits for failover-timeout first,
     /// because a failover leader would reconfigure it within that time. No leader does so for a
     /// member that has followed an aborted promotion.
@@ -308,6 +322,9 @@ impl Master {
             .is_some_and(|(set, info)| has_stream(&set.history, info));
         if followed.is_some() && has_left {
             timeout = timeout.min(core.timing.convert_after());
+        }
+        if self.has_moved_from(core, replica) {
+            timeout = timeout.min(MOVED_AFTER);
         }
         let astray = replica.follows.as_ref() != Some(self.addr());
         let ordered = replica.ordered_until.is_some_and(|until| core.now < until);

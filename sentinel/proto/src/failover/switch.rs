@@ -118,6 +118,7 @@ impl Master {
         self.emit(core, "+switch-master", payload);
         let refused = self.write_unfit_at(core).is_some_and(|at| at <= core.now);
         self.swap_servers(core, &old, to);
+        self.followed = None;
         self.samples.switch(self.replicas.get_mut(&old));
         self.forget_writes(core, refused);
         self.course = course;

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use codis_core::addr::Addr;
 use codis_core::in_sync::{InSyncSet, Member};
 use codis_core::time::Time;
 
@@ -138,6 +139,14 @@ impl InSync {
     pub(crate) fn connecting_since(&self, member: &Replica) -> Option<Time> {
         let info = member.info().filter(|it| !it.master_link_up)?;
         self.is_previous_master(info).then_some(self.adopted_at)
+    }
+
+    /// Changes the address of a member, which has got its name.
+    pub(crate) fn rename(&mut self, from: &Addr, to: &Addr) {
+        let members = self.set.iter_mut().flat_map(|set| &mut set.members);
+        for member in members.filter(|it| it.addr == *from) {
+            member.addr = to.clone();
+        }
     }
 
     /// Returns true if there is a set, and no member had this replica's address. It may then be

@@ -46,7 +46,8 @@ impl Machine {
             return;
         };
         self.core.see_epoch(master, hello.current_epoch);
-        let unknown = self.core.hosts.is_unknown(hello.master.host());
+        let (hosts, host) = (&self.core.hosts, hello.master.host());
+        let unknown = hosts.is_unknown(host) && !hosts.is_pinned(host);
         if !unknown {
             master.adopt(&mut self.core, hello);
         }
@@ -163,7 +164,11 @@ impl Master {
         names.push(self.addr().clone());
         let twin = |addr: &Addr, name: &Addr| {
             let mixed = is_literal(addr) != is_literal(name);
-            addr != name && mixed && core.hosts.same(addr, name)
+            // The id decides about a pinned name, which may still resolve to an old address.
+            let is_pinned = [addr, name]
+                .iter()
+                .any(|it| core.hosts.is_pinned(it.host()));
+            addr != name && mixed && !is_pinned && core.hosts.same(addr, name)
         };
         let mut twins: Vec<Addr> = self.replicas.addrs();
         twins.retain(|addr| {

@@ -6,9 +6,12 @@
 //! `announce-hostnames`, IP addresses without. The shell resolves names
 //! ([`crate::Effect::Resolve`]), and a name keeps its last successful result.
 //!
+//! The names of a roster are *pinned*: they are resolved and displayed whatever the settings are,
+//! and two of them are never the same server.
+//!
 //! If name resolution is off and the table is empty, addresses are compared as text.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use codis_core::addr::Addr;
@@ -37,18 +40,57 @@ pub(crate) struct Hosts {
     ips: BTreeMap<String, IpAddr>,
     /// Hellos that wait for a name to be resolved.
     waiting: BTreeMap<String, Vec<Hello>>,
+    /// The names of all rosters, in lower case.
+    pinned: BTreeSet<String>,
+    /// The pinned name of the server that has shown its id at an address.
+    aliases: BTreeMap<Addr, Addr>,
 }
 
 impl Hosts {
+    /// Replaces the pinned names. Returns true if they have changed.
+    pub(crate) fn pin<'a>(&mut self, names: impl Iterator<Item = &'a str>) -> bool {
+        let pinned: BTreeSet<String> = names.map(str::to_ascii_lowercase).collect();
+        self.aliases
+            .retain(|_, name| pinned.contains(&name.host().to_ascii_lowercase()));
+        std::mem::replace(&mut self.pinned, pinned) != self.pinned
+    }
+
+    pub(crate) fn is_pinned(&self, host: &str) -> bool {
+        !self.pinned.is_empty() && self.pinned.contains(&host.to_ascii_lowercase())
+    }
+
+    /// Returns the last address of a pinned name.
+    pub(crate) fn pinned_ip(&self, host: &str) -> Option<IpAddr> {
+        self.is_pinned(host).then(|| self.ip_of(host))?
+    }
+
+    pub(crate) fn add_alias(&mut self, addr: Addr, name: Addr) {
+        self.aliases.insert(addr, name);
+    }
+
+    /// Forgets the other addresses of a server, which may have moved.
+    pub(crate) fn remove_aliases(&mut self, name: &Addr) {
+        self.aliases.retain(|_, it| it != name);
+    }
+
+    /// Returns the address for `REPLICAOF`. A server would block while it resolves a pinned name.
+    pub(crate) fn for_replicas(&self, addr: &Addr) -> Addr {
+        let ip = self.pinned_ip(addr.host());
+        ip.map_or_else(
+            || self.announced(addr),
+            |ip| Addr::new(ip.to_string(), addr.port()),
+        )
+    }
+
     /// Returns the IP address of a host, if it is a literal or has been resolved.
     pub(crate) fn ip_of(&self, host: &str) -> Option<IpAddr> {
         let literal = host.parse().ok();
         literal.or_else(|| self.ips.get(&host.to_ascii_lowercase()).copied())
     }
 
-    /// Returns true if `host` is a name and name resolution is on.
+    /// Returns true if `host` is a name that is resolved.
     pub(crate) fn is_name(&self, host: &str) -> bool {
-        self.names.resolve && host.parse::<IpAddr>().is_err()
+        (self.names.resolve && host.parse::<IpAddr>().is_err()) || self.is_pinned(host)
     }
 
     /// Returns true if `host` must be resolved before it can be used.
@@ -58,10 +100,10 @@ impl Hosts {
 
     /// Returns true if two addresses refer to the same server.
     pub(crate) fn same(&self, a: &Addr, b: &Addr) -> bool {
-        if a == b {
+        if a == b || self.aliases.get(a) == Some(b) || self.aliases.get(b) == Some(a) {
             return true;
         }
-        if a.port() != b.port() {
+        if a.port() != b.port() || (self.is_pinned(a.host()) && self.is_pinned(b.host())) {
             return false;
         }
         let ips = self.ip_of(a.host()).zip(self.ip_of(b.host()));
@@ -73,7 +115,7 @@ impl Hosts {
     pub(crate) fn reachable(&self, addr: &Addr) -> Option<Addr> {
         match self.ip_of(addr.host()) {
             Some(ip) => Some(Addr::new(ip.to_string(), addr.port())),
-            None if self.names.resolve => None,
+            None if self.is_name(addr.host()) => None,
             None => Some(addr.clone()),
         }
     }
@@ -82,7 +124,7 @@ impl Hosts {
     /// Redis Sentinel.
     pub(crate) fn shown(&self, addr: &Addr) -> Addr {
         let host = addr.host();
-        if self.names.announce || host.parse::<IpAddr>().is_ok() {
+        if self.names.announce || self.is_pinned(host) || host.parse::<IpAddr>().is_ok() {
             return addr.clone();
         }
         match self.ip_of(host) {

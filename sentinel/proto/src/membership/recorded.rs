@@ -101,9 +101,10 @@ impl Master {
         if self.server.node.s_down.is_none() || !self.replicas.is_empty() {
             return;
         }
-        // A name on record is one that the dashboard could not resolve.
-        let is_literal = |addr: &Addr| addr.host().parse::<IpAddr>().is_ok();
-        for addr in self.unmonitored(core).into_iter().filter(is_literal) {
+        // Any other name is one that the dashboard could not resolve.
+        let mut usable = self.unmonitored(core);
+        usable.retain(|it| it.host().parse::<IpAddr>().is_ok() || core.hosts.is_pinned(it.host()));
+        for addr in usable {
             if self.add_replica(core, &addr) {
                 self.emit_for(core, "+slave", &Who::Replica(addr));
                 core.disk.want();

@@ -7,6 +7,7 @@ use codis_core::guard::gaps::Tenure;
 use codis_core::time::Time;
 
 use crate::core::Core;
+use crate::detection::link::Link;
 use crate::effect::Effect;
 use crate::hello::Hello;
 use crate::hosts::Names;
@@ -77,8 +78,13 @@ impl Machine {
 
     /// Handles a lookup result; `answers` is empty if the lookup failed.
     pub(crate) fn resolved(&mut self, host: &str, answers: &[IpAddr]) {
-        if self.core.hosts.learn(host, answers) {
-            self.reconnect_to(host);
+        // A server that has shown its id is better evidence than a resolver.
+        let is_reached = |link: &Link| {
+            let is_named = link.addr.host().eq_ignore_ascii_case(host);
+            is_named && link.identity.is_required() && link.identity.is_trusted()
+        };
+        if !self.core.links.values().any(is_reached) && self.core.hosts.learn(host, answers) {
+            self.core.reconnect_to(host);
             for master in self.masters.values_mut() {
                 master.merge_twins(&mut self.core);
                 master.find_replicas(&mut self.core);
@@ -93,7 +99,8 @@ impl Machine {
     /// Defers a hello while one of its names is unresolved. Returns true if it was deferred.
     pub(crate) fn waits_for_names(&mut self, hello: &Hello) -> bool {
         for host in [hello.from.host(), hello.master.host()] {
-            if self.core.hosts.is_unknown(host) && self.core.hosts.park(host, hello) {
+            let hosts = &mut self.core.hosts;
+            if hosts.is_unknown(host) && !hosts.is_pinned(host) && hosts.park(host, hello) {
                 self.core.resolve(host);
                 return true;
             }
@@ -101,26 +108,7 @@ impl Machine {
         false
     }
 
-    /// Reconnects the links to a name whose IP address has changed.
-    fn reconnect_to(&mut self, host: &str) {
-        let awake = self.core.awake();
-        let concerned = |addr: &Addr| addr.host().eq_ignore_ascii_case(host);
-        let mut ids = Vec::new();
-        for link in self.core.links.values_mut() {
-            if concerned(&link.addr) {
-                link.close(awake, &mut self.core.out);
-                // The refusals came from the previous address.
-                link.refusals = None;
-                ids.push(link.id);
-            }
-        }
-        for id in ids {
-            self.core.touch(Key::Link(id));
-            self.core.touch_users(id);
-        }
-    }
-
-    fn refresh_shown_addresses(&mut self) {
+    pub(crate) fn refresh_shown_addresses(&mut self) {
         let hosts = &self.core.hosts;
         for master in self.masters.values_mut() {
             let show = |node: &mut Node| node.shown = hosts.shown(&node.addr);
@@ -138,6 +126,25 @@ impl Machine {
 }
 
 impl Core {
+    /// Reconnects the links to a name whose IP address has changed.
+    pub(crate) fn reconnect_to(&mut self, host: &str) {
+        let awake = self.awake();
+        let concerned = |addr: &Addr| addr.host().eq_ignore_ascii_case(host);
+        let mut ids = Vec::new();
+        for link in self.links.values_mut() {
+            if concerned(&link.addr) {
+                link.close(awake, &mut self.out);
+                // The refusals came from the previous address.
+                link.refusals = None;
+                ids.push(link.id);
+            }
+        }
+        for id in ids {
+            self.touch(Key::Link(id));
+            self.touch_users(id);
+        }
+    }
+
     /// Requests a lookup, unless `host` is an IP address.
     pub(crate) fn resolve(&mut self, host: &str) {
         if self.hosts.is_name(host) {

@@ -69,8 +69,13 @@ impl Master {
     }
 
     /// Adopts a set that is already on disk.
-    pub(crate) fn restore_set(&mut self, core: &mut Core, set: Option<InSyncSet>) {
-        for member in set.iter().flat_map(|set| &set.members) {
+    pub(crate) fn restore_set(&mut self, core: &mut Core, mut set: Option<InSyncSet>) {
+        for member in set.iter_mut().flat_map(|set| &mut set.members) {
+            // The leader may not have named it yet.
+            let known = self.known(core, &member.addr);
+            if core.hosts.is_pinned(known.host()) {
+                member.addr = known;
+            }
             self.add_replica(core, &member.addr);
         }
         self.in_sync.replace(core, set);

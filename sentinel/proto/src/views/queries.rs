@@ -74,6 +74,7 @@ impl Machine {
             },
             product_sentinels: settings.product_sentinels,
             product_servers: settings.product_servers.to_string(),
+            product_ids: settings.product_ids.to_string(),
             notification_script: settings.notification_script.clone(),
             client_reconfig_script: settings.client_reconfig_script.clone(),
             blocked: master.obstacles.reported().to_vec(),
@@ -204,6 +205,8 @@ impl Master {
             unmonitored: self.unmonitored(core),
             in_sync: self.in_sync.set().map(InSyncSet::addrs),
             member_has_acks: !self.holders(core).is_empty(),
+            roster: self.settings.product_ids.clone(),
+            master_ip: core.hosts.pinned_ip(self.addr().host()),
         }
     }
 

@@ -104,6 +104,8 @@ pub struct MasterView {
     pub product_sentinels: u32,
     /// The comma-separated servers that a dashboard has on record.
     pub product_servers: String,
+    /// `product-ids`.
+    pub product_ids: String,
     pub notification_script: Option<String>,
     pub client_reconfig_script: Option<String>,
     /// What would prevent a failover now.

@@ -122,7 +122,7 @@ fn an_older_member_stays_until_all_sentinels_check_versions() {
     world.sentinels[1].sends_old_hellos = false;
     world.sentinels[2].sends_old_hellos = false;
     world.run(ms(5000));
-    assert_eq!(members(&world), []);
+    assert!(members(&world).is_empty());
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod forget;
 mod handover;
 mod hardened;
 mod history;
+mod identities;
 mod in_sync;
 mod leases;
 mod links;

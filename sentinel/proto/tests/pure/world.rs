@@ -80,6 +80,8 @@ pub struct World {
     pub now: Time,
     pub sentinels: Vec<Sentinel>,
     pub servers: BTreeMap<Addr, Server>,
+    /// The addresses of host names.
+    pub zone: BTreeMap<String, std::net::IpAddr>,
     /// The emitted events: time, sentinel and text.
     pub events: Vec<(Time, usize, String)>,
     pub topologies: Vec<(Time, usize, Topology)>,
@@ -119,6 +121,7 @@ impl World {
             now: Time::from_millis(1000),
             sentinels: Vec::new(),
             servers: BTreeMap::new(),
+            zone: BTreeMap::new(),
             events: Vec::new(),
             topologies: Vec::new(),
             scripts: Vec::new(),

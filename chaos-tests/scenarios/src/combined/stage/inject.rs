@@ -153,9 +153,6 @@ impl Stage<'_> {
     fn power_off(&mut self, hosts: &[Host]) -> anyhow::Result<()> {
         let now = Instant::now();
         self.cluster.power_off(hosts)?;
-        if self.facts.syncs_each_write {
-            return Ok(());
-        }
         for host in hosts {
             // A server that was stopped or stalled has not synced its last writes since then.
             let stalls = |(fault, _): &&(Fault, Instant)| match fault {

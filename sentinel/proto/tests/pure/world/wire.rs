@@ -143,9 +143,15 @@ impl World {
                 channel,
                 addr,
                 ..
-            } => self.connect((n, link, channel), addr),
-            // This world uses only IP addresses.
-            Effect::Resolve { .. } => {}
+            } => {
+                let addr = self.sentinels[n].machine.reachable(&addr).unwrap();
+                self.connect((n, link, channel), addr);
+            }
+            Effect::Resolve { host } => {
+                let answers = Vec::from_iter(self.zone.get(&host).copied());
+                let input = Input::Resolved { host, answers };
+                self.arrive(LATENCY, Arrival::Input(n, self.sentinels[n].life, input));
+            }
             Effect::Disconnect { link, channel } => {
                 self.sockets.remove(&(n, link, channel));
             }

@@ -5,6 +5,8 @@
 //! reported as a failure while it continues. A hanging resolver therefore delays only names that
 //! have never been resolved.
 
+mod cache;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -13,6 +15,8 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+
+pub use cache::{prefetch, resolve};
 
 /// How long a lookup may take before it is reported as failed.
 const PATIENCE: Duration = Duration::from_secs(2);

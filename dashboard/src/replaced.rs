@@ -1,0 +1,35 @@
+//! Removes the records of proxies that have returned under another address and token.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use codis_topom::{Cluster, edit};
+
+use crate::context::Context;
+use crate::state::Audit;
+
+const CHECK_EVERY: Duration = Duration::from_secs(2);
+
+/// Runs until the term ends.
+pub async fn remove_proxies(context: Arc<Context>) {
+    let mut suspects = Vec::new();
+    loop {
+        tokio::time::sleep(CHECK_EVERY).await;
+        let cluster = context.state.cluster();
+        let answers = |token: &str| context.polls.proxy_answers(token);
+        let found = edit::superseded_proxies(&cluster, answers);
+        // Without leases, a proxy that is only cut off would keep serving its old routes.
+        let has_leases = context.state.view().layout.leases;
+        for token in found
+            .iter()
+            .filter(|it| has_leases && suspects.contains(*it))
+        {
+            let (audit, own) = (Audit::own(format!("proxy/replace/{token}")), token.clone());
+            let remove = move |cluster: &Cluster| edit::remove_proxy(cluster, &own);
+            if let Err(error) = context.state.edit(audit, remove).await {
+                tracing::warn!(proxy = token, %error, "cannot remove a replaced proxy; retrying");
+            }
+        }
+        suspects = found;
+    }
+}

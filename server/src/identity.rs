@@ -1,0 +1,164 @@
+//! The directory whose name is the server's id, and the settings of its binding.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail};
+use codis_core::identity::{
+    Binding, ID_PREFIX, NO_PASSWORD, REPLACES_PREFIX, REPLICATION_RIGHTS, ServerId,
+};
+use codis_runtime::config::read_text;
+use codis_runtime::{host, identity};
+
+use crate::operator::Operator;
+
+/// The file with the host's addresses at the last start. It also keeps backups from dropping the
+/// directory.
+const ADDRESSES: &str = "addresses";
+
+/// The identity in a state directory.
+#[derive(Debug)]
+pub(crate) struct Identity {
+    pub(crate) id: ServerId,
+    dir: PathBuf,
+}
+
+impl Identity {
+    /// Returns the identity in `state_dir`, if there is one.
+    pub(crate) fn find(state_dir: &Path) -> anyhow::Result<Option<Self>> {
+        let found = ids_in(state_dir, ID_PREFIX);
+        match found.with_context(|| format!("read {}", state_dir.display()))?[..] {
+            [] => Ok(None),
+            [id] => Ok(Some(Self::of(state_dir, id))),
+            [one, other, ..] => bail!(
+                "{} has the ids of two servers, {ID_PREFIX}{one} and {ID_PREFIX}{other}: remove \
+                 the directory that does not belong to its data",
+                state_dir.display()
+            ),
+        }
+    }
+
+    /// Like [`Self::find`], but creates a missing one.
+    pub(crate) fn open(state_dir: &Path) -> anyhow::Result<Self> {
+        if let Some(found) = Self::find(state_dir)? {
+            return Ok(found);
+        }
+        let new = Self::of(
+            state_dir,
+            ServerId(identity::random().context("draw an id")?),
+        );
+        create(&new.dir)?;
+        Ok(new)
+    }
+
+    fn of(state_dir: &Path, id: ServerId) -> Self {
+        let dir = state_dir.join(format!("{ID_PREFIX}{id}"));
+        Self { id, dir }
+    }
+
+    /// Returns true if the host has an address that it lacked at the last start.
+    pub(crate) fn has_moved(&self) -> bool {
+        let last = fs::read_to_string(self.dir.join(ADDRESSES)).unwrap_or_default();
+        let is_new = |ip: &std::net::IpAddr| !last.lines().any(|it| it.parse() == Ok(*ip));
+        !last.is_empty() && host::addresses().iter().any(is_new)
+    }
+
+    /// Records this start. Returns a path to `file` in the state directory that shows the ids.
+    pub(crate) fn record(
+        &self,
+        file: &Path,
+        replaces: Option<ServerId>,
+    ) -> anyhow::Result<PathBuf> {
+        let lines: Vec<String> = host::addresses()
+            .iter()
+            .map(|ip| format!("{ip}\n"))
+            .collect();
+        // A full disk must not prevent the start.
+        if let Err(error) = fs::write(self.dir.join(ADDRESSES), lines.concat()) {
+            tracing::warn!("cannot write to {}: {error}", self.dir.display());
+        }
+        let dir_of = |id| self.dir.join(format!("{REPLACES_PREFIX}{id}"));
+        let mut earlier = ids_in(&self.dir, REPLACES_PREFIX)?;
+        if let Some(id) = replaces.filter(|it| !earlier.contains(it)) {
+            earlier
+                .drain(..)
+                .try_for_each(|it| fs::remove_dir(dir_of(it)))?;
+            create(&dir_of(id))?;
+        }
+        let back = match replaces.or(earlier.first().copied()) {
+            Some(id) => dir_of(id).join("../.."),
+            None => self.dir.join(".."),
+        };
+        Ok(std::path::absolute(
+            back.join(file.file_name().unwrap_or_default()),
+        )?)
+    }
+}
+
+fn ids_in(dir: &Path, prefix: &str) -> io::Result<Vec<ServerId>> {
+    let mut ids = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let name = entry?.file_name();
+        ids.extend(
+            name.to_str()
+                .and_then(|it| it.strip_prefix(prefix)?.parse::<ServerId>().ok()),
+        );
+    }
+    Ok(ids)
+}
+
+/// Durably creates a directory.
+fn create(dir: &Path) -> anyhow::Result<()> {
+    let created = fs::create_dir(dir).and_then(|()| File::open(dir.join(".."))?.sync_all());
+    created.with_context(|| {
+        format!(
+            "create {}: its parent must belong to the user of the server",
+            dir.display()
+        )
+    })
+}
+
+/// Returns the settings that bind the server. `password` is its login at other servers, and `dir`
+/// its state directory. They are empty if its `aclfile` lacks the user.
+pub(crate) fn binding_lines(
+    binding: &Binding,
+    operator: &Operator,
+    dir: &Path,
+    password: &str,
+) -> String {
+    let (user, settings) = (binding.to_string(), operator.flattened());
+    let has_user = |text: &str, name: Option<&str>| {
+        let mut lines = text
+            .lines()
+            .map(|line| Vec::from_iter(line.split_whitespace().take(2)));
+        lines.any(|it| matches!(it[..], ["user", own] if name.is_none_or(|name| name == own)))
+    };
+    let mut lines = format!("masteruser {user}\n");
+    if password.is_empty() {
+        lines += &format!("masterauth {NO_PASSWORD}\n");
+    }
+    if let Some(file) = operator.value(&["aclfile"]) {
+        let dir = dir.join(operator.dir().map_or(Path::new(""), |(own, _)| own));
+        let users = read_text(dir.join(file)).unwrap_or_default();
+        return if has_user(&users, Some(&user)) {
+            lines
+        } else {
+            String::new()
+        };
+    }
+    let rule = match password {
+        // The dashboard knows the passwords of the operator's users.
+        "" if has_user(&settings, None) => return lines,
+        _ if has_user(&settings, Some(&user)) => return lines,
+        _ if operator.value(&["requirepass"]).is_none() && !has_user(&settings, None) => {
+            "nopass".to_owned()
+        }
+        password => Binding::password_rule(password),
+    };
+    lines
+        + &format!(
+            "user {user} on \"{rule}\" {}\n",
+            REPLICATION_RIGHTS.join(" ")
+        )
+}
