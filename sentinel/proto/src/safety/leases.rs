@@ -180,18 +180,21 @@ impl Master {
         let config_epoch = self.config.epoch();
         self.leases
             .note_request(core, epoch, self.votes.epoch() > config_epoch);
-        if self.needs_confirmation(core)
-            && self
-                .leases
-                .plan_confirmation(core, &self.votes, config_epoch)
-        {
-            core.touch(Key::Master(self.id));
-        }
+        self.plan_confirmation(core);
         epoch == config_epoch
             && !self.is_unsettled(core)
             && !self.votes.is_abstaining()
             && self.set_allows_lease(core, holder)
             && self.leases.try_grant(core, &self.votes, holder, lease)
+    }
+
+    /// Schedules a re-election if an open vote blocks a request. Its leader may be gone.
+    fn plan_confirmation(&mut self, core: &mut Core) {
+        let epoch = self.config.epoch();
+        if self.needs_confirmation(core) && self.leases.plan_confirmation(core, &self.votes, epoch)
+        {
+            core.touch(Key::Master(self.id));
+        }
     }
 
     /// Returns true if one of our votes, or a proxy, has a higher epoch than the config epoch.

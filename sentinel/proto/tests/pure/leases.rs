@@ -349,3 +349,26 @@ fn an_election_that_full_disks_prevent_leaves_the_master_its_leases() {
         }
     }
 }
+
+#[test]
+fn a_fence_ends_an_abandoned_election_without_any_proxy() {
+    let mut world = World::with(3, 2, 1, |settings| settings.lease = ms(500));
+    world.settle();
+    world.crash(2);
+    for n in 0..2 {
+        let asked = codis_sentinel_proto::Input::Asked {
+            request: codis_sentinel_proto::ids::RequestId(u64::MAX),
+            master: server(1),
+            epoch: Epoch(1),
+            candidate: Some(crate::world::sentinel_id(2)),
+        };
+        world.inject(n, asked);
+    }
+    let mut verdicts = Vec::new();
+    for _ in 0..20 {
+        world.run(ms(1000));
+        verdicts.push(world.fence(0, world.config_epoch(0), "1.2"));
+    }
+    let ends = [verdicts[0], verdicts[19]];
+    assert_eq!(ends, [FenceVerdict::Epoch, FenceVerdict::Done]);
+}

@@ -30,6 +30,8 @@ impl Master {
             return FenceVerdict::Off;
         }
         if epoch != self.config.epoch() || self.is_unsettled(core) {
+            // There may be no proxy whose lease requests would end an abandoned election.
+            self.plan_confirmation(core);
             return FenceVerdict::Epoch;
         }
         if floor == Revision::ZERO {
