@@ -360,7 +360,7 @@ fn identity(
         }
         Bound::Unix(_) => options.host_proxy.clone().unwrap_or_else(|| listen.clone()),
     };
-    let token = xauth::proxy_token(&host::macs(), &settings.product_name, &listen, &admin);
+    let token = xauth::proxy_token(&hardware(), &settings.product_name, &listen, &admin);
     Ok(model::Proxy {
         jodis_path: jodis::path(settings, &token).unwrap_or_default(),
         token,
@@ -376,4 +376,11 @@ fn identity(
         datacenter: settings.proxy_datacenter.clone(),
         ..model::Proxy::default()
     })
+}
+
+/// Returns what distinguishes this host in a token. A container may inherit the hardware address of
+/// another one with its IP address, so there the host name counts too.
+fn hardware() -> Vec<String> {
+    let name = (std::process::id() == 1).then(host::hostname);
+    host::macs().into_iter().chain(name).collect()
 }
