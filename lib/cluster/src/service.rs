@@ -11,6 +11,9 @@ use crate::hosts::Hosts;
 use crate::layout::{Host, Member};
 use crate::process::{Plan, Process, describe};
 use crate::programs::on_path;
+use crate::spec::Spec;
+
+const STRANGER_DATA: &str = "*3\r\n$3\r\nSET\r\n$8\r\nstranger\r\n$1\r\n1\r\n";
 
 impl Cluster {
     /// Restarts each process `delay` after it was seen to have ended, unless it is disabled or its
@@ -57,6 +60,30 @@ impl Cluster {
     pub fn replace_program(&mut self, member: &Member, program: PathBuf) -> anyhow::Result<()> {
         self.planner.replaced.insert(member.name(), program);
         self.process(&member.addr).map(Process::kill)
+    }
+
+    /// Starts a process at the address of `member`, which must be down: the server `heir` of the
+    /// same host with its own disk, or else an unrelated Redis with the key `stranger`.
+    ///
+    /// # Errors
+    /// The cluster runs on loopback, or the process does not start.
+    pub fn occupy(&mut self, member: &Member, heir: Option<&Member>) -> anyhow::Result<Process> {
+        let plan = match heir {
+            Some(heir) => {
+                let mut plan = self.planner.plan(heir)?;
+                plan.args
+                    .extend(["--port".to_owned(), member.addr.port().to_string()]);
+                plan
+            }
+            None => {
+                let dir = self.planner.dir(member).join("stranger");
+                std::fs::create_dir_all(&dir)?;
+                std::fs::write(dir.join("appendonly.aof"), STRANGER_DATA)?;
+                let spec = Spec::server("redis-server", dir, &member.addr).unprotected();
+                spec.set("appendonly", "yes").plan()?
+            }
+        };
+        Ok(self.hosts()?.on(member.host, plan).start()?)
     }
 
     /// Raises the priority of the running servers, so that a slow command takes about equally long

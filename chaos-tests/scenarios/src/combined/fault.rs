@@ -14,6 +14,10 @@ pub enum Fault {
     Stop(Member),
     /// [`Fault::Stop`] of the server that is the group's master now.
     StopMaster(u32),
+    /// The server is down, and an unrelated Redis has its address.
+    Stranger(Member),
+    /// The two servers of a host, which are in different groups, run at each other's address.
+    Swap(Host),
     /// The server restarts as Redis 8.
     Upgrade(Member),
     Freeze(Member),
@@ -171,6 +175,8 @@ impl fmt::Display for Fault {
             Self::Kill(it) => write!(f, "kill {}", it.name()),
             Self::Stop(it) => write!(f, "kill {} without a restart", it.name()),
             Self::StopMaster(group) => write!(f, "kill the master of group {group}"),
+            Self::Stranger(it) => write!(f, "a stranger takes the address of {}", it.name()),
+            Self::Swap(host) => write!(f, "swap the addresses of the servers on {}", host.name()),
             Self::Upgrade(it) => write!(f, "upgrade {} to Redis 8", it.name()),
             Self::SlowFsync(it, time) => write!(f, "fsync takes {time:?} at {}", it.name()),
             Self::Distance(host, time) => write!(f, "round trip of {time:?} to {}", host.name()),

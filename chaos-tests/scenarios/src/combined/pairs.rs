@@ -52,6 +52,7 @@ fn script(seed: u64, begins_with_migration: bool) -> Script {
             faults.push(fault);
         }
     }
+    draw_reuse(seed, group, &mut faults);
     if begins_with_migration {
         let drawn = faults.iter().position(|it| matches!(it, Fault::Move(..)));
         let migration = drawn.map_or_else(|| draw.migration(), |at| faults.remove(at));
@@ -72,6 +73,27 @@ fn script(seed: u64, begins_with_migration: bool) -> Script {
             write_ack,
             &draw.schedule(faults),
         )
+    }
+}
+
+/// Adds a reuse of addresses to a fifth of the seeds, on a host whose processes and disk no other
+/// fault touches.
+fn draw_reuse(seed: u64, group: u32, faults: &mut Vec<Fault>) {
+    let server = [master(group), replica(group)][(seed / 10 % 2) as usize].clone();
+    let is_in_way = |fault: &Fault| match fault {
+        Fault::Kill(it) | Fault::Stop(it) | Fault::Freeze(it) => it.host == server.host,
+        Fault::PowerOff(hosts) => hosts.contains(&server.host),
+        Fault::EmptyDisk(host) | Fault::FullDisk(host) | Fault::SlowDisk(host) => {
+            *host == server.host
+        }
+        _ => false,
+    };
+    if !faults.iter().any(is_in_way) {
+        match seed % 10 {
+            2 => faults.insert(1, Fault::Stranger(server)),
+            7 => faults.insert(1, Fault::Swap(server.host)),
+            _ => {}
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Plays the steps of a script. All waiting goes through [`Stage::tick`], which restarts processes,
 //! flaps links, and looks at the status while writes fail.
 
+mod addresses;
 mod conditions;
 mod failovers;
 mod inject;
@@ -75,6 +76,8 @@ pub struct Stage<'a> {
     old_masters: BTreeMap<u32, Addr>,
     /// The processes that delay `fsync`, by the address of their victim.
     tracers: BTreeMap<Addr, Process>,
+    /// The processes at addresses that are not their own, by that address.
+    occupants: BTreeMap<Addr, Process>,
     /// Events that must not occur again, with their count so far.
     forbidden: Vec<(Event, usize)>,
     meter: Option<Meter>,
@@ -206,6 +209,7 @@ impl<'a> Stage<'a> {
             first_runs: BTreeMap::new(),
             old_masters: BTreeMap::new(),
             tracers: BTreeMap::new(),
+            occupants: BTreeMap::new(),
             forbidden: Vec::new(),
             meter: None,
             check: None,

@@ -41,6 +41,7 @@ impl Stage<'_> {
                 }
             }
             Fault::Freeze(member) => self.cluster.process(&member.addr)?.freeze(),
+            Fault::Stranger(_) | Fault::Swap(_) => self.take_addresses(fault)?,
             Fault::StopMaster(group) => self.stop_master(*group).await?,
             Fault::Upgrade(member) => self.cluster.replace_program(member, redis_8()?)?,
             Fault::SlowFsync(member, time) => {
@@ -108,6 +109,7 @@ impl Stage<'_> {
                 self.configure(member, "maxmemory", "0")?;
             }
             Fault::Stop(member) => self.cluster.set_disabled(member, false),
+            Fault::Stranger(_) | Fault::Swap(_) => self.return_addresses(fault),
             Fault::Freeze(member) => self.cluster.process(&member.addr)?.thaw(),
             Fault::PowerOff(hosts) => {
                 for host in hosts {
