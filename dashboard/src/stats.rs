@@ -61,6 +61,10 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
             models: cluster.groups().cloned().collect(),
             stats: servers,
             blocked,
+            ids: cluster
+                .server_ids()
+                .map(|(addr, id)| (addr.clone(), id))
+                .collect(),
             paused: paused
                 .map(|(gid, it)| (gid.to_string(), it.clone()))
                 .collect(),

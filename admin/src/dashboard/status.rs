@@ -146,6 +146,12 @@ fn text(report: &Report) -> String {
     blocks.extend((!status.groups.is_empty()).then(|| views::group_table(status)));
     blocks.extend((!status.proxies.is_empty()).then(|| views::proxy_table(status)));
     blocks.extend((!status.sentinels.is_empty()).then(|| views::sentinel_table(status)));
+    let unchecked = printable(&status.without_ids.join(", "));
+    blocks.extend(
+        (!unchecked.is_empty()).then(|| {
+            format!("Without ids, so their addresses must not change hands: {unchecked}\n")
+        }),
+    );
     blocks
         .extend((!report.failovers.is_empty()).then(|| failovers::with_header(&report.failovers)));
     blocks.join("\n")

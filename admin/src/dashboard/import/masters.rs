@@ -22,8 +22,10 @@ pub struct Masters {
 pub struct PinsChanged;
 
 impl Masters {
-    /// Reads them from the statistics. Fails if a slot has no master, or migrates.
+    /// Reads them from the statistics. Fails if a slot has no master, or migrates. Later
+    /// connections check the ids of the servers.
     pub fn of(stats: &Stats) -> anyhow::Result<Self> {
+        codis_runtime::identity::expect(stats.group.ids.clone());
         let first = |id: u32| {
             let group = stats.group.models.iter().find(|group| group.id == id)?;
             Some(group.servers.first()?.addr.clone())

@@ -110,6 +110,9 @@ pub struct GroupSection {
     /// Extension: the groups whose automatic failover is paused, by id in decimal.
     #[serde(skip_serializing_if = "is_zero")]
     pub paused: BTreeMap<String, Pause>,
+    /// Extension: the ids on record, by server address.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub ids: BTreeMap<String, crate::identity::ServerId>,
 }
 
 /// Why the master of a group could not be replaced.

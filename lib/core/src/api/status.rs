@@ -34,6 +34,9 @@ pub struct Status {
     pub proxies: Vec<ProxyStatus>,
     /// In the order of their record.
     pub sentinels: Vec<SentinelStatus>,
+    /// The servers that have no id, and the sentinels that check none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub without_ids: Vec<String>,
     /// How many sentinels a failover needs.
     pub quorum: usize,
     /// All slots.
@@ -168,7 +171,17 @@ impl Status {
             health: Health::of(stats.sentinel_poll(addr).state()),
             groups: own(addr).count(),
         };
+        let servers = stats
+            .group
+            .models
+            .iter()
+            .flat_map(|it| &it.servers)
+            .map(|it| &it.addr);
+        let unidentified = servers.filter(|it| !stats.group.ids.contains_key(*it));
+        let is_blind = |addr| own(addr).any(|it| !it.1.master.contains_key("product-ids"));
+        let blind = sentinels.iter().filter(|it| is_blind(it.as_str()));
         Self {
+            without_ids: unidentified.chain(blind).cloned().collect(),
             ok: findings.iter().all(is_fine),
             time,
             version,
