@@ -61,7 +61,8 @@ def prepare() -> None:
             echo 9 >/etc/dnf/vars/releasever
             rm /etc/os-release
             printf 'ID=rocky\\nID_LIKE="rhel centos fedora"\\nVERSION_ID=9\\n' >/etc/os-release""")
-    ssh("codis01", "systemctl start firewalld")
+    # D-Bus started before the account of polkit existed.
+    ssh("codis01", "systemctl restart dbus && systemctl start firewalld")
     members = {
         "servers": (1, 2), "sentinels": (1, 2, 3), "coordinators": (),
         "proxies": (1,), "dashboards": (2,), "web": (), "monitoring": (),
