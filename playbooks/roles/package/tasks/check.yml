@@ -10,8 +10,8 @@
       ansible.builtin.assert:
         that: group_names | intersect(['coordinators', 'monitoring']) | length == 0
         fail_msg: Nothing was changed. The plays install etcd, ZooKeeper and Prometheus only from
-          Debian's packages. Use Debian hosts in the groups `coordinators` and `monitoring`, or leave
-          them empty and set codis_coordinator_addresses to a coordinator of your own.
+          Debian's packages. Use Debian hosts in the groups `coordinators` and `monitoring`, or
+          leave them empty and set codis_coordinator_addresses to a coordinator of your own.
         quiet: true
 
     - name: Read the version of Python
