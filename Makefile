@@ -10,7 +10,7 @@ kills: SEEDS ?= $(shell seq 20)
 linearizable: SEEDS ?= 1-200
 soak: DURATION ?= 30m
 # What `make test-long` runs; each part is a target too.
-PARTS ?= test-slow sim-long lintian old-hosts upgrade versions applications crashes kills drills soak linearizable drill-hosts
+PARTS ?= test-slow sim-long lintian old-hosts upgrade versions applications crashes kills drills soak linearizable drill-hosts containers
 # The last release, and all from which `make upgrade` tests an upgrade.
 RELEASED = 949c9f39
 UPGRADED ?= $(RELEASED) 8342883
@@ -18,7 +18,7 @@ UPGRADED ?= $(RELEASED) 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build packages release install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test lint parts test-long test-slow sim-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
+.PHONY: help setup build packages image containers release install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test lint parts test-long test-slow sim-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -38,6 +38,7 @@ help:
 	@echo 'make sim-long  simulate 20,000 seeds, and search for the fault without each safeguard'
 	@echo 'make lintian  build the packages, and check them with lintian'
 	@echo 'make old-hosts  run the packaged programs on glibc 2.17, and install and remove the RPMs; needs root'
+	@echo 'make containers  run the compose file and the Helm chart under checked clients; needs root'
 	@echo 'make upgrade  test a rolling upgrade from each of the last releases under load'
 	@echo 'make versions  import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9'
 	@echo 'make applications  run Celery, BullMQ, Sidekiq and others through a failover and migrations'
@@ -50,6 +51,7 @@ help:
 	@echo 'make build  build the optimised programs in target/release'
 	@echo 'make release TAG=v1.2.3  check the tag and the changelog, and build the files of that release'
 	@echo 'make packages  build .deb files, RPMs and a tarball in target/packages, for glibc 2.17 and newer'
+	@echo 'make image  build the container image in target/containers; needs root'
 	@echo 'make install   install what `make build` built below DESTDIR, for PREFIX (/usr/local)'
 	@echo 'make setup  install everything for the other targets; each target also installs what it needs'
 
@@ -64,6 +66,10 @@ packages:
 	@scripts/setup packages
 	@$(HUGE_PAGES) scripts/build-portable --bins $(PROGRAMS)
 	@BIN="$${CARGO_TARGET_DIR:-target}/portable/release" scripts/package all
+
+image: build
+	@scripts/setup image
+	@containers/image
 
 release:
 	@scripts/release-notes '$(TAG)' >/dev/null
@@ -153,6 +159,10 @@ lintian: packages setup
 old-hosts: packages setup
 	@packages/test-glibc
 	@packages/test rpm
+
+containers: image
+	@scripts/setup containers
+	@containers/test
 
 # 8342883 has no in-sync sets.
 upgrade: build setup

@@ -1,0 +1,85 @@
+{{/* Settings files. An init container replaces "@NAME@" with that password of the secret. */}}
+
+{{- define "codis.redisTls" -}}
+port 0
+tls-port {{ . }}
+tls-replication yes
+tls-cert-file /etc/codis-tls/tls.crt
+tls-key-file /etc/codis-tls/tls.key
+tls-ca-cert-file /etc/codis-tls/ca.crt
+{{- end }}
+
+{{- define "codis.server.conf" -}}
+include /etc/codis/server.conf
+requirepass "@product@"
+masterauth "@product@"
+{{- if .Values.tls.existingSecret }}
+{{ include "codis.redisTls" 6379 }}
+{{- end }}
+{{ .Values.server.settings }}
+{{- end }}
+
+{{- define "codis.sentinel.conf" -}}
+include /etc/codis/sentinel.conf
+requirepass "@sentinel@"
+sentinel sentinel-pass "@sentinel@"
+sentinel metrics-bind 0.0.0.0
+sentinel metrics-port 9355
+{{- if .Values.tls.existingSecret }}
+{{ include "codis.redisTls" 26379 }}
+{{- end }}
+{{- end }}
+
+{{/* What dashboards and proxies share. Pod addresses change, so no certificate can name them. */}}
+{{- define "codis.common.toml" -}}
+product_name = {{ .Release.Name | quote }}
+product_auth = "@product@"
+sentinel_auth_pass = "@sentinel@"
+admin_auth = "@admin@"
+{{- if .Values.tls.existingSecret }}
+tls_redis = "on"
+tls_http = "on"
+tls_cert_file = "/etc/codis-tls/tls.crt"
+tls_key_file = "/etc/codis-tls/tls.key"
+tls_ca_file = "/etc/codis-tls/ca.crt"
+tls_verify_name = false
+{{- end }}
+{{- end }}
+
+{{- define "codis.keys" -}}
+{{- range $key, $value := . }}
+{{ $key }} = {{ toJson $value }}
+{{- end }}
+{{- end }}
+
+{{- define "codis.dashboard.toml" -}}
+{{ include "codis.common.toml" . }}
+coordinator_name = "etcd"
+coordinator_addr = {{ include "codis.coordinator" . | quote }}
+sentinel_quorum = {{ div .Values.sentinel.replicas 2 | add1 }}
+{{- include "codis.keys" .Values.dashboard.settings }}
+{{- end }}
+
+{{- define "codis.proxy.toml" -}}
+{{ include "codis.common.toml" . }}
+session_auth = "@session@"
+ha_cache = "/data/proxy.routes"
+{{- if .Values.tls.existingSecret }}
+proxy_tls_addr = "0.0.0.0:19443"
+proxy_tls_only = true
+{{- end }}
+{{- include "codis.keys" .Values.proxy.settings }}
+{{- end }}
+
+{{- define "codis.product.toml" -}}
+write_ack = "sync"
+sentinels = {{ include "codis.sentinels" . | splitList "," | toJson }}
+pins = { "1-15" = "any" }
+{{- range $index := until (int .Values.groups) }}
+{{- $set := list $ (printf "server-%d" (add1 $index)) $.Values.server.replicas 6379 }}
+
+[[groups]]
+id = {{ add1 $index }}
+servers = {{ include "codis.addresses" $set | splitList "," | toJson }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,63 @@
+{{- define "codis.etcd" -}}
+{{- $scheme := .Values.tls.existingSecret | empty | ternary "http" "https" }}
+{{- $own := printf "%s://$(POD_NAME).%s" $scheme (include "codis.domain" .) }}
+{{- $members := list }}
+{{- range include "codis.addresses" (list . "etcd" 3 2380) | splitList "," }}
+{{- $members = append $members (printf "%s=%s://%s" (splitList "." . | first) $scheme .) }}
+{{- end -}}
+command:
+  - etcd
+  - --name=$(POD_NAME)
+  - --data-dir=/data/etcd
+  - --listen-client-urls={{ $scheme }}://0.0.0.0:2379
+  - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
+  - --listen-metrics-urls=http://0.0.0.0:2381
+  - --advertise-client-urls={{ $own }}:2379
+  - --initial-advertise-peer-urls={{ $own }}:2380
+  - --initial-cluster={{ join "," $members }}
+  - --initial-cluster-token={{ .Release.Namespace }}-{{ .Release.Name }}
+  - --auto-compaction-retention=1h
+  # A member that returns must not depose the leader.
+  - --pre-vote
+  - --logger=zap
+  {{- if .Values.tls.existingSecret }}
+  {{- range list "" "peer-" }}
+  - --{{ . }}cert-file=/etc/codis-tls/tls.crt
+  - --{{ . }}key-file=/etc/codis-tls/tls.key
+  - --{{ . }}trusted-ca-file=/etc/codis-tls/ca.crt
+  - --{{ . }}client-cert-auth
+  {{- end }}
+  # That check needs the reverse lookup of an address that has just changed.
+  - --experimental-peer-skip-client-san-verification
+  {{- end }}
+ports:
+  - {name: client, containerPort: 2379}
+  - {name: peer, containerPort: 2380}
+  - {name: http, containerPort: 2381}
+# No liveness probe: this one fails without a quorum, which a restart does not restore.
+readinessProbe:
+  httpGet: {path: /health, port: http}
+  periodSeconds: 2
+  timeoutSeconds: 2
+{{- end }}
+
+{{- include "codis.statefulSet" (dict
+  "root" .
+  "name" "etcd"
+  "values" (merge (dict "replicas" 3) .Values.etcd)
+  "main" (include "codis.etcd" .)) }}
+---
+# etcd has no password, so only the pods of this release may use it.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ .Release.Name }}-etcd
+  labels: {{- include "codis.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "codis.selector" (dict "root" . "name" "etcd") | nindent 6 }}
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {{- include "codis.labels" . | nindent 14 }}
+    - ports: [{port: http}]

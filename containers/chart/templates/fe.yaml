@@ -1,0 +1,30 @@
+{{- define "codis.fe" -}}
+command:
+  - codis-fe
+  - --listen=0.0.0.0:18090
+  - --etcd={{ include "codis.coordinator" . }}
+ports: [{name: http, containerPort: 18090}]
+# It needs no coordinator to be ready: it reads the list of products when a request arrives.
+{{ include "codis.probes" . | replace "/ready" "/live" }}
+{{- end }}
+
+{{- $set := dict "root" . "name" "fe" "values" .Values.fe "main" (include "codis.fe" .) -}}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ .Release.Name }}-fe
+  labels: {{- include "codis.selector" $set | nindent 4 }}
+spec:
+  replicas: {{ .Values.fe.replicas }}
+  selector:
+    matchLabels: {{- include "codis.selector" $set | nindent 6 }}
+  template: {{- include "codis.pod" $set | nindent 4 }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-fe
+  labels: {{- include "codis.labels" . | nindent 4 }}
+spec:
+  selector: {{- include "codis.selector" $set | nindent 4 }}
+  ports: [{name: http, port: 18090, targetPort: http}]

@@ -1,0 +1,31 @@
+{{- define "codis.proxy" -}}
+command:
+  - codis-proxy
+  - --config=/run/codis/proxy.toml
+  - --dashboard={{ include "codis.dashboards" . }}
+  - --host-admin=$(POD_NAME).{{ include "codis.domain" . }}:11080
+  - --host-proxy=$(POD_NAME).{{ include "codis.domain" . }}:{{ include "codis.clientPort" . }}
+ports:
+  - {name: redis, containerPort: {{ include "codis.clientPort" . }}}
+  - {name: http, containerPort: 11080}
+{{ include "codis.probes" . }}
+{{- end }}
+
+{{- /* A stateful set, because a proxy that returns under its name replaces its own record. */}}
+{{- include "codis.statefulSet" (dict
+  "root" .
+  "name" "proxy"
+  "values" .Values.proxy
+  "file" "proxy.toml"
+  "main" (include "codis.proxy" .)
+  "grace" .Values.proxy.terminationGracePeriodSeconds) }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-proxy
+  labels: {{- include "codis.labels" . | nindent 4 }}
+spec:
+  type: {{ .Values.proxy.serviceType }}
+  selector: {{- include "codis.selector" (dict "root" . "name" "proxy") | nindent 4 }}
+  ports: [{name: redis, port: {{ include "codis.clientPort" . }}, targetPort: redis}]

@@ -1,0 +1,94 @@
+image:
+  # Where you have pushed the image of `make image`.
+  repository: codis-ha
+  # By default the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# A higher number adds groups and rebalances the slots.
+groups: 2
+# Permits fewer groups, servers or sentinels. Remove them with codis-admin first.
+allowShrink: false
+
+# A secret with the passwords `product`, `sentinel`, `admin` and `session`. Without one, the chart
+# generates them once. Set it if you use `helm template`, which would generate them each time.
+existingSecret: ""
+
+tls:
+  # A secret with tls.crt, tls.key and ca.crt turns TLS on for all ports. The certificate must name
+  # *.RELEASE-pods.NAMESPACE.svc.CLUSTERDOMAIN, and the names that your clients use. Members accept
+  # every certificate of this CA, so use a separate CA.
+  existingSecret: ""
+
+clusterDomain: cluster.local
+# The pause after each pod of a rolling update. Keep it above the time for which the cluster's DNS
+# caches a name, often 30 s, so that the others reach the new pod before the next one stops.
+minReadySeconds: 35
+# `required` puts a group's servers on different nodes, and so the sentinels and the members of
+# etcd. `preferred` also fits fewer than three nodes, but then the loss of one can lose data.
+antiAffinity: required
+# Empty: the default class.
+storageClass: ""
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+
+server:
+  # For each group, including its master.
+  replicas: 2
+  storage: 8Gi
+  # For the handover, which takes up to 15 s, and for saving the data.
+  terminationGracePeriodSeconds: 120
+  # Lines of redis.conf. Keep maxmemory at about half of the container's memory.
+  settings: |
+    maxmemory 1gb
+  resources:
+    requests: {cpu: 250m, memory: 2Gi}
+
+sentinel:
+  replicas: 3
+  storage: 1Gi
+  resources:
+    requests: {cpu: 100m, memory: 64Mi}
+
+proxy:
+  replicas: 2
+  serviceType: ClusterIP
+  # More than drain_delay plus drain_timeout.
+  terminationGracePeriodSeconds: 30
+  # Keys of proxy.toml.
+  settings:
+    ha_read_lease: true
+    # The service needs a moment to stop sending new connections.
+    drain_delay: 5s
+  resources:
+    requests: {cpu: 250m, memory: 256Mi}
+
+dashboard:
+  replicas: 2
+  # Keys of dashboard.toml.
+  settings:
+    sentinel_down_after: 5s
+    sentinel_failover_timeout: 1m
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+
+# The web page.
+fe:
+  replicas: 1
+  resources:
+    requests: {cpu: 10m, memory: 32Mi}
+
+# Three members store the product's records.
+etcd:
+  storage: 1Gi
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+
+# The job that runs `codis-admin apply`.
+apply:
+  # How long one try may take. A failed one is repeated.
+  wait: 1h
+  resources:
+    requests: {cpu: 10m, memory: 32Mi}
