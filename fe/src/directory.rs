@@ -123,6 +123,12 @@ impl Directory {
         Err(format!("the list of products: {why}"))
     }
 
+    /// Like [`Self::readiness`], and reads the table again until that succeeds. A load balancer
+    /// sends no request that would.
+    pub fn probe(self: &Arc<Self>) -> Result<(), String> {
+        self.readiness().inspect_err(|_| drop(self.reading()))
+    }
+
     /// Reads the table, no sooner than `MISS_PAUSE` after the last read began.
     async fn refresh_soon(self: &Arc<Self>) {
         let tried = self.table().tried_at;

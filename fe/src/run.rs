@@ -33,9 +33,7 @@ pub async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()>
     let counters = Counters::register(&metrics);
     let directory = Arc::new(Directory::new(source, counters.clone()));
     let ready = directory.clone();
-    let standard = Standard::new(metrics)
-        .ready(move || ready.readiness())
-        .log(log);
+    let standard = Standard::new(metrics).ready(move || ready.probe()).log(log);
     directory.refresh().await;
     if let (Some(_), Err(trouble)) = (&options.dashboard_list, directory.readiness()) {
         options.base.show(&format!("codis-fe: {trouble}"));

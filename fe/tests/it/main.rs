@@ -109,8 +109,9 @@ async fn a_list_that_cannot_be_read_keeps_the_last_one() {
     assert_eq!(ready.status, 503);
     assert!(ready.body.contains("list.json"), "{}", ready.body);
     write_list(&file, &[("a", "h:2")]);
-    fe.lists(&["a"]).await;
-    assert_eq!(fe.get("/ready").await.status, 200);
+    // A load balancer sends nothing but probes until then.
+    until("it is ready", async || fe.get("/ready").await.status == 200).await;
+    assert_eq!(fe.names().await, ["a"]);
     for broken in ["[{\"name\": \"b\", ", "{}", ""] {
         std::fs::write(&file, broken).unwrap();
         // A name that is not there makes it read again.
