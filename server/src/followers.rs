@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_runtime::peer::NOT_OPEN;
 use codis_runtime::tls::{self, Settings, Stream, Tls};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -18,8 +19,6 @@ use tokio::time::{Instant, timeout_at};
 const LISTEN: Duration = Duration::from_millis(1300);
 /// More than the handshake of a replica.
 const HANDSHAKE_MAX: usize = 4096;
-/// A replica continues its handshake after this answer to `PING`; other clients see an error.
-const NOT_OPEN: &[u8] = b"-NOAUTH this server is not open yet\r\n";
 
 /// Returns the replicas that try to follow any of these local addresses.
 ///
@@ -91,7 +90,9 @@ async fn greet(mut stream: Stream) -> Option<u16> {
         if let Some(port) = listening_port(&String::from_utf8_lossy(&heard)) {
             return Some(port);
         }
-        stream.write_all(NOT_OPEN).await.ok()?;
+        // A replica continues its handshake after this answer to `PING`.
+        let answer = format!("-NOAUTH {NOT_OPEN}\r\n");
+        stream.write_all(answer.as_bytes()).await.ok()?;
         stream.flush().await.ok()?;
     }
     None

@@ -35,6 +35,9 @@ pub use rights::{explain_denial, is_denial};
 /// How long a connection may take to open.
 pub const CONNECT_MAX: Duration = Duration::from_secs(1);
 
+/// What `codis-server-start` answers, after `-NOAUTH`, while it listens on the port of its server.
+pub const NOT_OPEN: &str = "this server is not open yet";
+
 /// How a TLS port ends a plaintext connection: it closes it, or sends an alert, which is not RESP.
 const CLOSED_OR_ALERT: [&str; 6] = [
     "closed",
@@ -103,6 +106,16 @@ impl Error {
         self
     }
 
+    /// Returns the error for a reply that asks for a login, or rejects one.
+    fn login_refused(addr: &str, reason: String) -> Self {
+        let addr = addr.to_owned();
+        if reason.contains(NOT_OPEN) {
+            let reason = NOT_OPEN.to_owned();
+            return Self::Broken { addr, reason };
+        }
+        Self::WrongPassword { addr, reason }
+    }
+
     fn from_redis(addr: &str, error: &RedisError) -> Self {
         if error.is_timeout() {
             return Self::TimedOut {
@@ -113,10 +126,7 @@ impl Error {
         if error.kind() == ErrorKind::AuthenticationFailed
             || matches!(refused, "NOAUTH" | "WRONGPASS")
         {
-            return Self::WrongPassword {
-                addr: addr.to_owned(),
-                reason: error.to_string(),
-            };
+            return Self::login_refused(addr, error.to_string());
         }
         match (error.code(), error.detail()) {
             (Some(code), Some(detail)) => {

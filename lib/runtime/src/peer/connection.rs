@@ -246,8 +246,7 @@ impl Connection {
         match value.as_error().map(Cow::into_owned) {
             None => Ok(value),
             Some(reason) if matches!(reason.split(' ').next(), Some("NOAUTH" | "WRONGPASS")) => {
-                let addr = self.addr.clone();
-                Err(Error::WrongPassword { addr, reason })
+                Err(Error::login_refused(&self.addr, reason))
             }
             Some(reason) => {
                 let reason = explain_denial(&self.addr, &self.user, "", &reason);
@@ -362,6 +361,8 @@ mod tests {
         };
         let error = refused("", "-LOADING it loads\r\n").await;
         assert!(error.is_refusal() && error.to_string() == "LOADING it loads");
+        let error = refused("", "-NOAUTH this server is not open yet\r\n").await;
+        assert!(matches!(error, Error::Broken { .. }), "{error}");
         let error = refused("", "-NOAUTH who?\r\n").await;
         assert!(matches!(error, Error::WrongPassword { .. }), "{error}");
         let error = refused("secret", "-ERR no password is set\r\n").await;
