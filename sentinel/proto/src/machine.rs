@@ -232,6 +232,7 @@ impl Machine {
         let awake = self.core.awake();
         if let Some(link) = self.core.links.get_mut(&id) {
             link.lost(awake, channel, reason);
+            self.core.hosts.remove_aliases(&link.addr);
             self.core.stall.note_activity(id);
             self.core.touch(Key::Tilt);
             self.core.touch(Key::Link(id));

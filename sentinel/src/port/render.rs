@@ -292,6 +292,6 @@ mod tests {
         // This value is at index 33 of the flat array.
         assert_eq!(at(16), (Some("num-other-sentinels"), Some("4")));
         assert_eq!(at(20), (Some("refused-after-milliseconds"), Some("0")));
-        assert_eq!(fields.len(), 31);
+        assert_eq!(fields.len(), 32);
     }
 }

@@ -153,6 +153,9 @@ impl Master {
         {
             // The resolver is outdated, or down.
             core.reconnect_to(name.host());
+            if let Some(link) = named.and_then(|id| core.links.get_mut(&id)) {
+                link.identity.await_server();
+            }
         }
         if named.is_some() && *who != Who::Master {
             self.forget(core, who);

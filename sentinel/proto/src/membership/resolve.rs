@@ -81,7 +81,7 @@ impl Machine {
         // A server that has shown its id is better evidence than a resolver.
         let is_reached = |link: &Link| {
             let is_named = link.addr.host().eq_ignore_ascii_case(host);
-            is_named && link.identity.is_required() && link.identity.is_trusted()
+            is_named && link.identity.is_located()
         };
         if !self.core.links.values().any(is_reached) && self.core.hosts.learn(host, answers) {
             self.core.reconnect_to(host);

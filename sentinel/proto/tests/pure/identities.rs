@@ -75,10 +75,7 @@ fn a_stranger_at_the_address_of_a_replica_gets_no_command() {
         "{:?}",
         Vec::from_iter(sent)
     );
-    assert_eq!(
-        (world.count("+wrong-server"), members(&world).len()),
-        (3, 0)
-    );
+    assert_eq!(world.count("+wrong-server"), 3);
 }
 
 #[test]

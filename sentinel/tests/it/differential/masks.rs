@@ -28,6 +28,7 @@ const OWN_FIELDS: &[&str] = &[
     "lease-floor",
     "master-wait-milliseconds",
     "failover-paused-until",
+    "product-ids",
     "product-sentinels",
     "product-servers",
     "promotion-refused",

@@ -10,6 +10,8 @@ pub(crate) struct Identity {
     is_required: bool,
     /// The id in the last INFO on this connection, if there was one and it passed.
     passed: Option<Option<ServerId>>,
+    /// The server has shown its id at the address that is being dialled, on another link.
+    is_awaited: bool,
     /// Why the last check failed, on any connection.
     mismatch: Option<Mismatch>,
 }
@@ -25,6 +27,16 @@ impl Identity {
 
     pub(crate) const fn is_trusted(&self) -> bool {
         !self.is_required || self.passed.is_some()
+    }
+
+    /// Records that the next connection goes to where the server was just seen.
+    pub(crate) const fn await_server(&mut self) {
+        self.is_awaited = true;
+    }
+
+    /// Returns true if the server's id, and not only a resolver, has confirmed its address.
+    pub(crate) const fn is_located(&self) -> bool {
+        self.is_required && (self.is_awaited || self.passed.is_some())
     }
 
     /// Returns the id that the process has shown, once it has answered.
@@ -45,6 +57,6 @@ impl Identity {
 
     /// Records that the connection has closed.
     pub(crate) const fn reset(&mut self) {
-        self.passed = None;
+        (self.passed, self.is_awaited) = (None, false);
     }
 }
