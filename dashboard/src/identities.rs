@@ -60,7 +60,7 @@ async fn release_removed(context: &Context, before: &Cluster, now: &Cluster) {
             .filter(|it| now.find_server(it.0).is_none())
         {
             let released = async {
-                let (mut peer, server) = inspect(context, addr, record).await?;
+                let (mut peer, server) = inspect(context, addr).await?;
                 let is_same = server.shown.id == Some(*id);
                 let commands = is_same.then(|| identities::release(&server, record));
                 execute(context, &mut peer, &commands.unwrap_or_default()).await
@@ -121,13 +121,13 @@ async fn step(context: &Context, cluster: &Cluster, group: u32) -> Result<bool, 
     let stored = cluster.identity(group).cloned();
     let record = stored.clone().unwrap_or_default();
     let addrs = cluster.group(group).into_iter().flat_map(|it| &it.servers);
-    let asked =
-        addrs.map(async |it| Some((&it.addr, inspect(context, &it.addr, &record).await.ok()?)));
+    let asked = addrs.map(async |it| Some((&it.addr, inspect(context, &it.addr).await.ok()?)));
     let (mut peers, mut servers) = (BTreeMap::new(), BTreeMap::new());
     for (addr, (peer, server)) in join_all(asked).await.into_iter().flatten() {
         peers.insert(addr, peer);
         servers.insert(addr.clone(), server);
     }
+    try_logins(&record, &mut servers).await;
     let login = context.settings.server_login();
     let facts = Facts {
         product: &context.settings.product_name,
@@ -137,6 +137,14 @@ async fn step(context: &Context, cluster: &Cluster, group: u32) -> Result<bool, 
         random: identity::random().map_err(|error| error.to_string())?,
     };
     let plan = identities::plan(cluster, &facts);
+    let mut outcome = Ok(plan.commands.is_empty());
+    for (addr, commands) in &plan.commands {
+        if let Some(peer) = peers.get_mut(addr)
+            && let Err(error) = execute(context, peer, commands).await
+        {
+            outcome = Err(format!("{addr}: {error}"));
+        }
+    }
     if let Some(record) = plan.record {
         let store = move |it: &Cluster| Ok(identities::store(it, group, stored.as_ref(), record));
         let stored = context
@@ -149,23 +157,11 @@ async fn step(context: &Context, cluster: &Cluster, group: u32) -> Result<bool, 
     }
     let obstacle = plan.obstacle.map(|addr| (addr, record.user.clone()));
     context.polls.set_unbound(group, obstacle);
-    let mut outcome = Ok(plan.commands.is_empty());
-    for (addr, commands) in &plan.commands {
-        if let Some(peer) = peers.get_mut(addr)
-            && let Err(error) = execute(context, peer, commands).await
-        {
-            outcome = Err(format!("{addr}: {error}"));
-        }
-    }
     outcome
 }
 
 /// Asks the process at `addr` who it is. Its commands must use the returned connection.
-async fn inspect(
-    context: &Context,
-    addr: &str,
-    record: &GroupIdentity,
-) -> Result<(Peer, Inspected), Error> {
+async fn inspect(context: &Context, addr: &str) -> Result<(Peer, Inspected), Error> {
     let login = context.settings.server_login();
     let mut peer = Peer::connect_unchecked(addr, &login, ANSWER_MAX).await?;
     let info: String = peer.call(Cmd::new().arg(&identity::COMMAND)).await?;
@@ -178,21 +174,42 @@ async fn inspect(
     }
     server.masteruser = setting(&mut peer, "masteruser").await?;
     server.masterauth = setting(&mut peer, "masterauth").await?.unwrap_or_default();
-    if setting(&mut peer, "aclfile")
-        .await?
-        .is_some_and(|it| it.is_empty())
+    // A user of its own has no rights for users, and each attempt would be in the `ACL LOG`.
+    let is_default = matches!(login.user.as_str(), "" | "default");
+    if is_default
+        && setting(&mut peer, "aclfile")
+            .await?
+            .is_some_and(|it| it.is_empty())
     {
         let users: Option<Vec<String>> = optional(peer.call(cmd("ACL").arg("LIST")).await)?;
         server.users = users.as_deref().map(Users::parse);
     }
-    if server.users.is_none() && !record.user.is_empty() && !server.masterauth.is_empty() {
-        let login = Login::new(&record.user, &server.masterauth);
-        server.accepts_login = match Peer::connect_unchecked(addr, &login, ANSWER_MAX).await {
-            Err(Error::WrongPassword { .. }) => false,
-            connected => optional(connected)?.is_some(),
-        };
-    }
     Ok((peer, server))
+}
+
+/// Tries the group's login at the servers whose users are the operator's. That happens only once
+/// the operator has bound one of them, because a failed login looks like an attack.
+async fn try_logins(record: &GroupIdentity, servers: &mut BTreeMap<String, Inspected>) {
+    let is_member = |addr: &str, it: &Inspected| {
+        it.shown.id.is_some() && it.shown.id.as_ref() == record.servers.get(addr)
+    };
+    let has_user = |it: &Inspected| it.masteruser.as_ref() == Some(&record.user);
+    if !record.is_bound && !servers.values().any(has_user) {
+        return;
+    }
+    let mut silent = Vec::new();
+    for (addr, server) in servers
+        .iter_mut()
+        .filter(|(addr, it)| is_member(addr, it) && it.users.is_none())
+    {
+        let login = Login::new(&record.user, &server.masterauth);
+        match Peer::connect_unchecked(addr, &login, ANSWER_MAX).await {
+            Ok(_) => server.accepts_login = !server.masterauth.is_empty(),
+            Err(Error::WrongPassword { .. } | Error::Refused(_)) => {}
+            Err(Error::TimedOut { .. } | Error::Broken { .. }) => silent.push(addr.clone()),
+        }
+    }
+    servers.retain(|addr, _| !silent.contains(addr));
 }
 
 /// Returns the value of a setting; `None` if the server lacks it, or refuses to show it.

@@ -135,7 +135,7 @@ export const FINDINGS = {
   "Return the address to its server. Or accept this process in its place, which can replace the data of either.": "请将地址归还给原 server；或接受该进程取而代之，这可能覆盖任何一方的数据。",
   "Server {server} lacks the user of group {gid}.": "Server {server} 缺少 group {gid} 的用户。",
   "A replica would copy any server that inherits its master's address.": "任何继承 master 地址的 server 都会被 replica 复制。",
-  "Add the line in the detail to the users of each server of the group.": "请将详情中的这一行加入该 group 每个 server 的用户配置。",
+  "Add the detail to the users of all its servers, then run the command.": "请将详情中的这一行加入该 group 所有 server 的用户配置，然后执行命令。",
   "The master lists replica {addr} as {translated}, which no sentinel reaches.": "Master 将 replica {addr} 列为 {translated}，但所有 sentinel 都无法连接该地址。",
   "Behind NAT, set replica-announce-ip and replica-announce-port to its address.": "若位于 NAT 之后，请将 replica-announce-ip 和 replica-announce-port 设为其地址。",
   "Replica {addr} is copying the data of its master.": "Replica {addr} 正在从 master 全量同步数据。",

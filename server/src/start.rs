@@ -198,7 +198,10 @@ fn settings(state: &State, operator: &Operator, dir: &Path, settled: &Settlement
         settled.group.as_deref(),
         is_notified,
     );
-    if let Some(binding) = &settled.binding {
+    // The group's user at the other servers may not have a new password yet. The dashboard binds
+    // this server again when it has.
+    let has_new_password = state.has_new_password(operator);
+    if let Some(binding) = settled.binding.as_ref().filter(|_| !has_new_password) {
         text += &binding_lines(binding, operator, dir, &state.login(operator).password);
     }
     text

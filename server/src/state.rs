@@ -160,15 +160,26 @@ impl State {
         })
     }
 
+    /// Returns the operator's value of a carried-over setting at the last start.
+    fn noted(&self, kept: &Kept) -> Option<&str> {
+        let mut notes = self.last.iter().flatten().rev();
+        notes.find_map(|words| match words.as_slice() {
+            [note, name, value] if note == OPERATOR && name == kept.name() => Some(&**value),
+            _ => None,
+        })
+    }
+
+    /// Returns true if the operator has changed `masterauth` since the last start.
+    pub(crate) fn has_new_password(&self, operator: &Operator) -> bool {
+        let [_, auth, _] = &KEPT;
+        let now = auth.of_operator(operator).unwrap_or_default();
+        self.noted(auth).is_some_and(|then| then != now)
+    }
+
     /// Returns the value of a carried-over setting: that of the last run, unless the operator has
     /// changed it since.
     fn value(&self, kept: &Kept, operator: Option<&str>) -> Option<String> {
-        let notes = self.last.iter().flatten();
-        let then = notes.rev().find_map(|words| match words.as_slice() {
-            [note, name, value] if note == OPERATOR && name == kept.name() => Some(value),
-            _ => None,
-        });
-        if then.map(String::as_str) != Some(operator.unwrap_or_default()) {
+        if self.noted(kept) != Some(operator.unwrap_or_default()) {
             return operator.map(str::to_owned);
         }
         let last = self.last_values(kept.names);

@@ -33,7 +33,7 @@ pub type Command = Vec<String>;
 /// The next step for one group.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// The record to store. There are no commands until it is stored.
+    /// The record to store, after the commands.
     pub record: Option<GroupIdentity>,
     /// The commands for each server, whose result must then be saved.
     pub commands: BTreeMap<String, Vec<Command>>,
@@ -83,15 +83,21 @@ pub fn plan(cluster: &Cluster, facts: &Facts<'_>) -> Plan {
     record.is_bound = can_bind && (record.is_bound || ready == group.servers.len());
     let users = members.iter().filter_map(|(_, it)| it.masteruser.as_ref());
     if let Some(user) = users.into_iter().find(|it| Binding::parse(it).is_none())
-        && record.is_bound != stored.is_bound
+        && record.is_bound
     {
         record.previous_user.clone_from(user);
     }
     if record != stored {
-        let record = Some(record);
+        // A user that the operator has set is not in the server's file yet.
+        let is_new = record.is_bound && !stored.is_bound;
+        let unsaved = members
+            .iter()
+            .filter(|(_, it)| is_new && it.masteruser.as_ref() == Some(&record.user))
+            .map(|(addr, _)| ((*addr).clone(), vec![set("masteruser", &record.user)]));
         return Plan {
-            record,
-            ..Plan::default()
+            commands: unsaved.collect(),
+            record: Some(record),
+            obstacle: None,
         };
     }
     for (addr, server) in members {

@@ -322,17 +322,20 @@ async fn servers_with_an_aclfile_are_bound_once_it_has_the_advised_line() {
     let mut servers = [Redis::up(&spec).await];
     board.fill_group(1, &servers).await;
     board.give(0..=1023, 1).await;
-    let line = board.finding("group-unbound").await.detail;
+    let finding = board.finding("group-unbound").await;
+    let line = &finding.detail;
     std::fs::write(
         &file,
         users.to_owned() + &line.replace("MASTERAUTH", "secret"),
     )
     .unwrap();
     let _ = servers[0].call(&["ACL", "LOAD"]).await;
-    until("it is bound", async || {
-        line.contains(&format!("user {} on", masteruser(&servers[0]).await))
-    })
-    .await;
+    run(&board, &finding.command, &[]);
+    let is_bound = async || {
+        let record = bed.record("/codis3/demo/ha/identities").unwrap();
+        record.replace(' ', "").contains(r#""is_bound":true"#)
+    };
+    until("the group is bound", is_bound).await;
     servers[0].process.stop();
     servers[0] = Redis::up(&spec).await;
     assert!(masteruser(&servers[0]).await.starts_with("codis-group:"));
@@ -395,4 +398,20 @@ async fn a_proxy_with_a_new_token_replaces_the_record_at_its_address() {
         Vec::from_iter(models.iter().map(|it| &it.proxy_addr)),
         [&proxy.data]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_restarts_with_a_user_of_its_own_is_bound_again() {
+    let mut product = Identified::start().await;
+    let user = "copy on >secret +@all";
+    let create = Vec::from_iter(["ACL", "SETUSER"].into_iter().chain(user.split(' ')));
+    product.servers[0].call(&create).await.unwrap();
+    let spec = product.spec(1, product.servers[1].port());
+    product.servers[1].process.stop();
+    let lines = format!("user {user}\nmasteruser copy\nmasterauth secret");
+    product.servers[1] = Redis::up(&spec.lines(&lines)).await;
+    product.until_whole().await;
+    product.admin(&format!("group promote 1 {}", product.servers[1].addr));
+    product.until_whole().await;
+    product.assert_keys().await;
 }

@@ -47,7 +47,8 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
             Symptom::of_group(Notice, Code::GroupUnbound, gid)
                 .summary(format!("Server {server} lacks the user of group {gid}."))
                 .effect("A replica would copy any server that inherits its master's address.")
-                .advice("Add the line in the detail to the users of each server of the group.")
+                .advice("Add the detail to the users of all its servers, then run the command.")
+                .redis_cli(server, &format!("CONFIG SET masteruser {}", it.user))
                 .detail(format!("user {} on >MASTERAUTH {rights}", it.user)),
         );
     }
