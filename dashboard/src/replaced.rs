@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_topom::{Cluster, edit};
+use codis_topom::Cluster;
+use codis_topom::edit::{self, Newcomers};
 
 use crate::context::Context;
 use crate::state::Audit;
@@ -12,12 +13,12 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// Runs until the term ends.
 pub async fn remove_proxies(context: Arc<Context>) {
-    let mut suspects = Vec::new();
+    let (mut suspects, mut newcomers) = (Vec::new(), Newcomers::new(&context.state.cluster()));
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
         let cluster = context.state.cluster();
         let answers = |token: &str| context.polls.proxy_answers(token);
-        let found = edit::superseded_proxies(&cluster, answers);
+        let found = newcomers.superseded(&cluster, answers);
         // Without leases, a proxy that is only cut off would keep serving its old routes.
         let has_leases = context.state.view().layout.leases;
         for token in found

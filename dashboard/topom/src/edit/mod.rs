@@ -22,7 +22,7 @@ pub use groups::{create_group, group_id, mark_out_of_sync, mark_synced, remove_g
 pub use lent::{Lent, give_back, lend, lent};
 pub use maintenance::{acknowledge, expire_maintenance, pause_failover};
 pub use proxies::{
-    create_proxy, keep_proxy, leave_proxy, online_proxy, remove_proxy, superseded_proxies,
+    Newcomers, create_proxy, keep_proxy, leave_proxy, online_proxy, remove_proxy,
 };
 pub use sentinels::{add_sentinel, mark_sentinels, remove_sentinel, sentinel_left};
 pub use servers::{

@@ -1,5 +1,7 @@
 //! Edits that register and remove proxies.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use codis_core::addr::Addr;
 use codis_core::model::Proxy;
 
@@ -34,25 +36,55 @@ pub fn online_proxy(cluster: &Cluster, proxy: Proxy) -> Edit {
     Ok(put.into_iter().chain(stays).chain(replaced).collect())
 }
 
-/// Returns the silent proxies that have a successor: a later one that answers, with the same host
-/// name and port. `answers` returns the result of a proxy's last poll.
-pub fn superseded_proxies(
-    cluster: &Cluster,
-    answers: impl Fn(&str) -> Option<bool>,
-) -> Vec<String> {
-    let port = |it: &Proxy| it.admin_addr.parse::<Addr>().ok().map(|it| it.port());
-    let succeeds = |new: &Proxy, old: &Proxy| {
-        let is_unique = !old.hostname.is_empty() && !old.hostname.starts_with("localhost");
-        is_unique
-            && new.id > old.id
-            && (&new.hostname, port(new)) == (&old.hostname, port(old))
-            && answers(&new.token) == Some(true)
-    };
-    let silent = cluster
-        .proxies()
-        .filter(|it| answers(&it.token) == Some(false));
-    let superseded = silent.filter(|old| cluster.proxies().any(|new| succeeds(new, old)));
-    superseded.map(|it| it.token.clone()).collect()
+/// The proxies that have registered during this term, and may be the successors of others.
+#[derive(Debug)]
+pub struct Newcomers {
+    /// The tokens on record at the last check.
+    known: BTreeSet<String>,
+    /// Each newcomer with the proxies of its host name and port that have been silent since.
+    predecessors: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Newcomers {
+    /// Starts with the records at the start of a term.
+    pub fn new(cluster: &Cluster) -> Self {
+        Self {
+            known: cluster.proxies().map(|it| it.token.clone()).collect(),
+            predecessors: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the silent proxies whose successor answers. Two proxies that have run side by side
+    /// are on different machines, even if those have one name. `answers` returns the result of a
+    /// proxy's last poll, which must be newer than the previous call.
+    pub fn superseded(
+        &mut self,
+        cluster: &Cluster,
+        answers: impl Fn(&str) -> Option<bool>,
+    ) -> Vec<String> {
+        let mut found = BTreeSet::new();
+        self.predecessors.retain(|new, olds| {
+            olds.retain(|old| cluster.proxy(old).is_ok() && answers(old) != Some(true));
+            let silent = olds.iter().filter(|old| answers(old) == Some(false));
+            found.extend(silent.filter(|_| answers(new) == Some(true)).cloned());
+            !olds.is_empty() && cluster.proxy(new).is_ok()
+        });
+        let port = |it: &Proxy| it.admin_addr.parse::<Addr>().ok().map(|it| it.port());
+        let is_named =
+            |it: &Proxy| !it.hostname.is_empty() && !it.hostname.starts_with("localhost");
+        for new in cluster
+            .proxies()
+            .filter(|it| is_named(it) && !self.known.contains(&it.token))
+        {
+            let olds = cluster.proxies().filter(|old| {
+                old.id < new.id && (&new.hostname, port(new)) == (&old.hostname, port(old))
+            });
+            let olds = olds.map(|it| it.token.clone()).collect();
+            self.predecessors.insert(new.token.clone(), olds);
+        }
+        self.known = cluster.proxies().map(|it| it.token.clone()).collect();
+        found.into_iter().collect()
+    }
 }
 
 /// Records that a proxy is about to be shut down and then removed; with `force`, even if it does
@@ -83,4 +115,36 @@ fn without_leaving(cluster: &Cluster, token: &str) -> Option<Change> {
     let mut leaving = cluster.leaving_proxies().clone();
     leaving.proxies.remove(token)?;
     Some(Change::PutLeavingProxies(leaving))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Registers a second proxy of one host name, and returns what each later check finds.
+    fn found(first_answers: &[bool]) -> Vec<usize> {
+        let mut cluster = Cluster::default();
+        let proxy = |id: u32| Proxy {
+            id,
+            token: id.to_string(),
+            admin_addr: format!("10.0.0.{id}:11080"),
+            hostname: "clone".to_owned(),
+            ..Proxy::default()
+        };
+        cluster.apply(&Change::PutProxy(proxy(1)));
+        let mut newcomers = Newcomers::new(&cluster);
+        cluster.apply(&Change::PutProxy(proxy(2)));
+        let check = |is_up: &bool| {
+            newcomers
+                .superseded(&cluster, |it| Some(it == "2" || *is_up))
+                .len()
+        };
+        first_answers.iter().map(check).collect()
+    }
+
+    #[test]
+    fn a_proxy_that_has_run_beside_a_newer_one_is_never_superseded() {
+        assert_eq!(found(&[true, false, false]), [0, 1, 1]);
+        assert_eq!(found(&[true, true, false]), [0, 0, 0]);
+    }
 }
