@@ -326,6 +326,7 @@ impl Facts {
                 writers.iter().any(|(other, ops)| {
                     other.group == lane.group
                         && acks(ops, from, from + TAIL)
+                        && acks(ops, sample.began - TAIL, sample.began)
                         && acks(ops, sample.began, until)
                 })
             };
