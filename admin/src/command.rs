@@ -2,6 +2,7 @@
 //! translated into them. The doc comments are the `--help` texts.
 
 mod objects;
+mod operations;
 mod values;
 
 use clap::{Arg, Args, Subcommand, ValueEnum};
@@ -10,6 +11,9 @@ use codis_runtime::tls;
 
 pub use objects::{
     DbCommand, GroupCommand, ImportCommand, ProxyCommand, SentinelCommand, SlotsCommand, Source,
+};
+pub use operations::{
+    Big, ClientCommand, Clients, HostCommand, KeysCommand, Monitor, ServerCommand,
 };
 pub use values::{Databases, ProxyName, Slots};
 
@@ -178,6 +182,21 @@ pub enum DashboardCommand {
         #[arg(long, value_name = "N", default_value_t = 25)]
         limit: usize,
     },
+    /// Find hot keys, big keys, or one key
+    #[command(subcommand, alias = "key", after_help = operations::KEYS_EXAMPLES)]
+    Keys(KeysCommand),
+    /// List and close the clients of all proxies
+    #[command(subcommand, alias = "clients", after_help = operations::CLIENT_EXAMPLES)]
+    Client(ClientCommand),
+    /// Print the requests of all proxies as they arrive, until Ctrl-C
+    #[command(after_help = operations::MONITOR_EXAMPLES)]
+    Monitor(Monitor),
+    /// List and change the settings of the servers
+    #[command(subcommand, alias = "servers", after_help = operations::SERVER_EXAMPLES)]
+    Server(ServerCommand),
+    /// List, drain and resume hosts
+    #[command(subcommand, alias = "hosts", after_help = operations::HOST_EXAMPLES)]
+    Host(HostCommand),
     /// Make the product match a file that lists its groups, sentinels, pins and write mode
     #[command(after_help = APPLY_HELP)]
     Apply(Apply),
@@ -348,6 +367,9 @@ impl Command {
                     | Cmd::Failovers { .. }
                     | Cmd::Audit(_)
                     | Cmd::Slowlog { .. }
+                    | Cmd::Keys(KeysCommand::Hot { .. } | KeysCommand::Find { .. })
+                    | Cmd::Client(ClientCommand::List { .. })
+                    | Cmd::Host(HostCommand::List)
                     | Cmd::Group(GroupCommand::List)
                     | Cmd::Slots(SlotsCommand::List)
                     | Cmd::Db(DbCommand::List)

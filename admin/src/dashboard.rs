@@ -3,16 +3,20 @@
 mod actions;
 mod addresses;
 mod apply;
+mod clients;
 mod databases;
 mod failovers;
 mod groups;
+mod hosts;
 mod import;
+mod keys;
 mod listings;
 mod logs;
 mod problems;
 mod proxies;
 mod rebalance;
 mod sentinels;
+mod servers;
 mod slots;
 mod status;
 mod views;
@@ -90,24 +94,17 @@ pub async fn run(
         }
         Cmd::Audit(filter) => logs::audit(&connected?, filter).await,
         Cmd::Slowlog { limit } => logs::slow(&connected?, *limit).await,
-        Cmd::Group(command) => groups::run(&connected?, command).await,
+        Cmd::Keys(command) => keys::run(&connected?, command).await,
+        Cmd::Client(command) => clients::run(&connected?, command).await,
+        Cmd::Monitor(command) => clients::monitor(&connected?, command, as_json).await,
+        Cmd::Server(command) => servers::run(connected, command).await,
+        Cmd::Host(command) => hosts::run(&connected?, command).await,
+        Cmd::Group(command) => groups::run(&connected?, command, as_json).await,
         Cmd::Slots(command) => slots::run(&connected?, command, as_json).await,
         Cmd::Db(command) => databases::run(&connected?, command).await,
         Cmd::Proxy(command) => proxies::run(&connected?, command, as_json).await,
         Cmd::Sentinel(command) => sentinels::run(&connected?, command).await,
-        Cmd::Import(ImportCommand::Run {
-            source,
-            cut_over,
-            dry_run,
-        }) => {
-            let options = import::Options {
-                cut_over: *cut_over,
-                dry_run: *dry_run,
-                as_json,
-            };
-            import::run(&connected?, source, options).await
-        }
-        Cmd::Import(ImportCommand::Verify(source)) => import::verify(&connected?, source).await,
+        Cmd::Import(command) => run_import(&connected?, command, as_json).await,
         Cmd::WriteAck { mode } => write_ack::run(&connected?, mode).await,
         Cmd::Overview(part) => connected?.overview(part.as_deref()).await,
         Cmd::Listing(Listing::GroupRecords) => {
@@ -122,6 +119,28 @@ pub async fn run(
         Cmd::Shutdown => connected?.put("shutdown", &[]).await,
         Cmd::Reload => connected?.reload().await,
         Cmd::LogLevel(level) => connected?.put("loglevel", &[level]).await,
+    }
+}
+
+async fn run_import(
+    dashboard: &Dashboard,
+    command: &ImportCommand,
+    as_json: bool,
+) -> anyhow::Result<Answer> {
+    match *command {
+        ImportCommand::Verify(ref source) => import::verify(dashboard, source).await,
+        ImportCommand::Run {
+            ref source,
+            cut_over,
+            dry_run,
+        } => {
+            let options = import::Options {
+                cut_over,
+                dry_run,
+                as_json,
+            };
+            import::run(dashboard, source, options).await
+        }
     }
 }
 
@@ -196,6 +215,21 @@ impl Dashboard {
         let path = format!("/api/topom/{what}/{}", self.xauth);
         let answer = self.get_path(&path).await;
         answer.with_context(|| format!("cannot read {what}"))
+    }
+
+    /// Sends a query about keys or clients.
+    async fn query<T: DeserializeOwned>(
+        &self,
+        call: &str,
+        body: &(impl serde::Serialize + Sync),
+    ) -> anyhow::Result<T> {
+        let path = self.path(call, &[]);
+        let query = async |addr: &str| self.client.query(addr, &path, body).await;
+        let answer = match self.call_with_retry(query, can_retry_read).await {
+            missing @ Err(ClientError::Status { code: 404, .. }) => with_advice(missing),
+            other => other.map_err(anyhow::Error::from),
+        };
+        answer.with_context(|| format!("cannot read {call}"))
     }
 
     /// Builds the path of a call: its name, the `xauth`, then the parameters.

@@ -27,7 +27,7 @@ pub enum Answer {
     },
     /// The output has already been printed.
     Printed,
-    /// A status that has found something wrong.
+    /// A result that is incomplete, or has found something wrong.
     Unwell(Box<Self>),
 }
 
@@ -46,6 +46,15 @@ impl Answer {
     /// The value cannot be serialized.
     pub fn lines<T: Serialize + ?Sized>(text: String, value: &T) -> anyhow::Result<Self> {
         Self::lines_and_notes(text, String::new(), value)
+    }
+
+    /// Makes the exit code a failure if the condition holds.
+    #[must_use]
+    pub fn unwell_if(self, is_unwell: bool) -> Self {
+        match is_unwell {
+            true => Self::Unwell(Box::new(self)),
+            false => self,
+        }
     }
 
     /// Like [`Self::lines`], with notes for stderr.
@@ -129,10 +138,18 @@ fn print_json<T: Serialize + ?Sized>(value: &T) -> anyhow::Result<()> {
 /// # Errors
 /// Stdout cannot be written.
 pub fn print(text: &[u8]) -> anyhow::Result<()> {
+    stream(text).map(drop)
+}
+
+/// Like [`print()`]. Returns false once the pipe is closed.
+///
+/// # Errors
+/// Stdout cannot be written.
+pub fn stream(text: &[u8]) -> anyhow::Result<bool> {
     let mut stdout = std::io::stdout().lock();
     match stdout.write_all(text).and_then(|()| stdout.flush()) {
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        other => Ok(other?),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        other => Ok(other.map(|()| true)?),
     }
 }
 

@@ -76,6 +76,21 @@ impl VerboseClient {
         )
     }
 
+    /// `POST` with a JSON body.
+    pub async fn query<B: Serialize + Sync, T: DeserializeOwned>(
+        &self,
+        addr: &str,
+        path: &str,
+        body: &B,
+    ) -> Result<T, ClientError> {
+        self.log(
+            "POST",
+            addr,
+            path,
+            self.client.query(addr, path, body).await,
+        )
+    }
+
     fn log<T>(
         &self,
         method: &str,

@@ -88,7 +88,7 @@ groups:
 
       - alert: CodisProxyNotReady
         # Needs no dashboard. A proxy that starts or stops is not ready for seconds.
-        expr: codis_proxy_ready == 0
+        expr: codis_proxy_ready == 0 unless codis_proxy_drained == 1
         for: 2m
         labels: {severity: page}
         annotations:
@@ -164,7 +164,9 @@ groups:
 
       - alert: CodisNoReplica
         # After a failover the old master needs time to return: a host boots and loads its data.
-        expr: max by (product, group) (codis_dashboard_group_blocked{reason=~"no-replica|no-replica-in-step|replica-down|replica-loading"}) == 1
+        expr: |
+          max by (product, group) (codis_dashboard_group_blocked{reason=~"no-replica|no-replica-in-step|replica-down|replica-loading"}) == 1
+          unless max by (product, group) (codis_dashboard_group_drained) == 1
         for: 15m
         keep_firing_for: 2m
         labels: {severity: page}
@@ -358,7 +360,7 @@ groups:
           summary: 'Server {{ $labels.server }} of group {{ $labels.group }} of {{ $labels.product }} uses {{ $value | humanizePercentage }} of its maxmemory.'
           description: >-
             When it is full, writes fail with OOM, or keys are deleted, as maxmemory-policy says. Raise the
-            limit with `redis-cli -u redis://{{ $labels.server }} CONFIG SET maxmemory BYTES`, or add a group and
+            limit with `codis-admin server set maxmemory BYTES --group {{ $labels.group }}`, or add a group and
             migrate slots to it with `codis-admin slots rebalance --confirm`.
 
       - alert: CodisEvictsKeys
@@ -370,7 +372,7 @@ groups:
           summary: 'Server {{ $labels.server }} of group {{ $labels.group }} of {{ $labels.product }} is full and deletes {{ $value | humanize }} keys per second.'
           description: >-
             Clients miss data that they wrote. That is normal for a cache only. Otherwise raise the limit with
-            `redis-cli -u redis://{{ $labels.server }} CONFIG SET maxmemory BYTES`, or add a group and
+            `codis-admin server set maxmemory BYTES --group {{ $labels.group }}`, or add a group and
             migrate slots to it with `codis-admin slots rebalance --confirm`.
 
       - alert: CodisScriptFails

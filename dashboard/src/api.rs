@@ -7,9 +7,11 @@ mod call;
 mod groups;
 mod guard;
 mod health;
+mod inspect;
 mod leader;
 mod mappings;
 mod open;
+mod operations;
 mod pins;
 mod proxies;
 mod sentinels;
@@ -172,7 +174,10 @@ pub fn router(app: App) -> Router {
         .merge(pins::routes())
         .merge(audit::routes())
         .merge(health::routes())
-        .layer(from_fn_with_state(app.clone(), audited::audited));
+        .merge(inspect::routes())
+        .merge(operations::routes())
+        .layer(from_fn_with_state(app.clone(), audited::audited))
+        .merge(inspect::queries());
     Router::new()
         .route("/", get(async || found("/topom")))
         .route("/debug", any(no_profiler))
@@ -232,6 +237,18 @@ async fn loglevel(authorized: Authorized) -> Reply {
         .log
         .set_level(authorized.text("value")?.parse()?);
     Ok(ok())
+}
+
+/// Confirms a change. Warnings go into headers, because the tools of Codis 3.2 compare the body
+/// with `"OK"`.
+fn warned(warnings: Vec<String>) -> Response {
+    let mut response = ok();
+    for value in warnings.into_iter().filter_map(|it| it.try_into().ok()) {
+        response
+            .headers_mut()
+            .append(codis_runtime::http::WARNING, value);
+    }
+    response
 }
 
 /// Converts the outcome of a change into a response.

@@ -50,6 +50,10 @@ pub struct Context {
     pub copying: Copying,
     /// Groups in which a manual promotion is in progress.
     pub promoting: Claims,
+    /// The scan for big keys.
+    pub(crate) scanner: crate::keys::Scanner,
+    /// Taken while the settings of servers are applied, so that an old value cannot arrive last.
+    pub(crate) configuring: tokio::sync::Semaphore,
 }
 
 impl Context {

@@ -89,6 +89,7 @@ impl Collector for ClusterMetrics {
         stalls(out, &context, &cluster)?;
         epochs(out, &cluster)?;
         members::blocked(out, &blocked)?;
+        members::drained(out, &cluster)?;
         members::proxies(out, &context, &cluster)?;
         members::servers(out, &cluster, &servers)
     }

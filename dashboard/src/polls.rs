@@ -5,6 +5,7 @@ mod identities;
 mod lacking;
 mod movers;
 mod names;
+mod operations;
 mod pace;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +51,9 @@ pub struct Polls {
     asked: Mutex<BTreeMap<String, Arc<Notify>>>,
     losses: Mutex<Vec<LostWrites>>,
     unbound: Mutex<Vec<codis_core::findings::Unbound>>,
+    setting_differences: Mutex<Vec<codis_core::findings::SettingDiffers>>,
+    /// When each standby has last called.
+    standbys: Mutex<BTreeMap<String, tokio::time::Instant>>,
     certificates: Mutex<Vec<CheckedCertificate>>,
 }
 
@@ -61,6 +65,7 @@ impl Polls {
 
     /// Drops what is known of peers that are no longer on record.
     pub fn retain(&self, cluster: &Cluster) {
+        held(&self.setting_differences).retain(|it| cluster.find_server(&it.server).is_some());
         let servers = cluster.groups().flat_map(|group| &group.servers);
         let servers: BTreeSet<&str> = servers.map(|server| server.addr.as_str()).collect();
         held(&self.servers).retain(|addr| servers.contains(addr));

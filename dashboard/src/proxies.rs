@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use codis_core::api::{Certificate, ProxyStats, Slot, SlowRequest};
+use codis_core::api::{Certificate, Membership, ProxyStats, Slot, SlowRequest};
 use codis_core::model::{Proxy, Sentinel};
 use codis_core::records::{TERM_HEADER, Term};
 use codis_core::table::{LAYOUT_HEADER, Layout};
@@ -22,6 +22,8 @@ const CALL_MAX: Duration = Duration::from_secs(3);
 /// How long reading its statistics may take.
 const STATS_MAX: Duration = Duration::from_secs(1);
 
+/// How long a query about its keys or clients may take.
+const QUERY_MAX: Duration = Duration::from_millis(1500);
 /// The start of the error of a proxy that has seen a higher term. That term ends the text.
 const STALE_PREFIX: &str = "stale dashboard, term ";
 
@@ -123,6 +125,30 @@ impl ProxyApi {
     pub async fn slow_log(&self, proxy: &Proxy) -> Result<Vec<SlowRequest>, ClientError> {
         let path = format!("/api/proxy/slowlog/{}", self.xauth(&proxy.token));
         self.client.get(&proxy.admin_addr, &path).await
+    }
+
+    /// Sends a query about its keys or clients.
+    pub(crate) async fn query<T: serde::de::DeserializeOwned>(
+        &self,
+        proxy: &Proxy,
+        route: &str,
+        body: &(impl serde::Serialize + Sync),
+    ) -> Result<T, ClientError> {
+        let path = format!("/api/proxy/{route}/{}", self.xauth(&proxy.token));
+        let client = self.client.with_total_timeout(QUERY_MAX);
+        client.query(&proxy.admin_addr, &path, body).await
+    }
+
+    /// Sends it the other proxies, and whether it is drained.
+    pub(crate) async fn membership(
+        &self,
+        proxy: &Proxy,
+        own: &Membership,
+    ) -> Result<(), ClientError> {
+        let path = format!("/api/proxy/membership/{}", self.xauth(&proxy.token));
+        let client = self.client.with_total_timeout(STATS_MAX);
+        self.change(client.put_json(&proxy.admin_addr, &path, own))
+            .await
     }
 
     /// One word for all of them, from a proxy that knows how to say it.

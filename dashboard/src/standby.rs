@@ -36,6 +36,8 @@ use proof::Proof;
 pub const LEADER_PATH: &str = "/topom/leader";
 /// Says that a dashboard passed the call on, so that the next one does not.
 pub const FORWARDED: HeaderName = HeaderName::from_static("x-codis-forwarded");
+/// The admin address of a standby that asks who leads.
+pub(crate) const STANDBY_HEADER: &str = "x-codis-standby";
 /// The age, in seconds, of an answer from a standby's own records.
 pub const STALE: HeaderName = HeaderName::from_static(http::STALE);
 
@@ -101,7 +103,7 @@ impl Standby {
             leader: None,
             since: Instant::now(),
         };
-        let proof = Proof::new(&settings.admin_auth);
+        let proof = Proof::new(&settings.admin_auth, &model.admin_addr);
         Self {
             settings,
             model,
@@ -368,6 +370,8 @@ fn stats(cluster: &Cluster, since: i64) -> Stats {
             ..WriteAckSection::default()
         },
         closed: false,
+        drained: cluster.maintenance().drained.clone(),
+        server_settings: cluster.server_settings().clone(),
         findings: Some(vec![findings::no_leader(since)]),
         problems: Vec::new(),
         pins: cluster.pins().clone(),

@@ -56,6 +56,8 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
         problems: Vec::new(),
         write_ack: write_ack::observe(context, &cluster, |seen| seen.section()),
         pins: cluster.pins().clone(),
+        drained: cluster.maintenance().drained.clone(),
+        server_settings: cluster.server_settings().clone(),
         slots: cluster.slots().to_vec(),
         group: GroupSection {
             models: cluster.groups().cloned().collect(),
@@ -93,6 +95,7 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
         doubted_slots: doubted.len(),
         losses: &context.polls.losses(),
         unbound: &context.polls.unbound(),
+        settings: &context.polls.setting_differences(),
         certificates: &context.polls.certificates(),
     };
     let verdict = judge.judge(&stats, &facts);

@@ -125,6 +125,10 @@ impl Store {
                 .read(&paths::ha_identities(product), "ha identities")
                 .await?
                 .unwrap_or_default(),
+            server_settings: self
+                .read(&paths::ha_server_settings(product), "ha server-settings")
+                .await?
+                .unwrap_or_default(),
         })
     }
 
@@ -272,6 +276,7 @@ impl Store {
             Change::PutPins(_) => paths::ha_pins(product),
             Change::PutArrivals(_) => paths::ha_arrivals(product),
             Change::PutIdentities(_) => paths::ha_identities(product),
+            Change::PutServerSettings(_) => paths::ha_server_settings(product),
             Change::Lock { .. }
             | Change::Hold { .. }
             | Change::HoldAll(_)
@@ -336,6 +341,7 @@ pub fn value(change: &Change) -> Option<Vec<u8>> {
         }
         Change::PutArrivals(arrivals) => Some(json::encode(arrivals)),
         Change::PutIdentities(all) => Some(json::encode(all)),
+        Change::PutServerSettings(all) => Some(json::encode(all)),
         Change::DeleteGroup(_)
         | Change::DeleteProxy(_)
         | Change::Lock { .. }

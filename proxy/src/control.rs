@@ -12,10 +12,12 @@ mod fill;
 pub mod fill_order;
 pub mod fill_queue;
 pub mod info;
+mod inspect;
 pub mod jodis;
 pub mod leases;
 pub mod metrics;
 pub mod online;
+pub(crate) mod peers;
 pub mod prometheus;
 pub mod readiness;
 pub mod report;
@@ -29,7 +31,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use codis_core::api::{ProxyOverview, ProxySentinels};
+use codis_core::api::{Membership, ProxyOverview, ProxySentinels};
 use codis_core::mastership::Mastership;
 use codis_core::model;
 use codis_core::records::Term;
@@ -43,6 +45,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::data::shared::fence;
 use crate::data::shared::{Port, Shared};
+use crate::data::stats::log_limit::LogLimit;
 use crate::route::{Problem, RouteState};
 use crate::settings::Settings;
 use metrics::{FLAG_ALL, Metrics};
@@ -83,6 +86,12 @@ pub enum Error {
     /// Too many fills are waiting.
     #[error("too many fills are waiting: try again later")]
     Crowded,
+    /// The workers did not answer.
+    #[error("worker threads did not answer within {0:?}")]
+    Stalled(Duration),
+    /// A client's command needs this setting.
+    #[error("{0} is off there")]
+    Off(&'static str),
     /// The request did not run to completion.
     #[error("the fill was interrupted: {0}")]
     Interrupted(String),
@@ -117,6 +126,10 @@ pub struct Control {
     pub(crate) changed: Notify,
     /// The groups whose master a majority of the watched sentinels has named.
     pub(crate) confirmed: watch::Sender<BTreeSet<u32>>,
+    /// The other proxies, and whether this one is drained.
+    membership: watch::Sender<Membership>,
+    /// Limits the log lines about proxies that `CLIENT LIST` omits.
+    incomplete_lists: LogLimit,
     route_state: Mutex<RouteState>,
     pub(crate) fill_queue: fill_queue::FillQueue,
     fill_order: fill_order::FillOrder,
@@ -155,6 +168,8 @@ impl Control {
             since: std::time::Instant::now(),
             changed: Notify::new(),
             confirmed: watch::Sender::default(),
+            membership: watch::Sender::default(),
+            incomplete_lists: LogLimit::default(),
             route_state: Mutex::new(routes),
             fill_queue: fill_queue::FillQueue::default(),
             fill_order: fill_order::FillOrder::default(),
@@ -394,6 +409,7 @@ impl Control {
         stats.fenced =
             self.leases.is_fenced() && (is_cached || self.settings().ha_cache.is_empty());
         stats.pins = true;
+        stats.membership = Some(self.membership.borrow().digest());
         stats.write_ack = Some(self.shared.product_write_ack.load(Ordering::Relaxed));
         stats.ready = Some(self.readiness().is_ok());
         stats.problems = self.problems();

@@ -21,7 +21,7 @@ use tokio::task::JoinHandle;
 
 use crate::control::jodis::{self, Registration};
 use crate::control::metrics::SAMPLE_PERIOD;
-use crate::control::{Control, admin, report};
+use crate::control::{Control, admin, peers, report};
 use crate::data::net::socket::{self, Bound, Listener, Purpose, Wanted};
 use crate::data::shared::tls_port::TlsPort;
 use crate::data::shared::{Shared, users};
@@ -68,6 +68,8 @@ pub struct Proxy {
     pub admin_addr: std::net::SocketAddr,
     pool: Arc<Mutex<WorkerPool>>,
     growing: JoinHandle<()>,
+    /// Dropping it ends the thread that asks other proxies.
+    _inquiries: tokio::sync::oneshot::Sender<()>,
     admin: Admin,
     /// The files of Unix sockets, to be removed at the end.
     files: Vec<SocketFile>,
@@ -167,6 +169,7 @@ impl Proxy {
             wait_with_accepting(shared.clone());
         }
         let control = Control::new(shared.clone(), model, shutdown, options.log, jodis);
+        let inquiries = peers::start(control.clone()).context("start the thread for inquiries")?;
         let pool = WorkerPool::start(shared, listeners, workers).await?;
         let pool = Arc::new(Mutex::new(pool));
         let addrs = pinned_addr.iter().chain([&addr]);
@@ -177,6 +180,7 @@ impl Proxy {
             pinned_addr,
             tls_addr,
             admin_addr,
+            _inquiries: inquiries,
             growing: tokio::spawn(workers::grow(pool.clone())),
             pool,
             admin: Admin::new(listener)?,
@@ -198,6 +202,7 @@ impl Proxy {
                 loop {
                     ticks.tick().await;
                     control.metrics.sample();
+                    control.shared.recording.expire(Instant::now());
                 }
             };
             tokio::select! {

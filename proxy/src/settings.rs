@@ -167,6 +167,10 @@ codis_runtime::settings! {
             => choice(&[("refuse", Multi::Refuse), ("split", Multi::Split)]),
         /// Whether clients may send `FLUSHDB` and `FLUSHALL`.
         proxy_allow_flush: bool = false => boolean(),
+        /// Whether clients may send `MONITOR`.
+        proxy_allow_monitor: bool = false => boolean(),
+        /// Whether clients may send `CLIENT KILL`.
+        proxy_allow_client_kill: bool = false => boolean(),
         /// Whether the proxy answers `CLUSTER` as a Redis Cluster of one node.
         proxy_cluster_commands: bool = false => boolean(),
         /// The most clients that wait in a blocking command.

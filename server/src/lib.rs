@@ -21,6 +21,7 @@ pub mod locate;
 pub mod operator;
 mod owner;
 mod preserver;
+mod product;
 mod running;
 pub mod start;
 pub mod state;

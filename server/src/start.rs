@@ -30,7 +30,7 @@ use crate::operator::{Operator, WILDCARDS};
 use crate::running::Running;
 use crate::state::State;
 use crate::tls::Directives;
-use crate::{owner, preserver};
+use crate::{owner, preserver, product};
 
 const SENTINELS: &str = "CODIS_SENTINELS";
 const SENTINEL_AUTH: &str = "CODIS_SENTINEL_AUTH";
@@ -171,7 +171,8 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     };
     check_start(&operator, &files, &settled.role, &permit)?;
     let file = identity.record(&state.file(), settled.replaces)?;
-    state.write(&settings(&state, &operator, &dir, &settled))?;
+    let product = product::lines(state.product_settings(), &operator, &program);
+    state.write(&(settings(&state, &operator, &dir, &settled) + &product))?;
     log.flush();
     // The server would rewrite the file as world-readable, and it may contain passwords.
     umask(umask(Mode::empty()) | Mode::RWXO);
@@ -228,8 +229,18 @@ fn check_start(
 fn execute(program: &Path, file: &Path) -> anyhow::Result<Infallible> {
     let mut command = Command::new(program);
     command.env_remove(SENTINEL_AUTH).env_remove(TLS_KEY_PASS);
+    if env::var_os(NOTIFY_SOCKET).is_some() && !can_notify(program) {
+        // systemd would wait forever.
+        sd_notify::notify(&[sd_notify::NotifyState::Ready]).context("notify systemd")?;
+    }
     let error = command.arg(file).exec();
     Err(anyhow!("run {}: {error}", program.display()))
+}
+
+/// Returns true if the program is linked with libsystemd, and so reports when it is ready.
+fn can_notify(program: &Path) -> bool {
+    let bytes = std::fs::read(program).unwrap_or_default();
+    bytes.windows(9).any(|it| it == b"sd_notify")
 }
 
 /// Sets the TLS policy of this process, and returns the TLS settings of the server's port.

@@ -3,7 +3,7 @@
 //! The file is regenerated at each start: an `include` of the operator's file, then the settings
 //! that the cluster decides. Of what `CONFIG REWRITE` left in it, only the role and the settings in
 //! `KEPT` are carried over, and only if the operator has not changed them since. Anything else
-//! would mask later changes to the operator's file.
+//! would mask later changes to the operator's file, as only the settings of the product may.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use codis_core::identity::{Binding, NO_PASSWORD};
 use codis_core::lex::{quote, split_text};
+use codis_core::server_settings::{NOTE_SETTING, Values, read_note};
 use codis_runtime::config::read_text;
 use codis_runtime::peer::Login;
 
@@ -204,6 +205,14 @@ impl State {
     /// Returns the group that the server was bound to in its last run.
     pub(crate) fn binding(&self) -> Option<Binding> {
         Binding::parse(self.last_values(&["masteruser", "primaryuser"])?.first()?)
+    }
+
+    /// Returns the settings of the product that the server had in its last run.
+    pub(crate) fn product_settings(&self) -> Values {
+        let note = self
+            .last_values(&[NOTE_SETTING])
+            .and_then(<[String]>::first);
+        read_note(note.map_or("", String::as_str))
     }
 
     /// Returns true if the server had a TLS port in its last run, and the operator's file has none.

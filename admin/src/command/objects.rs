@@ -88,6 +88,20 @@ pub enum GroupCommand {
         #[arg(skip)]
         prints_listing: bool,
     },
+    /// Spread the masters evenly over the hosts, by switchovers
+    Balance {
+        /// Print the switchovers, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Migrate the slots of a group to the others, then remove it with its servers
+    Drain {
+        /// The id of the group
+        group: u32,
+        /// Check and print the steps, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
     /// Pause the automatic failover of a group
     Pause {
         /// The id of the group

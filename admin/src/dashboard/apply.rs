@@ -4,6 +4,7 @@
 //! or the obstacles. No progress is stored: each step leaves a state from which the remaining steps
 //! are planned again, so the next run completes an interrupted one.
 
+mod drain;
 mod execute;
 mod file;
 mod observe;
@@ -20,6 +21,7 @@ use codis_runtime::peer::Login;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
+pub use self::drain::drain;
 use self::file::Description;
 use self::plan::{Permits, Plan};
 use self::state::State;

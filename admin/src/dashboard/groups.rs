@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Context;
 use tokio::time::{Instant, sleep};
 
-use super::{Dashboard, flag, listings, views, with_advice};
+use super::{Dashboard, apply, flag, hosts, listings, views, with_advice};
 use crate::command::GroupCommand;
 use crate::output::Answer;
 
@@ -14,7 +14,11 @@ const CONFIRM_MAX: Duration = Duration::from_secs(5);
 const RESYNC_PAUSE: Duration = Duration::from_millis(300);
 
 /// Runs a command for groups.
-pub async fn run(dashboard: &Dashboard, command: &GroupCommand) -> anyhow::Result<Answer> {
+pub async fn run(
+    dashboard: &Dashboard,
+    command: &GroupCommand,
+    as_json: bool,
+) -> anyhow::Result<Answer> {
     let put = async |call, group: &u32, more: &[&str]| {
         let group = group.to_string();
         dashboard.put(call, &[&[&*group], more].concat()).await
@@ -48,16 +52,7 @@ pub async fn run(dashboard: &Dashboard, command: &GroupCommand) -> anyhow::Resul
             group,
             server,
             ..
-        } => match group.as_ref().zip(server.as_ref()) {
-            Some((group, server)) => {
-                put("group/replica-groups", group, &[server, flag(*allow)]).await
-            }
-            None => {
-                dashboard
-                    .put("group/replica-groups-all", &[flag(*allow)])
-                    .await
-            }
-        },
+        } => allow_reads(dashboard, group.zip(server.as_deref()), *allow).await,
         GroupCommand::Promote {
             group,
             server,
@@ -80,8 +75,26 @@ pub async fn run(dashboard: &Dashboard, command: &GroupCommand) -> anyhow::Resul
                 .put_with_note("group/pause", &parameters, note.as_deref())
                 .await
         }
+        GroupCommand::Balance { dry_run } => hosts::balance(dashboard, *dry_run).await,
+        &GroupCommand::Drain { group, dry_run } => {
+            Box::pin(apply::drain(dashboard, group, dry_run, as_json)).await
+        }
         GroupCommand::Resume { group } => put("group/resume", group, &[]).await,
     }
+}
+
+async fn allow_reads(
+    dashboard: &Dashboard,
+    server: Option<(u32, &str)>,
+    allow: bool,
+) -> anyhow::Result<Answer> {
+    let Some((group, server)) = server else {
+        return dashboard
+            .put("group/replica-groups-all", &[flag(allow)])
+            .await;
+    };
+    let parameters = [&group.to_string(), server, flag(allow)];
+    dashboard.put("group/replica-groups", &parameters).await
 }
 
 /// Promotes a replica; with `force` even if the master does not respond.
@@ -124,7 +137,7 @@ async fn is_master(dashboard: &Dashboard, addr: &str) -> bool {
 }
 
 /// Sends a change, with or without `--force`.
-async fn put_forced(
+pub(super) async fn put_forced(
     dashboard: &Dashboard,
     force: bool,
     call: &str,

@@ -83,10 +83,11 @@ async fn settled(dashboard: &Dashboard) -> anyhow::Result<Status> {
 pub async fn run(dashboard: anyhow::Result<Dashboard>, waits: bool) -> anyhow::Result<Answer> {
     let read = async {
         let dashboard = dashboard?;
-        let status = match waits {
+        let mut status = match waits {
             true => settled(&dashboard).await?,
             false => dashboard.status().await?,
         };
+        super::keys::name_hottest(&dashboard, &mut status.findings).await;
         // Codis 3.2 and standbys have no list of failovers, and the verdict does not need it.
         let failovers = dashboard.get_path::<Vec<Failover>>("/topom/failovers");
         let failovers = tokio::time::timeout(READ_MAX, failovers).await;
@@ -105,11 +106,7 @@ pub async fn run(dashboard: anyhow::Result<Dashboard>, waits: bool) -> anyhow::R
         failovers: Vec::new(),
     });
     let answer = Answer::lines(text(&report), &report)?;
-    Ok(if report.status.ok {
-        answer
-    } else {
-        Answer::Unwell(Box::new(answer))
-    })
+    Ok(answer.unwell_if(!report.status.ok))
 }
 
 /// Returns the finding for a status that cannot be read. Its heading names the cause.

@@ -3,10 +3,13 @@
 //! Each test creates a situation with real daemons, takes the command from the text that an
 //! operator would read, and runs it.
 
+mod clients;
 mod findings;
 mod force;
 mod groups;
+mod hosts;
 mod identities;
+mod load;
 mod monitors;
 mod moves;
 mod operator;
@@ -16,6 +19,7 @@ mod relay;
 mod restore;
 mod sentinels;
 mod servers;
+mod settings;
 mod write_ack;
 
 use std::path::Path;
@@ -112,11 +116,15 @@ async fn follow_memory_advice(board: &Dashboard, master: &Redis) {
     board.finding("memory-full").await;
     let status = follow_alert(board, "CodisCriticalFinding", &[]);
     assert!(status.contains("is at maxmemory"), "{status}");
-    run(board, commands(&notes, "redis-cli")[0], &[("BYTES", "1gb")]);
+    run(
+        board,
+        commands(&notes, "codis-admin server set")[0],
+        &[("BYTES", "1gb")],
+    );
     master.call(&["SET", "k", "v"]).await.unwrap();
     until_gone(board, "Writes are failing").await;
     master.call(&limit).await.unwrap();
-    let values = [("{{ $labels.server }}", &*master.addr), ("BYTES", "1gb")];
+    let values = [("{{ $labels.group }}", "1"), ("BYTES", "1gb")];
     follow_alert(board, "CodisMemoryNearFull", &values);
     master.call(&["SET", "k", "v"]).await.unwrap();
 

@@ -29,6 +29,7 @@ enum Key {
     Pins,
     Arrivals,
     Identities,
+    ServerSettings,
     Fence,
 }
 
@@ -249,6 +250,7 @@ impl Store {
             | Key::Pins
             | Key::Arrivals
             | Key::Identities
+            | Key::ServerSettings
             | Key::Actions => section == Section::Ha,
         };
         let found = self.records.iter().filter(|(key, _)| wanted(key));
@@ -270,6 +272,7 @@ impl Store {
             Change::PutPins(_) => Key::Pins,
             Change::PutArrivals(_) => Key::Arrivals,
             Change::PutIdentities(_) => Key::Identities,
+            Change::PutServerSettings(_) => Key::ServerSettings,
             Change::DeleteGroup(id) => {
                 self.records.remove(&Key::Group(*id));
                 return;
@@ -302,6 +305,7 @@ pub fn take(records: &mut Records, change: Change) {
         Change::PutFence(fence) => records.fence = fence,
         Change::PutPins(pins) => records.pins = pins,
         Change::PutIdentities(all) => records.identities = all,
+        Change::PutServerSettings(all) => records.server_settings = all,
         Change::PutArrivals(arrivals) => records.arrivals = arrivals,
         Change::DeleteGroup(_)
         | Change::DeleteProxy(_)

@@ -55,6 +55,13 @@ impl Call {
         Ok(codis_topom::edit::group_id(self.integer("gid")?)?)
     }
 
+    /// Like [`Self::group`]; 0 stands for all groups.
+    pub fn group_or_all(&self) -> Result<Option<u32>, ApiError> {
+        (self.integer("gid")? != 0)
+            .then(|| self.group())
+            .transpose()
+    }
+
     /// Returns the caller, for the audit log.
     pub fn audit(&self) -> Audit {
         self.authorized.audit.clone()

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::RawQuery;
-use axum::http::{HeaderName, HeaderValue};
 use axum::routing::{get, put};
-use codis_runtime::http::{ApiError, json, ok};
+use codis_runtime::http::{ApiError, json};
 use codis_topom::inquiry::Silent;
 use codis_topom::{Refusal, edit};
 
@@ -16,8 +15,6 @@ use super::{App, Reply, done};
 use crate::groups::{self, NewServer};
 use crate::{maintenance, promote};
 
-/// The response header that carries warnings about a successful change.
-const WARNING: HeaderName = HeaderName::from_static(codis_runtime::http::WARNING);
 /// How long a server may take to answer INFO.
 const INFO_MAX: Duration = Duration::from_secs(1);
 
@@ -65,8 +62,6 @@ async fn resync_all(call: Call) -> Reply {
     done(groups::resync_all(&call.context, call.audit()).await)
 }
 
-/// Adds a server. Warnings go into a header, because the tools of Codis 3.2 compare the body with
-/// `"OK"`.
 async fn add(call: Call, RawQuery(query): RawQuery) -> Reply {
     let to = NewServer {
         group: call.group()?,
@@ -75,13 +70,7 @@ async fn add(call: Call, RawQuery(query): RawQuery) -> Reply {
     };
     let force = is_forced(query.as_deref())?;
     let warnings = groups::add_server(&call.context, call.audit(), to, force).await?;
-    let mut response = ok();
-    for warning in warnings {
-        if let Ok(value) = HeaderValue::try_from(warning) {
-            response.headers_mut().append(WARNING, value);
-        }
-    }
-    Ok(response)
+    Ok(super::warned(warnings))
 }
 
 async fn del(call: Call) -> Reply {
@@ -94,6 +83,7 @@ async fn del(call: Call) -> Reply {
 async fn promote(call: Call, RawQuery(query): RawQuery) -> Reply {
     let whom = (call.group()?, call.text("addr")?.to_owned());
     maintenance::check_promotion(&call.context, &call.audit(), whom.0)?;
+    crate::hosts::check_promotion(&call.context, &whom)?;
     let silent = match is_forced(query.as_deref())? {
         true => Silent::IsDead,
         false => Silent::MayLive,

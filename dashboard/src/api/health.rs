@@ -26,12 +26,12 @@ const SLOW_LOG_MAX: usize = 256;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Options {
+pub(super) struct Options {
     since: i64,
-    note: String,
+    pub note: String,
 }
 
-type Given = Result<Query<Options>, QueryRejection>;
+pub(super) type Given = Result<Query<Options>, QueryRejection>;
 
 /// Pages below the root.
 pub fn pages() -> Router<App> {
@@ -50,7 +50,7 @@ pub fn routes() -> Router<App> {
         .route("/group/resume/{xauth}/{gid}", put(resume))
 }
 
-fn options(given: Given) -> Result<Options, ApiError> {
+pub(super) fn options(given: Given) -> Result<Options, ApiError> {
     let Query(options) = given.map_err(|error| ApiError::new(error.body_text()))?;
     let note = &options.note;
     if note.chars().count() > NOTE_MAX || note.contains(char::is_control) {

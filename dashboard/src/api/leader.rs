@@ -2,6 +2,7 @@
 
 use axum::Router;
 use axum::extract::{Request, State};
+use axum::http::HeaderMap;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
@@ -9,14 +10,18 @@ use codis_core::api::STATUS_ERROR;
 use codis_runtime::http::{ApiError, json};
 
 use super::{App, Reply, Role};
-use crate::standby::{LEADER_PATH, Who};
+use crate::standby::{LEADER_PATH, STANDBY_HEADER, Who};
 
 /// Returns the routes of leadership.
 pub fn routes() -> Router<App> {
     Router::new().route(LEADER_PATH, get(who))
 }
 
-async fn who(State(app): State<App>) -> Reply {
+async fn who(State(app): State<App>, headers: HeaderMap) -> Reply {
+    let standby = headers.get(STANDBY_HEADER).and_then(|it| it.to_str().ok());
+    if let Some((context, addr)) = app.leading().zip(standby) {
+        context.polls.handle_standby(addr);
+    }
     let who = match &*app.role() {
         Role::Leading(context) => Who {
             leading: true,

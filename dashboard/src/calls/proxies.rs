@@ -50,6 +50,7 @@ pub async fn call(
             if context.write_ack().replicas() > 0 {
                 send_write_ack(context, proxy).await?;
             }
+            crate::membership::send(context, proxy).await;
             return api.start(&audit, proxy).await.map(done).map_err(failure);
         }
         ProxyCall::Shutdown(audit) => {

@@ -161,6 +161,20 @@ pub fn blocked(
     Ok(())
 }
 
+/// Encodes the groups that are expected to lack a replica.
+pub fn drained(out: &mut DescriptorEncoder<'_>, cluster: &Cluster) -> Encoded {
+    let help = "1 for each group whose replicas are all on drained hosts";
+    let mut family = out.encode_descriptor("group_drained", help, None, MetricType::Gauge)?;
+    let hosts = &cluster.maintenance().drained;
+    for group in cluster.groups().filter(|it| it.servers.len() > 1) {
+        let mut replicas = group.servers[1..].iter();
+        if replicas.all(|it| hosts.contains_key(codis_core::addr::host_of(&it.addr))) {
+            gauge(1).encode(family.encode_family(&[("group", group.id.to_string())])?)?;
+        }
+    }
+    Ok(())
+}
+
 /// Encodes why writes fail, and where data is at risk or was lost.
 pub fn problems(out: &mut DescriptorEncoder<'_>, problems: &[Problem]) -> Encoded {
     let help = "1 for each reason why writes fail, or data is at risk or was lost";

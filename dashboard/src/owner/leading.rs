@@ -143,6 +143,8 @@ impl Owner {
             audit: parts.audit.clone(),
             copying: codis_transfer::Copying::default(),
             promoting: Claims::default(),
+            scanner: crate::keys::Scanner::default(),
+            configuring: tokio::sync::Semaphore::new(1),
         });
         self.tasks = tasks_of(&context);
         self.caller = Some(Arc::new(Caller::new(context.clone())));
@@ -307,6 +309,10 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(health::watch(context.clone()));
     tasks.spawn(crate::identities::manage(context.clone()));
+    tasks.spawn(crate::hosts::evacuate(context.clone()));
+    tasks.spawn(crate::hosts::rank_replicas(context.clone()));
+    tasks.spawn(crate::membership::manage(context.clone()));
+    tasks.spawn(crate::server_settings::manage(context.clone()));
     tasks.spawn(crate::replaced::remove_proxies(context.clone()));
     tasks.spawn(names::resolve_all(context.clone()));
     tasks.spawn(pollers::watch(context.clone()));

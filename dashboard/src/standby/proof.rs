@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use codis_runtime::http::{Client, ClientError};
 
-use super::{DIAL_MAX, LEADER_PATH, READ_MAX, Who};
+use super::{DIAL_MAX, LEADER_PATH, READ_MAX, STANDBY_HEADER, Who};
 
 /// How often the leader is asked.
 pub(super) const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -32,10 +32,12 @@ struct LastSeen {
 }
 
 impl Proof {
-    /// Creates a proof without a confirmation. `password` is the dashboards' `admin_auth`.
-    pub fn new(password: &str) -> Self {
+    /// Creates a proof without a confirmation. `password` is the dashboards' `admin_auth`, and
+    /// `own` the admin address of this one.
+    pub fn new(password: &str, own: &str) -> Self {
+        let client = Client::new(DIAL_MAX, READ_MAX).with_password(password);
         Self {
-            client: Client::new(DIAL_MAX, READ_MAX).with_password(password),
+            client: client.with_header(STANDBY_HEADER, own),
             last: Mutex::default(),
         }
     }

@@ -48,6 +48,7 @@ pub fn routes() -> Vec<Route> {
             let method = match handler.trim_start_matches([',', ' ', '\n']).get(..3) {
                 Some("get") => "GET",
                 Some("put") => "PUT",
+                Some("pos") => "POST",
                 Some("any") => continue,
                 other => panic!("{path}: {other:?} is no method that this test knows"),
             };
@@ -231,7 +232,8 @@ async fn no_parameter_of_any_route_is_taken_for_another() {
             join_all(cases).await;
         }
         let path = route.with("", "");
-        for method in ["POST", "DELETE", "PATCH", "OPTIONS"] {
+        let others = ["POST", "DELETE", "PATCH", "OPTIONS"].into_iter();
+        for method in others.filter(|it| *it != route.method) {
             let answer = call(&dashboard.addr, method, &path, "").await.unwrap();
             assert_eq!(answer.status, 404, "{method} {path}");
         }

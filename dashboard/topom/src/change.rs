@@ -4,7 +4,7 @@ use codis_core::model::{Group, Proxy, Sentinel, SlotMapping};
 use codis_core::pins::Pins;
 use codis_core::records::{
     Arrivals, Fence, GroupTopology, Identities, LeavingProxies, LeavingSentinels, Maintenance,
-    SlotActions,
+    ServerSettings, SlotActions,
 };
 
 /// The write or removal of one record. A list of changes is stored in order, then applied in order.
@@ -42,6 +42,8 @@ pub enum Change {
     PutArrivals(Arrivals),
     /// Writes the ids of the servers.
     PutIdentities(Identities),
+    /// Writes the settings of the servers.
+    PutServerSettings(ServerSettings),
     /// Holds or releases all slots at the proxies for a change of pins. Not stored.
     HoldAll(bool),
     /// Like `HoldAll(true)`, but only the requests for these databases need to wait.
@@ -93,6 +95,7 @@ impl Change {
             Self::PutPins(_) => "store: update ha group-pins failed".to_owned(),
             Self::PutArrivals(_) => "store: update ha arrivals failed".to_owned(),
             Self::PutIdentities(_) => "store: update ha identities failed".to_owned(),
+            Self::PutServerSettings(_) => "store: update ha server-settings failed".to_owned(),
             Self::HoldAll(_) | Self::HoldDatabases(_) => "store: hold slots failed".to_owned(),
             Self::Hold { slot, .. } => format!("store: hold slot-[{slot}] failed"),
             Self::Lock { group, .. } => format!("store: lock group-[{group}] failed"),

@@ -7,7 +7,7 @@ use codis_core::model::{ActionState, Group, Proxy, Sentinel, SlotMapping};
 use codis_core::pins::Pins;
 use codis_core::records::{
     Arrivals, Fence, GroupTopology, Identities, LeavingProxies, LeavingSentinels, Maintenance,
-    SlotActions,
+    ServerSettings, SlotActions,
 };
 use codis_core::slot::{SLOTS, SlotId};
 
@@ -37,6 +37,8 @@ pub struct Records {
     /// When slots reached their owners.
     pub arrivals: Arrivals,
     pub identities: Identities,
+    /// The settings of the servers.
+    pub server_settings: ServerSettings,
 }
 
 /// All records of a product, and the locks of the promotions and migrations in progress.
@@ -55,6 +57,7 @@ pub struct Cluster {
     pins: Pins,
     arrivals: Arrivals,
     identities: Identities,
+    server_settings: ServerSettings,
     locked: BTreeSet<u32>,
     held: BTreeSet<u16>,
     is_all_held: bool,
@@ -109,6 +112,7 @@ impl Cluster {
             pins: records.pins,
             arrivals,
             identities: records.identities,
+            server_settings: records.server_settings,
             is_all_held: false,
             held_databases: Vec::new(),
         }
@@ -130,6 +134,7 @@ impl Cluster {
             Change::PutPins(pins) => self.pins = pins.clone(),
             Change::PutArrivals(arrivals) => self.arrivals = arrivals.clone(),
             Change::PutIdentities(all) => self.identities = all.clone(),
+            Change::PutServerSettings(all) => self.server_settings = all.clone(),
             Change::HoldAll(held) => (self.is_all_held, self.held_databases) = (*held, Vec::new()),
             Change::HoldDatabases(all) => {
                 (self.is_all_held, self.held_databases) = (true, all.clone())
@@ -268,6 +273,11 @@ impl Cluster {
     /// Returns the ids of the servers.
     pub const fn identities(&self) -> &Identities {
         &self.identities
+    }
+
+    /// Returns the settings of the servers.
+    pub const fn server_settings(&self) -> &ServerSettings {
+        &self.server_settings
     }
 
     /// Returns the index of a group in the cursor of SCAN; 0 for no group.

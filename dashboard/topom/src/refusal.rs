@@ -85,6 +85,12 @@ pub enum Refusal {
     SlotNotOffline(u16),
     #[error("invalid sentinel address")]
     BadSentinelAddress,
+    #[error("the servers cannot keep more settings: remove one (codis-admin server unset NAME)")]
+    TooManySettings,
+    #[error("no process of the product is on that host: name one of {0}")]
+    HostMissing(String),
+    #[error("the host is needed: {0}. Repair that first (codis-admin status), or use --force")]
+    HostNeeded(String),
     #[error("sentinel-[{0}] already exists")]
     SentinelExists(String),
     #[error("sentinel-[{0}] not found")]

@@ -89,6 +89,15 @@ impl User {
         selectors.any(|selector| selector.covers_all_keys(KeyAccess::METADATA))
     }
 
+    /// Returns true if the user may read all keys, channels and databases.
+    pub fn reads_everything(&self) -> bool {
+        self.all_selectors().any(|selector| {
+            selector.covers_all_keys(KeyAccess::READ)
+                && selector.has_all_channels()
+                && selector.databases.is_all()
+        })
+    }
+
     /// Returns true if one of the user's channel patterns matches `channel`.
     pub fn may_see_channel(&self, channel: &[u8]) -> bool {
         let mut selectors = self.all_selectors();

@@ -48,7 +48,7 @@ pub struct Settings {
     /// `ha_read_lease` and `proxy_read_ack` of the proxies. A release without these keys ignores
     /// them with a warning.
     pub reads: Reads,
-    /// `proxy_allow_flush` of the proxies.
+    /// `proxy_allow_flush`, `proxy_allow_monitor` and `proxy_allow_client_kill` of the proxies.
     pub allows_flush: bool,
     /// Whether a new product gets the pinned databases 1 to 15.
     pub pins_databases: bool,
@@ -229,7 +229,10 @@ impl Planner {
             Reads::Confirmed => spec.set_flag("proxy_read_ack", true),
         };
         if self.settings.allows_flush {
-            spec = spec.set_flag("proxy_allow_flush", true);
+            spec = spec
+                .set_flag("proxy_allow_flush", true)
+                .set_flag("proxy_allow_monitor", true)
+                .set_flag("proxy_allow_client_kill", true);
         }
         spec
     }

@@ -122,6 +122,11 @@ impl From<Addr> for String {
     }
 }
 
+/// Returns an address without its port.
+pub fn host_of(addr: &str) -> &str {
+    addr.rsplit_once(':').map_or(addr, |(host, _)| host)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

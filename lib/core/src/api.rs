@@ -1,16 +1,22 @@
 //! Bodies of the HTTP APIs, as Codis 3.2 sends and reads them.
 
 mod certificate;
+mod clients;
 mod dashboard;
 mod databases;
 mod digest;
 mod finding;
+mod keys;
+mod monitor;
 mod problem;
 mod proxy;
 mod status;
 mod traffic;
 
 pub use certificate::{Certificate, Validity};
+pub use clients::{
+    ClientFilter, ClientInfo, ClientLoad, ClientQuery, ClientRanking, GroupBy, Membership,
+};
 pub use dashboard::{
     Blocked, CopyProgress, GroupSection, GroupSet, MasterFields, Overview, Progress, ProxyReport,
     ProxySection, SentinelMonitored, SentinelSection, SentinelStats, ServerStats,
@@ -19,12 +25,18 @@ pub use dashboard::{
 pub use databases::DatabaseStatus;
 pub use digest::slots_digest;
 pub use finding::{Finding, Severity};
+pub use keys::{BigKeys, HotKeys, HotQuery, KeyInfo, KeyLoad, KeyQuery, ScanQuery};
+pub use monitor::{
+    MonitorBatch, MonitorFilter, MonitorPoll, MonitorQuery, MonitorReport, MonitoredRequest,
+};
 pub use problem::Problem;
 pub use proxy::{
     Backend, CommandStats, Ops, OpsRedis, ProxyOverview, ProxySentinels, ProxyStats, Runtime,
     RuntimeGc, RuntimeGeneral, RuntimeHeap, Rusage, RusageRaw, Sessions, Slot,
 };
-pub use status::{GroupStatus, Health, ProxyStatus, SentinelStatus, ServerStatus, Status};
+pub use status::{
+    GroupStatus, Health, ProxyStatus, SentinelStatus, ServerStatus, Status, Switchover,
+};
 pub use traffic::{Point, SlowLog, SlowRequest, Traffic};
 
 use serde::{Deserialize, Serialize};

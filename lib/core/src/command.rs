@@ -92,6 +92,8 @@ pub enum Local {
     Hello,
     /// `LOLWUT [...]`.
     Lolwut,
+    /// `MONITOR`.
+    Monitor,
     /// `QUIT`.
     Quit,
     /// `RESET`.
@@ -121,7 +123,9 @@ pub enum Client {
     Id,
     /// `INFO`: describes this connection.
     Info,
-    /// `LIST`: describes only this connection; other clients are not exposed.
+    /// `KILL address`, or `KILL filter value ...`.
+    Kill,
+    /// `LIST [TYPE type | ID id ...]`.
     List,
     /// `NO-EVICT ON|OFF`.
     NoEvict,

@@ -13,8 +13,10 @@ mod code;
 mod copies;
 mod groups;
 mod identities;
+mod load;
 mod masters;
 mod observed;
+mod operations;
 mod proxies;
 mod replicas;
 mod requests;
@@ -31,6 +33,7 @@ pub use certificates::CheckedCertificate;
 pub use code::Code;
 pub use identities::Unbound;
 pub(crate) use observed::{Info, Poll};
+pub use operations::SettingDiffers;
 pub use replicas::{SKIPPED_COMMANDS, SLOW_COMMAND};
 pub use sentinels::votes_needed;
 
@@ -83,6 +86,8 @@ pub struct Facts<'a> {
     pub losses: &'a [LostWrites],
     /// The groups that cannot be bound.
     pub unbound: &'a [Unbound],
+    /// The servers that lack a setting of the product.
+    pub settings: &'a [SettingDiffers],
     /// The TLS certificates of the product.
     pub certificates: &'a [CheckedCertificate],
     /// Acknowledgements by finding id.
@@ -119,6 +124,7 @@ pub struct Judge {
     groups: BTreeMap<u32, Dated<(Vec<GroupServer>, Promoting)>>,
     since: BTreeMap<String, i64>,
     requests: Requests,
+    load: load::Load,
 }
 
 impl Judge {
@@ -155,6 +161,8 @@ impl Judge {
         groups::check(&seen, &mut symptoms);
         sentinels::check(&seen, &mut symptoms);
         proxies::check(&seen, &mut symptoms);
+        operations::check(&seen, &mut symptoms);
+        self.load.check(&seen, &mut symptoms);
         certificates::check(facts.certificates, facts.now, &mut symptoms);
         symptoms.extend(self.requests.check(&seen));
         symptoms.extend(causes::dead_hosts(&seen));
@@ -179,6 +187,7 @@ impl Judge {
         let losses = symptoms.iter().filter(|it| it.code == Code::DataLost);
         let losses: Vec<_> = losses.map(|it| (it.finding.id.clone(), it.began)).collect();
         let mut findings = causes::fold(symptoms);
+        operations::excuse_drained(&mut findings);
         for finding in &mut findings {
             let stored = facts.acknowledged.and_then(|all| all.get(&finding.id));
             let own = losses.iter().filter(|(id, _)| *id == finding.id);

@@ -12,6 +12,7 @@ pub mod belief;
 pub mod command;
 pub mod copy;
 pub mod epoch;
+pub mod escape;
 pub mod failovers;
 pub mod findings;
 #[doc(hidden)]
@@ -33,6 +34,7 @@ pub mod records;
 pub mod resp;
 pub mod rng;
 pub mod series;
+pub mod server_settings;
 pub mod slot;
 pub mod table;
 pub mod time;

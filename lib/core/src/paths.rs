@@ -127,6 +127,11 @@ pub fn ha_identities(product: &str) -> String {
     format!("{ROOT}/{product}/ha/identities")
 }
 
+/// The settings of the servers.
+pub fn ha_server_settings(product: &str) -> String {
+    format!("{ROOT}/{product}/ha/server-settings")
+}
+
 /// The current leader and its term.
 pub fn ha_leader(product: &str) -> String {
     format!("{ROOT}/{product}/ha/leader")

@@ -6,10 +6,11 @@
 //! - `sentinel-leaving`: removed sentinels that still monitor the product
 //! - `proxy-leaving`: proxies that are being removed
 //! - `fence`: the slot fence and the acknowledgement mode
-//! - `maintenance`: pauses and acknowledged findings
+//! - `maintenance`: pauses, drained hosts and acknowledged findings
 //! - `group-pins`: the pinned databases
 //! - `arrivals`: the order of slots for SCAN
 //! - `identities`: the ids of the servers
+//! - `server-settings`: what `server set` has stored
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -21,6 +22,7 @@ use crate::copy::Mark;
 use crate::epoch::Epoch;
 use crate::identity::ServerId;
 use crate::pins::Pins;
+use crate::server_settings::Values;
 use crate::write_ack::WriteAck;
 
 /// The newest topology of a group that the dashboard has adopted.
@@ -233,6 +235,40 @@ pub struct Maintenance {
     pub paused: BTreeMap<u32, Pause>,
     /// By the id of the finding.
     pub acknowledged: BTreeMap<String, Acknowledgement>,
+    /// By host, as it is written in addresses.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub drained: BTreeMap<String, Drain>,
+}
+
+/// The drain of a host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Drain {
+    /// The operator who drained it.
+    pub by: String,
+    /// When, in seconds since 1970.
+    pub at: i64,
+    /// The operator's reason.
+    pub note: String,
+}
+
+/// The settings that the servers of the product get.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServerSettings {
+    /// For all groups.
+    pub all: Values,
+    /// For single groups, in place of those for all.
+    pub groups: BTreeMap<u32, Values>,
+}
+
+impl ServerSettings {
+    /// Returns the values that apply to a group.
+    pub fn of_group(&self, group: u32) -> Values {
+        let mut values = self.all.clone();
+        values.extend(self.groups.get(&group).cloned().unwrap_or_default());
+        values
+    }
 }
 
 /// A pause of the automatic failover of a group. Times are seconds since 1970.

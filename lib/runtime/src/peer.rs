@@ -290,6 +290,25 @@ impl Peer {
         outcome.map_err(|error| self.explain(command, &error))
     }
 
+    /// Sends commands together. An error reply is a value.
+    ///
+    /// # Errors
+    /// The connection broke, or the replies did not arrive in time.
+    pub async fn call_all(
+        &mut self,
+        commands: &redis::Pipeline,
+    ) -> Result<Vec<redis::Value>, Error> {
+        if commands.is_empty() {
+            return Ok(Vec::new());
+        }
+        let replies = self
+            .connection
+            .send_packed_commands(commands, 0, commands.len());
+        replies
+            .await
+            .map_err(|error| Error::from_redis(&self.addr, &error))
+    }
+
     /// Waits for the reply to a `PING`. A server that reports its state has answered too.
     ///
     /// # Errors

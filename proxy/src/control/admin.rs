@@ -8,8 +8,8 @@ use axum::extract::{Path, Query, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{any, get, put};
-use codis_core::api::Slot;
+use axum::routing::{any, get, post, put};
+use codis_core::api::{ClientFilter, HotQuery, Membership, MonitorPoll, Slot};
 use codis_core::model;
 use codis_core::records::{TERM_HEADER, Term};
 use codis_core::table::LAYOUT_HEADER;
@@ -82,6 +82,11 @@ fn routes(control: Arc<Control>) -> Router {
         .route("/api/proxy/slowlog/{xauth}", get(slow_log))
         .route("/api/proxy/slowlog/{xauth}/{max}", get(short_slow_log))
         .route("/api/proxy/slowlog/reset/{xauth}", put(reset_slow_log))
+        .route("/api/proxy/membership/{xauth}", put(membership))
+        .route("/api/proxy/keys/hot/{xauth}", post(hot_keys))
+        .route("/api/proxy/clients/{xauth}", post(clients::<false>))
+        .route("/api/proxy/clients/kill/{xauth}", post(clients::<true>))
+        .route("/api/proxy/monitor/{xauth}", post(monitor))
         .route("/debug", any(no_profiler))
         .route("/debug/{*page}", any(no_profiler))
         .route_layer(middleware::from_fn_with_state(control.clone(), of_term))
@@ -296,4 +301,48 @@ async fn reset_slow_log(State(control): Api, Path(xauth): Path<String>) -> Answe
     control.check_xauth(&xauth)?;
     control.reset_slow_log();
     Ok(ok())
+}
+
+async fn membership(
+    State(control): Api,
+    Path(xauth): Path<String>,
+    JsonBody(membership): JsonBody<Membership>,
+) -> Answer {
+    control.check_xauth(&xauth)?;
+    control.check_open()?;
+    control.set_membership(membership);
+    Ok(ok())
+}
+
+async fn hot_keys(
+    State(control): Api,
+    Path(xauth): Path<String>,
+    JsonBody(query): JsonBody<HotQuery>,
+) -> Answer {
+    control.check_xauth(&xauth)?;
+    aside(move || Ok(json(&control.hot_keys(query.seconds)))).await
+}
+
+async fn clients<const KILLS: bool>(
+    State(control): Api,
+    Path(xauth): Path<String>,
+    JsonBody(filter): JsonBody<ClientFilter>,
+) -> Answer {
+    control.check_xauth(&xauth)?;
+    let clients = control.census(&filter, KILLS).await?;
+    aside(move || Ok(json(&clients))).await
+}
+
+async fn monitor(
+    State(control): Api,
+    Path(xauth): Path<String>,
+    JsonBody(poll): JsonBody<MonitorPoll>,
+) -> Answer {
+    control.check_xauth(&xauth)?;
+    aside(move || Ok(json(&control.recent_requests(&poll)?))).await
+}
+
+/// Builds a long answer on another thread, so that it does not delay the renewal of leases.
+async fn aside(answer: impl FnOnce() -> Answer + Send + 'static) -> Answer {
+    tokio::task::spawn_blocking(answer).await?
 }

@@ -71,6 +71,7 @@ struct Record {
     path: String,
     own: Jodis,
     leaving: watch::Sender<bool>,
+    is_withdrawn: watch::Sender<bool>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -102,6 +103,7 @@ impl Registration {
                 token: proxy.token.clone(),
             },
             leaving: watch::Sender::new(false),
+            is_withdrawn: watch::Sender::new(false),
             task: Mutex::default(),
         };
         Ok(Self(
@@ -112,6 +114,13 @@ impl Registration {
     /// Starts the registration, at most once. It lasts until [`Registration::leave`].
     pub fn start(&self) {
         self.0.iter().for_each(Record::start);
+    }
+
+    /// Removes the records for a time, or creates them again.
+    pub(super) fn withdraw(&self, is_withdrawn: bool) {
+        for record in &self.0 {
+            record.is_withdrawn.send_replace(is_withdrawn);
+        }
     }
 
     /// Removes the records, and returns when they are gone or cannot be removed in time.
@@ -137,7 +146,9 @@ impl Record {
                 own: self.own.clone(),
                 was_held: false,
             };
-            *task = Some(tokio::spawn(registrar.run(self.leaving.subscribe())));
+            *task = Some(tokio::spawn(
+                registrar.run(self.leaving.subscribe(), self.is_withdrawn.subscribe()),
+            ));
         }
     }
 
@@ -170,12 +181,21 @@ struct Registrar {
 }
 
 impl Registrar {
-    async fn run(mut self, mut leaving: watch::Receiver<bool>) {
+    async fn run(
+        mut self,
+        mut leaving: watch::Receiver<bool>,
+        mut is_withdrawn: watch::Receiver<bool>,
+    ) {
         let seed = self.path.bytes().fold(1, |seed: u64, byte| {
             seed.wrapping_mul(31).wrapping_add(u64::from(byte))
         });
         let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX, seed);
         loop {
+            tokio::select! {
+                biased;
+                _ = is_withdrawn.wait_for(|it| !it) => {}
+                () = unregistered(&mut leaving) => return,
+            }
             // Never cancelled midway: a created record must be known, so that it can be removed.
             match self.register().await {
                 Ok(record) => {
@@ -185,6 +205,10 @@ impl Registrar {
                     let reason = tokio::select! {
                         biased;
                         () = unregistered(&mut leaving) => return self.remove(record).await,
+                        () = unregistered(&mut is_withdrawn) => {
+                            self.remove(record).await;
+                            continue;
+                        }
                         reason = record.lost() => reason,
                     };
                     tracing::warn!(path = self.path, "jodis record lost: {reason}");
@@ -349,11 +373,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_record_that_is_lost_soon_is_recreated_after_a_delay() {
+    async fn a_lost_record_is_recreated_and_a_withdrawn_one_is_not() {
         let (store, tick) = (Memory::new(), Duration::from_millis(1));
         let own = registrar(&store, "1", "a:1");
         let (path, (_leave, leaving)) = (own.path.clone(), watch::channel(false));
-        tokio::spawn(own.run(leaving));
+        let (withdraw, is_withdrawn) = watch::channel(false);
+        tokio::spawn(own.run(leaving, is_withdrawn));
         let exists_after = async |wait: Duration| {
             tokio::time::sleep(wait).await;
             store.read(&path).await.unwrap().is_some()
@@ -370,6 +395,10 @@ mod tests {
                 assert!(lost.elapsed() <= delay, "{delay:?}");
             }
         }
+        withdraw.send_replace(true);
+        assert!(!exists_after(PAUSE_MAX).await);
+        withdraw.send_replace(false);
+        assert!(exists_after(tick).await);
     }
 
     #[tokio::test(start_paused = true)]
@@ -381,6 +410,7 @@ mod tests {
                 path: own.path,
                 own: own.own,
                 leaving: watch::Sender::new(false),
+                is_withdrawn: watch::Sender::new(false),
                 task: Mutex::new(Some(tokio::spawn(std::future::pending()))),
             }
         };

@@ -56,6 +56,9 @@ impl Control {
     /// Why not.
     pub fn readiness_for(&self, traffic: Traffic) -> Result<(), String> {
         self.check_serving()?;
+        if self.membership.borrow().is_drained {
+            return Err("its host is drained (codis-admin host resume)".to_owned());
+        }
         let findings = self.findings();
         let refusing = findings.iter().filter(|it| it.refuses.contains(&traffic));
         describe(refusing.map(|it| &it.problem)).map_or(Ok(()), Err)

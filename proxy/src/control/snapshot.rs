@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use codis_core::api::Slot;
+use codis_core::api::{Membership, Slot};
 use codis_core::epoch::Epoch;
 use codis_core::mastership::Mastership;
 use codis_core::slot::SlotId;
@@ -31,6 +31,9 @@ pub struct Snapshot {
     /// The newest layout, if the product uses leases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layout: Option<Layout>,
+    /// The other proxies, and whether this one is drained.
+    #[serde(default)]
+    pub membership: Membership,
     /// The master and epoch of each group.
     pub groups: BTreeMap<u32, Master>,
     /// All slots.
@@ -91,6 +94,7 @@ impl Control {
             sentinels,
             write_ack: self.shared.product_write_ack.load(Ordering::Relaxed),
             layout: routes.fence().layout().cloned(),
+            membership: self.membership.borrow().clone(),
             groups: routes.groups().iter().map(master).collect(),
             slots,
         }
@@ -129,6 +133,7 @@ impl Control {
                 return Ok(false);
             }
             self.set_write_ack(snapshot.write_ack);
+            self.set_membership(snapshot.membership.clone());
             let mut routes = self.route_state();
             routes.restore(&snapshot.slots, snapshot.layout.as_ref());
             self.publish(&mut routes)

@@ -7,6 +7,7 @@ mod handshake;
 pub mod inbox;
 pub mod io;
 pub mod listen;
+mod monitored;
 pub(crate) mod registry;
 
 #[doc(hidden)]

@@ -15,6 +15,7 @@ mod keyspace;
 mod local;
 mod lua;
 pub mod mapping;
+mod others;
 mod patterns;
 mod permit;
 mod pubsub;
@@ -29,7 +30,7 @@ use codis_core::command::{
     self, Access, Args, Command, CrossSlot, Handling, Keys, Name, NotAllowed,
 };
 
-pub(crate) use self::call::{Action, Call, ClientState, Connection, Destination, Environment};
+pub(crate) use self::call::{Action, Call, ClientState, Destination, Environment};
 use crate::data::jobs::blocking::Form;
 use crate::data::jobs::keyspace::members::Scan;
 use crate::data::reply::{self, Outcome};
@@ -77,6 +78,7 @@ impl Call<'_> {
     /// Records what later commands depend on, whether this one is sent now or queued.
     #[inline]
     fn note(&mut self, command: Command) {
+        self.client.last_command = Some(command);
         if command.access() == Access::Write {
             self.note_write();
         }

@@ -10,6 +10,7 @@ mod binding;
 pub(crate) mod blocking;
 pub(crate) mod keyspace;
 pub(crate) mod messages;
+pub(crate) mod others;
 mod streams;
 mod task;
 pub(crate) mod tracking;
@@ -46,6 +47,8 @@ pub(crate) struct Changes {
     pub db: Cell<Option<u16>>,
     /// A `WAIT` has confirmed the earlier writes, or has reported that they may be lost.
     pub forgets_writes: Cell<bool>,
+    /// The session closes after the reply.
+    pub closes: Cell<bool>,
 }
 
 impl Job {
@@ -78,7 +81,7 @@ impl Job {
     ) -> Rc<Changes> {
         let task = Task::new(router.clone(), caller.session.clone(), db, lane);
         let changes = task.changes.clone();
-        let steps = (self.0)(task);
+        let (steps, own) = ((self.0)(task), changes.clone());
         router.jobs.set(router.jobs.get() + 1);
         tokio::task::spawn_local(async move {
             let (reply, outcome) = match steps.await {
@@ -88,6 +91,9 @@ impl Job {
             router.jobs.set(router.jobs.get() - 1);
             router.local.tick();
             let session = &caller.session;
+            if own.closes.get() {
+                return session.complete_last(caller.place, Reply::Shared(reply));
+            }
             let took = session.complete(caller.place, Reply::Shared(reply), outcome);
             session.note_time(took, router.local.now(), &raw, "");
         });

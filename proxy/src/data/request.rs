@@ -206,11 +206,21 @@ impl Request {
 
     /// Delivers a reply that the proxy made.
     pub fn finish(self, reply: Reply<'_>, outcome: Outcome) {
-        self.finish_from("", reply, outcome);
+        self.deliver("", reply, outcome);
     }
 
     /// Delivers the reply of a server.
     pub fn finish_from(&self, backend: &str, reply: Reply<'_>, outcome: Outcome) {
+        if let Some(session) = self.session() {
+            session
+                .local
+                .note_load(self.db, &self.raw, reply.bytes().len());
+        }
+        self.deliver(backend, reply, outcome);
+    }
+
+    #[inline(always)]
+    fn deliver(&self, backend: &str, reply: Reply<'_>, outcome: Outcome) {
         match &self.origin {
             Origin::Client(caller) => caller.complete(self, backend, reply, outcome),
             Origin::Composite(whole, part) => whole.on_reply(*part, self, backend, reply, outcome),

@@ -53,7 +53,7 @@ const IN_FLIGHT_MIN: usize = 32;
 /// The part of a client connection into which backends deliver replies.
 #[derive(Debug)]
 pub struct Session {
-    /// Unique in the process.
+    /// Unique in the product.
     pub id: u64,
     /// The address of the client, if it has one.
     peer: Option<SocketAddr>,
@@ -90,6 +90,8 @@ struct State {
     busy: Option<Box<Busy>>,
     /// The number that the next request gets.
     next: u64,
+    /// The bytes that have been written.
+    bytes_out: u64,
     /// The mean size of the last replies.
     reply_bytes: usize,
     /// The final reply is ready, so no more requests are accepted.
@@ -113,6 +115,7 @@ impl Session {
             state: RefCell::new(State {
                 busy: None,
                 next: 0,
+                bytes_out: 0,
                 reply_bytes: EXPECTED_BYTES_FIRST,
                 ending: false,
                 last: false,
@@ -226,6 +229,12 @@ impl Session {
     pub(crate) fn unread(&self) -> usize {
         let state = self.state.borrow();
         state.busy.as_ref().map_or(0, |busy| busy.out.len())
+    }
+
+    /// Returns the number of requests so far, and the bytes that have been written.
+    pub(crate) fn totals(&self) -> (u64, u64) {
+        let state = self.state.borrow();
+        (state.next, state.bytes_out)
     }
 
     /// Takes a place in the ring for a request that is decoded now.
@@ -374,7 +383,7 @@ impl Session {
 
     /// Writes what has been answered. Returns whether the socket took all of it.
     pub(crate) fn flush(&self, stream: &Stream) -> io::Result<bool> {
-        let mut state = self.state.borrow_mut();
+        let state = &mut *self.state.borrow_mut();
         let Some(busy) = &mut state.busy else {
             return Ok(true);
         };
@@ -383,6 +392,7 @@ impl Session {
                 return Ok(false);
             };
             self.local.counters().bytes_out.add(written as u64);
+            state.bytes_out += written as u64;
             self.write_at.set(self.local.now());
             busy.reader = Reader::Reads;
         }

@@ -7,12 +7,15 @@ pub mod drained;
 pub mod fence;
 pub mod held;
 pub(crate) mod holders;
+pub(crate) mod inquiries;
 pub(crate) mod lines;
 pub mod pubsub;
+mod recording;
 pub mod scripts;
 pub mod tls_port;
 pub(crate) mod users;
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Instant;
@@ -25,12 +28,15 @@ use tokio::sync::{Notify, watch};
 use crate::data::shared::drained::Drained;
 use crate::data::shared::fence::Fence;
 use crate::data::shared::holders::Holders;
+use crate::data::shared::inquiries::{Census, Inquiry, Queue};
 use crate::data::shared::lines::Lines;
 use crate::data::shared::pubsub::PubSub;
+use crate::data::shared::recording::Recording;
 use crate::data::shared::scripts::Scripts;
 use crate::data::shared::tls_port::TlsPort;
 use crate::data::shared::users::Users;
 use crate::data::stats::counters::Counters;
+use crate::data::stats::hot::HotKeys;
 use crate::data::stats::log_limit::LogLimit;
 use crate::data::stats::metrics::{Info, LinkMetrics, Refusals};
 use crate::data::stats::slow::SlowLog;
@@ -102,6 +108,12 @@ pub struct Shared {
     pub pubsub: PubSub,
     /// The users of `proxy_acl_file`, and the counters of logins.
     pub(crate) users: Users,
+    /// The id of the next client.
+    pub(super) next_client: AtomicU64,
+    /// The commands of clients that concern all proxies.
+    pub(crate) inquiries: Queue<Inquiry>,
+    /// The recent requests, while somebody monitors them.
+    pub(crate) recording: Recording,
     /// Limits the log lines about requests from browsers.
     pub(super) browsers: LogLimit,
     /// Limits the log lines about keys in several slots.
@@ -127,6 +139,10 @@ pub struct Port {
     pub slow: SlowLog,
     /// Metrics of its runtime, once it runs.
     pub runtime: OnceLock<RuntimeMetrics>,
+    /// Samples of its keys.
+    pub(crate) hot: HotKeys,
+    /// Questions about its clients.
+    pub(crate) censuses: Queue<Census>,
     links: Mutex<Vec<Weak<LinkMetrics>>>,
 }
 
@@ -140,6 +156,8 @@ impl Port {
             counters: Counters::default(),
             slow,
             runtime: OnceLock::new(),
+            hot: HotKeys::default(),
+            censuses: Queue::default(),
             links: Mutex::default(),
         }
     }
@@ -155,6 +173,12 @@ impl Port {
         links.retain(|link| link.strong_count() > 0);
         links.push(Arc::downgrade(metrics));
     }
+}
+
+/// Returns the start of a count that no other process is likely to reach. Its values stay exact as
+/// JavaScript numbers.
+pub(super) fn random_start() -> u64 {
+    (RandomState::new().hash_one(()) >> 12) + 1
 }
 
 impl Shared {
@@ -194,6 +218,9 @@ impl Shared {
             scripts: Scripts::default(),
             pubsub: PubSub::default(),
             users: Users::new(),
+            next_client: AtomicU64::new(random_start()),
+            inquiries: Queue::default(),
+            recording: Recording::new(random_start()),
             browsers: LogLimit::default(),
             crossing: LogLimit::default(),
             cluster_clients: LogLimit::default(),

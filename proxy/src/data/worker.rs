@@ -54,7 +54,7 @@ impl Worker {
         local.port.applied.store(version, Ordering::Release);
         local.shared.acknowledged.notify_waiters();
         Ok(Rc::new(Self {
-            clients: Rc::new(Clients::new(router.clone(), index)),
+            clients: Rc::new(Clients::new(router.clone())),
             router,
             local,
         }))
@@ -71,6 +71,7 @@ impl Worker {
         if Arc::ptr_eq(&self.local.port, &self.local.shared.ports[0]) {
             tokio::task::spawn_local(Hub::run(self.router.clone()));
         }
+        tokio::task::spawn_local(self.clients.clone().answer_censuses());
         let accept = |listener| listen::accept(self.clients.clone(), listener);
         let accepting: Vec<_> = listeners
             .into_iter()

@@ -139,7 +139,7 @@ impl Run<'_> {
     }
 
     async fn group(&self, command: GroupCommand) -> anyhow::Result<()> {
-        Box::pin(groups::run(self.dashboard, &command)).await?;
+        Box::pin(groups::run(self.dashboard, &command, false)).await?;
         Ok(())
     }
 

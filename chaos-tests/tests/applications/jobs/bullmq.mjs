@@ -1,5 +1,7 @@
 // BullMQ. The producer receives results from the event stream of the queue.
 
+import { setTimeout } from "node:timers/promises";
+
 import { WAIT_MS, done, isWorker, load, serve, tag, url } from "./talk.mjs";
 
 const { Queue, QueueEvents, Worker } = load("bullmq");
@@ -13,10 +15,19 @@ if (isWorker) {
   const events = new QueueEvents("squares", { ...options, lastEventId: "0" });
   events.on("error", console.error);
   const sent = new Map();
+  let hasWorker = false;
   await serve({
     async send(number) {
       sent.set(number, await queue.add("square", { number }));
     },
-    result: (number) => sent.get(number).waitUntilFinished(events, WAIT_MS),
+    async result(number) {
+      const square = await sent.get(number).waitUntilFinished(events, WAIT_MS);
+      // The worker is a client of the other proxy. Its named connection may open after its first job.
+      for (const end = Date.now() + WAIT_MS; !hasWorker; await setTimeout(50)) {
+        hasWorker = (await queue.getWorkers()).length > 0;
+        if (Date.now() > end) throw new Error("getWorkers lists no worker");
+      }
+      return square;
+    },
   });
 }

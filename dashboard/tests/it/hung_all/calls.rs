@@ -23,6 +23,8 @@ enum End {
     Settled,
     /// It concerns a hung process, and reports that.
     Refused,
+    /// It is refused for any reason.
+    Fails,
 }
 
 /// Calls to one dashboard.
@@ -65,6 +67,7 @@ impl<'a> Calls<'a> {
         self.proxies().await;
         self.slots().await;
         self.sentinels().await;
+        self.queries().await;
         self.put("reload/X", "", End::Well).await;
         self.put("loglevel/X/info", "", End::Well).await;
     }
@@ -96,6 +99,37 @@ impl<'a> Calls<'a> {
         }
         let answer = self.timed("GET", "/", "").await;
         assert_eq!(answer.status, 302);
+    }
+
+    async fn queries(&mut self) {
+        let secret = xauth::dashboard(PRODUCT);
+        for query in ["keys/hot", "keys/big", "clients", "monitor", "keys/find"] {
+            let path = format!("/api/topom/{query}/{secret}");
+            let answer = self.timed("POST", &path, r#"{"db": 0}"#).await;
+            assert_eq!(answer.status, 200, "{query}: {}", answer.body);
+        }
+        for page in ["server/allowed", "group/balance"] {
+            self.get(&format!("/api/topom/{page}/{secret}"), End::Well)
+                .await;
+        }
+        let changes = [
+            "keys/scan/X/0",
+            "keys/cancel-scan/X",
+            "group/balance/X",
+            "server/set/X/1/hz/10",
+            "server/unset/X/1/hz",
+        ];
+        for change in changes {
+            self.put(change, "", End::Well).await;
+        }
+        // All processes are on one host, and the proxy that hangs may have such a client.
+        for change in [
+            "host/drain/X/127.0.0.1",
+            "host/resume/X/127.0.0.1",
+            "clients/kill/X/name/a",
+        ] {
+            self.put(change, "", End::Fails).await;
+        }
     }
 
     async fn groups(&mut self) {
@@ -259,6 +293,7 @@ impl<'a> Calls<'a> {
                 answer.status == 200 || answer.body.contains(&named)
             }
             End::Settled => answer.status == 200,
+            End::Fails => answer.status == 800,
             End::Refused => {
                 let hung = self.world.hung();
                 answer.status == 800 && hung.iter().any(|name| answer.body.contains(name))
@@ -272,7 +307,7 @@ impl<'a> Calls<'a> {
         let board = &self.world.board;
         let begun = Instant::now();
         let answer = match method {
-            "GET" => call(&board.addr, "GET", path, body).await.unwrap(),
+            "GET" | "POST" => call(&board.addr, method, path, body).await.unwrap(),
             _ => board.try_put(path, body).await,
         };
         let took = begun.elapsed();

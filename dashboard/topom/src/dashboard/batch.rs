@@ -201,6 +201,7 @@ fn is_known(cluster: &Cluster, change: &Change) -> bool {
         | Change::PutPins(_)
         | Change::PutArrivals(_)
         | Change::PutIdentities(_)
+        | Change::PutServerSettings(_)
         | Change::HoldAll(_)
         | Change::HoldDatabases(_)
         | Change::Hold { .. }

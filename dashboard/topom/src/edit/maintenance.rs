@@ -1,8 +1,8 @@
-//! Pauses of automatic failover, and acknowledged findings.
+//! Pauses of automatic failover, drained hosts, and acknowledged findings.
 
 use std::collections::BTreeSet;
 
-use codis_core::records::{Acknowledgement, Maintenance, Pause};
+use codis_core::records::{Acknowledgement, Drain, Maintenance, Pause};
 
 use super::Edit;
 use crate::{Change, Cluster, Refusal};
@@ -26,6 +26,14 @@ pub fn acknowledge(cluster: &Cluster, id: String, seen: Option<Acknowledgement>)
     changed(cluster, |record| match seen {
         Some(seen) => drop(record.acknowledged.insert(id, seen)),
         None => drop(record.acknowledged.remove(&id)),
+    })
+}
+
+/// Stores the drain of a host, or removes it.
+pub fn drain_host(cluster: &Cluster, host: String, drain: Option<Drain>) -> Vec<Change> {
+    changed(cluster, |record| match drain {
+        Some(drain) => drop(record.drained.insert(host, drain)),
+        None => drop(record.drained.remove(&host)),
     })
 }
 

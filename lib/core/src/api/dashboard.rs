@@ -54,6 +54,12 @@ pub struct Stats {
     /// Extension: the slot of each pinned database.
     #[serde(skip_serializing_if = "is_zero")]
     pub pins: Pins,
+    /// Extension: the drained hosts.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub drained: BTreeMap<String, crate::records::Drain>,
+    /// Extension: the settings of the servers.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub server_settings: crate::records::ServerSettings,
 }
 
 /// The acknowledgement mode of a product, and the in-sync sets.

@@ -128,6 +128,9 @@ pub struct ProxyStats {
     /// Extension: the counters for the dashboard's charts and findings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub traffic: Option<super::Traffic>,
+    /// Extension: the digest of its [`Membership`](super::Membership).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub membership: Option<u32>,
     /// Runtime statistics; only with flag 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runtime: Option<Runtime>,

@@ -1,12 +1,14 @@
 //! `GET /topom/status`: a product as the web page and `codis-admin status` show it.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::{DatabaseStatus, Finding, Overview, Severity, SlotActionSection, SlotRange, Stats};
 use crate::findings::{Code, Info, Poll, votes_needed};
 use crate::model::{ActionState, Group, Proxy};
 use crate::paths::monitored_group;
-use crate::records::Pause;
+use crate::records::{Drain, Pause, ServerSettings};
 
 /// The findings of a product, and one row for each of its processes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -45,6 +47,20 @@ pub struct Status {
     pub databases: Vec<DatabaseStatus>,
     /// The settings and the progress of migrations.
     pub migration: SlotActionSection,
+    /// The drained hosts.
+    pub drained: BTreeMap<String, Drain>,
+    /// What `server set` has stored.
+    pub server_settings: ServerSettings,
+}
+
+/// A planned change of a group's master.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Switchover {
+    pub group: u32,
+    pub from: String,
+    pub to: String,
 }
 
 /// The result of the last poll of a process.
@@ -212,6 +228,8 @@ impl Status {
             slots: SlotRange::of(&stats.slots),
             databases: DatabaseStatus::all(&stats),
             migration: stats.slot_action.clone(),
+            drained: stats.drained.clone(),
+            server_settings: stats.server_settings.clone(),
             product: model.product_name.clone(),
             dashboard: model.admin_addr.clone(),
         }

@@ -241,7 +241,7 @@ fn memory(gid: u32, addr: &str, info: Info<'_>) -> Option<Symptom> {
     let raise = |symptom: Symptom| {
         symptom
             .advice("Raise the limit, or migrate slots to other groups.")
-            .redis_cli(addr, "CONFIG SET maxmemory BYTES")
+            .admin(format!("server set maxmemory BYTES --group {gid}"))
     };
     let percent = |part: u64, whole: u64| part.saturating_mul(100).checked_div(whole);
     let buffers = info.number("mem_not_counted_for_evict");

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Facts;
+pub(super) use crate::addr::host_of as host;
 use crate::api::{Blocked, GroupSet, MasterFields, ProxyStats, RemoteError, SentinelStats, Stats};
 use crate::model::Proxy;
 use crate::paths::monitor_name;
@@ -255,9 +256,4 @@ pub(super) fn newest_poll(stats: &Stats) -> Option<i64> {
     let servers = stats.group.stats.values().map(|it| it.unixtime);
     let proxies = stats.proxy.stats.values().map(|it| it.unixtime);
     servers.chain(proxies).max()
-}
-
-/// Returns `addr` without its port.
-pub(super) fn host(addr: &str) -> &str {
-    addr.rsplit_once(':').map_or(addr, |(host, _)| host)
 }

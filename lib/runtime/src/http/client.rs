@@ -256,6 +256,20 @@ impl Client {
         self.call(Method::PUT, addr, path, body.into()).await
     }
 
+    /// `POST http://{addr}{path}` with a JSON body: a query that only operators may send.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn query<B: Serialize + ?Sized, T: DeserializeOwned>(
+        &self,
+        addr: &str,
+        path: &str,
+        body: &B,
+    ) -> Result<T, ClientError> {
+        let body = codis_core::json::encode(body);
+        self.call(Method::POST, addr, path, body.into()).await
+    }
+
     /// Posts `body`. Returns any status, and the start of the response body for messages. That text
     /// is empty if the body is incomplete or too large.
     ///

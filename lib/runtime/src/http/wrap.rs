@@ -97,7 +97,8 @@ fn too_large(headers: &HeaderMap) -> Option<Response> {
 /// Logs a modifying request and its sender.
 fn log_change(request: &Request) {
     let path = request.uri().path();
-    if matches!(*request.method(), Method::GET | Method::HEAD) || !path.starts_with("/api/") {
+    let is_query = matches!(*request.method(), Method::GET | Method::HEAD | Method::POST);
+    if is_query || !path.starts_with("/api/") {
         return;
     }
     let remote = request.extensions().get::<ConnectInfo<SocketAddr>>();

@@ -25,6 +25,11 @@ pub(super) fn encode(
             usize::from(control.readiness().is_ok()),
         ),
         (
+            "drained",
+            "1 if the host of this proxy is drained",
+            usize::from(control.membership.borrow().is_drained),
+        ),
+        (
             "write_problems",
             "Reasons why writes through this proxy fail",
             control.problems().len(),

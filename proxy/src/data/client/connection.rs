@@ -9,12 +9,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use codis_core::api::ClientInfo;
 use codis_core::resp::{Limits, RequestScanner};
 
 use super::inbox::Inbox;
 use super::io::{Input, Io, MOVE_BYTES_MAX, REQUEST_BYTES_MAX, linger};
 use super::registry::Clients;
-use crate::data::commands::ClientState;
+use crate::data::commands::{ClientState, Environment as _};
 use crate::data::net::peers::{Next, Peer};
 use crate::data::net::poller::Ready;
 use crate::data::net::stream::Stream;
@@ -125,6 +126,11 @@ impl Peer for Client {
 
     fn is_partly_answered(&self) -> bool {
         self.io.session.is_partly_answered()
+    }
+
+    fn client(&self) -> Option<ClientInfo> {
+        let is_open = !self.io.session.is_killed();
+        is_open.then(|| self.state.describe(self.io.connection()))
     }
 }
 

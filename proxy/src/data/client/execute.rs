@@ -8,15 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
+use codis_core::api::ClientInfo;
 use codis_core::command::Access;
 use codis_core::resp::Protocol;
 use codis_core::slot::SlotId;
 
 use super::inbox::Inbox;
 use super::io::{Input, Io};
-use crate::data::commands::{
-    self, Action, Call, ClientState, Connection, Destination, Environment,
-};
+use crate::data::commands::{self, Action, Call, ClientState, Destination, Environment};
 use crate::data::jobs::Job;
 use crate::data::pubsub::Publish;
 use crate::data::reply::{self, Outcome, Reply, ReplyChange};
@@ -48,6 +47,8 @@ impl Io {
             pins: &self.router.backends.table.borrow().pins,
             env: self,
         });
+        let is_monitored = self.shared().recording.is_on();
+        let monitored = is_monitored.then(|| self.monitored(client, &action));
         let (db, lane) = (client.db, self.lane_of(client));
         let head = |access| Head {
             len,
@@ -81,6 +82,9 @@ impl Io {
             Ok(()) => {}
             Err(Rejection::NoRoom) => return false,
             Err(Rejection::Reply(reply, outcome)) => self.answer(command, len, reply, outcome),
+        }
+        if let Some(Some(request)) = monitored {
+            self.shared().recording.add(*request);
         }
         true
     }
@@ -317,14 +321,30 @@ impl Environment for Io {
         self.session.id
     }
 
-    fn connection(&self) -> Connection {
-        Connection {
-            peer: self.session.peer(),
-            local_addr: self.stream.local_addr(),
-            age_seconds: self.router.local.now().saturating_sub(self.connected_at) / 1_000_000,
-            query_bytes: self.buf.len(),
-            query_capacity: self.buf.capacity(),
-            memory: self.buf.capacity() + size_of::<Self>(),
+    fn connection(&self) -> ClientInfo {
+        let session = &self.session;
+        let seconds_since = |time| self.router.local.now().saturating_sub(time) / 1_000_000;
+        let (tot_cmds, tot_net_out) = session.totals();
+        let identity = session.identity();
+        let user = identity.as_ref().map(|it| it.account.user.name());
+        let laddr = self.stream.local_addr().map(|it| it.to_string());
+        let is_blocked = self.job.is_some() && !session.is_answered() && session.is_listening();
+        ClientInfo {
+            id: session.id,
+            addr: session.peer(),
+            laddr: laddr.unwrap_or_default(),
+            age: seconds_since(self.connected_at),
+            idle: seconds_since(session.read_at.get()),
+            flags: if is_blocked { "b" } else { "" }.to_owned(),
+            qbuf: self.buf.len(),
+            qbuf_free: self.buf.capacity() - self.buf.len(),
+            omem: session.unread(),
+            tot_mem: self.buf.capacity() + size_of::<Self>() + session.buffered(),
+            user: user.unwrap_or(codis_acl::DEFAULT).to_owned(),
+            tot_net_in: self.bytes_in,
+            tot_net_out,
+            tot_cmds,
+            ..ClientInfo::default()
         }
     }
 

@@ -54,6 +54,8 @@ pub(super) struct Io {
     pub lane: u16,
     /// When the client connected, in microseconds of the worker's clock.
     pub connected_at: u64,
+    /// The bytes that have been read.
+    pub bytes_in: u64,
     /// There may be more to read.
     pub readable: bool,
     /// The client has closed, so reading will reach the end of the stream.
@@ -97,6 +99,7 @@ impl Io {
             input: Input::Open,
             job: None,
             after_publish: 0,
+            bytes_in: 0,
             readable: true,
             ended: false,
             writable: true,
@@ -162,6 +165,7 @@ impl Io {
             self.readable = self.ended;
         }
         self.router.local.counters().bytes_in.add(read as u64);
+        self.bytes_in += read as u64;
         self.session.read_at.set(self.router.local.now());
         Ok(())
     }

@@ -26,31 +26,51 @@ pub(crate) struct Clients {
     /// The number of refused clients that are about to be closed.
     pub(super) lingering: Cell<usize>,
     sessions: RefCell<HashMap<u64, Rc<Session>>>,
-    last_id: Cell<u64>,
     has_closed_resp3: Cell<bool>,
     /// The version of the users' rules that all sessions follow.
     rules: Cell<u64>,
 }
 
 impl Clients {
-    /// Creates the registry of worker number `index`.
-    pub fn new(router: Rc<Router>, index: usize) -> Self {
+    pub fn new(router: Rc<Router>) -> Self {
         Self {
             local: router.local.clone(),
             router,
             closing: watch::Sender::new(false),
             lingering: Cell::new(0),
             sessions: RefCell::default(),
-            last_id: Cell::new((index as u64) << 48),
             has_closed_resp3: Cell::new(false),
             rules: Cell::new(0),
         }
     }
 
-    /// Creates a session with an id that is unique in the process.
+    /// Creates a session with an id that is unique in the product.
     pub(super) fn new_session(&self, peer: Option<SocketAddr>) -> Rc<Session> {
-        self.last_id.set(self.last_id.get() + 1);
-        Rc::new(Session::new(self.last_id.get(), peer, self.local.clone()))
+        let id = self
+            .local
+            .shared
+            .next_client
+            .fetch_add(1, Ordering::Relaxed);
+        Rc::new(Session::new(id, peer, self.local.clone()))
+    }
+
+    /// Lists and closes clients for the control side, for as long as the worker lives.
+    pub async fn answer_censuses(self: Rc<Self>) {
+        let Some(mut censuses) = self.local.port.censuses.take_receiver() else {
+            return;
+        };
+        while let Some(census) = censuses.recv().await {
+            self.local.tick();
+            let mut clients = self.local.peers.clients();
+            clients.retain(|client| census.filter.matches(client));
+            for client in clients.iter().filter(|_| census.kills) {
+                self.sessions
+                    .borrow()
+                    .get(&client.id)
+                    .inspect(|it| it.kill());
+            }
+            let _ = census.answer.send(clients);
+        }
     }
 
     pub(super) fn insert(&self, session: Rc<Session>) {

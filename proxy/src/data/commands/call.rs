@@ -1,11 +1,12 @@
 //! What a command receives, and what it returns.
 
-use std::net::SocketAddr;
+use std::cell::Cell;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use codis_core::api::ClientInfo;
 use codis_core::command::{Access, Args, Command, Name, Script};
 use codis_core::pins::Pins;
 use codis_core::resp::{Protocol, Value};
@@ -91,6 +92,9 @@ pub(crate) struct ClientState {
     pub queue: Option<Box<Queue>>,
     pub watch: Option<Rc<Watch>>,
     pub tracking: Option<Box<Tracking>>,
+    /// True once `MONITOR` has succeeded. Dropping it ends the output.
+    pub monitor: Option<Rc<Cell<bool>>>,
+    pub last_command: Option<Command>,
 }
 
 impl ClientState {
@@ -106,6 +110,10 @@ impl ClientState {
     /// Returns the selected database under the number that the client uses for it.
     pub(super) const fn shown_db(&self) -> u16 {
         if self.db == self.first_db { 0 } else { self.db }
+    }
+
+    pub(super) fn is_monitoring(&self) -> bool {
+        self.monitor.as_ref().is_some_and(|it| it.get())
     }
 
     /// Discards the open transaction and the watched keys.
@@ -131,17 +139,6 @@ pub(crate) struct Library {
     pub version: Vec<u8>,
 }
 
-/// A description of a client's connection, for `CLIENT INFO`.
-#[derive(Debug, Default)]
-pub(crate) struct Connection {
-    pub peer: String,
-    pub local_addr: Option<SocketAddr>,
-    pub age_seconds: u64,
-    pub query_bytes: usize,
-    pub query_capacity: usize,
-    pub memory: usize,
-}
-
 /// What a command may ask about its connection and the proxy.
 pub(crate) trait Environment {
     fn shared(&self) -> &Shared;
@@ -151,7 +148,8 @@ pub(crate) trait Environment {
 
     fn client_id(&self) -> u64;
 
-    fn connection(&self) -> Connection;
+    /// Describes the connection, without what its commands have set.
+    fn connection(&self) -> ClientInfo;
 
     /// Returns the client's user. There is none before the login, or without `proxy_acl_file`.
     fn identity(&self) -> Option<Rc<Identity>>;

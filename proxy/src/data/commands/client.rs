@@ -1,13 +1,13 @@
 //! `CLIENT` for the connection that sends it: its name, library, id, description and replies.
 //!
-//! `NO-TOUCH ON` would change a shared connection and is refused, like all sub-commands that
-//! concern other clients.
+//! `NO-TOUCH ON` would change a shared connection and is refused.
 
 use bytes::Bytes;
-use codis_core::command::{self, Args, Channels, Client, Name};
+use codis_core::api::ClientInfo;
+use codis_core::command::{self, Args, Channels, Client, Command, Name};
 use codis_core::resp::Value;
 
-use super::call::Call;
+use super::call::{Call, ClientState};
 use crate::data::reply::{self, ReplyChange};
 
 /// Bytes of a name, or of the name or version of a library.
@@ -29,17 +29,19 @@ impl Call<'_> {
             Client::SetName => self.set_name(),
             Client::SetInfo => self.set_info(),
             Client::Info => self.verbatim(&(self.line() + "\n")),
-            Client::List => self.list(),
+            Client::List => self.list_own_client(),
             // No client is ever evicted.
             Client::NoEvict => self.only(&["ON", "OFF"]),
             Client::NoTouch => self.only(&["OFF"]),
             Client::Reply => self.switch_replies(),
             // The proxy uses none of the capabilities that a client declares.
             Client::Capa => reply::OK,
-            // `Call::tracking` handles these.
-            Client::Tracking | Client::Caching | Client::TrackingInfo | Client::GetRedir => {
-                reply::not_allowed("CLIENT")
-            }
+            // `Call::local` handles these.
+            Client::Kill
+            | Client::Tracking
+            | Client::Caching
+            | Client::TrackingInfo
+            | Client::GetRedir => reply::not_allowed("CLIENT"),
         }
     }
 
@@ -101,45 +103,6 @@ impl Call<'_> {
         reply::error("ERR syntax error")
     }
 
-    /// `LIST [TYPE type | ID id ...]`, which lists only the client's own connection.
-    fn list(&self) -> Bytes {
-        let is = |index, word: &str| self.get(index).eq_ignore_ascii_case(word.as_bytes());
-        let shown = if self.count() == 2 {
-            true
-        } else if self.count() == 4 && is(2, "TYPE") {
-            let types = ["normal", "master", "replica", "slave", "pubsub"];
-            if !types.iter().any(|kind| is(3, kind)) {
-                let kind = self.arg_text(3);
-                return reply::error(&format!("ERR Unknown client type '{kind}'"));
-            }
-            is(
-                3,
-                if self.is_subscriber() {
-                    "pubsub"
-                } else {
-                    "normal"
-                },
-            )
-        } else if self.count() > 3 && is(2, "ID") {
-            let ids = (3..self.count()).map(|index| {
-                let text = std::str::from_utf8(self.get(index));
-                text.ok().and_then(|text| text.parse::<u64>().ok())
-            });
-            let Some(ids) = ids.collect::<Option<Vec<u64>>>() else {
-                return reply::error("ERR Invalid client ID");
-            };
-            ids.contains(&self.env.client_id())
-        } else {
-            return reply::error("ERR syntax error");
-        };
-        let line = if shown {
-            self.line() + "\n"
-        } else {
-            String::new()
-        };
-        self.verbatim(&line)
-    }
-
     /// Returns the name of the command and its sub-command in lower case.
     fn full_name(&self) -> String {
         let mut name = Name::shown(Name::first_word(self.get(0)));
@@ -149,63 +112,67 @@ impl Call<'_> {
         name.to_ascii_lowercase()
     }
 
-    /// Returns the client's line, with those fields of Redis that apply to a proxy.
+    /// Describes the client, while it runs this request.
+    pub(super) fn description(&self) -> ClientInfo {
+        ClientInfo {
+            cmd: self.full_name(),
+            ..self.client.describe(self.env.connection())
+        }
+    }
+
+    /// Returns the client's line in `CLIENT LIST`.
     pub(super) fn line(&self) -> String {
-        let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let library = self.client.library.as_deref();
-        let connection = self.env.connection();
-        let address = connection.local_addr;
-        let flags = if self.is_subscriber() { "P" } else { "N" };
-        let pairs = [
-            ("id", self.env.client_id().to_string()),
-            ("addr", connection.peer),
-            (
-                "laddr",
-                address.map_or_else(String::new, |addr| addr.to_string()),
-            ),
-            ("fd", "-1".to_owned()),
-            (
-                "name",
-                shown(self.client.name.as_deref().unwrap_or_default()),
-            ),
-            ("age", connection.age_seconds.to_string()),
-            ("idle", "0".to_owned()),
-            ("flags", flags.to_owned()),
-            ("db", self.client.shown_db().to_string()),
-            ("sub", self.subscriptions(Channels::Plain).to_string()),
-            ("psub", self.subscriptions(Channels::Pattern).to_string()),
-            ("ssub", self.subscriptions(Channels::Shard).to_string()),
-            ("multi", "-1".to_owned()),
-            ("watch", "0".to_owned()),
-            ("qbuf", connection.query_bytes.to_string()),
-            (
-                "qbuf-free",
-                (connection.query_capacity - connection.query_bytes).to_string(),
-            ),
-            ("argv-mem", "0".to_owned()),
-            ("multi-mem", "0".to_owned()),
-            ("rbs", "0".to_owned()),
-            ("rbp", "0".to_owned()),
-            ("obl", "0".to_owned()),
-            ("oll", "0".to_owned()),
-            ("omem", "0".to_owned()),
-            ("tot-mem", connection.memory.to_string()),
-            ("events", "r".to_owned()),
-            ("cmd", self.full_name()),
-            ("user", self.user_name()),
-            ("redir", "-1".to_owned()),
-            ("resp", self.client.protocol.number().to_string()),
-            (
-                "lib-name",
-                library.map(|l| shown(&l.name)).unwrap_or_default(),
-            ),
-            (
-                "lib-ver",
-                library.map(|l| shown(&l.version)).unwrap_or_default(),
-            ),
+        self.description().to_string()
+    }
+}
+
+impl ClientState {
+    /// Adds what the client's commands have set to the description of its connection.
+    pub fn describe(&self, connection: ClientInfo) -> ClientInfo {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let tally = self.subscriptions.as_ref().filter(|it| !it.is_empty());
+        let count = |kind| tally.map_or(0, |it| it.of(kind));
+        let states = [
+            ('O', self.is_monitoring()),
+            ('P', tally.is_some()),
+            ('x', self.queue.is_some()),
+            ('t', self.tracking.is_some()),
         ];
-        let words = pairs.map(|(key, value)| format!("{key}={value}"));
-        words.join(" ")
+        let flags = states.into_iter().filter(|it| it.1).map(|it| it.0);
+        let flags: String = flags.chain(connection.flags.chars()).collect();
+        let library = self.library.as_deref();
+        ClientInfo {
+            name: text(self.name.as_deref().unwrap_or_default()),
+            flags: if flags.is_empty() {
+                "N".to_owned()
+            } else {
+                flags
+            },
+            db: self.shown_db(),
+            sub: count(Channels::Plain),
+            psub: count(Channels::Pattern),
+            ssub: count(Channels::Shard),
+            multi: self.queue.as_ref().map(|it| it.len()),
+            watch: self.watch.is_some().into(),
+            multi_mem: self.queued_bytes(),
+            cmd: self
+                .last_command
+                .map_or_else(|| "NULL".to_owned(), listed_name),
+            is_logged_in: self.authenticated,
+            resp: self.protocol.number(),
+            lib_name: library.map(|it| text(&it.name)).unwrap_or_default(),
+            lib_ver: library.map(|it| text(&it.version)).unwrap_or_default(),
+            ..connection
+        }
+    }
+}
+
+/// Returns the name of a command as Redis lists it, such as `client|setname`.
+fn listed_name(command: Command) -> String {
+    match command.index().and_then(|it| command::names().nth(it)) {
+        None => "NULL".to_owned(),
+        Some(name) if name == command.name() => name.to_ascii_lowercase(),
+        Some(name) => format!("{name}|{}", command.name()).to_ascii_lowercase(),
     }
 }
 

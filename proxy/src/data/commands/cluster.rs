@@ -37,7 +37,7 @@ impl Call<'_> {
         if !self.settings().proxy_cluster_commands {
             if self.env.shared().cluster_clients.is_due() {
                 tracing::info!(
-                    client = self.env.connection().peer,
+                    client = self.env.connection().addr,
                     "refused a command of Redis Cluster: if this client fails, connect it as to a \
                      single server, or set proxy_cluster_commands = true"
                 );
@@ -66,7 +66,7 @@ impl Call<'_> {
             }
             _ => return reply::not_allowed("CLUSTER"),
         };
-        match self.env.connection().local_addr {
+        match self.env.connection().laddr.parse().ok() {
             Some(address) => self.encode(&describe(&Node::at(address))),
             None => reply::error(NO_ADDRESS),
         }

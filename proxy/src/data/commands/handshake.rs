@@ -92,7 +92,7 @@ impl Call<'_> {
         shared.users.failed_logins.fetch_add(1, Ordering::Relaxed);
         if shared.users.warnings.is_due() {
             // The name is left out, because a client may have sent its password in that place.
-            let client = self.env.connection().peer;
+            let client = self.env.connection().addr;
             tracing::warn!(client, "failed login (logged at most once a minute)");
         }
         if self.client.has_users {
@@ -185,6 +185,7 @@ impl Call<'_> {
         self.client.end_transaction();
         self.log_out();
         self.client.set_name(b"");
+        self.client.monitor = None;
         self.client.protocol = Protocol::default();
         self.env.change_replies(ReplyChange::Reset);
         Bytes::from_static(b"+RESET\r\n")

@@ -34,6 +34,15 @@ impl Call<'_> {
                 | Client::TrackingInfo
                 | Client::GetRedir),
             ) if self.client.authenticated && command.takes(self.count()) => self.tracking(part),
+            Local::Client(part @ (Client::List | Client::Kill))
+                if self.client.authenticated && command.takes(self.count()) =>
+            {
+                match part {
+                    Client::List => self.list_clients(),
+                    _ => self.kill_clients(),
+                }
+            }
+            Local::Monitor if self.client.authenticated => self.monitor(),
             _ => Action::answer(self.local_reply(local, command)),
         }
     }
@@ -55,7 +64,9 @@ impl Call<'_> {
             Local::Time if known => time(),
             Local::Time => reply::wrong_arguments("time"),
             // `Call::local` handles these.
-            Local::Acl(_) | Local::Auth | Local::Hello | Local::Quit => reply::NO_AUTH,
+            Local::Acl(_) | Local::Auth | Local::Hello | Local::Monitor | Local::Quit => {
+                reply::NO_AUTH
+            }
         }
     }
 

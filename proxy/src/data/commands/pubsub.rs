@@ -52,16 +52,6 @@ impl Call<'_> {
         }
     }
 
-    /// Returns the number of the client's subscriptions of one kind.
-    pub(super) fn subscriptions(&self, kind: Channels) -> usize {
-        let tally = self.client.subscriptions.as_ref();
-        tally.map_or(0, |tally| tally.of(kind))
-    }
-
-    pub(super) fn is_subscriber(&self) -> bool {
-        self.client.subscriptions.is_some()
-    }
-
     fn only_pubsub(&self, command: Command) -> Bytes {
         let mut name = Name::shown(self.get(0));
         if !command.name().is_empty() && name != command.name() {

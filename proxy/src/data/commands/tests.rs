@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use codis_core::api::ClientInfo;
 use codis_core::resp::Protocol;
 use codis_core::slot::SlotId;
 
@@ -32,8 +33,8 @@ impl Environment for Offline {
         1
     }
 
-    fn connection(&self) -> Connection {
-        Connection::default()
+    fn connection(&self) -> ClientInfo {
+        ClientInfo::default()
     }
 
     fn identity(&self) -> Option<Rc<Identity>> {

@@ -60,6 +60,10 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
+    pub fn len(&self) -> usize {
+        self.commands.len()
+    }
+
     fn abort(&mut self) {
         self.is_aborted = true;
         (self.commands, self.bytes, self.deferred) = (Vec::new(), 0, 0);

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::fmt::Debug;
 use std::io;
 
+use codis_core::api::ClientInfo;
 use slotmap::SlotMap;
 
 use super::poller::{PeerId, Poller, Ready};
@@ -34,6 +35,11 @@ pub(crate) trait Peer: Debug {
     fn is_partly_answered(&self) -> bool {
         false
     }
+
+    /// Describes it, if it is an open connection of a client.
+    fn client(&self) -> Option<ClientInfo> {
+        None
+    }
 }
 
 /// The sessions and links of one worker, by id.
@@ -60,6 +66,15 @@ impl Peers {
 
     pub fn is_partly_answered(&self, id: PeerId) -> bool {
         matches!(self.all.borrow().get(id), Some(Some(peer)) if peer.is_partly_answered())
+    }
+
+    /// Describes the clients. Call it between turns.
+    pub fn clients(&self) -> Vec<ClientInfo> {
+        let all = self.all.borrow();
+        all.values()
+            .flatten()
+            .filter_map(|it| it.client())
+            .collect()
     }
 
     /// Runs one turn of a peer, and removes the peer if it has ended.

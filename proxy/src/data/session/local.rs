@@ -13,8 +13,9 @@ use crate::data::net::peers::Peers;
 use crate::data::net::ready_set::ReadySet;
 use crate::data::shared::fence::{self, WorkerFence};
 use crate::data::shared::held::HoldBudget;
-use crate::data::shared::{Port, Shared};
+use crate::data::shared::{Port, Shared, random_start};
 use crate::data::stats::counters::Counters;
+use crate::data::stats::hot::Samplers;
 use crate::data::stats::slow::SlowLog;
 use crate::route::BackendId;
 use crate::settings::Settings;
@@ -42,6 +43,7 @@ pub struct Local {
     pub(crate) held: HoldBudget,
     pub(crate) worker_fence: WorkerFence,
     pub(crate) port: Arc<Port>,
+    pub(crate) samplers: Samplers,
     origin: Instant,
     now: Cell<u64>,
     slow_after: u64,
@@ -64,6 +66,7 @@ impl Local {
             held: HoldBudget::new(shared.held.clone()),
             worker_fence: WorkerFence::default(),
             port: shared.ports[index].clone(),
+            samplers: Samplers::new(random_start()),
             origin: shared.origin,
             now: Cell::new(shared.origin.elapsed().as_micros() as u64),
             slow_after: shared.settings.slow_after(),
@@ -114,6 +117,14 @@ impl Local {
     /// Returns true if a request that took `micros` belongs in the slow log.
     pub fn is_slow(&self, micros: u64) -> bool {
         micros >= self.slow_after
+    }
+
+    /// Counts a request that a server has answered, for the hot keys.
+    #[inline]
+    pub(crate) fn note_load(&self, db: u16, raw: &[u8], reply_bytes: usize) {
+        if let Some(weight) = self.samplers.sample(raw.len() + reply_bytes) {
+            self.port.hot.add(self.now(), db, raw, weight);
+        }
     }
 
     /// Returns the slow log of the worker.

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use codis_acl::log::{self, Moment};
 use codis_acl::proxy::{self, User};
 use codis_acl::{DEFAULT, Denied, Digest, Log, PubsubDefault};
-use codis_core::command::{Args, Command};
+use codis_core::command::{self, Args, Command};
 use codis_core::time::Time;
 
 use super::Shared;
@@ -154,6 +154,12 @@ impl Rules {
 }
 
 impl Account {
+    /// Returns true if the user may keep receiving the output of `MONITOR`.
+    pub fn may_monitor(&self) -> bool {
+        let is_allowed = |command| self.verdict(command, 0, &["MONITOR"][..]).is_ok();
+        self.user.reads_everything() && command::lookup(b"MONITOR").is_ok_and(is_allowed)
+    }
+
     /// Decides whether the user may send a request in database `db`.
     pub fn verdict<A>(&self, command: Command, db: u16, args: &A) -> Result<(), Denied>
     where

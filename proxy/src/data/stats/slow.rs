@@ -145,7 +145,7 @@ fn shown(raw: &[u8]) -> Vec<Vec<u8>> {
         let Some((arg, behind)) = data.split_at_checked(len) else {
             break;
         };
-        args.push(cut(arg));
+        args.push(cut(arg, ARG_BYTES_MAX));
         rest = behind.get(2..).unwrap_or_default();
     }
     redact(&mut args);
@@ -160,19 +160,20 @@ fn header(text: &[u8], mark: u8) -> Option<(usize, &[u8])> {
     Some((number, text.get(end + 2..)?))
 }
 
-fn cut(arg: &[u8]) -> Vec<u8> {
-    if arg.len() <= ARG_BYTES_MAX {
+/// Returns at most `max` bytes of an argument, followed by the number of the others.
+pub(crate) fn cut(arg: &[u8], max: usize) -> Vec<u8> {
+    if arg.len() <= max {
         return arg.to_vec();
     }
-    let mut out = arg[..ARG_BYTES_MAX].to_vec();
-    let more = arg.len() - ARG_BYTES_MAX;
+    let mut out = arg[..max].to_vec();
+    let more = arg.len() - max;
     out.extend_from_slice(format!("... ({more} more bytes)").as_bytes());
     out
 }
 
 /// Hides the arguments that may be secret. The proxy does not know where a refused or an unknown
 /// command has its secrets, so only the words that name it remain.
-fn redact(args: &mut [Vec<u8>]) {
+pub(crate) fn redact(args: &mut [Vec<u8>]) {
     let is = |at: usize, word: &str| {
         let arg = args.get(at);
         arg.is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))

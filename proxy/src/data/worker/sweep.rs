@@ -73,6 +73,7 @@ impl Sweeper {
         backends.sweep_refused();
         backends.sweep_exclusive();
         router.sweep();
+        local.samplers.adjust(local.now());
         self.clients.close_resp3();
         if local.shared.is_memory_full() {
             self.clients.wake_largest();

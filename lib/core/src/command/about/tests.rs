@@ -16,7 +16,7 @@ fn what_is_refused_is_not_listed() {
     };
     let has = |name: &str| names.iter().any(|listed| listed.as_str() == Some(name));
     assert!(has("get") && has("client") && has("json.get"));
-    assert!(!has("shutdown") && !has("monitor"));
+    assert!(!has("shutdown") && !has("debug"));
     assert!(has("config|get") && !has("config|rewrite"));
     assert!(names.len() < NAMES_MAX);
     names.retain(|name| !name.as_bytes().unwrap().contains(&b'|'));
@@ -30,7 +30,7 @@ fn what_is_refused_is_not_listed() {
 
 #[test]
 fn an_entry_has_arity_flags_and_keys() {
-    let Value::Array(Some(entries)) = ask("COMMAND INFO get monitor nothing client|id zunionstore")
+    let Value::Array(Some(entries)) = ask("COMMAND INFO get debug nothing client|id zunionstore")
     else {
         panic!("not a list");
     };
@@ -59,7 +59,7 @@ fn keys_of_a_request_and_what_is_wrong_with_it() {
     assert_eq!(ask("COMMAND GETKEYS EVAL s 0"), Value::array([]));
     for (line, expected) in [
         ("COMMAND GETKEYS nothing a", "ERR Invalid command specified"),
-        ("COMMAND GETKEYS MONITOR a", "ERR Invalid command specified"),
+        ("COMMAND GETKEYS DEBUG a", "ERR Invalid command specified"),
         (
             "COMMAND GETKEYS PING",
             "ERR The command has no key arguments",

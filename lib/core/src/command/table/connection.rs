@@ -39,13 +39,14 @@ pub(super) const TRANSACTIONS: &[Row] = &[
     transaction("WATCH", -2, ALL, Transaction::Watch),
 ];
 
-const CLIENT: [Row; 14] = [
+const CLIENT: [Row; 15] = [
     local("CACHING", 3, Local::Client(Client::Caching)),
     local("CAPA", -3, Local::Client(Client::Capa)),
     local("GETNAME", 2, Local::Client(Client::GetName)),
     local("GETREDIR", 2, Local::Client(Client::GetRedir)),
     local("ID", 2, Local::Client(Client::Id)),
     local("INFO", 2, Local::Client(Client::Info)),
+    local("KILL", -3, Local::Client(Client::Kill)),
     local("LIST", -2, Local::Client(Client::List)),
     local("NO-EVICT", 3, Local::Client(Client::NoEvict)),
     local("NO-TOUCH", 3, Local::Client(Client::NoTouch)),

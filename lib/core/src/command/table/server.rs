@@ -28,7 +28,7 @@ pub(super) const SERVER: &[Row] = &[
     local("LOLWUT", -1, Local::Lolwut),
     parts("MEMORY", -2, &MEMORY),
     parts("MODULE", -2, &MODULE),
-    refuse("MONITOR"),
+    local("MONITOR", 1, Local::Monitor),
     refuse("POST"),
     refuse("PSYNC"),
     cluster("READONLY", 1, Cluster::Mode),

@@ -1,0 +1,190 @@
+//! The sub-commands for keys, clients, server settings and hosts.
+
+use clap::{ArgGroup, Args, Subcommand};
+
+use super::values::seconds;
+
+pub const KEYS_EXAMPLES: &str = "Examples:
+  codis-admin keys hot --watch
+  codis-admin keys hot --last 5m --group 2
+  codis-admin keys big
+  codis-admin keys find user:1000";
+pub const CLIENT_EXAMPLES: &str = "Examples:
+  codis-admin client list --group-by host
+  codis-admin client list --host 10.0.20.7 --by bytes
+  codis-admin client kill --name report-job";
+pub const MONITOR_EXAMPLES: &str = "Examples:
+  codis-admin monitor --key 'user:*' --command set,del
+  codis-admin monitor --client 10.0.20.7 --count 100";
+pub const SERVER_EXAMPLES: &str = "Examples:
+  codis-admin server set maxmemory 8gb
+  codis-admin server set maxmemory-policy allkeys-lru --group 2
+  codis-admin server settings --allowed";
+pub const HOST_EXAMPLES: &str = "Examples:
+  codis-admin host drain 10.0.10.21 --note 'new kernel'
+  codis-admin host resume 10.0.10.21
+  codis-admin group balance";
+
+/// A command for keys.
+#[derive(Debug, Subcommand)]
+pub enum KeysCommand {
+    /// List the keys with the most requests and the most bytes
+    Hot {
+        /// The period, at most 15m
+        #[arg(long, value_name = "DURATION", value_parser = seconds, default_value = "10s")]
+        last: u64,
+        /// Only the keys of this group
+        #[arg(long, value_name = "GROUP")]
+        group: Option<u32>,
+        /// Maximum number of keys in each list
+        #[arg(long, value_name = "N", default_value_t = 10)]
+        limit: usize,
+    },
+    /// Scan the replicas for the keys with the most memory and the most elements
+    Big(Big),
+    /// Show the slot, group, type, size and TTL of a key; exit 0 only if it exists
+    Find {
+        /// Its name; \xHH stands for a byte
+        key: std::ffi::OsString,
+        /// Its database [default: all]
+        #[arg(long, value_name = "DB")]
+        db: Option<u16>,
+    },
+}
+
+/// The arguments of `keys big`.
+#[derive(Args, Debug)]
+pub struct Big {
+    /// Scan only this group
+    #[arg(long, value_name = "GROUP", value_parser = clap::value_parser!(u32).range(1..))]
+    pub group: Option<u32>,
+    /// Scan the master of a group that has no replica
+    #[arg(long)]
+    pub masters: bool,
+    /// Maximum number of keys in each list, up to 100
+    #[arg(long, value_name = "N", default_value_t = 10)]
+    pub limit: usize,
+    /// Stop the scan that is running; Ctrl-C does not
+    #[arg(long, conflicts_with_all = ["group", "masters"])]
+    pub cancel: bool,
+}
+
+/// A command for clients.
+#[derive(Debug, Subcommand)]
+pub enum ClientCommand {
+    /// Rank the clients of all proxies by their load during one second
+    List {
+        /// Which clients to list.
+        #[command(flatten)]
+        clients: Clients,
+        /// Add up the clients that have this in common
+        #[arg(long, value_name = "WHAT", value_parser = ["host", "name", "user"])]
+        group_by: Option<String>,
+        /// What to rank by
+        #[arg(long, value_name = "WHAT", value_parser = ["requests", "bytes"])]
+        #[arg(default_value = "requests")]
+        by: String,
+        /// Maximum number of rows
+        #[arg(long, value_name = "N", default_value_t = 25)]
+        limit: usize,
+    },
+    /// Close connections at all proxies
+    #[command(group = ArgGroup::new("which").args(["id", "addr", "host", "name", "user"]).required(true))]
+    Kill(Clients),
+}
+
+/// A selection of clients.
+#[derive(Args, Debug)]
+pub struct Clients {
+    /// The connection with this id
+    #[arg(long)]
+    pub id: Option<u64>,
+    /// The connection from this address
+    #[arg(long, value_name = "HOST:PORT")]
+    pub addr: Option<String>,
+    /// The connections from this IP address
+    #[arg(long)]
+    pub host: Option<String>,
+    /// The connections with this name
+    #[arg(long)]
+    pub name: Option<String>,
+    /// The connections of this user
+    #[arg(long)]
+    pub user: Option<String>,
+}
+
+/// The arguments of `monitor`.
+#[derive(Args, Debug)]
+pub struct Monitor {
+    /// Only requests with a key that matches this pattern
+    #[arg(long, value_name = "PATTERN")]
+    pub key: Option<std::ffi::OsString>,
+    /// Only these commands, separated by commas
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub command: Vec<String>,
+    /// Only the clients with this id, address, host or name
+    #[arg(long)]
+    pub client: Option<String>,
+    /// Exit after this many requests
+    #[arg(long, value_name = "N")]
+    pub count: Option<usize>,
+    /// Exit after this time, such as 30s
+    #[arg(long = "for", value_name = "DURATION", value_parser = seconds)]
+    pub seconds: Option<u64>,
+}
+
+/// A command for the settings of servers.
+#[derive(Debug, Subcommand)]
+pub enum ServerCommand {
+    /// List the settings that are stored with the product
+    Settings {
+        /// List those that can be stored instead, with their values
+        #[arg(long)]
+        allowed: bool,
+    },
+    /// Change a setting at masters and replicas without a restart, and store it with the product
+    Set {
+        /// The name in redis.conf
+        name: String,
+        /// The value
+        #[arg(allow_negative_numbers = true)]
+        value: String,
+        /// Only for this group [default: all groups, in place of their own values]
+        #[arg(long, value_name = "GROUP", value_parser = clap::value_parser!(u32).range(1..))]
+        group: Option<u32>,
+        /// Set it even if keys may be evicted or writes refused
+        #[arg(long)]
+        force: bool,
+    },
+    /// Remove a setting from the product; the servers' files apply at their next start
+    Unset {
+        /// The name in redis.conf
+        name: String,
+        /// Only the value of this group
+        #[arg(long, value_name = "GROUP", value_parser = clap::value_parser!(u32).range(1..))]
+        group: Option<u32>,
+    },
+}
+
+/// A command for hosts.
+#[derive(Debug, Subcommand)]
+pub enum HostCommand {
+    /// List the hosts with their processes
+    List,
+    /// Prepare a host to be stopped: move its masters away, and make its proxy unready
+    Drain {
+        /// The host, as `host list` shows it
+        host: String,
+        /// A note for the other operators
+        #[arg(long)]
+        note: Option<String>,
+        /// Drain it even if too few copies, sentinels, proxies or dashboards remain
+        #[arg(long)]
+        force: bool,
+    },
+    /// End the drain of a host
+    Resume {
+        /// The host
+        host: String,
+    },
+}

@@ -1,0 +1,96 @@
+//! `host list`, `host drain`, `host resume` and `group balance`.
+
+use std::collections::BTreeMap;
+
+use anyhow::Context as _;
+use codis_core::addr::host_of;
+use codis_core::api::{Status, Switchover};
+use codis_core::records::Drain;
+use codis_runtime::http::percent_encoded;
+use serde::Serialize;
+
+use super::{Dashboard, flag, with_advice};
+use crate::command::HostCommand;
+use crate::output::{Answer, table};
+
+/// The processes of a host.
+#[derive(Default, Serialize)]
+struct Host<'a> {
+    masters: usize,
+    replicas: usize,
+    proxies: usize,
+    sentinels: usize,
+    /// Those of them that do not answer.
+    down: usize,
+    drained: Option<&'a Drain>,
+}
+
+pub async fn run(dashboard: &Dashboard, command: &HostCommand) -> anyhow::Result<Answer> {
+    match command {
+        HostCommand::List => {}
+        HostCommand::Resume { host } => drop(dashboard.put("host/resume", &[host]).await?),
+        HostCommand::Drain { host, note, force } => {
+            let (path, force) = (dashboard.path("host/drain", &[host]), flag(*force));
+            let note = percent_encoded(note.as_deref().unwrap_or_default());
+            let drained = dashboard
+                .put_path(&format!("{path}?force={force}&note={note}"))
+                .await;
+            let _: String = with_advice(drained).with_context(|| format!("cannot drain {host}"))?;
+        }
+    }
+    list(&dashboard.status().await?)
+}
+
+fn list(status: &Status) -> anyhow::Result<Answer> {
+    let mut hosts: BTreeMap<&str, Host<'_>> = BTreeMap::new();
+    let servers = status
+        .groups
+        .iter()
+        .flat_map(|it| it.servers.iter().enumerate());
+    let servers = servers.map(|(index, it)| (&it.addr, &it.health, index.min(1)));
+    let proxies = status
+        .proxies
+        .iter()
+        .map(|it| (&it.admin_addr, &it.health, 2));
+    let sentinels = status.sentinels.iter().map(|it| (&it.addr, &it.health, 3));
+    for (addr, health, kind) in servers.chain(proxies).chain(sentinels) {
+        let it = hosts.entry(host_of(addr)).or_default();
+        *[
+            &mut it.masters,
+            &mut it.replicas,
+            &mut it.proxies,
+            &mut it.sentinels,
+        ][kind] += 1;
+        it.down += usize::from(health.state == "down");
+    }
+    for (host, drain) in &status.drained {
+        hosts.entry(host).or_default().drained = Some(drain);
+    }
+    let row = |(host, it): (&&str, &Host<'_>)| {
+        let counts = [it.masters, it.replicas, it.proxies, it.sentinels, it.down];
+        let drained = it.drained.map(|it| format!("by {} {}", it.by, it.note));
+        let cells = [(*host).to_owned()]
+            .into_iter()
+            .chain(counts.map(|it| it.to_string()));
+        cells
+            .chain([drained.unwrap_or_else(|| "-".to_owned())])
+            .collect()
+    };
+    let header = "HOST MASTERS REPLICAS PROXIES SENTINELS DOWN DRAINED";
+    Answer::lines(table(header, hosts.iter().map(row).collect()), &hosts)
+}
+
+pub async fn balance(dashboard: &Dashboard, is_dry_run: bool) -> anyhow::Result<Answer> {
+    let path = dashboard.path("group/balance", &[]);
+    let moves = match is_dry_run {
+        true => dashboard.get_path(&path).await,
+        false => dashboard.put_path(&path).await,
+    };
+    let moves: Vec<Switchover> = with_advice(moves).context("cannot balance the masters")?;
+    let row = |it: &Switchover| vec![it.group.to_string(), it.from.clone(), it.to.clone()];
+    let text = match moves.is_empty() {
+        true => "no switchover to a replica in sync would spread the masters better\n".to_owned(),
+        false => table("GROUP FROM TO", moves.iter().map(row).collect()),
+    };
+    Answer::lines(text, &moves)
+}

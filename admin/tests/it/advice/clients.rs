@@ -1,0 +1,214 @@
+//! `CLIENT LIST`, `CLIENT KILL` and `MONITOR` across proxies, for clients and for operators.
+
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
+
+use codis_bed::plain::{Client, Text as _};
+use codis_bed::process::Signal;
+use codis_bed::product::{Bed, Product, until};
+use codis_core::api::{ClientRanking, MonitoredRequest};
+
+use super::load::{Load, json, product};
+use super::operator::{refused, run};
+
+const ALLOW: &str = "proxy_allow_monitor = true\nproxy_allow_client_kill = true";
+
+fn ask(client: &mut Client, line: &str) -> String {
+    client.text(&Vec::from_iter(line.split(' ')))
+}
+
+fn names(client: &mut Client, filter: &str) -> String {
+    let list = ask(client, format!("CLIENT LIST {filter}").trim());
+    let fields = list
+        .split_whitespace()
+        .filter_map(|it| it.strip_prefix("name="));
+    let mut names: Vec<&str> = fields.collect();
+    names.sort_unstable();
+    names.join(" ")
+}
+
+fn named(product: &Product, proxy: usize, login: &str, name: &str) -> Client {
+    let mut client = Client::connect(&product.proxies[proxy].data);
+    if !login.is_empty() {
+        assert_eq!(ask(&mut client, &format!("AUTH {login}")), "OK");
+    }
+    assert_eq!(ask(&mut client, &format!("CLIENT SETNAME {name}")), "OK");
+    client
+}
+
+/// Returns a client of each proxy, once both proxies know each other.
+async fn pair(product: &Product, login: &str) -> [Client; 2] {
+    let mut pair = [named(product, 0, login, "a"), named(product, 1, login, "b")];
+    until("both see both", async || {
+        pair.iter_mut().all(|it| names(it, "") == "a b")
+    })
+    .await;
+    pair
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_list_and_close_each_other_without_a_dashboard() {
+    let mut product = product(ALLOW).await;
+    let [mut a, mut b] = pair(&product, "").await;
+    product.board.process.kill();
+    let id = ask(&mut b, "CLIENT ID");
+    assert_ne!(id, ask(&mut a, "CLIENT ID"));
+    assert!(id.parse::<u64>().unwrap() < 1 << 53);
+    let (mut reader, mut worker) = (named(&product, 1, "", "r"), named(&product, 1, "", "w"));
+    ask(&mut reader, "SUBSCRIBE news");
+    worker.send(&["BLPOP", "jobs", "0"]);
+    until("it waits", async || {
+        ask(&mut a, "CLIENT LIST").contains("flags=b db=0")
+    })
+    .await;
+    assert_eq!(names(&mut a, "TYPE pubsub"), "r");
+    assert_eq!(names(&mut a, &format!("ID {id} 1")), "b");
+
+    assert_eq!(ask(&mut a, "CLIENT KILL NAME w MAXAGE 9999"), "0");
+    assert_eq!(ask(&mut a, "CLIENT KILL NAME w"), "1");
+    assert!(worker.try_read().is_none());
+    assert_eq!(ask(&mut a, "RPUSH jobs kept"), "1");
+    assert_eq!(ask(&mut a, "LLEN jobs"), "1");
+    assert_eq!(ask(&mut a, "CLIENT KILL TYPE pubsub"), "1");
+    assert!(ask(&mut a, "CLIENT KILL 10.0.0.1:1").contains("No such client"));
+    assert!(ask(&mut a, "CLIENT KILL USER nobody").contains("No such user"));
+
+    product.proxies[1].process.signal(Signal::STOP);
+    assert_eq!(names(&mut a, ""), "a");
+    let silent = ask(&mut a, "CLIENT KILL NAME none");
+    assert!(silent.contains(&product.proxies[1].admin), "{silent}");
+    assert!(ask(&mut a, "MONITOR").contains("does not answer"));
+    product.proxies[1].process.kill();
+    assert_eq!(ask(&mut a, "CLIENT KILL TYPE normal SKIPME no"), "1");
+    assert!(a.try_read().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_monitor_sees_all_proxies_but_no_password_and_a_slow_one_is_dropped() {
+    let settings = format!("{ALLOW}\nsession_auth = \"hush\"\nsession_max_push_bytes = \"1mb\"");
+    let product = product(&settings).await;
+    let [mut a, mut b] = pair(&product, "hush").await;
+    assert_eq!(ask(&mut a, "MONITOR"), "OK");
+    for line in [
+        "AUTH hush",
+        "SELECT 2",
+        "CONFIG SET requirepass x",
+        "SET k \"\n",
+    ] {
+        ask(&mut b, line);
+    }
+    let info = ask(&mut b, "CLIENT INFO");
+    let addr = info
+        .split(' ')
+        .find_map(|it| it.strip_prefix("addr="))
+        .unwrap();
+    for (db, words) in [
+        (0, r#""AUTH" "(redacted)""#),
+        (2, r#""SELECT" "2""#),
+        (2, r#""SET" "k" "\"\n""#),
+    ] {
+        let line = a.read().text();
+        assert_eq!(
+            line.split_once(' ').unwrap().1,
+            format!("[{db} {addr}] {words}")
+        );
+    }
+    assert!(ask(&mut b, "CLIENT LIST").contains("flags=O"));
+    let value = "v".repeat(60_000);
+    until("the monitor is dropped", async || {
+        (0..100).for_each(|_| assert_eq!(b.text(&["SET", "k", &value]), "OK"));
+        names(&mut b, "") == "b"
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_proxy_needs_the_settings_for_clients_and_none_for_operators() {
+    let mut product = Product::groups(&[0]).proxies(1).start().await;
+    product.bed.proxy_settings += ALLOW;
+    let second = product.bed.online_proxy(&product.board).await;
+    product.proxies.push(second);
+    let (board, [mut a, mut b]) = (&product.board, pair(&product, "").await);
+    for client in [&mut a, &mut b] {
+        assert!(ask(client, "MONITOR").contains("proxy_allow_monitor"));
+        assert!(ask(client, "CLIENT KILL NAME a SKIPME no").contains("proxy_allow_client_kill"));
+    }
+
+    let _load = Load::start(&product.proxies[1].data, |it| drop(ask(it, "GET busy")));
+    let ranking: ClientRanking = json(board, "client list");
+    assert_eq!(ranking.rows[0].client.as_ref().unwrap().cmd, "get");
+    assert_eq!((ranking.connections, ranking.rows[1].requests), (3, 0.0));
+    let ranking: ClientRanking = json(board, "client list --group-by host --by bytes");
+    assert_eq!(
+        (&*ranking.rows[0].label, ranking.rows[0].connections),
+        ("127.0.0.1", 3)
+    );
+
+    let mut monitor = Command::new(env!("CARGO_BIN_EXE_codis-admin"));
+    monitor.args("monitor --key user:* --command set --count 2 --output json".split(' '));
+    monitor.env("CODIS_DASHBOARD", &board.addr);
+    let mut monitor = monitor
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut notes = BufReader::new(monitor.stderr.take().unwrap()).lines();
+    assert!(
+        notes
+            .next()
+            .unwrap()
+            .unwrap()
+            .contains("monitoring 2 proxies")
+    );
+    for line in ["GET user:1", "SET other user:1", "SET user:1 v"] {
+        ask(&mut a, line);
+        ask(&mut b, line);
+    }
+    let output = monitor.wait_with_output().unwrap();
+    let requests = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
+    let shown = |it: MonitoredRequest| format!("{} {}", it.name, it.args.join(" "));
+    let mut requests = Vec::from_iter(requests.map(|it| shown(it.unwrap())));
+    requests.sort();
+    assert_eq!(requests, ["a SET user:1 v", "b SET user:1 v"]);
+
+    run(board, "codis-admin client kill --name a", &[]);
+    assert!(a.try_read().is_none());
+    refused(
+        board,
+        "codis-admin client kill --name a",
+        "no client matches",
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limited_user_reaches_only_its_own_connections() {
+    let files = Bed::new();
+    let (file, app) = (files.path("users.acl"), "user app on >p ~app:* &* +@all\n");
+    std::fs::write(
+        &file,
+        format!("user default off\nuser ops on >p ~* &* +@all\n{app}"),
+    )
+    .unwrap();
+    let product = product(&format!("{ALLOW}\nproxy_acl_file = {file:?}")).await;
+    let [mut a, mut b] = pair(&product, "ops p").await;
+    let mut apps = [
+        named(&product, 0, "app p", "x"),
+        named(&product, 1, "app p", "y"),
+    ];
+    assert_eq!(names(&mut apps[0], ""), "x y");
+    assert!(ask(&mut apps[0], "MONITOR").contains("NOPERM"));
+    assert_eq!(ask(&mut apps[0], "CLIENT KILL USER ops"), "0");
+    assert_eq!(ask(&mut apps[0], "CLIENT KILL TYPE normal"), "1");
+    assert_eq!(names(&mut b, ""), "a b x");
+
+    assert_eq!(ask(&mut a, "MONITOR"), "OK");
+    std::fs::write(
+        &file,
+        format!("user default off\nuser ops on >p ~a* &* +@all\n{app}"),
+    )
+    .unwrap();
+    while let Some(line) = a.try_read() {
+        assert!(line.text().contains("CLIENT"), "{line:?}");
+    }
+    assert!(!names(&mut b, "").contains('a'));
+}

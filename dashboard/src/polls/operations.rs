@@ -1,0 +1,58 @@
+//! What drains and server settings need of the polls.
+
+use std::time::Duration;
+
+use codis_core::findings::SettingDiffers;
+use tokio::time::Instant;
+
+use super::{Polls, held};
+
+/// A standby calls the leader every second.
+const STANDBY_SILENCE_MAX: Duration = Duration::from_secs(3);
+const STANDBYS_MAX: usize = 64;
+
+impl Polls {
+    /// Returns the digest of a proxy's membership, if its last poll has one.
+    pub fn membership(&self, token: &str) -> Option<u32> {
+        held(&self.proxies).newest(token)?.membership
+    }
+
+    /// Returns the priority of a replica at its last poll.
+    pub fn priority(&self, addr: &str) -> Option<u32> {
+        held(&self.servers)
+            .newest(addr)?
+            .field("slave_priority")?
+            .parse()
+            .ok()
+    }
+
+    /// Records that the standby with this admin address has called.
+    pub fn handle_standby(&self, addr: &str) {
+        let mut all = held(&self.standbys);
+        all.retain(|_, at| at.elapsed() <= STANDBY_SILENCE_MAX);
+        if all.len() < STANDBYS_MAX {
+            all.insert(addr.to_owned(), Instant::now());
+        }
+    }
+
+    /// Returns the admin addresses of the standbys that are running.
+    pub fn standbys(&self) -> Vec<String> {
+        let all = held(&self.standbys);
+        let recent = all
+            .iter()
+            .filter(|it| it.1.elapsed() <= STANDBY_SILENCE_MAX);
+        recent.map(|it| it.0.clone()).collect()
+    }
+
+    /// Replaces the settings in which the servers of a group differ from the product.
+    pub fn set_setting_differences(&self, group: u32, differences: Vec<SettingDiffers>) {
+        let mut all = held(&self.setting_differences);
+        all.retain(|it| it.group != group);
+        all.extend(differences);
+    }
+
+    /// Returns those of all groups.
+    pub fn setting_differences(&self) -> Vec<SettingDiffers> {
+        held(&self.setting_differences).clone()
+    }
+}

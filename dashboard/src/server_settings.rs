@@ -1,0 +1,259 @@
+//! Applies the settings of the product to its servers. [`codis_topom::server_settings`] decides.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use codis_core::findings::SettingDiffers;
+use codis_core::server_settings::{NOTE_SETTING, Setting, Values};
+use codis_runtime::peer::{Error, Peer};
+use codis_topom::Cluster;
+use codis_topom::server_settings::{self as rules, MAXMEMORY, Order, POLICY, Server};
+use futures_util::future::join_all;
+use redis::{Value, cmd};
+use tokio::time::{Instant, sleep};
+
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::identities::setting;
+use crate::orders;
+use crate::state::Audit;
+
+/// How often the records and the polls are checked for a reason to read a group's settings.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// How often they are read without one, to find changes by hand.
+const READ_EVERY: Duration = Duration::from_secs(5);
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// The servers of a group, master first, with their answers.
+type Group = Vec<(String, Result<(Peer, Server), Error>)>;
+
+/// Keeps the servers' settings current until the term ends.
+pub async fn manage(context: Arc<Context>) {
+    let (mut last, mut read_at) = (BTreeMap::new(), Instant::now());
+    loop {
+        sleep(CHECK_EVERY).await;
+        let _turn = context.configuring.acquire().await;
+        let cluster = context.state.cluster();
+        let is_time = read_at.elapsed() >= READ_EVERY;
+        let (mut due, mut known) = (Vec::new(), std::mem::take(&mut last));
+        for group in cluster.groups() {
+            let wanted = cluster.server_settings().of_group(group.id);
+            let servers = group.servers.iter().map(|it| &it.addr);
+            let runs = Vec::from_iter(servers.map(|it| (it.clone(), context.polls.run_id(it))));
+            let (is_empty, seen) = (wanted.is_empty(), (wanted, runs));
+            let before = known.remove(&group.id);
+            // A server with an id may have the note of another group, or of an earlier record.
+            let may_have_note = cluster.identity(group.id).is_some()
+                || before
+                    .as_ref()
+                    .is_some_and(|(old, _): &(Values, _)| !old.is_empty());
+            let has_changed = before.as_ref() != Some(&seen);
+            if (has_changed && may_have_note) || (!is_empty && (has_changed || is_time)) {
+                due.push(group.id);
+            }
+            last.insert(group.id, seen);
+        }
+        if is_time {
+            read_at = Instant::now();
+        }
+        let audit = Audit::own("server/set");
+        join_all(
+            due.into_iter()
+                .map(|it| apply(&context, &audit, it, Order::default())),
+        )
+        .await;
+    }
+}
+
+/// Checks a value, stores it, and applies it to all servers or those of one group. Returns warnings.
+pub async fn set(
+    context: &Context,
+    audit: Audit,
+    (group, name, value): (Option<u32>, &str, &str),
+    is_forced: bool,
+) -> Result<Vec<String>, Failure> {
+    let invalid = |error: codis_core::server_settings::Invalid| Failure::new(error.to_string());
+    let setting = Setting::find(name).map_err(invalid)?;
+    let (name, value) = (setting.name, setting.normalize(value).map_err(invalid)?);
+    let _turn = context.configuring.acquire().await;
+    let groups = groups_in(&context.state.cluster(), group)?;
+    let wanted = Values::from([(name.to_owned(), value.clone())]);
+    let answers = join_all(groups.iter().map(|it| read_group(context, *it, &wanted))).await;
+    for (id, servers) in groups.iter().zip(&answers).filter(|it| !it.1.is_empty()) {
+        if let Some(why) = rules::hazard(name, &value, master(servers)).filter(|_| !is_forced) {
+            return Err(Failure::new(format!(
+                "nothing was changed, because group {id} could evict keys or refuse writes: {why}; \
+                 --force accepts that"
+            )));
+        }
+    }
+    let store = move |it: &Cluster| rules::store(it, group, name, Some(&value));
+    context.state.edit(audit.clone(), store).await?;
+    apply_all(context, &audit, &groups, Order { name, is_forced }).await
+}
+
+/// Removes a value from the product. Returns warnings.
+pub async fn unset(
+    context: &Context,
+    audit: Audit,
+    group: Option<u32>,
+    name: &str,
+) -> Result<Vec<String>, Failure> {
+    let name = Setting::find(name)
+        .map_err(|it| Failure::new(it.to_string()))?
+        .name;
+    let _turn = context.configuring.acquire().await;
+    let groups = groups_in(&context.state.cluster(), group)?;
+    let store = move |it: &Cluster| rules::store(it, group, name, None);
+    let view = context.state.edit(audit.clone(), store).await?;
+    let is_forced = false;
+    let mut warnings = apply_all(context, &audit, &groups, Order { name, is_forced }).await?;
+    if !view.cluster.server_settings().all.contains_key(name) {
+        warnings.push(format!(
+            "servers keep their {name} until a restart reads their file"
+        ));
+    }
+    Ok(warnings)
+}
+
+fn groups_in(cluster: &Cluster, group: Option<u32>) -> Result<Vec<u32>, Failure> {
+    Ok(match group {
+        Some(group) => vec![cluster.group(group)?.id],
+        None => cluster.groups().map(|it| it.id).collect(),
+    })
+}
+
+/// Fails if a server that has the setting has not accepted it.
+async fn apply_all(
+    context: &Context,
+    audit: &Audit,
+    groups: &[u32],
+    order: Order<'_>,
+) -> Result<Vec<String>, Failure> {
+    let applied = join_all(groups.iter().map(|it| apply(context, audit, *it, order))).await;
+    let mut warnings = applied.concat();
+    let differences = context.polls.setting_differences().into_iter();
+    for it in differences.filter(|it| it.name == order.name && groups.contains(&it.group)) {
+        let (server, name) = (it.server, it.name);
+        if it.actual.is_some() {
+            let why = it.obstacle;
+            return Err(Failure::new(format!(
+                "the product has {name} {}, but {server} has not accepted it: {why}",
+                it.wanted
+            )));
+        }
+        warnings.push(format!("{server} skips {name}, which its version lacks"));
+    }
+    Ok(warnings)
+}
+
+/// Brings the servers of a group up to date, and records the differences. Returns warnings.
+async fn apply(context: &Context, audit: &Audit, group: u32, order: Order<'_>) -> Vec<String> {
+    let wanted = context.state.cluster().server_settings().of_group(group);
+    let servers = read_group(context, group, &wanted).await;
+    let master = master(&servers).cloned();
+    let (mut warnings, mut differences) = (Vec::new(), Vec::new());
+    for (addr, answer) in servers {
+        let (mut peer, mut server) = match answer {
+            Ok(answer) => answer,
+            Err(error) => {
+                warnings.push(format!(
+                    "{addr} gets the change when it answers again: {error}"
+                ));
+                continue;
+            }
+        };
+        let mut obstacles = BTreeMap::new();
+        for (name, value, hazard) in rules::changes(&wanted, &server, master.as_ref(), order) {
+            let outcome = match hazard {
+                Some(why) => Err(format!("{why}; --force accepts that")),
+                None => configure(context, audit, &mut peer, name, value).await,
+            };
+            match outcome {
+                Ok(()) => server.values.insert(name.to_owned(), value.to_owned()),
+                Err(why) => obstacles.insert(name, why),
+            };
+        }
+        if let Some(note) = rules::note(&wanted, &server)
+            && let Err(why) = save(context, audit, &mut peer, &note).await
+        {
+            warnings.push(format!(
+                "{addr} has not saved its settings for a restart: {why}"
+            ));
+        }
+        let other = wanted
+            .iter()
+            .filter(|it| server.values.get(it.0) != Some(it.1));
+        differences.extend(other.map(|(name, value)| SettingDiffers {
+            group,
+            server: addr.clone(),
+            name: name.clone(),
+            wanted: value.clone(),
+            actual: server.values.get(name).cloned(),
+            obstacle: obstacles.remove(name.as_str()).unwrap_or_default(),
+        }));
+    }
+    context.polls.set_setting_differences(group, differences);
+    warnings
+}
+
+async fn configure(
+    context: &Context,
+    audit: &Audit,
+    peer: &mut Peer,
+    name: &str,
+    value: &str,
+) -> Result<(), String> {
+    let mut command = cmd("CONFIG");
+    command.arg("SET").arg(name).arg(value);
+    let set = orders::give::<Value>(context, audit, peer, &command).await;
+    set.map(drop).map_err(|error| error.to_string())
+}
+
+async fn save(context: &Context, audit: &Audit, peer: &mut Peer, note: &str) -> Result<(), String> {
+    configure(context, audit, peer, NOTE_SETTING, note).await?;
+    let saved = peer.call::<Value>(cmd("CONFIG").arg("REWRITE")).await;
+    saved.map(drop).map_err(|error| error.to_string())
+}
+
+fn master(servers: &Group) -> Option<&Server> {
+    Some(&servers.first()?.1.as_ref().ok()?.1)
+}
+
+async fn read_group(context: &Context, group: u32, wanted: &Values) -> Group {
+    let cluster = context.state.cluster();
+    let servers = cluster.group(group).into_iter().flat_map(|it| &it.servers);
+    let addrs: Vec<String> = servers.map(|it| it.addr.clone()).collect();
+    let answers = join_all(addrs.iter().map(|it| read(context, it, wanted))).await;
+    addrs.into_iter().zip(answers).collect()
+}
+
+async fn read(context: &Context, addr: &str, wanted: &Values) -> Result<(Peer, Server), Error> {
+    let mut peer = context.connect(addr, ANSWER_MAX).await?;
+    let mut server = Server {
+        note: setting(&mut peer, NOTE_SETTING).await?,
+        ..Server::default()
+    };
+    if wanted.is_empty() {
+        return Ok((peer, server));
+    }
+    for name in wanted.keys().map(String::as_str).chain([MAXMEMORY, POLICY]) {
+        let pair: Vec<String> = peer.call(cmd("CONFIG").arg("GET").arg(name)).await?;
+        server
+            .values
+            .extend(pair.into_iter().nth(1).map(|it| (name.to_owned(), it)));
+    }
+    let info = peer.info().await?;
+    if info.get("loading").is_some_and(|it| it == "1") {
+        // It does not have all its keys yet.
+        return Err(Error::Refused("it is loading its data".to_owned()));
+    }
+    let number = |name| {
+        info.get(name)
+            .and_then(|it| it.parse().ok())
+            .unwrap_or(0_u64)
+    };
+    server.used = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
+    Ok((peer, server))
+}

@@ -1,0 +1,131 @@
+//! Decides how the servers get the settings of the product.
+//!
+//! See `docs/design/0030-daily-operations.md`.
+
+#[cfg(test)]
+mod tests;
+
+use codis_core::records::ServerSettings;
+use codis_core::server_settings::{NOTE_BYTES_MAX, Values, read_note, write_note};
+
+use crate::edit::Edit;
+use crate::{Change, Cluster, Refusal};
+
+/// The settings that decide whether a master evicts keys.
+pub const MAXMEMORY: &str = "maxmemory";
+/// See [`MAXMEMORY`].
+pub const POLICY: &str = "maxmemory-policy";
+
+/// What a server has reported.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Server {
+    /// The value of the setting with the note; `None` if it lacks that.
+    pub note: Option<String>,
+    /// Its values of the wanted settings and of those for eviction, as far as it has them.
+    pub values: Values,
+    /// The memory that counts towards its `maxmemory`.
+    pub used: u64,
+}
+
+/// What an operator is setting right now.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Order<'a> {
+    /// The setting, which replaces a value that was set by hand; empty for none.
+    pub name: &'a str,
+    /// It may evict keys.
+    pub is_forced: bool,
+}
+
+/// Stores a value for one group, or for all groups in place of their own. `None` removes it.
+///
+/// # Errors
+/// The group does not exist, or a server could not keep so many settings.
+pub fn store(cluster: &Cluster, group: Option<u32>, name: &str, value: Option<&str>) -> Edit {
+    let mut record = cluster.server_settings().clone();
+    let values = match group {
+        Some(group) => record.groups.entry(cluster.group(group)?.id).or_default(),
+        None => {
+            record
+                .groups
+                .values_mut()
+                .for_each(|it| drop(it.remove(name)));
+            &mut record.all
+        }
+    };
+    match value {
+        Some(value) => values.insert(name.to_owned(), value.to_owned()),
+        None => values.remove(name),
+    };
+    record.groups.retain(|_, values| !values.is_empty());
+    let groups = record.groups.keys().copied().chain([0]);
+    let sizes = groups.map(|group| write_note("", &record.of_group(group)).len());
+    if sizes.max() > Some(NOTE_BYTES_MAX) {
+        return Err(Refusal::TooManySettings);
+    }
+    Ok(changed(cluster, record))
+}
+
+/// Removes the settings of a group, so that a later group with its id does not inherit them.
+pub(crate) fn forget_group(cluster: &Cluster, group: u32) -> Vec<Change> {
+    let mut record = cluster.server_settings().clone();
+    record.groups.remove(&group);
+    changed(cluster, record)
+}
+
+fn changed(cluster: &Cluster, record: ServerSettings) -> Vec<Change> {
+    let differs = record != *cluster.server_settings();
+    Vec::from_iter(differs.then_some(Change::PutServerSettings(record)))
+}
+
+/// Returns why a value could cost a group keys or writes. That holds for its replicas too, since
+/// one of them may be promoted. `master` is `None` if it does not answer.
+pub fn hazard(name: &str, value: &str, master: Option<&Server>) -> Option<String> {
+    let is_harmless = ![MAXMEMORY, POLICY].contains(&name) || ["0", "noeviction"].contains(&value);
+    if is_harmless {
+        return None;
+    }
+    let Some(master) = master else {
+        return Some("its master does not answer, so its memory is unknown".to_owned());
+    };
+    let present = |name| master.values.get(name).map_or("", String::as_str);
+    let (used, limit) = (master.used, |text: &str| text.parse::<u64>().unwrap_or(0));
+    let exceeded = match name {
+        _ if present(name) == value => None,
+        MAXMEMORY => Some(limit(value)).filter(|limit| used > *limit),
+        // A full master is always a little above its limit.
+        _ => Some(limit(present(MAXMEMORY)))
+            .filter(|it| *it > 0 && used > it + it / 20 && present(POLICY) == "noeviction"),
+    };
+    exceeded.map(|limit| format!("its master uses {used} bytes, above a maxmemory of {limit}"))
+}
+
+/// Returns the settings to send to a server, each with the hazard that forbids it, if any.
+pub fn changes<'a>(
+    wanted: &'a Values,
+    server: &Server,
+    master: Option<&Server>,
+    order: Order<'_>,
+) -> Vec<(&'a str, &'a str, Option<String>)> {
+    let noted = read_note(server.note.as_deref().unwrap_or_default());
+    let change = |(name, value): (&'a String, &'a String)| {
+        let is_ordered = order.name == name;
+        let is_set_by_hand = noted.get(name) == Some(value);
+        let is_due = server.values.get(name)? != value && (is_ordered || !is_set_by_hand);
+        let hazard = hazard(name, value, master).filter(|_| !(is_ordered && order.is_forced));
+        is_due.then_some((name.as_str(), value.as_str(), hazard))
+    };
+    wanted.iter().filter_map(change).collect()
+}
+
+/// Returns the new value of the setting with the note, if it must change. A value enters the note
+/// only after the server has accepted it.
+pub fn note(wanted: &Values, server: &Server) -> Option<String> {
+    let text = server.note.as_deref()?;
+    let noted = read_note(text);
+    let kept = |(name, value): (&String, &String)| {
+        let accepted = Some(value).filter(|_| server.values.get(name) == Some(value));
+        Some((name.clone(), accepted.or_else(|| noted.get(name))?.clone()))
+    };
+    let values = wanted.iter().filter_map(kept).collect();
+    (values != noted).then(|| write_note(text, &values))
+}

@@ -1,0 +1,101 @@
+//! Drained hosts, and servers that lack a setting of the product.
+
+use super::observed::{Observed, host};
+use super::symptom::quoted;
+use super::{Code, Symptom};
+use crate::api::Finding;
+use crate::api::Severity::{Info, Warning};
+
+/// What a stop and a start of a host cause.
+const EXPECTED: [Code; 6] = [
+    Code::HostDown,
+    Code::ReplicaDown,
+    Code::ReplicaSyncing,
+    Code::ReplicaBehind,
+    Code::ProxyDown,
+    Code::SentinelDown,
+];
+
+/// A server that does not have a value of the product.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SettingDiffers {
+    /// The server's group.
+    pub group: u32,
+    /// The server.
+    pub server: String,
+    /// The setting.
+    pub name: String,
+    /// The value of the product.
+    pub wanted: String,
+    /// The value of the server; `None` if its version lacks the setting.
+    pub actual: Option<String>,
+    /// Why the dashboard could not set it; empty if it has not tried.
+    pub obstacle: String,
+}
+
+pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    for (name, drain) in &seen.stats.drained {
+        let by = &drain.by;
+        out.push(
+            Symptom::new(Info, Code::HostDrained, name)
+                .summary(format!("Host {name} is drained by {by}."))
+                .effect("It may be stopped. Its groups then have one copy fewer.")
+                .advice("Resume it when the maintenance is over.")
+                .admin(format!("host resume {}", quoted(name)))
+                .detail(&drain.note)
+                .began(drain.at),
+        );
+    }
+    let differences = seen.facts.settings.iter();
+    out.extend(differences.map(|it| differs(seen, it)));
+}
+
+fn differs(seen: &Observed<'_>, difference: &SettingDiffers) -> Symptom {
+    let (server, name, wanted) = (&difference.server, &difference.name, &difference.wanted);
+    let gid = difference.group;
+    let Some(actual) = &difference.actual else {
+        return Symptom::new(Info, Code::SettingSkipped, server)
+            .group(gid)
+            .summary(format!("The version of {server} lacks the setting {name}."))
+            .effect("It runs without that setting.")
+            .advice("Upgrade the server.");
+    };
+    let own = seen.stats.server_settings.groups.get(&gid);
+    let scope = match own.is_some_and(|it| it.contains_key(name)) {
+        true => format!(" --group {gid}"),
+        false => String::new(),
+    };
+    Symptom::new(Warning, Code::SettingDiffers, server)
+        .group(gid)
+        .summary(format!(
+            "Server {server} has {name} {actual}, and the product {wanted}."
+        ))
+        .effect("A failover or a restart may change the value in force.")
+        .advice("Set the value that you want for the product.")
+        .admin(format!("server set{scope} {name} {wanted}"))
+        .detail(&difference.obstacle)
+}
+
+/// Moves the warnings about the absence of a drained host into its notice.
+pub(super) fn excuse_drained(findings: &mut Vec<Finding>) {
+    let is_drain = |it: &Finding| it.code == Code::HostDrained.as_str();
+    let drains: Vec<Finding> = findings.extract_if(.., |it| is_drain(it)).collect();
+    for mut drain in drains {
+        let is_expected = |it: &mut Finding| {
+            it.severity <= Warning
+                && EXPECTED.iter().any(|code| it.code == code.as_str())
+                && [it.object.as_str(), host(&it.object)].contains(&drain.object.as_str())
+        };
+        let expected: Vec<Finding> = findings.extract_if(.., is_expected).collect();
+        for mut finding in expected {
+            let consequences = std::mem::take(&mut finding.includes);
+            drain.groups.extend(&finding.groups);
+            drain
+                .includes
+                .extend([finding].into_iter().chain(consequences));
+        }
+        drain.groups.sort_unstable();
+        drain.groups.dedup();
+        findings.push(drain);
+    }
+}

@@ -1,0 +1,71 @@
+//! Answers questions about this proxy's load: its hot keys, its clients and their requests.
+
+use codis_core::api::{ClientFilter, ClientInfo, KeyLoad, Membership, MonitorBatch, MonitorPoll};
+use futures_util::future::join_all;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::{APPLY_MAX, Control, Error};
+use crate::data::shared::Port;
+use crate::data::shared::inquiries::Census;
+use crate::data::stats::hot;
+
+impl Control {
+    /// Replaces the other proxies, and whether this one is drained.
+    pub(super) fn set_membership(&self, membership: Membership) {
+        let is_drained = membership.is_drained;
+        if self.membership.send_replace(membership).is_drained != is_drained {
+            tracing::info!(is_drained, "the state of the proxy's host changed");
+        }
+        self.jodis.withdraw(is_drained);
+        self.changed.notify_one();
+    }
+
+    /// Returns the keys with the highest loads in the last `seconds`.
+    pub(super) fn hot_keys(&self, seconds: u64) -> Vec<KeyLoad> {
+        let now = self.shared.origin.elapsed().as_micros() as u64;
+        hot::loads(self.shared.started().map(|it| &it.hot), now, seconds)
+    }
+
+    /// Returns the clients that match, ordered by id. With `kills`, they are closed.
+    pub(super) async fn census(
+        &self,
+        filter: &ClientFilter,
+        kills: bool,
+    ) -> Result<Vec<ClientInfo>, Error> {
+        if kills && filter.is_for_client && !self.settings().proxy_allow_client_kill {
+            return Err(Error::Off("proxy_allow_client_kill"));
+        }
+        let ask = async |port: &Port| {
+            let (answer, answered) = oneshot::channel();
+            let census = Census {
+                filter: filter.clone(),
+                kills,
+                answer,
+            };
+            let _ = port.censuses.sender.send(census).await;
+            // A worker that has ended has no clients.
+            answered.await.unwrap_or_default()
+        };
+        let ports: Vec<_> = self.shared.started().map(ask).collect();
+        let answers = timeout(APPLY_MAX, join_all(ports)).await;
+        let mut clients = answers.map_err(|_| Error::Stalled(APPLY_MAX))?.concat();
+        clients.sort_unstable_by_key(|it| it.id);
+        if kills && !clients.is_empty() {
+            tracing::info!(
+                clients = clients.len(),
+                ?filter,
+                "closed clients on request"
+            );
+        }
+        Ok(clients)
+    }
+
+    /// Returns the requests since the cursor.
+    pub(super) fn recent_requests(&self, poll: &MonitorPoll) -> Result<MonitorBatch, Error> {
+        if poll.is_for_client && !self.settings().proxy_allow_monitor {
+            return Err(Error::Off("proxy_allow_monitor"));
+        }
+        Ok(self.shared.recording.read(poll.cursor, &poll.filter))
+    }
+}

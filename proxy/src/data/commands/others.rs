@@ -1,0 +1,199 @@
+//! `CLIENT LIST`, `CLIENT KILL` and `MONITOR`, which concern the clients of all proxies.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use codis_core::api::ClientFilter;
+use codis_core::command::Args;
+
+use super::call::{Action, Call};
+use crate::data::jobs::{Job, others};
+use crate::data::reply::{self, Outcome};
+
+const SYNTAX: &str = "ERR syntax error";
+const NEEDS_ALL: &str = "NOPERM MONITOR shows the requests of all users, so it needs read access \
+                         to all keys, channels and databases";
+
+impl Call<'_> {
+    /// `CLIENT LIST [TYPE type | ID id ...]`.
+    pub(super) fn list_clients(&mut self) -> Action {
+        match list_filter(self) {
+            Ok(filter) => self.barrier(|call| {
+                let filter = call.restricted(filter);
+                Action::Run(Job::new(|task| others::list(task, filter)))
+            }),
+            Err(error) => Action::answer(error),
+        }
+    }
+
+    /// `CLIENT LIST` in a transaction, which cannot wait for other threads: only its own line.
+    pub(super) fn list_own_client(&self) -> Bytes {
+        let own = self.description();
+        let listed = |filter: ClientFilter| match filter.matches(&own) {
+            true => self.verbatim(&format!("{own}\n")),
+            false => self.verbatim(""),
+        };
+        list_filter(self).map_or_else(|error| error, listed)
+    }
+
+    /// `CLIENT KILL address`, or `CLIENT KILL filter value ...`.
+    pub(super) fn kill_clients(&mut self) -> Action {
+        if !self.settings().proxy_allow_client_kill {
+            return needs_setting("CLIENT", "proxy_allow_client_kill");
+        }
+        let own = self.description();
+        let (filter, skips_own) = match kill_filter(self).and_then(|it| self.check_user(it)) {
+            Ok((filter, skips_own)) => (self.restricted(filter), skips_own),
+            Err(error) => return Action::answer(error),
+        };
+        let kill = others::Kill {
+            kills_own: !skips_own && filter.matches(&own),
+            replies_ok: self.count() == 3,
+            filter: ClientFilter {
+                except: Some(own.id),
+                ..filter
+            },
+        };
+        self.barrier(|_| Action::Run(Job::new(|task| kill.run(task))))
+    }
+
+    /// Refuses a user that does not exist, unless that would reveal the names of users.
+    fn check_user(&self, parsed: (ClientFilter, bool)) -> Result<(ClientFilter, bool), Bytes> {
+        let exists = |name: &str| match self.client.has_users {
+            true => self.env.shared().users.rules().account(name).is_some(),
+            false => name == codis_acl::DEFAULT,
+        };
+        match &parsed.0.user {
+            Some(name) if !exists(name) && !self.is_limited() => {
+                Err(reply::error(&format!("ERR No such user '{name}'")))
+            }
+            Some(_) | None => Ok(parsed),
+        }
+    }
+
+    pub(super) fn monitor(&mut self) -> Action {
+        if !self.settings().proxy_allow_monitor {
+            return needs_setting("MONITOR", "proxy_allow_monitor");
+        }
+        if self.count() != 1 {
+            return Action::answer(reply::wrong_arguments("monitor"));
+        }
+        if self.is_limited() {
+            return Action::answer(reply::error(NEEDS_ALL));
+        }
+        self.barrier(|call| {
+            if call.client.is_monitoring() {
+                return Action::answer(reply::OK);
+            }
+            let state = Rc::downgrade(call.client.monitor.insert(Rc::default()));
+            Action::Run(Job::new(|task| others::monitor(task, state)))
+        })
+    }
+
+    fn is_limited(&self) -> bool {
+        let identity = self.env.identity();
+        self.client.has_users && !identity.is_some_and(|it| it.account.user.reads_everything())
+    }
+
+    /// Confines a limited user to its own connections.
+    fn restricted(&self, filter: ClientFilter) -> ClientFilter {
+        ClientFilter {
+            owner: self.is_limited().then(|| self.user_name()),
+            is_for_client: true,
+            ..filter
+        }
+    }
+}
+
+fn needs_setting(command: &str, setting: &str) -> Action {
+    let text = format!("ERR handle request, command '{command}' is not allowed: set {setting}");
+    Action::Reply(reply::error(&text), Outcome::Refused)
+}
+
+fn text(word: &[u8]) -> String {
+    String::from_utf8_lossy(word).into_owned()
+}
+
+fn number(word: &[u8]) -> Option<i64> {
+    std::str::from_utf8(word).ok()?.parse().ok()
+}
+
+fn client_type(word: &[u8]) -> Result<String, Bytes> {
+    let kind = text(word).to_ascii_lowercase();
+    if ["normal", "master", "replica", "slave", "pubsub"].contains(&kind.as_str()) {
+        return Ok(kind);
+    }
+    let error = format!("ERR Unknown client type '{}'", text(word));
+    Err(reply::error(&error))
+}
+
+fn list_filter<A: Args + ?Sized>(args: &A) -> Result<ClientFilter, Bytes> {
+    let mut filter = ClientFilter::default();
+    match (args.count(), &args.get(2).to_ascii_uppercase()[..]) {
+        (2, _) => {}
+        (4, b"TYPE") => filter.kind = Some(client_type(args.get(3))?),
+        (4.., b"ID") => {
+            for index in 3..args.count() {
+                let id = number(args.get(index));
+                let id = id.ok_or_else(|| reply::error("ERR Invalid client ID"))?;
+                filter.ids.push(id.try_into().unwrap_or(0));
+            }
+        }
+        _ => return Err(reply::error(SYNTAX)),
+    }
+    Ok(filter)
+}
+
+/// Returns the filter, and whether the caller is exempt from it.
+fn kill_filter<A: Args + ?Sized>(args: &A) -> Result<(ClientFilter, bool), Bytes> {
+    let (mut filter, mut skips_own) = (ClientFilter::default(), true);
+    if args.count() == 3 {
+        filter.addr = Some(text(args.get(2)));
+        return Ok((filter, false));
+    }
+    if !args.count().is_multiple_of(2) {
+        return Err(reply::error(SYNTAX));
+    }
+    for index in (2..args.count()).step_by(2) {
+        let value = args.get(index + 1);
+        let positive = |name: &str| {
+            let number = number(value).and_then(|it| u64::try_from(it).ok());
+            let error = || reply::error(&format!("ERR {name} should be greater than 0"));
+            number.filter(|it| *it > 0).ok_or_else(error)
+        };
+        match &args.get(index).to_ascii_uppercase()[..] {
+            b"ID" => filter.ids = vec![positive("client-id")?],
+            b"MAXAGE" => filter.age_min = positive("maxage")?,
+            b"TYPE" => filter.kind = Some(client_type(value)?),
+            b"ADDR" => filter.addr = Some(text(value)),
+            b"LADDR" => filter.laddr = Some(text(value)),
+            b"USER" => filter.user = Some(text(value)),
+            b"NAME" => filter.name = Some(text(value)),
+            b"SKIPME" if value.eq_ignore_ascii_case(b"yes") => skips_own = true,
+            b"SKIPME" if value.eq_ignore_ascii_case(b"no") => skips_own = false,
+            _ => return Err(reply::error(SYNTAX)),
+        }
+    }
+    Ok((filter, skips_own))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        /// A word that is dropped would select more clients than the caller has named.
+        #[test]
+        fn a_kill_without_a_condition_has_only_skipme(
+            words in prop::collection::vec("(?i)(id|type|addr|user|maxage|skipme|no|-?[01]|x|)", 2..6),
+        ) {
+            let words = Vec::from_iter(words.iter().map(String::as_str));
+            let args = [&["CLIENT", "KILL"], &words[..]].concat();
+            if kill_filter(&args[..]).is_ok_and(|it| it.0 == ClientFilter::default()) {
+                prop_assert!(words.iter().step_by(2).all(|it| it.to_uppercase() == "SKIPME"));
+            }
+        }
+    }
+}
