@@ -215,7 +215,8 @@ pub(crate) async fn authorize(
     }
     if !reads && role == Role::Viewer {
         tracing::warn!(user = name, "change refused: the user is a viewer");
-        let text = "viewers cannot change anything: ask for the operator role\n";
+        let text =
+            "viewers cannot change anything, or see keys and clients: ask for the operator role\n";
         return (StatusCode::FORBIDDEN, text).into_response();
     }
     parts.headers.remove(header::COOKIE);

@@ -1,4 +1,4 @@
-// Every change that the page offers: its calls, its effect, and the equivalent command.
+// Changes that the page offers: its calls, its effect, and the equivalent command.
 
 import { groupName } from "./format.js";
 import { t } from "./i18n.js";
@@ -33,18 +33,18 @@ export function fieldProblem(field, text) {
 }
 
 /** A step. @param {string} route @param {(string | number)[]} parameters @param {(string | number | false)[]} command @param {Record<string, string>} [query] */
-const step = (route, parameters, command, query) => ({ route, parameters, command, query });
+export const step = (route, parameters, command, query) => ({ route, parameters, command, query });
 const always = () => true;
 /** @param {Values} values */
-const forced = (values) => Boolean(values.force);
+export const forced = (values) => Boolean(values.force);
 /** @param {Values} values @returns {Record<string, string>} */
-const forceQuery = (values) => (values.force ? { force: "1" } : {});
+export const forceQuery = (values) => (values.force ? { force: "1" } : {});
 /** @param {string} label @returns {Field} */
-const force = (label) => ({ name: "force", kind: "checkbox", label });
+export const force = (label) => ({ name: "force", kind: "checkbox", label });
 /** @returns {Field} */
-const note = () => ({ name: "note", label: t("Note for other operators"), optional: true });
+export const note = () => ({ name: "note", label: t("Note for other operators"), optional: true });
 /** @param {Values} values */
-const noteFlag = (values) => values.note !== "" && `--note=${values.note}`;
+export const noteFlag = (values) => values.note !== "" && `--note=${values.note}`;
 
 /** @param {Finding} finding @returns {Action} */
 export const acknowledge = ({ id }) => ({

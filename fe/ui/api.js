@@ -104,3 +104,9 @@ export const read = (product, path) => get(on(product, `/api/topom/${path}`));
 
 /** @param {string} product @param {Call} change */
 export const put = (product, change) => call("PUT", url(product, change));
+/** Sends a query that only operators may send. @param {string} product @param {string} route @param {object} body */
+export const query = async (product, route, body) => (await call("POST", url(product, { route }), body)).answer;
+/** @param {string} product @returns {Promise<Record<string, string>>} the values of each setting that a product can store */
+export const allowed = (product) => get(url(product, { route: "server/allowed" }));
+/** @param {string} product @returns {Promise<{group: number, from: string, to: string}[]>} */
+export const balancePlan = (product) => get(url(product, { route: "group/balance" }));

@@ -7,11 +7,15 @@ import { moment } from "./format.js";
 import { applySettings, header } from "./header.js";
 import { t } from "./i18n.js";
 import { button, empty, sign, worst } from "./parts.js";
+import { QUERIES, queriesOf, subjectOf } from "./queries.js";
 import { href, parse } from "./route.js";
+import { clients } from "./views/clients.js";
 import { failovers } from "./views/failovers.js";
 import { findingList } from "./views/findings.js";
 import { groups } from "./views/groups.js";
 import { history } from "./views/history.js";
+import { hosts } from "./views/hosts.js";
+import { keys } from "./views/keys.js";
 import { login } from "./views/login.js";
 import { proxies, sentinels } from "./views/members.js";
 import { overview } from "./views/overview.js";
@@ -25,9 +29,9 @@ const HIDDEN_REFRESH_MS = 20_000;
 
 /** Each section, and what it needs besides the status. @type {Record<string, [(view: View) => Child, ...(keyof Extras)[]]>} */
 const SECTIONS = {
-  overview: [overview, "series", "failovers"], groups: [groups, "failovers"], slots: [slots, "series"],
+  overview: [overview, "series", "failovers"], groups: [groups, "failovers", "allowed"], slots: [slots, "series"],
   traffic: [traffic, "series", "failovers", "slowlog"], proxies: [proxies], sentinels: [sentinels],
-  failovers: [failovers, "failovers"], history: [history],
+  failovers: [failovers, "failovers"], history: [history], keys: [keys], clients: [clients], hosts: [hosts],
 };
 
 const state = {
@@ -38,6 +42,7 @@ const state = {
   /** The newest status, which may only say that no dashboard answers. @type {Status | null} */ status: null,
   /** The newest one from a dashboard. @type {Status | null} */ lastGood: null,
   /** @type {Extras} */ extras: {},
+  /** Those of the queries of the current route. @type {Extras} */ answers: {},
   /** Why the last read of codis-fe failed. @type {unknown} */ error: null,
 };
 let [rounds, timer, drawn] = [0, 0, ""];
@@ -57,13 +62,29 @@ async function readExtra(product, extras, name) {
       if (extras.failovers.length === 0 && rounds % 5 === 0) await readExtra(product, extras, "acts");
     } else if (name === "slowlog") {
       extras.slowlog = await api.slowlog(product);
-    } else {
+    } else if (name === "allowed") {
+      if (typeof extras.allowed !== "object") extras.allowed = await api.allowed(product);
+    } else if (name === "acts" || name === "steps") {
       extras[name] = await api.audit(product, name);
     }
   } catch (error) {
     if (typeof extras[name] !== "object") extras[name] = message(error);
   }
 }
+
+/** @param {Query} name */
+async function readQuery(name) {
+  const { route, answers } = state;
+  answers[name] = await QUERIES[name](route, answers).catch(message);
+}
+
+/** Changes the route, and drops the answers that were for another subject. @param {Route} route */
+function setRoute(route) {
+  if (subjectOf(route) !== subjectOf(state.route)) state.answers = {};
+  state.route = route;
+}
+
+const isOperator = () => state.session?.role !== "viewer";
 
 /** Reads everything, and schedules the next round. A newer round discards the results of this one. */
 async function poll() {
@@ -83,6 +104,7 @@ async function poll() {
       else if (needed.includes("failovers") && !state.extras.acts) needed.push("acts");
       // The status must not wait for these.
       for (const name of needed) void once(name, () => readExtra(product, state.extras, name));
+      if (isOperator()) for (const name of queriesOf(state.route, status)) void once(name, () => readQuery(name));
     }
   } catch (error) {
     if (round !== rounds) return;
@@ -109,12 +131,12 @@ async function once(name, read) {
 /** @param {Action} action @param {string} [label] */
 function actionButton(action, label = action.title) {
   const newest = () => /** @type {Status} */ (state.lastGood);
-  return state.session?.role !== "viewer" && button(label, () => ask(action, newest, poll), { key: action.title });
+  return isOperator() && button(label, () => ask(action, newest, poll), { key: action.title });
 }
 
 /** @param {Partial<Route>} change */
 function replace(change) {
-  state.route = { ...state.route, ...change };
+  setRoute({ ...state.route, ...change });
   const { product, section, entity, query } = state.route;
   draw();
   window.history.replaceState(null, "", href(product, product && section, entity, query));
@@ -131,7 +153,7 @@ function body() {
   if (!status) return banner || empty(t("Loading…"));
   const isStale = banner !== false || status !== lastGood;
   const shown = lastGood && SECTIONS[route.section][0]({
-    ...route, ...state.extras, status: lastGood, replace, action: isStale ? () => null : actionButton,
+    ...route, ...state.extras, ...state.answers, status: lastGood, isOperator: isOperator(), replace, action: isStale ? () => null : actionButton,
   });
   return [
     banner, status !== lastGood && h("div", { key: "silent" }, findingList({ ...route, status, replace, action: () => null }, status.findings)),
@@ -162,7 +184,7 @@ function navigate() {
   const route = parse(location.hash);
   if (!Object.hasOwn(SECTIONS, route.section)) route.section = "overview";
   if (route.product !== state.route.product) Object.assign(state, { status: null, lastGood: null, extras: {}, error: null });
-  state.route = route;
+  setRoute(route);
   const place = [route.product, route.section, route.section !== "slots" && route.entity, route.query.q, route.query.who].join("/");
   if (place !== drawn) {
     // Fields keep what was typed into them, so another view must not reuse them.

@@ -81,8 +81,9 @@ export function ask(action, status, done) {
     if (wrong.length) return update(preview);
     try {
       const moves = action.plan ? (await api.put(product, action.plan(mine))).answer : action.moves?.(mine, status());
+      const details = action.details ? await action.details() : [];
       if (mine !== values) return;
-      update(preview, action.effect(mine, status()).map((line) => h("p", {}, line)), moves && shareTable(status(), moves),
+      update(preview, [...action.effect(mine, status()), ...details].map((line) => h("p", {}, line)), moves && shareTable(status(), moves),
         h("h3", {}, t("Equivalent command")), h("pre", { class: "command" }, commands(action, mine, dashboard)));
       confirm.disabled = moves !== undefined && Object.keys(moves).length === 0;
     } catch (error) {

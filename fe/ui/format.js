@@ -47,3 +47,9 @@ export const groupName = (id) => (id ? t("Group {id}", { id }) : t("No group"));
 
 /** @template T @param {T[]} items @param {(item: T) => number} value */
 export const sum = (items, value) => items.reduce((total, item) => total + value(item), 0);
+
+/** @param {string} addr */
+export const hostOf = (addr) => addr.replace(/:[^:]*$/, "");
+
+/** @param {KeyPlace} place */
+export const keyName = ({ key, is_truncated: isTruncated }) => key + (isTruncated ? "…" : "");

@@ -31,8 +31,8 @@ export function applySettings(change = {}) {
 }
 
 /** @param {Shell} shell */
-function searchBox({ names, status, draw }) {
-  const results = search(wanted, names, status);
+function searchBox({ names, status, session, draw }) {
+  const results = search(wanted, names, status, session?.role !== "viewer");
   const field = () => /** @type {HTMLInputElement} */ (document.getElementById("search"));
   function clear() {
     field().value = wanted = "";
@@ -62,8 +62,8 @@ function searchBox({ names, status, draw }) {
 /** @param {Route} route @param {Finding[]} findings */
 function tabs({ product, section }, findings) {
   const labels = {
-    overview: t("Overview"), groups: t("Groups"), slots: t("Slots"), traffic: t("Traffic"), proxies: t("Proxies"),
-    sentinels: t("Sentinels"), failovers: t("Failovers"), history: t("History"),
+    overview: t("Overview"), groups: t("Groups"), slots: t("Slots"), traffic: t("Traffic"), keys: t("Keys"), clients: t("Clients"),
+    proxies: t("Proxies"), sentinels: t("Sentinels"), hosts: t("Hosts"), failovers: t("Failovers"), history: t("History"),
   };
   return h("nav", { key: "tabs", class: "tabs", "aria-label": t("Sections") }, Object.entries(labels).map(([name, label]) => {
     const own = findings.filter((finding) => finding.severity !== "info" && (name === "overview" || sectionOf(finding) === name));

@@ -3,6 +3,7 @@
 import { h, svg } from "./dom.js";
 import { bytes, count, duration } from "./format.js";
 import { t } from "./i18n.js";
+import { href } from "./route.js";
 
 /** The rows of one page of a list. */
 const PAGE_SIZE = 25;
@@ -122,3 +123,11 @@ export const matches = (wanted, texts) =>
  * @template {object} T @param {T | string | undefined} read @param {(value: T) => Child} draw
  */
 export const loaded = (read, draw) => (typeof read === "object" ? draw(read) : empty(read ?? t("Loading…")));
+
+/** Links that set one parameter of the address. @param {Route} route @param {string} name @param {[string, string][]} choices */
+export const choice = ({ product, section: place, entity, query }, name, choices) => h("nav", { key: name, class: "choice" }, choices.map(([value, label]) =>
+  h("a", { href: href(product, place, entity, { ...query, page: "", [name]: value }), "aria-current": value === (query[name] ?? "") && "true" }, label)));
+
+/** @param {Record<string, string>} missing why each proxy has not answered */
+export const missingProxies = (missing) =>
+  Object.entries(missing).map(([proxy, why]) => h("p", { class: "warning" }, t("Proxy {proxy} is missing: {why}", { proxy, why })));

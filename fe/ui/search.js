@@ -1,4 +1,4 @@
-// Finds products, groups, processes and slots by a part of their name.
+// Finds products, groups, processes and slots by a part of their name, and keys by all of it.
 
 import { groupName } from "./format.js";
 import { t } from "./i18n.js";
@@ -9,10 +9,10 @@ import { parseRange } from "./slots.js";
 const RESULTS_MAX = 10;
 
 /**
- * @param {string} text @param {string[]} products @param {Status | null} status
+ * @param {string} text @param {string[]} products @param {Status | null} status @param {boolean} [seesKeys]
  * @returns {{name: string, kind: string, href: string}[]}
  */
-export function search(text, products, status) {
+export function search(text, products, status, seesKeys = false) {
   const wanted = text.trim();
   if (!wanted) return [];
   const all = products.map((name) => ({ name, kind: t("Product"), href: href(name) }));
@@ -30,5 +30,6 @@ export function search(text, products, status) {
     all.push(...status.sentinels.map(({ addr }) => ({ name: addr, kind: t("Sentinel"), href: href(product, "sentinels") })));
     if (parseRange(wanted)) exact.push({ name: wanted, kind: t("Slots"), href: href(product, "slots", wanted) });
   }
-  return [...exact, ...all.filter(({ name }) => matches(wanted, [name]))].slice(0, RESULTS_MAX);
+  const key = status && seesKeys ? [{ name: wanted, kind: t("Key"), href: href(status.product, "keys", wanted) }] : [];
+  return [...[...exact, ...all.filter(({ name }) => matches(wanted, [name]))].slice(0, RESULTS_MAX), ...key];
 }

@@ -39,6 +39,8 @@ interface Status {
   product: string; ok: boolean; time: number; dashboard: string; version: string; coordinator: string;
   write_ack: string; findings: Finding[]; groups: Group[]; proxies: ProxyRow[]; sentinels: Sentinel[];
   quorum: number; slots: SlotRange[]; databases?: Database[];
+  drained?: Record<string, { by: string; at: number; note: string }>;
+  server_settings?: { all: Record<string, string>; groups: Record<number, Record<string, string>> };
   migration: {
     interval: number; disabled: boolean; progress: { status: string };
     migrated?: number; slots?: { error?: string }[];
@@ -71,6 +73,32 @@ interface Entry {
   records?: { record: string; before: any; after: any }[];
 }
 
+interface KeyPlace { db: number; key: string; is_truncated: boolean; slot: number; group: number }
+interface KeyLoad extends KeyPlace { requests: number; bytes: number }
+interface KeyInfo extends KeyPlace { type: string; memory: number | null; elements: number | null; ttl_ms: number | null }
+interface HotKeys { by_requests: KeyLoad[]; by_bytes: KeyLoad[]; missing: Record<string, string> }
+
+interface BigKeys {
+  started_ms: number; is_running: boolean; scanned: number; total: number;
+  by_memory: KeyInfo[]; by_elements: KeyInfo[]; incomplete: Record<number, string>;
+}
+
+interface ClientRanking {
+  rows: {
+    label: string; connections: number; requests: number; bytes: number; proxy?: string;
+    client?: { id: number; name: string; user: string; cmd: string; age: number };
+  }[];
+  connections: number; missing: Record<string, string>;
+}
+
+interface MonitorReport {
+  cursors: Record<string, number>; gaps: string[]; missing: Record<string, string>;
+  requests: { time_us: number; db: number; addr: string; name: string; args: string[] }[];
+}
+
+/** The extras that only operators may read. */
+type Query = "hot" | "hottest" | "big" | "found" | "clients" | "requests";
+
 interface Session { user: string; role: "viewer" | "operator"; can_log_out: boolean }
 
 /** The address of a view: `#product/section/entity?query`. */
@@ -83,11 +111,19 @@ interface Extras {
   acts?: Entry[] | string;
   steps?: Entry[] | string;
   slowlog?: SlowLog | string;
+  allowed?: Record<string, string> | string;
+  hot?: HotKeys | string;
+  hottest?: HotKeys | string;
+  big?: BigKeys | string;
+  found?: KeyInfo[] | string;
+  clients?: ClientRanking | string;
+  requests?: MonitorReport | string;
 }
 
 /** The input of a view. */
 interface View extends Route, Extras {
   status: Status;
+  isOperator?: boolean;
   /** Returns a button that opens the dialog of an action; nothing for a viewer. */
   action: (action: Action, label?: string) => Child;
   /** Changes the address without adding to the browser's history. */
@@ -117,4 +153,6 @@ interface Action {
   /** The new owner of each slot that would move, or the call that returns that. */
   moves?: (values: Values, status: Status) => Record<number, number>;
   plan?: (values: Values) => Call;
+  /** Reads further lines of the preview. */
+  details?: () => Promise<string[]>;
 }

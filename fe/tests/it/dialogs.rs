@@ -1,5 +1,7 @@
 //! Every dialog is submitted with its defaults, and has its effect.
 
+mod operations;
+
 use std::path::Path;
 
 use codis_core::api::Status;
@@ -124,6 +126,9 @@ async fn every_dialog_works_with_its_defaults() {
     proxies(&mut operator, &bed).await;
     queued_replication(&mut operator, &first).await;
     sentinels(&mut operator, &bed).await;
+    operations::settings(&mut operator, &spare).await;
+    operations::load(&mut operator, &bed, &spare).await;
+    operations::hosts(&mut operator).await;
 
     operator.page.check();
     operator.submitted.sort();

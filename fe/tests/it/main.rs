@@ -7,6 +7,7 @@ mod command;
 mod dialogs;
 mod files;
 mod forwards;
+mod inspect;
 mod lists;
 mod login;
 mod migration;

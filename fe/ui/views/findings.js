@@ -2,7 +2,7 @@
 
 import { acknowledge, unacknowledge, withDashboard } from "../actions.js";
 import { h } from "../dom.js";
-import { duration, moment } from "../format.js";
+import { duration, keyName, moment } from "../format.js";
 import { t, translated } from "../i18n.js";
 import { paged, sign } from "../parts.js";
 import { href } from "../route.js";
@@ -17,6 +17,7 @@ export function sectionOf({ code, groups }) {
   if (/proxy/.test(code)) return "proxies";
   if (/sentinel|quorum|-there/.test(code)) return "sentinels";
   if (/^slots|migration|^copy/.test(code)) return "slots";
+  if (code === "host-drained") return "hosts";
   if (code === "requests-fail") return "traffic";
   return code === "no-group" || (groups.length && code !== "settling") ? "groups" : "overview";
 }
@@ -28,12 +29,13 @@ export const findingsOf = (status, group) =>
 /** Returns the findings about a group itself, also those that are part of another one. @param {Status} status @param {number} group */
 export const symptomsOf = (status, group) => findingsOf(status, group)
   .flatMap((finding) => [finding, ...finding.includes ?? []])
-  .filter(({ code, groups }) => code !== "host-down" && groups.includes(group));
+  .filter(({ code, groups }) => !code.startsWith("host-") && groups.includes(group));
 
-/** @param {Pick<View, "status" | "action">} view @param {Finding} finding */
-function item({ status, action }, finding) {
+/** @param {Pick<View, "status" | "action" | "hottest" | "isOperator">} view @param {Finding} finding */
+function item({ status, action, hottest, isOperator }, finding) {
   const { id, code, severity, groups, since, command, last_resort: lastResort, detail, includes = [], acknowledged: seen } = finding;
   const place = sectionOf(finding);
+  const hot = code === "group-overloaded" && isOperator && typeof hottest === "object" && hottest.by_requests.find(({ group }) => group === groups[0]);
   const link = href(status.product, place, place === "groups" && groups.length === 1 ? groups[0] : "");
   return h("li", { key: id, class: `finding ${severity}${seen ? " seen" : ""}`, "data-code": code },
     sign(severity),
@@ -43,6 +45,7 @@ function item({ status, action }, finding) {
       h("p", {}, translated(finding.effect), " ", h("b", {}, translated(finding.advice))),
       command && h("code", { class: "command" }, withDashboard(command, status.dashboard)),
       lastResort && h("details", {}, h("summary", {}, t("Last resort")), h("code", { class: "command" }, withDashboard(lastResort, status.dashboard))),
+      hot && h("p", { class: "detail" }, t("Hottest key: {key}", { key: keyName(hot) })),
       detail && h("p", { class: "dim detail" }, detail),
       includes.length > 0 && h("details", {}, h("summary", {}, t("Consequences: {n}", { n: includes.length })),
         h("ul", {}, includes.map((one) => h("li", {}, translated(one.summary), " ", h("span", { class: "dim" }, one.detail))))),
@@ -50,7 +53,7 @@ function item({ status, action }, finding) {
     severity !== "info" && !UNSTORED.includes(code) && action(seen ? unacknowledge(finding) : acknowledge(finding)));
 }
 
-/** @param {Pick<View, "status" | "action" | "query" | "replace">} view @param {Finding[]} findings */
+/** @param {Pick<View, "status" | "action" | "query" | "replace" | "hottest" | "isOperator">} view @param {Finding[]} findings */
 export function findingList(view, findings) {
   const list = (/** @type {Finding[]} */ some) => h("ul", { class: "findings" }, some.map((finding) => item(view, finding)));
   const more = findings.slice(SHOWN_MAX);

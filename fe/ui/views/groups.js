@@ -6,10 +6,12 @@ import { showFields } from "../dialog.js";
 import { h } from "../dom.js";
 import { bytes, count, groupName, moment, share } from "../format.js";
 import { t } from "../i18n.js";
+import { drainGroup, removeDrained } from "../operations.js";
 import { badge, bar, button, empty, filter, health, healthBadge, levelName, matches, memory, mono, numeric, paged, section, sign, table, worst } from "../parts.js";
 import { href } from "../route.js";
 import { failoverList, groupOf, known } from "./failovers.js";
 import { findingList, findingsOf, ownFindings, symptomsOf } from "./findings.js";
+import { serverSettings } from "./hosts.js";
 
 /** With more groups, the overview has cards only for those that need attention. */
 const CARDS_MAX = 12;
@@ -103,7 +105,7 @@ function allGroups(view) {
         group.servers.slice(0, 1).map(server), h("div", {}, group.servers.slice(1).map(server)), group.slots, count(group.keys),
         h("span", { class: "gauge" }, bytes(group.memory), bar(group.memory / most.memory, group.large ? "hot" : "")),
         h("span", { class: "gauge" }, count(group.requests), bar(group.requests / most.requests, group.hot ? "hot" : "")),
-      ] }))), { size: PAGE_SIZE }))];
+      ] }))), { size: PAGE_SIZE })), serverSettings(view)];
 }
 
 /** @param {View} view @param {Group} group @param {Server} server */
@@ -129,12 +131,17 @@ function oneGroup(view, group) {
   const { status, product, action } = view;
   const failovers = known(view).filter((failover) => groupOf(failover) === group.id);
   const ranges = status.slots.filter((range) => range.group_id === group.id);
+  const isMigrating = status.slots.some(({ state }) => state);
+  const mayLeave = group.servers.length > 0 && !isMigrating && status.groups.some(({ id, servers }) => id !== group.id && servers.length);
+  const isHeard = group.servers[0]?.state === "up";
   const isOutOfSync = symptomsOf(status, group.id).some(({ code }) => code === "group-out-of-sync");
   return [
     findingList(view, findingsOf(status, group.id)),
     section("group", h("span", { class: "name" }, sign(group.level), groupName(group.id), marks(group)),
       [isOutOfSync && action(actions.resyncGroup(group)),
         group.servers.length === 0 ? action(actions.removeGroup(group)) : action(group.paused ? actions.resumeFailover(group) : actions.pauseFailover(group)),
+        mayLeave && group.slots > 0 && action(drainGroup(status, group)),
+        mayLeave && group.slots === 0 && group.keys === 0 && isHeard && action(removeDrained(group)),
         action(actions.addServer(group))],
       group.servers.length === 0 ? empty(t("No servers")) : table(
         [t("Server"), t("State"), numeric(t("Lag")), numeric(t("Memory")), numeric(t("Keys")), numeric(t("Commands/s")), ""],
@@ -142,6 +149,7 @@ function oneGroup(view, group) {
     section("slots", t("Slots"), h("span", { class: "dim" }, `${group.slots} (${share(group.slots)})`),
       ranges.length === 0 ? empty(t("None")) : h("p", { class: "panel ranges mono" }, ranges.map(({ begin, end }) =>
         h("a", { href: href(product, "slots", `${begin}-${end}`) }, begin === end ? begin : `${begin}-${end}`)))),
+    serverSettings(view, group.id),
     section("failovers", t("Failovers"), null, failoverList(view, failovers)),
   ];
 }

@@ -64,6 +64,13 @@ export function describe({ what, order, to }) {
     "sentinels/resync-all": () => t("Sent the groups to the sentinels"),
     "findings/ack": (v) => t("Acknowledged {a}", v),
     "findings/unack": (v) => t("Withdrew the acknowledgement of {a}", v),
+    "server/set": (v) => (v.a === "0" ? t("Set {b} to {c}", v) : t("Set {b} to {c} in group {a}", v)),
+    "server/unset": (v) => t("Removed the setting {b}", v),
+    "host/drain": (v) => t("Drained host {a}", v),
+    "host/resume": (v) => t("Resumed host {a}", v),
+    "group/balance": () => t("Balanced the masters"),
+    "clients/kill": (v) => t("Disconnected the clients with {a} {b}", v),
+    "keys/scan": () => t("Started a scan for big keys"),
     "write-ack": (v) => t("Set proxy_write_ack to {a}", v),
   };
   const words = path.replace(/^adopt (\S+) /, "adopt/$1/");

@@ -1,0 +1,84 @@
+//! The dialogs for server settings, keys, clients and hosts.
+
+use codis_bed::plain::Client;
+use codis_bed::product::{Bed, Redis, until};
+use codis_core::api::Status;
+use rustix::process::Signal;
+
+use super::{Operator, is_moving};
+
+pub(super) async fn settings(operator: &mut Operator<'_>, master: &Redis) {
+    let is_set = |it: &Status| !it.server_settings.all.is_empty();
+    operator.page.go("groups").await;
+    operator
+        .open("#settings", "Change setting", &[("value", "2gb")])
+        .await;
+    operator.submit(is_set).await;
+    assert_eq!(master.info("maxmemory").await.unwrap(), "2147483648");
+    operator.run("#settings", "Remove", |it| !is_set(it)).await;
+}
+
+pub(super) async fn load(operator: &mut Operator<'_>, bed: &Bed, master: &Redis) {
+    let proxy = bed.online_proxy(operator.dashboard).await;
+    let mut client = Client::connect(&proxy.data);
+    assert_eq!(client.text(&["PING"]), "PONG");
+    operator.page.go("clients").await;
+    operator.open("#clients", "Disconnect", &[]).await;
+    operator.submit(|_| true).await;
+    assert!(client.try_read().is_none());
+    operator
+        .dashboard
+        .put(&format!(
+            "proxy/remove/X/{}/1",
+            operator.dashboard.status().await.proxies[0].token
+        ))
+        .await;
+
+    operator.page.go("keys").await;
+    operator.open("#big", "Scan for big keys", &[]).await;
+    operator.submit(|_| true).await;
+    operator.page.shows("#big", "Group 1 is incomplete").await;
+    // A scan keeps running while its server is silent.
+    master.process.signal(Signal::STOP);
+    let click = "[...document.querySelectorAll('#big button')]\
+                 .find((one) => one.textContent === 'Stop the scan')?.click(); dialog.open";
+    until("the scan can be stopped", async || {
+        operator
+            .dashboard
+            .try_put("keys/scan/X/1?masters=1", "")
+            .await;
+        operator.page.eval(click).await == true
+    })
+    .await;
+    operator.submit(|_| true).await;
+    master.process.signal(Signal::CONT);
+    operator.has_called("keys/cancel-scan").await;
+}
+
+pub(super) async fn hosts(operator: &mut Operator<'_>) {
+    operator.page.go("hosts").await;
+    operator.open("#hosts", "Balance masters", &[]).await;
+    operator.submit(|_| true).await;
+    operator.has_called("group/balance").await;
+    // All processes are on one host.
+    operator.open("#hosts", "Drain host", &[]).await;
+    operator.page.click("#dialog [type=submit]", "").await;
+    operator
+        .page
+        .shows("#dialog [role=alert]", "the host is needed")
+        .await;
+    operator.page.click("#dialog [name=force]", "").await;
+    operator.submit(|it| !it.drained.is_empty()).await;
+    operator
+        .run("#hosts", "Resume host", |it| it.drained.is_empty())
+        .await;
+
+    operator.page.go("groups/2").await;
+    let is_empty = |it: &Status| it.groups[1].slots == 0 && !is_moving(it);
+    operator.run("#group", "Drain group", is_empty).await;
+    operator
+        .run("#group", "Remove group and servers", |it| {
+            it.groups.len() == 1
+        })
+        .await;
+}
