@@ -136,6 +136,15 @@
       vars: {restart_kind: proxy, restart_port: 11080}
       when: passwords_differ | default([]) | length > 0 and 'codis-proxy' in passwords.units
 
+# Before the files of the servers, since the dashboard may refuse a value.
+- name: Settings that need no restart
+  hosts: dashboards[0]
+  any_errors_fatal: true
+  roles: [codis]
+  tasks:
+    - name: Apply them to the running product
+      ansible.builtin.import_tasks: tasks/store-settings.yml
+
 # Before the servers, which ask them for their role.
 - name: Sentinels
   hosts: sentinels
@@ -167,6 +176,13 @@
 
 - name: Processes that are older than their program or settings
   ansible.builtin.import_playbook: restart.yml
+
+- name: Settings of new groups
+  hosts: dashboards[0]
+  roles: [codis]
+  tasks:
+    - name: Store them
+      ansible.builtin.import_tasks: tasks/store-settings.yml
 
 # Last, since its first backup needs a product that serves.
 - name: Backup timer, and files that are no longer needed

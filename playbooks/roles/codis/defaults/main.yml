@@ -52,6 +52,13 @@ codis_tls_key_file: ""
 codis_extra_packages: [logrotate]
 # The package with Redis 6.2 or newer, or Valkey, on the Red Hat family. Empty: you install a server.
 codis_redhat_server: redis
+# The path of the server program on the hosts; empty: redis-server, or else valkey-server. Change it
+# with upgrade-redis.yml.
+codis_server_program: ""
+
+# The users of the web page, such as `{ana: {password: ..., role: operator}}`; the other role is
+# `viewer`. They need codis_admin_auth. Empty: everybody who has that password is an operator.
+codis_web_users: {}
 
 # How long a server may fail to answer before it counts as down, as in the shipped
 # dashboard.toml. One command that runs longer than this causes a failover.

@@ -11,6 +11,11 @@
   any_errors_fatal: true
   when: "'servers' in group_names"
 
+- name: Check that the program can read the data of running servers
+  codis_server_program: {program: "{{ codis_server_program }}", address: "{{ codis_address }}"}
+  any_errors_fatal: true
+  when: "'servers' in group_names"
+
 - name: Find the servers without an append-only file
   codis_persistence: {step: inspect, address: "{{ codis_address }}", ports: "{{ server_ports }}"}
   register: server_persistence

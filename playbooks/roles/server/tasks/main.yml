@@ -1,11 +1,5 @@
-- name: Configure the sentinel addresses, from which servers get their role
-  ansible.builtin.template:
-    src: defaults.j2
-    dest: /etc/default/codis-server
-    owner: root
-    group: codis
-    mode: "0640"
-  diff: false
+- name: Configure the start of all servers
+  ansible.builtin.import_tasks: program.yml
 
 - name: Create the folder for the settings
   ansible.builtin.file:
@@ -21,13 +15,7 @@
   when: server_appends | bool
 
 - name: Write the settings of each server
-  ansible.builtin.template:
-    src: server.conf.j2
-    dest: /etc/codis/server/{{ server_port }}.conf
-    owner: root
-    group: codis
-    mode: "0640"
-  diff: false
+  ansible.builtin.include_tasks: file.yml
   loop: "{{ server_ports }}"
   loop_control: {loop_var: server_port}
 

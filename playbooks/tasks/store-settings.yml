@@ -1,0 +1,7 @@
+- name: Store the settings with the product
+  codis_server_settings:
+    lines: "{{ dict(groups.servers | zip(groups.servers | map('extract', hostvars)
+      | map(attribute='codis_server_settings', default={}) | map('codis_redis_lines'))) }}"
+    groups: "{{ codis_groups }}"
+    env: "{{ codis_environment }}"
+  register: stored_settings
