@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -285,9 +286,17 @@ async fn come_online(
     let Some(dashboard) = dashboard else {
         return Ok(());
     };
+    let admin_addr = &proxy.control.model.admin_addr;
     loop {
-        let asked = bring_online(&dashboard, settings, &proxy.control.model.admin_addr).await;
-        match asked {
+        match bring_online(&dashboard, settings, admin_addr).await {
+            // The dashboard's resolver may still return the former address of this host.
+            Ok(()) if proxy.control.start_calls.load(Ordering::Relaxed) == 0 => {
+                tracing::warn!(
+                    "the dashboard reached another proxy at {admin_addr}; retrying. If this \
+                     continues, set --host-admin to an address that leads to this proxy"
+                );
+                tokio::time::sleep(ASK_AGAIN).await;
+            }
             // A proxy that is already serving from known routes continues, and keeps retrying.
             Err(error) if proxy.control.is_online() => {
                 tracing::warn!("serving without a dashboard: {error:#}");

@@ -117,6 +117,8 @@ pub struct Control {
     term: AtomicU64,
     /// Calls from leading dashboards.
     leader_calls: AtomicU64,
+    /// Calls of the admin route that starts the proxy.
+    pub(crate) start_calls: AtomicU64,
     stale_calls: AtomicU64,
     closed: AtomicBool,
     /// `ha_cache` says that the product uses leases.
@@ -162,6 +164,7 @@ impl Control {
             xauth,
             term: AtomicU64::new(0),
             leader_calls: AtomicU64::new(0),
+            start_calls: AtomicU64::new(0),
             stale_calls: AtomicU64::new(0),
             closed: AtomicBool::new(false),
             is_fence_cached: AtomicBool::new(false),

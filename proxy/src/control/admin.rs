@@ -1,6 +1,7 @@
 //! The admin API of Codis 3.2, plus health checks, metrics and the slow log.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use axum::Router;
 use axum::extract::rejection::QueryRejection;
@@ -181,6 +182,7 @@ async fn slots_digest(State(control): Api, Path(xauth): Path<String>) -> Answer 
 async fn start(State(control): Api, Path(xauth): Path<String>) -> Answer {
     control.check_xauth(&xauth)?;
     control.check_open()?;
+    control.start_calls.fetch_add(1, Ordering::Relaxed);
     control.start();
     Ok(ok())
 }

@@ -4,11 +4,12 @@
 //! `scripts/test` builds all binaries first.
 
 use std::io::Write;
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 use codis_bed::process::{Spec, local};
 use codis_bed::product::{Bed, PRODUCT};
+use codis_bed::relay::Relay;
 use codis_core::model::SlotMapping;
 use codis_core::slot::SLOTS;
 use codis_core::xauth;
@@ -118,4 +119,33 @@ fn a_dashboard_is_found_in_etcd_and_in_zookeeper() {
             client.try_read().is_some_and(|reply| reply.text() == "OK")
         });
     }
+}
+
+/// After hosts have swapped addresses, a cached name leads the dashboard to the wrong proxy.
+#[test]
+fn a_proxy_asks_again_if_the_dashboard_started_another_one() {
+    let (bed, server) = (Bed::new(), Server::start(&[]));
+    let root = format!("--filesystem={}", bed.path("coordinator").display());
+    let (port, name, data) = (free_port(), free_port(), free_port());
+    let _dashboard = dashboard(&bed, port).arg(&root).launch();
+    give_all_slots_to(&server, &local(port).to_string());
+    let mut other = bed.proxy_spec(name, free_port()).launch();
+    wait_for("the other proxy listens", || {
+        TcpStream::connect(local(name).to_string()).is_ok()
+    });
+    let admin = free_port();
+    let proxy = bed.proxy_spec(admin, data).arg(&root);
+    let proxy = proxy.arg(format!("--host-admin={}", local(name))).launch();
+    wait_for("the proxy notices", || {
+        proxy.log().contains("the dashboard reached another proxy")
+    });
+
+    other.kill();
+    let listener = TcpListener::bind(("127.0.0.1", name)).unwrap();
+    let _relay = Relay::over(listener, &local(admin).to_string());
+    wait_for("the proxy serves", || {
+        let mut client = Client::connect(&local(data).to_string());
+        client.stream.write_all(b"PING\r\n").unwrap();
+        client.try_read().is_some_and(|it| it.text() == "PONG")
+    });
 }
