@@ -4,8 +4,7 @@ command:
   - --listen=0.0.0.0:18090
   - --etcd={{ include "codis.coordinator" . }}
 ports: [{name: http, containerPort: 18090}]
-# It needs no coordinator to be ready: it reads the list of products when a request arrives.
-{{ include "codis.probes" . | replace "/ready" "/live" }}
+{{ include "codis.probes" . }}
 {{- end }}
 
 {{- $set := dict "root" . "name" "fe" "values" .Values.fe "main" (include "codis.fe" .) -}}
