@@ -66,7 +66,7 @@ pub async fn manage(context: Arc<Context>) {
     }
 }
 
-/// Checks a value, stores it, and applies it to all servers or those of one group. Returns warnings.
+/// Checks, stores and applies a value for all servers or those of one group. Returns warnings.
 pub async fn set(
     context: &Context,
     audit: Audit,

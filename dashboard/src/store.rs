@@ -126,7 +126,7 @@ impl Store {
                 .await?
                 .unwrap_or_default(),
             server_settings: self
-                .read(&paths::ha_server_settings(product), "ha server-settings")
+                .read(&paths::ha_server_settings(product), "ha settings")
                 .await?
                 .unwrap_or_default(),
         })

@@ -89,7 +89,8 @@ pub enum ClientCommand {
         limit: usize,
     },
     /// Close connections at all proxies
-    #[command(group = ArgGroup::new("which").args(["id", "addr", "host", "name", "user"]).required(true))]
+    #[command(group = ArgGroup::new("which").required(true)
+        .args(["id", "addr", "host", "name", "user"]))]
     Kill(Clients),
 }
 

@@ -95,7 +95,7 @@ impl Change {
             Self::PutPins(_) => "store: update ha group-pins failed".to_owned(),
             Self::PutArrivals(_) => "store: update ha arrivals failed".to_owned(),
             Self::PutIdentities(_) => "store: update ha identities failed".to_owned(),
-            Self::PutServerSettings(_) => "store: update ha server-settings failed".to_owned(),
+            Self::PutServerSettings(_) => "store: update ha settings failed".to_owned(),
             Self::HoldAll(_) | Self::HoldDatabases(_) => "store: hold slots failed".to_owned(),
             Self::Hold { slot, .. } => format!("store: hold slot-[{slot}] failed"),
             Self::Lock { group, .. } => format!("store: lock group-[{group}] failed"),

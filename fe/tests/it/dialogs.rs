@@ -128,7 +128,7 @@ async fn every_dialog_works_with_its_defaults() {
     sentinels(&mut operator, &bed).await;
     operations::settings(&mut operator, &spare).await;
     operations::load(&mut operator, &bed, &spare).await;
-    operations::hosts(&mut operator).await;
+    operations::hosts(&mut operator, &spare).await;
 
     operator.page.check();
     operator.submitted.sort();

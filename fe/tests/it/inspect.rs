@@ -36,36 +36,13 @@ async fn keys_and_clients_are_shown_as_text_in_both_languages() {
     let (_fe, mut page) = open(&product.bed, &product.board, "demo/keys?seconds=900").await;
     page.click("#big button", "Scan for big keys").await;
     page.click("#dialog [type=submit]", "").await;
+    let english = "Scan,fifth,Disconnect,closed,Drain,unready,Balance,No master";
+    let chinese = "扫描,五分之一,断开,关闭,排空,未就绪,均衡,没有";
     for (hot, monitor, words) in [
-        (
-            "Hot keys",
-            "Monitor",
-            [
-                "Scan",
-                "fifth",
-                "Disconnect",
-                "closed",
-                "Drain",
-                "unready",
-                "Balance",
-                "No master",
-            ],
-        ),
-        (
-            "热 Key",
-            "监视",
-            [
-                "扫描",
-                "五分之一",
-                "断开",
-                "关闭",
-                "排空",
-                "未就绪",
-                "均衡",
-                "没有",
-            ],
-        ),
+        ("Hot keys", "Monitor", english),
+        ("热 Key", "监视", chinese),
     ] {
+        let words = Vec::from_iter(words.split(','));
         page.go("keys?seconds=900").await;
         for text in [hot, KEY] {
             page.shows("#hot", text).await;

@@ -112,7 +112,7 @@ pub struct Shared {
     pub(super) next_client: AtomicU64,
     /// The commands of clients that concern all proxies.
     pub(crate) inquiries: Queue<Inquiry>,
-    /// The recent requests, while somebody monitors them.
+    /// The recent requests, while they are monitored.
     pub(crate) recording: Recording,
     /// Limits the log lines about requests from browsers.
     pub(super) browsers: LogLimit,

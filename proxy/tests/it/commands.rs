@@ -328,7 +328,8 @@ fn what_would_disturb_a_shared_connection_never_reaches_it() {
             let name = words[0].to_uppercase();
             let start = format!("-ERR handle request, command '{name}");
             assert!(told.starts_with(&start), "{line}: {told}");
-            assert!(told.ends_with("' is not allowed"), "{line}: {told}");
+            let refusal = told.trim_end_matches(": set proxy_allow_monitor");
+            assert!(refusal.ends_with("' is not allowed"), "{line}: {told}");
         }
     }
     assert_eq!(client.text(&["GET", "k"]), "v");

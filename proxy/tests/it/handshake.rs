@@ -142,7 +142,7 @@ fn passwords_are_taken_in_every_form() {
         ("MULTI", NO_AUTH),
         // What is not allowed is so for everybody.
         (
-            "CLIENT KILL x",
+            "CLIENT PAUSE 1",
             "-ERR handle request, command 'CLIENT' is not allowed",
         ),
         ("AUTH default wrong", WRONG),
@@ -196,7 +196,7 @@ fn reset_makes_a_connection_new() {
 }
 
 #[test]
-fn a_client_learns_about_itself_and_no_other() {
+fn a_client_learns_about_itself_and_the_others() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
     let (mut client, mut other) = (fixture.client(), fixture.client());
@@ -232,7 +232,7 @@ fn a_client_learns_about_itself_and_no_other() {
         " name=me ".to_owned(),
         " db=2 ".to_owned(),
         " resp=2 ".to_owned(),
-        " lib-name=some-lib lib-ver=1.2\n".to_owned(),
+        " lib-name=some-lib lib-ver=1.2 ".to_owned(),
     ] {
         assert!(info.contains(&part), "{part} in {info}");
     }
@@ -248,14 +248,14 @@ fn a_client_learns_about_itself_and_no_other() {
     ours.retain(|member| real.contains(member));
     assert_eq!(ours, real);
     let list = client.text(&["CLIENT", "LIST"]);
-    assert_eq!(list.lines().count(), 1);
+    assert_eq!(list.lines().count(), 2);
     assert!(list.contains(&format!("id={id} ")) && list.contains("cmd=client|list"));
     assert_eq!(
         client
             .text(&["CLIENT", "LIST", "TYPE", "normal"])
             .lines()
             .count(),
-        1
+        2
     );
     assert_eq!(
         client

@@ -1,5 +1,6 @@
 //! Finding the load: hot keys, big keys, and the group that they overload.
 
+use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -11,7 +12,7 @@ use codis_core::rng::SplitMix64;
 use serde::de::DeserializeOwned;
 
 use super::operator::{attempt, follow_finding, refused, run, shown};
-use crate::tool::{stderr, stdout};
+use crate::tool::stderr;
 
 /// Two groups, of which the first has a replica and the key `k`, behind two proxies.
 pub async fn product(proxy_settings: &str) -> Product {
@@ -27,6 +28,10 @@ pub async fn product(proxy_settings: &str) -> Product {
 pub fn json<T: DeserializeOwned>(board: &Dashboard, words: &str) -> T {
     let output = attempt(board, &format!("codis-admin {words} --output json"), &[]);
     serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
+}
+
+fn has_failed_with(output: &Output, printed: &str) -> bool {
+    !output.status.success() && String::from_utf8_lossy(&output.stdout).contains(printed)
 }
 
 /// A client that repeats a step until it is dropped.
@@ -114,7 +119,7 @@ async fn keys_of_transactions_scripts_and_split_commands_are_counted() {
 
     product.proxies[1].process.kill();
     let output = attempt(&product.board, "codis-admin keys hot --last 1m", &[]);
-    assert!(!output.status.success() && stdout(&output).contains("{t}a"));
+    assert!(has_failed_with(&output, "{t}a"), "{output:?}");
     assert!(
         stderr(&output).contains(&product.proxies[1].admin),
         "{output:?}"
@@ -134,7 +139,11 @@ async fn big_keys_are_found_on_replicas_and_one_key_at_its_master() {
     client.run(&["SELECT", "3"]);
     client.send_raw(b"*4\r\n$4\r\nSADD\r\n$2\r\n\xffs\r\n$1\r\na\r\n$1\r\nb\r\n");
     client.read();
-    assert_eq!(client.text(&["WAIT", "1", "0"]), "1");
+    let replica = &product.groups[0][1];
+    until("the replica has the last key", async || {
+        replica.info("db3").await.is_some()
+    })
+    .await;
 
     let big: BigKeys = json(board, "keys big");
     assert_eq!(big.by_memory[0].server, product.groups[0][1].addr);
@@ -156,7 +165,7 @@ async fn big_keys_are_found_on_replicas_and_one_key_at_its_master() {
     let [found]: [KeyInfo; 1] = json(board, "keys find \\xffs");
     assert_eq!((found.db, found.elements), (3, Some(2)));
     let absent = attempt(board, "codis-admin keys find other --db 3", &[]);
-    assert!(!absent.status.success() && stdout(&absent).contains("none"));
+    assert!(has_failed_with(&absent, "none"), "{absent:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -313,10 +313,10 @@ impl<'a> Calls<'a> {
         let took = begun.elapsed();
         assert!(took < self.limit, "{path}: {took:?}");
         let path = path.split('?').next().unwrap();
-        let whole = if method == "GET" {
-            path.to_owned()
-        } else {
+        let whole = if method == "PUT" {
             format!("/api/topom/{path}")
+        } else {
+            path.to_owned()
         };
         self.called.insert((method, whole));
         answer

@@ -55,7 +55,7 @@ pub(super) async fn load(operator: &mut Operator<'_>, bed: &Bed, master: &Redis)
     operator.has_called("keys/cancel-scan").await;
 }
 
-pub(super) async fn hosts(operator: &mut Operator<'_>) {
+pub(super) async fn hosts(operator: &mut Operator<'_>, master: &Redis) {
     operator.page.go("hosts").await;
     operator.open("#hosts", "Balance masters", &[]).await;
     operator.submit(|_| true).await;
@@ -73,6 +73,8 @@ pub(super) async fn hosts(operator: &mut Operator<'_>) {
         .run("#hosts", "Resume host", |it| it.drained.is_empty())
         .await;
 
+    // It was populated directly, so it has keys of the slots that it is about to receive.
+    master.call(&["FLUSHALL"]).await.unwrap();
     operator.page.go("groups/2").await;
     let is_empty = |it: &Status| it.groups[1].slots == 0 && !is_moving(it);
     operator.run("#group", "Drain group", is_empty).await;

@@ -187,12 +187,8 @@ impl Status {
             health: Health::of(stats.sentinel_poll(addr).state()),
             groups: own(addr).count(),
         };
-        let servers = stats
-            .group
-            .models
-            .iter()
-            .flat_map(|it| &it.servers)
-            .map(|it| &it.addr);
+        let groups = stats.group.models.iter();
+        let servers = groups.flat_map(|it| &it.servers).map(|it| &it.addr);
         let unidentified = servers.filter(|it| !stats.group.ids.contains_key(*it));
         let is_blind = |addr| own(addr).any(|it| !it.1.master.contains_key("product-ids"));
         let blind = sentinels.iter().filter(|it| is_blind(it.as_str()));

@@ -1,4 +1,4 @@
-//! Records a client's requests while somebody monitors the proxy.
+//! Records a client's requests while the proxy is monitored.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -187,7 +187,10 @@ mod tests {
         /// A word that is dropped would select more clients than the caller has named.
         #[test]
         fn a_kill_without_a_condition_has_only_skipme(
-            words in prop::collection::vec("(?i)(id|type|addr|user|maxage|skipme|no|-?[01]|x|)", 2..6),
+            words in prop::collection::vec(
+                "(?i)(id|type|addr|user|maxage|skipme|no|-?[01]|x|)",
+                2..6,
+            ),
         ) {
             let words = Vec::from_iter(words.iter().map(String::as_str));
             let args = [&["CLIENT", "KILL"], &words[..]].concat();

@@ -1,4 +1,4 @@
-//! The recent requests of all workers, for `MONITOR`. They are recorded only while somebody reads.
+//! The recent requests of all workers, for `MONITOR`. They are recorded only while being read.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -109,7 +109,7 @@ impl Recording {
         }
     }
 
-    /// Ends a recording that nobody reads, and frees it.
+    /// Ends a recording that has no reader, and frees it.
     pub fn expire(&self, now: Instant) {
         let mut ring = self.ring();
         if self.is_on() && now.saturating_duration_since(ring.read_at) >= UNREAD_MAX {

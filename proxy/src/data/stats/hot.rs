@@ -30,6 +30,8 @@ const CLOSED_KEYS: usize = 64;
 const NAME_BYTES_MAX: usize = 256;
 /// Of a request with more keys, this many stand for the others.
 const KEYS_PER_SAMPLE: usize = 64;
+/// The prefix of the keys that the proxy uses itself.
+const OWN_KEYS: &[u8] = b"codis:tmp:";
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Key {
@@ -107,7 +109,8 @@ impl HotKeys {
 
     /// Records a sample. `raw` is one request, or a whole transaction.
     pub fn add(&self, now: u64, db: u16, raw: &[u8], weight: Weight) {
-        let keys = keys_of(raw);
+        let mut keys = keys_of(raw);
+        keys.retain(|it| !it.starts_with(OWN_KEYS));
         let step = keys.len().div_ceil(KEYS_PER_SAMPLE).max(1);
         let share = Weight {
             requests: weight.requests * step as f64,
