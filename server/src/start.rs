@@ -240,7 +240,8 @@ fn execute(program: &Path, file: &Path) -> anyhow::Result<Infallible> {
 /// Returns true if the program is linked with libsystemd, and so reports when it is ready.
 fn can_notify(program: &Path) -> bool {
     let bytes = std::fs::read(program).unwrap_or_default();
-    bytes.windows(9).any(|it| it == b"sd_notify")
+    // The name of the function is also in the message of a build without it.
+    bytes.windows(13).any(|it| it == b"libsystemd.so")
 }
 
 /// Sets the TLS policy of this process, and returns the TLS settings of the server's port.
