@@ -386,6 +386,9 @@ fn identity(
 /// Returns what distinguishes this host in a token. A container may inherit the hardware address of
 /// another one with its IP address, so there the host name counts too.
 fn hardware() -> Vec<String> {
-    let name = (std::process::id() == 1).then(host::hostname);
-    host::macs().into_iter().chain(name).collect()
+    let macs = host::macs();
+    // Docker derives these from the IP address, which repeats on each host.
+    let is_docker = !macs.is_empty() && macs.iter().all(|it| it.starts_with("02:42:"));
+    let name = (is_docker || std::process::id() == 1).then(host::hostname);
+    macs.into_iter().chain(name).collect()
 }

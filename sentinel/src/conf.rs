@@ -46,6 +46,8 @@ pub struct Config {
     pub masters: BTreeMap<String, PersistedMaster>,
     /// The epoch floors by name.
     pub epoch_floors: BTreeMap<String, Epoch>,
+    /// The last addresses of the names in rosters.
+    pub known_hosts: BTreeMap<String, std::net::IpAddr>,
     /// True if votes may have been lost.
     pub rejoining: bool,
     /// The epoch lines that were read: master names for `leader-epoch`, and the empty string for
@@ -142,6 +144,7 @@ impl Config {
             current_epoch: self.current_epoch,
             masters: self.masters.clone(),
             epoch_floors: self.epoch_floors.clone(),
+            hosts: self.known_hosts.clone(),
             rejoining: self.rejoining,
         }
     }

@@ -294,8 +294,8 @@ impl Core {
         }
         let attempts = link.attempts;
         let (next, closed) = link.sweep(self.now, self.stall.lost, &mut self.out);
-        if link.attempts != attempts {
-            // The server may have restarted at another address, so resolve its name again.
+        if link.attempts != attempts || self.hosts.wrong_ip(&host).is_some() {
+            // The server may have restarted at another address, or the resolver has caught up.
             self.resolve(&host);
         }
         if closed {

@@ -1,6 +1,7 @@
 //! The state that must survive a crash. The shell stores it in the format of the config file.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
@@ -24,6 +25,8 @@ pub struct Snapshot {
     /// The highest known config epoch of each name ever monitored. The current epoch never falls
     /// below these, so removing and re-adding a master cannot repeat an epoch.
     pub epoch_floors: BTreeMap<String, Epoch>,
+    /// The last address of each name in a roster, for a start while the resolver is down.
+    pub hosts: BTreeMap<String, IpAddr>,
     /// True if votes may have been lost, so the sentinel abstains until enough peers have reported.
     pub rejoining: bool,
 }
@@ -61,6 +64,7 @@ impl Snapshot {
             current_epoch: Epoch::ZERO,
             masters: BTreeMap::new(),
             epoch_floors: BTreeMap::new(),
+            hosts: BTreeMap::new(),
             rejoining: false,
         }
     }
@@ -94,6 +98,7 @@ impl Machine {
                 .map(|master| (master.name.clone(), persisted(master)))
                 .collect(),
             epoch_floors: self.core.floors.clone(),
+            hosts: self.core.hosts.pinned_ips(),
             rejoining: self.is_rejoining(),
         }
     }
@@ -119,6 +124,11 @@ impl Machine {
         }
         let rosters = snapshot.masters.values().map(|it| &it.settings.product_ids);
         self.core.hosts.pin(rosters.flat_map(|it| it.names()));
+        for (host, ip) in &snapshot.hosts {
+            if self.core.hosts.is_unknown(host) {
+                self.core.hosts.learn(host, &[*ip]);
+            }
+        }
         for (name, stored) in snapshot.masters {
             let id = self.add_master(&name, stored.addr, stored.quorum, stored.settings);
             let epoch = stored.config_epoch;

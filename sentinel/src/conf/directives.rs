@@ -143,6 +143,13 @@ fn apply_detail(config: &mut Config, keyword: &str, args: &[&str]) -> Result<(),
     if keyword == "epoch-floor" {
         return epoch_floor(config, name, args);
     }
+    if let ("known-host", [ip]) = (keyword, args) {
+        let ip = ip
+            .parse()
+            .map_err(|_| format!("`{ip}`: must be an IP address"))?;
+        config.known_hosts.insert((*name).to_owned(), ip);
+        return Ok(());
+    }
     let globals = for_servers(config);
     let dir = config.server.dir.clone().unwrap_or_default();
     let Some(master) = config.masters.get_mut(*name) else {

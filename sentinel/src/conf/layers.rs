@@ -63,6 +63,7 @@ pub fn resolve(now: Config, state: Config) -> Result<Config, String> {
         },
         current_epoch: now.current_epoch.max(state.current_epoch),
         epoch_floors: floors(&now, &state),
+        known_hosts: state.known_hosts.clone(),
         declared_users: users::made_by(&now.server),
         notes: now.notes.clone(),
         warnings: now.warnings.clone(),

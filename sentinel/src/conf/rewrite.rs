@@ -22,6 +22,7 @@ const EXTENSIONS: &[&str] = &[
     "epoch-floor",
     "forgotten-sentinel",
     "in-sync-set",
+    "known-host",
     "metrics-bind",
     "metrics-port",
     "rejoining",
@@ -197,6 +198,9 @@ pub fn lines(snapshot: &Snapshot, globals: &Globals) -> Vec<Line> {
     out.extend(texts);
     if snapshot.rejoining {
         out.push(Line::new(["rejoining", "yes"]).extension());
+    }
+    for (host, ip) in &snapshot.hosts {
+        out.push(Line::new(["known-host", host, &ip.to_string()]).extension());
     }
     for (name, floor) in &snapshot.epoch_floors {
         // A monitored master's config epoch already implies its floor.

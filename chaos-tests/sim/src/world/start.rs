@@ -309,6 +309,7 @@ fn snapshots(plan: &Plan, sabotage: Sabotage, nodes: &[Member], rng: &mut Rng) -
                 .map(|group| master(group, who))
                 .collect(),
             epoch_floors: BTreeMap::new(),
+            hosts: BTreeMap::new(),
             rejoining: false,
         })
         .collect()

@@ -53,15 +53,16 @@ enum Verdict<'a> {
 
 fn verdict<'a>(seen: &ObservedProduct<'a>, group: &Group, addr: &str) -> Verdict<'a> {
     let (name, sentinels) = (seen.monitor(group), &seen.cluster.sentinel().servers);
-    let is_replica = |fields: &&MasterFields| {
-        let port = fields.get("port").and_then(|port| port.parse().ok());
-        let listed = fields.get("ip").zip(port);
-        listed.is_some_and(|(ip, port)| seen.on_record(&Addr::new(ip, port).to_string()) == addr)
+    // An entry under the recorded name wins over one under an address that the server has now.
+    let rank = |fields: &MasterFields| {
+        let listed = Addr::new(fields.get("ip")?, fields.get("port")?.parse().ok()?).to_string();
+        (seen.on_record(&listed) == addr).then_some(listed != addr)
     };
     let of_sentinel = |sentinel: &String| {
         let monitored = seen.sentinels.get(sentinel)?.sentinel.get(&name)?;
         let wait = monitored.master.get(MASTER_WAIT)?;
-        let fields = monitored.slaves.iter().find(is_replica)?;
+        let fields = monitored.slaves.iter().filter(|it| rank(it).is_some());
+        let fields = fields.min_by_key(|it| rank(it))?;
         let words = fields.get("promotion-refused");
         (wait != "0").then(|| words.and_then(|words| words.split(',').next()))
     };
@@ -97,6 +98,10 @@ fn explain<'a>(
             "the master is down and server-[{addr}] is promoted after sentinel_master_wait: {}. \
              Start the master, or accept the loss now: {force}",
             why("it may lack data")
+        ),
+        ("wrong-address", _) => format!(
+            "server-[{addr}] is not promoted: {}",
+            why("its name resolves to another address than its own")
         ),
         (_, Some(own)) => return own,
         ("no-replica-in-step", None) if seen.cluster.fence().sync => format!(

@@ -85,6 +85,12 @@ impl Master {
         if !core.link_is_up(node.link) {
             refuse(unfit::DOWN, "it is disconnected".into());
         }
+        let host = node.addr.host();
+        if let Some((named, own)) = core.hosts.wrong_ip(host).zip(core.hosts.ip_of(host)) {
+            let text =
+                format!("it runs at {own}, but {host} resolves to {named}: correct the name");
+            refuse(unfit::WRONG_ADDRESS, text);
+        }
         if replica.failed_until.is_some_and(|until| core.now < until) {
             let failed = "its last promotion failed";
             let error = replica.failed_with.as_ref();

@@ -323,10 +323,14 @@ impl Master {
         if followed.is_some() && has_left {
             timeout = timeout.min(core.timing.convert_after());
         }
-        if self.has_moved_from(core, replica) {
+        // A server blocks while it resolves its master's name, which it does when the master dies.
+        let configured = replica.info().and_then(|it| it.master.as_ref());
+        let by_name = configured.is_some_and(|it| core.hosts.pinned_ip(it.host()).is_some())
+            && replica.follows.as_ref() == Some(self.addr());
+        if by_name || self.has_moved_from(core, replica) {
             timeout = timeout.min(MOVED_AFTER);
         }
-        let astray = replica.follows.as_ref() != Some(self.addr());
+        let astray = by_name || replica.follows.as_ref() != Some(self.addr());
         let ordered = replica.ordered_until.is_some_and(|until| core.now < until);
         let due = core.age(replica.follows_since) > timeout
             && replica.server.node.was_up_for(core, timeout)

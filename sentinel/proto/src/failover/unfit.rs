@@ -26,6 +26,8 @@ pub(crate) const DOWN: &str = "replica-down";
 pub(crate) const LOADING: &str = "replica-loading";
 /// The replica rejects our password.
 pub(crate) const WRONG_PASSWORD: &str = "wrong-password";
+/// The replica's name leads to another address than its own.
+pub(crate) const WRONG_ADDRESS: &str = "wrong-address";
 /// Any other reason; the message has the details.
 pub(crate) const OTHER: &str = "replica-unfit";
 

@@ -30,7 +30,8 @@ const RECHECK_PERIOD: Duration = Duration::from_secs(1);
 impl Master {
     /// Forgets the instances that have been gone for too long. Returns when to check again.
     pub(crate) fn forget_gone(&mut self, core: &mut Core) -> Option<Time> {
-        if self.settings.forget_after.is_zero() || core.stall.is_tilt() {
+        let has_names = self.settings.product_ids.names().next().is_some();
+        if (self.settings.forget_after.is_zero() && !has_names) || core.stall.is_tilt() {
             return None;
         }
         let mut next = None;
@@ -52,7 +53,10 @@ impl Master {
     /// Returns when an instance will have been silent for forget-after. For a sentinel, hellos
     /// count as well as PING replies.
     fn gone_at(&self, core: &Core, who: &Who) -> Option<Time> {
-        let after = self.settings.forget_after;
+        let after = match self.is_former_address(core, who) {
+            true => self.settings.down_after,
+            false => Some(self.settings.forget_after).filter(|it| !it.is_zero())?,
+        };
         let silent = core.real(self.node(who)?.silent_since(core) + after);
         match who {
             Who::Master => None,
@@ -62,6 +66,20 @@ impl Master {
                 Some(hello.map_or(silent, |hello| hello.max(silent)))
             }
         }
+    }
+
+    /// Returns true for an IP address that no server on record has, in a group that is recorded by
+    /// name. The master listed it just before its server moved.
+    fn is_former_address(&self, core: &Core, who: &Who) -> bool {
+        let (Who::Replica(addr), roster) = (who, &self.settings.product_ids) else {
+            return false;
+        };
+        let is_member = |it| self.in_sync.is_member(it);
+        roster.is_complete()
+            && roster.names().next().is_some()
+            && !core.hosts.is_pinned(addr.host())
+            && !self.is_recorded(core, who)
+            && !self.replicas.get(addr).is_some_and(is_member)
     }
 
     fn may_forget(&self, core: &Core, who: &Who) -> bool {

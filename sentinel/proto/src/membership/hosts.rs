@@ -38,6 +38,8 @@ pub(crate) struct Hosts {
     pub(crate) names: Names,
     /// The IP address of each name, keyed in lower case.
     ips: BTreeMap<String, IpAddr>,
+    /// The result of the last lookup of each pinned name; empty if it failed.
+    answers: BTreeMap<String, Vec<IpAddr>>,
     /// Hellos that wait for a name to be resolved.
     waiting: BTreeMap<String, Vec<Hello>>,
     /// The names of all rosters, in lower case.
@@ -50,6 +52,7 @@ impl Hosts {
     /// Replaces the pinned names. Returns true if they have changed.
     pub(crate) fn pin<'a>(&mut self, names: impl Iterator<Item = &'a str>) -> bool {
         let pinned: BTreeSet<String> = names.map(str::to_ascii_lowercase).collect();
+        self.answers.retain(|name, _| pinned.contains(name));
         self.aliases
             .retain(|_, name| pinned.contains(&name.host().to_ascii_lowercase()));
         std::mem::replace(&mut self.pinned, pinned) != self.pinned
@@ -62,6 +65,28 @@ impl Hosts {
     /// Returns the last address of a pinned name.
     pub(crate) fn pinned_ip(&self, host: &str) -> Option<IpAddr> {
         self.is_pinned(host).then(|| self.ip_of(host))?
+    }
+
+    /// Returns the last addresses of the pinned names.
+    pub(crate) fn pinned_ips(&self) -> BTreeMap<String, IpAddr> {
+        let known = |name: &String| Some((name.clone(), *self.ips.get(name)?));
+        self.pinned.iter().filter_map(known).collect()
+    }
+
+    /// Records what the resolver says, even if a server's id has overruled that.
+    pub(crate) fn note_answers(&mut self, host: &str, answers: &[IpAddr]) {
+        if self.is_pinned(host) {
+            self.answers
+                .insert(host.to_ascii_lowercase(), answers.to_vec());
+        }
+    }
+
+    /// Returns where a pinned name leads, if its server has shown its id somewhere else. Proxies
+    /// would not reach that server.
+    pub(crate) fn wrong_ip(&self, host: &str) -> Option<IpAddr> {
+        let ip = self.pinned_ip(host)?;
+        let answers = self.answers.get(&host.to_ascii_lowercase())?;
+        answers.first().copied().filter(|_| !answers.contains(&ip))
     }
 
     pub(crate) fn add_alias(&mut self, addr: Addr, name: Addr) {

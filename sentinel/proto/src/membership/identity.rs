@@ -146,7 +146,8 @@ impl Master {
             _ => self.replicas.get(&name).map(|it| &it.server),
         };
         let named = named.map(|it| it.node.link);
-        let is_reached = named.is_some_and(|link| core.link_is_trusted(link));
+        // Another server of that name may have stayed where it was.
+        let is_reached = core.is_located(name.host());
         let ip = addr.host().parse::<IpAddr>().ok();
         if let Some(ip) = ip.filter(|_| !is_reached && addr.port() == name.port())
             && core.hosts.learn(name.host(), &[ip])

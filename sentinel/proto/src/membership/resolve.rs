@@ -78,18 +78,21 @@ impl Machine {
 
     /// Handles a lookup result; `answers` is empty if the lookup failed.
     pub(crate) fn resolved(&mut self, host: &str, answers: &[IpAddr]) {
+        let was_wrong = self.core.hosts.wrong_ip(host).is_some();
+        self.core.hosts.note_answers(host, answers);
         // A server that has shown its id is better evidence than a resolver.
-        let is_reached = |link: &Link| {
-            let is_named = link.addr.host().eq_ignore_ascii_case(host);
-            is_named && link.identity.is_located()
-        };
-        if !self.core.links.values().any(is_reached) && self.core.hosts.learn(host, answers) {
+        if !self.core.is_located(host) && self.core.hosts.learn(host, answers) {
             self.core.reconnect_to(host);
             for master in self.masters.values_mut() {
                 master.merge_twins(&mut self.core);
                 master.find_replicas(&mut self.core);
             }
             self.refresh_shown_addresses();
+        }
+        if was_wrong != self.core.hosts.wrong_ip(host).is_some() {
+            for id in self.masters.keys() {
+                self.core.touch(Key::Master(*id));
+            }
         }
         for hello in self.core.hosts.unpark(host) {
             self.apply_hello(&hello);
@@ -126,6 +129,13 @@ impl Machine {
 }
 
 impl Core {
+    /// Returns true if a server has shown its id at the present address of a name.
+    pub(crate) fn is_located(&self, host: &str) -> bool {
+        let is_named = |link: &&Link| link.addr.host().eq_ignore_ascii_case(host);
+        let mut named = self.links.values().filter(is_named);
+        named.any(|link| link.identity.is_located())
+    }
+
     /// Reconnects the links to a name whose IP address has changed.
     pub(crate) fn reconnect_to(&mut self, host: &str) {
         let awake = self.awake();

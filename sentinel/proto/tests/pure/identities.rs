@@ -94,10 +94,12 @@ fn servers_get_their_names_and_fail_over_without_a_resolver() {
     let mut world = identified(name);
     assert!(world.all_say(&name(1)));
     assert_eq!(members(&world), [name(2)]);
-    world.crash(0);
-    world.restart(0, 5);
-    world.run(ms(5000));
     world.zone.clear();
+    for n in 0..3 {
+        world.crash(n);
+        world.restart(n, 5);
+        world.run(ms(5000));
+    }
     world.kill(1);
     world.until(ms(3000), "the failover", |it| it.all_say(&name(2)));
 }
@@ -115,6 +117,59 @@ fn a_replica_that_has_moved_joins_before_the_resolver_knows() {
     assert_eq!(members(&world), [name(2)]);
     let topology = &world.topologies.last().unwrap().2;
     assert_eq!(topology.replicas.len(), 1, "{topology:?}");
+}
+
+#[test]
+fn a_replica_is_promoted_only_once_its_name_leads_to_it() {
+    let mut world = identified(name);
+    move_server(&mut world, 2, 7);
+    world.run(ms(10_000));
+    world.kill(1);
+    world.run(ms(5000));
+    assert!(world.all_say(&name(1)), "{}", world.log());
+    let refused = &world
+        .topologies
+        .iter()
+        .rev()
+        .find(|it| !it.2.refused.is_empty());
+    assert!(
+        format!("{refused:?}").contains("db-2 resolves to"),
+        "{refused:?}"
+    );
+    publish(&mut world, 2, 7);
+    world.until(ms(5000), "the failover", |it| it.all_say(&name(2)));
+}
+
+#[test]
+fn a_replica_that_follows_a_name_gets_the_address() {
+    let mut world = identified(name);
+    world.servers.get_mut(&server(2)).unwrap().master = Some(name(1));
+    let has_address = |it: &World| it.servers[&server(2)].master == Some(server(1));
+    world.until(ms(5000), "it is reconfigured", has_address);
+}
+
+#[test]
+fn a_former_address_of_a_replica_is_forgotten() {
+    let mut world = identified(name);
+    let replicas = |it: &World| {
+        it.sentinels[0]
+            .machine
+            .replicas(it.now, NAME)
+            .unwrap()
+            .len()
+    };
+    world
+        .servers
+        .get_mut(&server(1))
+        .unwrap()
+        .replicas
+        .push(server(9));
+    world
+        .servers
+        .insert(server(9), Server::new(9, Some(server(1))));
+    world.until(ms(3000), "it is listed", |it| replicas(it) == 2);
+    world.kill(9);
+    world.until(ms(40_000), "it is forgotten", |it| replicas(it) == 1);
 }
 
 #[test]

@@ -139,6 +139,9 @@ fn what_changed_is_replaced_in_place() {
     master.settings.write_check = WriteCheck::Report;
     config.epoch_floors.insert("m".into(), Epoch(3));
     config.epoch_floors.insert("old name".into(), Epoch(4));
+    config
+        .known_hosts
+        .insert("db-1".into(), [10, 0, 0, 1].into());
     let text = merge(FILE, &lines_of(&config, Form::Operator), Form::Operator);
     let expected = "\
 # my sentinel
@@ -169,6 +172,7 @@ sentinel auth-pass m \"with \\\"quotes\\\" and spaces\"
     let back = load(&text);
     assert_eq!(back.masters, config.masters);
     assert_eq!(back.epoch_floors, config.epoch_floors);
+    assert_eq!(back.known_hosts, config.known_hosts);
 }
 
 #[test]
