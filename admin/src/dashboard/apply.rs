@@ -187,6 +187,9 @@ impl Run<'_> {
         let mut deadline = self.waiting.deadline(STEP_MIN);
         loop {
             let reasons = match self.plan().await {
+                Ok((_, state)) if !plan::dead_masters(self.wanted, &state).is_empty() => {
+                    plan::dead_masters(self.wanted, &state)
+                }
                 Ok((plan, state)) if plan.is_empty() => {
                     let migrates = self.wanted.rebalance && state.migrations().next().is_some();
                     if migrates && is_patient {

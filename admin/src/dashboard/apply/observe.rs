@@ -92,6 +92,7 @@ fn answer(fields: &Fields) -> Answer {
         is_linked: text("master_link_status") == "up",
         stream: text("master_replid"),
         keys: fields.iter().filter_map(database).collect(),
+        has_functions: !["", "0"].contains(&&*text("number_of_libraries")),
     })
 }
 

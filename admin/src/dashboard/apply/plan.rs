@@ -84,6 +84,16 @@ pub fn pending(wanted: &Description, state: &State) -> Vec<String> {
     pending
 }
 
+/// Returns why the masters of listed groups do not answer.
+pub fn dead_masters(wanted: &Description, state: &State) -> Vec<String> {
+    let masters = wanted
+        .groups
+        .keys()
+        .filter_map(|it| state.servers(*it).first());
+    let dead = masters.filter(|it| state.info(it).is_none());
+    dead.map(|it| state.silence(it)).collect()
+}
+
 impl Plan {
     /// Returns true if the product matches.
     pub const fn is_empty(&self) -> bool {
@@ -147,7 +157,7 @@ impl<'a> Planner<'a> {
             let first = *known.entry(&info.run_id).or_insert(addr);
             if first != addr && !recorded.contains(addr) {
                 self.refuse(format!(
-                    "{addr} is the same process as {first}: list it once, as {first}"
+                    "{addr} is the same process as {first}: list it only as {first}"
                 ));
             }
         }

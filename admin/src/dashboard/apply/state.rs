@@ -66,6 +66,7 @@ pub struct Info {
     pub stream: String,
     /// By database.
     pub keys: BTreeMap<u16, u64>,
+    pub has_functions: bool,
 }
 
 impl Info {

@@ -91,6 +91,10 @@ impl Planner<'_> {
                 self.reject_replica(info, text);
             }
             None if keys > 0 => self.refuse(has_keys(group, server, keys)),
+            None if info.has_functions => self.refuse(format!(
+                "{server} has functions, which it would lose as a replica in group {group}: run \
+                 FUNCTION FLUSH there, or use --force to overwrite it"
+            )),
             None => {}
         }
         self.plan.steps.push(Step::AddServer {
