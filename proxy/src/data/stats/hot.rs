@@ -98,7 +98,8 @@ impl Series {
     }
 }
 
-/// The recent samples of one worker: the fine series, and the coarse one.
+/// The recent samples of one worker: the fine series, and the coarse one. The second has all but
+/// the last bucket of the first.
 #[derive(Debug, Default)]
 pub(crate) struct HotKeys(Mutex<[Series; 2]>);
 
@@ -117,6 +118,17 @@ impl HotKeys {
             bytes: weight.bytes * step as f64 / keys.len().max(1) as f64,
         };
         let [fine, coarse] = &mut *self.series();
+        if let Some(last) = fine
+            .0
+            .back_mut()
+            .filter(|it| it.start + FINE <= now && !keys.is_empty())
+        {
+            last.reduce(OPEN_KEYS_MAX / 8);
+            let older = coarse.open(last.start, COARSE, HotQuery::SECONDS_MAX * SECOND);
+            for (key, weight) in &last.keys {
+                older.add(key.clone(), *weight);
+            }
+        }
         for name in keys.into_iter().skip(now as usize % step).step_by(step) {
             let key = Key {
                 db,
@@ -124,9 +136,7 @@ impl HotKeys {
                 name: name[..name.len().min(NAME_BYTES_MAX)].into(),
                 is_truncated: name.len() > NAME_BYTES_MAX,
             };
-            fine.open(now, FINE, FINE_KEPT).add(key.clone(), share);
-            let kept = HotQuery::SECONDS_MAX * SECOND;
-            coarse.open(now, COARSE, kept).add(key, share);
+            fine.open(now, FINE, FINE_KEPT).add(key, share);
         }
     }
 }
@@ -146,8 +156,12 @@ pub(crate) fn loads<'a>(
     for worker in workers {
         // Copied, so that the worker does not wait for the sum.
         let samples: Vec<_> = {
-            let series = &worker.series()[usize::from(is_coarse)];
-            let recent = series.0.iter().filter(|it| it.start >= start);
+            let [fine, coarse] = &*worker.series();
+            let all: Vec<_> = match is_coarse {
+                true => coarse.0.iter().chain(fine.0.back()).collect(),
+                false => fine.0.iter().collect(),
+            };
+            let recent = all.into_iter().filter(|it| it.start >= start);
             recent.map(|it| it.keys.clone()).collect()
         };
         for (key, weight) in samples.into_iter().flatten() {

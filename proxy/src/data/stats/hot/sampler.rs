@@ -6,8 +6,8 @@ use codis_core::rng::SplitMix64;
 
 use super::{SECOND, Weight};
 
-/// Samples per second, by count and again by bytes.
-const SAMPLES_PER_SECOND: f64 = 2000.0;
+/// Samples per second by count, and by bytes. Large values need few samples to stand out.
+const SAMPLES_PER_SECOND: [f64; 2] = [1500.0, 500.0];
 /// The least time between two adjustments of the probabilities.
 const ADJUST_AFTER: u64 = SECOND / 10;
 
@@ -54,8 +54,8 @@ impl Sampler {
         self.gap.set((uniform.ln() / self.log_miss.get()) as i64);
     }
 
-    fn adjust(&self, seconds: f64, random: &mut SplitMix64) {
-        let probability = (SAMPLES_PER_SECOND * seconds / self.seen.take()).min(1.0);
+    fn adjust(&self, samples: f64, random: &mut SplitMix64) {
+        let probability = (samples / self.seen.take()).min(1.0);
         self.log_miss.set((-probability).ln_1p());
         self.draw(random);
     }
@@ -103,9 +103,12 @@ impl Samplers {
             return;
         }
         self.adjusted_at.set(now);
-        for sampler in [&self.requests, &self.bytes] {
+        for (sampler, rate) in [&self.requests, &self.bytes]
+            .into_iter()
+            .zip(SAMPLES_PER_SECOND)
+        {
             let seconds = elapsed as f64 / SECOND as f64;
-            sampler.adjust(seconds, &mut self.random.borrow_mut());
+            sampler.adjust(rate * seconds, &mut self.random.borrow_mut());
         }
     }
 }
