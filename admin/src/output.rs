@@ -170,7 +170,8 @@ pub fn aligned(rows: &[Vec<String>]) -> String {
         let cells: Vec<String> = row
             .iter()
             .zip(&widths)
-            .map(|(cell, width)| format!("{cell:width$}"))
+            // `format!` panics on a width above 65,535.
+            .map(|(cell, width)| cell.clone() + &" ".repeat(width - cell.chars().count()))
             .collect();
         text.push_str(cells.join(" ").trim_end());
         text.push('\n');

@@ -205,6 +205,8 @@ pub async fn evacuate(context: Arc<Context>) {
 /// Makes the replicas of drained hosts the last choice of a failover, until the term ends.
 pub async fn rank_replicas(context: Arc<Context>) {
     let mut tried: BTreeMap<String, (bool, Instant)> = BTreeMap::new();
+    // A master's INFO has no priority, so that of a promoted replica is remembered.
+    let mut last: BTreeMap<String, u32> = BTreeMap::new();
     loop {
         sleep(CHECK_EVERY).await;
         tried.retain(|_, (_, at)| at.elapsed() < RETRY_PAUSE);
@@ -216,34 +218,41 @@ pub async fn rank_replicas(context: Arc<Context>) {
             .flat_map(|it| &it.servers)
             .map(|it| &it.addr)
             .collect();
+        last.retain(|addr, _| cluster.find_server(addr).is_some());
         for addr in addrs {
             let is_drained = cluster.maintenance().drained.contains_key(host_of(addr));
-            let polled = context.polls.priority(addr);
+            last.extend(context.polls.priority(addr).map(|it| (addr.clone(), it)));
+            let polled = last.get(addr).copied();
             if polled.is_none_or(|it| hosts::priority(it, is_drained) == it)
                 || tried.get(addr).is_some_and(|it| it.0 == is_drained)
             {
                 continue;
             }
             tried.insert(addr.clone(), (is_drained, Instant::now()));
-            if let Err(error) = rank(&context, addr, is_drained).await {
-                tracing::warn!(server = addr, %error, "cannot set the replica priority; retrying");
+            match rank(&context, addr, is_drained).await {
+                Ok(wanted) => drop(last.insert(addr.clone(), wanted)),
+                Err(error) => {
+                    tracing::warn!(server = addr, %error, "cannot set its priority; retrying");
+                }
             }
         }
     }
 }
 
-async fn rank(context: &Context, addr: &str, is_drained: bool) -> Result<(), Error> {
+/// Corrects the priority of a server, and returns it.
+async fn rank(context: &Context, addr: &str, is_drained: bool) -> Result<u32, Error> {
     let mut peer = context.connect(addr, servers::ANSWER_MAX).await?;
     let present = setting(&mut peer, "slave-priority").await?;
     let present = present.and_then(|it| it.parse().ok()).unwrap_or(0);
     let wanted = hosts::priority(present, is_drained);
     if wanted == present {
-        return Ok(());
+        return Ok(wanted);
     }
     let what = if is_drained {
         "host/drain"
     } else {
         "host/resume"
     };
-    servers::set_priority(context, &Audit::own(what), addr, wanted).await
+    servers::set_priority(context, &Audit::own(what), addr, wanted).await?;
+    Ok(wanted)
 }

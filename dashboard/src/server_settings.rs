@@ -77,20 +77,33 @@ pub async fn set(
     let setting = Setting::find(name).map_err(invalid)?;
     let (name, value) = (setting.name, setting.normalize(value).map_err(invalid)?);
     let _turn = context.configuring.acquire().await;
-    let groups = groups_in(&context.state.cluster(), group)?;
-    let wanted = Values::from([(name.to_owned(), value.clone())]);
-    let answers = join_all(groups.iter().map(|it| read_group(context, *it, &wanted))).await;
-    for (id, servers) in groups.iter().zip(&answers).filter(|it| !it.1.is_empty()) {
-        if let Some(why) = rules::hazard(name, &value, master(servers)).filter(|_| !is_forced) {
-            return Err(Failure::new(format!(
-                "nothing was changed, because group {id} could evict keys or refuse writes: {why}; \
-                 --force accepts that"
-            )));
-        }
+    let (groups, mut warnings) = groups_in(&context.state.cluster(), group, name)?;
+    if !is_forced {
+        check_hazards(context, &groups, (name, &value), "--force accepts that").await?;
     }
     let store = move |it: &Cluster| rules::store(it, group, name, Some(&value));
     context.state.edit(audit.clone(), store).await?;
-    apply_all(context, &audit, &groups, Order { name, is_forced }).await
+    warnings.extend(apply_all(context, &audit, &groups, Order { name, is_forced }).await?);
+    Ok(warnings)
+}
+
+async fn check_hazards(
+    context: &Context,
+    groups: &[u32],
+    (name, value): (&str, &str),
+    advice: &str,
+) -> Result<(), Failure> {
+    let wanted = Values::from([(name.to_owned(), value.to_owned())]);
+    let answers = join_all(groups.iter().map(|it| read_group(context, *it, &wanted))).await;
+    for (id, servers) in groups.iter().zip(&answers).filter(|it| !it.1.is_empty()) {
+        if let Some(why) = rules::hazard(name, value, master(servers)) {
+            return Err(Failure::new(format!(
+                "nothing was changed, because group {id} could evict keys or refuse writes: {why}; \
+                 {advice}"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Removes a value from the product. Returns warnings.
@@ -104,11 +117,18 @@ pub async fn unset(
         .map_err(|it| Failure::new(it.to_string()))?
         .name;
     let _turn = context.configuring.acquire().await;
-    let groups = groups_in(&context.state.cluster(), group)?;
+    let cluster = context.state.cluster();
+    let (groups, mut warnings) = groups_in(&cluster, group, name)?;
+    if let Some((id, value)) = group.zip(cluster.server_settings().all.get(name)) {
+        let advice = format!(
+            "to accept that, first run codis-admin server set {name} {value} --group {id} --force"
+        );
+        check_hazards(context, &groups, (name, value), &advice).await?;
+    }
     let store = move |it: &Cluster| rules::store(it, group, name, None);
     let view = context.state.edit(audit.clone(), store).await?;
     let is_forced = false;
-    let mut warnings = apply_all(context, &audit, &groups, Order { name, is_forced }).await?;
+    warnings.extend(apply_all(context, &audit, &groups, Order { name, is_forced }).await?);
     if !view.cluster.server_settings().all.contains_key(name) {
         warnings.push(format!(
             "servers keep their {name} until a restart reads their file"
@@ -117,11 +137,31 @@ pub async fn unset(
     Ok(warnings)
 }
 
-fn groups_in(cluster: &Cluster, group: Option<u32>) -> Result<Vec<u32>, Failure> {
-    Ok(match group {
-        Some(group) => vec![cluster.group(group)?.id],
-        None => cluster.groups().map(|it| it.id).collect(),
-    })
+/// Returns the groups that a change concerns, and a warning for each that keeps its own value.
+fn groups_in(
+    cluster: &Cluster,
+    group: Option<u32>,
+    name: &str,
+) -> Result<(Vec<u32>, Vec<String>), Failure> {
+    if let Some(group) = group {
+        return Ok((vec![cluster.group(group)?.id], Vec::new()));
+    }
+    let (mut groups, mut warnings) = (Vec::new(), Vec::new());
+    for id in cluster.groups().map(|it| it.id) {
+        match cluster
+            .server_settings()
+            .groups
+            .get(&id)
+            .and_then(|it| it.get(name))
+        {
+            None => groups.push(id),
+            Some(own) => warnings.push(format!(
+                "group {id} keeps its own {name} {own}; to remove that, run codis-admin server \
+                 unset {name} --group {id}"
+            )),
+        }
+    }
+    Ok((groups, warnings))
 }
 
 /// Fails if a server that has the setting has not accepted it.
@@ -139,7 +179,8 @@ async fn apply_all(
         if it.actual.is_some() {
             let why = it.obstacle;
             return Err(Failure::new(format!(
-                "the product has {name} {}, but {server} has not accepted it: {why}",
+                "the product has {name} {}, but {server} has not accepted it: {why}; set another \
+                 value, or remove it with codis-admin server unset",
                 it.wanted
             )));
         }

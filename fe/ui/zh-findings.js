@@ -200,6 +200,7 @@ export const FINDINGS = {
   "Its requests get slower, and more load would make them queue.": "其请求变慢，负载再增加就会排队。",
   "Reduce the requests for its hottest keys, or migrate slots to other groups.": "请减少对其最热的 Key 的请求，或把 Slot 迁移到其他 Group。",
   "Host {name} is drained by {by}.": "主机 {name} 已由 {by} 排空。",
+  "Do not stop it yet: it has a master.": "暂时不要停止该主机：其上仍有 Master。",
   "It may be stopped. Its groups then have one copy fewer.": "可以停止该主机。届时其 Group 会少一份副本。",
   "Resume it when the maintenance is over.": "维护结束后请恢复该主机。",
   "The version of {server} lacks the setting {name}.": "{server} 的版本没有配置项 {name}。",

@@ -62,21 +62,15 @@ def plan(wanted: dict[str, Values], stored: dict[str, Values], owned: dict[str, 
     common = shared(list(wanted.values()))
     scopes = {ALL: common} | {gid: {n: v for n, v in it.items() if n not in common} for gid, it in wanted.items()}
     commands = []
-    stored = {gid: dict(values) for gid, values in stored.items()}
-    # A change for all groups also removes their own values.
     for gid, values in scopes.items():
         flags = [] if gid == ALL else [f"--group={gid}"]
         present = stored.get(gid, {})
-        for name in sorted({*values, *owned.get(gid, [])}):
-            is_overridden = gid == ALL and any(name in it for other, it in stored.items() if other != ALL)
-            if name in values and (present.get(name) != values[name] or is_overridden):
+        # A group's own value would win over the common one.
+        for name in sorted({*values, *common, *owned.get(gid, [])}):
+            if name in values and present.get(name) != values[name]:
                 commands.append(["server", "set", name, values[name], *flags])
             elif name not in values and name in present:
                 commands.append(["server", "unset", name, *flags])
-            else:
-                continue
-            for other in stored.values() if gid == ALL else []:
-                other.pop(name, None)
     owned.clear()
     owned.update({gid: sorted(values) for gid, values in scopes.items() if values})
     return commands

@@ -107,7 +107,7 @@ pub struct Clients {
     #[arg(long)]
     pub host: Option<String>,
     /// The connections with this name
-    #[arg(long)]
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub name: Option<String>,
     /// The connections of this user
     #[arg(long)]
@@ -150,7 +150,7 @@ pub enum ServerCommand {
         /// The value
         #[arg(allow_negative_numbers = true)]
         value: String,
-        /// Only for this group [default: all groups, in place of their own values]
+        /// Only for this group [default: all groups without a value of their own]
         #[arg(long, value_name = "GROUP", value_parser = clap::value_parser!(u32).range(1..))]
         group: Option<u32>,
         /// Set it even if keys may be evicted or writes refused

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use codis_core::api::{
     ClientFilter, ClientInfo, ClientLoad, ClientQuery, ClientRanking, MonitorFilter, MonitorQuery,
     MonitorReport,
@@ -99,13 +99,14 @@ pub async fn monitor(
         ..MonitorQuery::default()
     };
     let (began, mut left) = (Instant::now(), command.count.unwrap_or(usize::MAX));
-    let mut missing = None;
+    let (mut missing, mut is_whole) = (None, true);
     while left > 0
         && command
             .seconds
             .is_none_or(|it| began.elapsed().as_secs() < it)
     {
         let report: MonitorReport = dashboard.query("monitor", &query).await?;
+        is_whole &= report.missing.is_empty() && report.gaps.is_empty();
         let absent = Vec::from_iter(report.missing.keys().cloned());
         if report.cursors.is_empty() {
             bail!(
@@ -139,5 +140,6 @@ pub async fn monitor(
         query.cursors = report.cursors;
         tokio::time::sleep(MONITOR_POLL).await;
     }
+    ensure!(is_whole, "requests may be missing; see above");
     Ok(Answer::Printed)
 }

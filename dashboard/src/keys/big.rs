@@ -80,8 +80,10 @@ impl Scanner {
         };
         scan.pending = groups.iter().map(|it| it.id).collect();
         let shared = context.clone();
+        let cluster = context.state.cluster();
         let work = stream::iter(groups).for_each_concurrent(GROUPS_AT_ONCE, move |group| {
-            scan_group(shared.clone(), group, query)
+            let slots = cluster.slot_ids(group.id);
+            scan_group(shared.clone(), group, slots, query)
         });
         scan.task = Some(context.lease.spawn(work).abort_handle());
         Ok(scan.report.started_ms)
@@ -111,7 +113,8 @@ fn source(group: &GroupStatus, query: ScanQuery) -> Option<(&str, u64)> {
     Some((&server.addr, server.keys))
 }
 
-async fn scan_group(context: Arc<Context>, group: GroupStatus, query: ScanQuery) {
+/// `slots` are those that the group had when the scan of all groups began.
+async fn scan_group(context: Arc<Context>, group: GroupStatus, slots: Vec<u16>, query: ScanQuery) {
     let failure = match source(&group, query) {
         None => Some("it has no replica with its data; --masters scans its master".to_owned()),
         Some((addr, _)) => scan_server(&context, group.id, addr)
@@ -119,6 +122,9 @@ async fn scan_group(context: Arc<Context>, group: GroupStatus, query: ScanQuery)
             .err()
             .map(|it| it.to_string()),
     };
+    let has_changed = context.state.cluster().slot_ids(group.id) != slots;
+    let migrated = has_changed.then(|| "slots migrated during the scan; repeat it".to_owned());
+    let failure = failure.or(migrated);
     let scan = &mut *context.scanner.scan();
     scan.report
         .incomplete
@@ -157,6 +163,7 @@ fn record<'a>(context: &Context, group: u32, keys: impl Iterator<Item = (&'a [u8
     let report = &mut context.scanner.scan().report;
     for (key, mut info) in keys {
         report.scanned += 1;
+        report.total = report.total.max(report.scanned);
         (info.slot, info.group) = (cluster.pins().slot_of(info.db, key).get(), group);
         if key.len() > NAME_BYTES_MAX {
             (info.key, info.is_truncated) = (escape(&key[..NAME_BYTES_MAX]), true);

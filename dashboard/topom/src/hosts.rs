@@ -171,7 +171,15 @@ impl<'a> Hosts<'a> {
     fn obstacle_in(&self, group: &'a GroupStatus, moves: &[Switchover]) -> Option<String> {
         let (id, master) = (group.id, group.servers.first()?);
         let master = match moves.iter().find(|it| it.group == id) {
-            Some(switchover) => &switchover.to,
+            Some(Switchover { from, to, .. }) => {
+                if self.abilities(from).defect(self.abilities(to)).is_some() {
+                    return Some(format!(
+                        "{to} has a newer version than {from}, so group {id} would have no copy \
+                         there until that is upgraded"
+                    ));
+                }
+                to
+            }
             None if !is_up(&master.health) => {
                 return Some(format!("the master of group {id} does not answer"));
             }

@@ -36,7 +36,7 @@ pub struct Order<'a> {
     pub is_forced: bool,
 }
 
-/// Stores a value for one group, or for all groups in place of their own. `None` removes it.
+/// Stores a value for one group, or for those without one of their own. `None` removes it.
 ///
 /// # Errors
 /// The group does not exist, or a server could not keep so many settings.
@@ -44,13 +44,7 @@ pub fn store(cluster: &Cluster, group: Option<u32>, name: &str, value: Option<&s
     let mut record = cluster.server_settings().clone();
     let values = match group {
         Some(group) => record.groups.entry(cluster.group(group)?.id).or_default(),
-        None => {
-            record
-                .groups
-                .values_mut()
-                .for_each(|it| drop(it.remove(name)));
-            &mut record.all
-        }
+        None => &mut record.all,
     };
     match value {
         Some(value) => values.insert(name.to_owned(), value.to_owned()),

@@ -89,10 +89,12 @@ impl User {
         selectors.any(|selector| selector.covers_all_keys(KeyAccess::METADATA))
     }
 
-    /// Returns true if the user may read all keys, channels and databases.
-    pub fn reads_everything(&self) -> bool {
+    /// Returns true if one selector allows a request, and reading all keys, channels and databases.
+    pub fn may_run_on_everything<A: Args + ?Sized>(&self, command: Command, args: &A) -> bool {
+        let needs = needs::of(command, args);
         self.all_selectors().any(|selector| {
-            selector.covers_all_keys(KeyAccess::READ)
+            selector.check(&needs, 0, args).is_ok()
+                && selector.covers_all_keys(KeyAccess::READ)
                 && selector.has_all_channels()
                 && selector.databases.is_all()
         })

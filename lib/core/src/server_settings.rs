@@ -60,7 +60,8 @@ pub const ALLOWED: &[Setting] = &[
         Kind::Word(&["debug", "verbose", "notice", "warning"]),
     ),
     setting("lua-time-limit", COUNT),
-    setting("maxclients", Kind::Integer(128, INT_MAX)),
+    // Redis blocks while it tries every lower limit of descriptors.
+    setting("maxclients", Kind::Integer(128, 200_000)),
     setting("maxmemory", Kind::Size),
     setting("maxmemory-eviction-tenacity", PERCENT),
     setting("maxmemory-policy", POLICIES),

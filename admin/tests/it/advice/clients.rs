@@ -183,7 +183,10 @@ async fn each_proxy_needs_the_settings_for_clients_and_none_for_operators() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_limited_user_reaches_only_its_own_connections() {
     let files = Bed::new();
-    let (file, app) = (files.path("users.acl"), "user app on >p ~app:* &* +@all\n");
+    let (file, app) = (
+        files.path("users.acl"),
+        "user app on >p ~app:* &* +@all (+get ~* &*)\n",
+    );
     std::fs::write(
         &file,
         format!("user default off\nuser ops on >p ~* &* +@all\n{app}"),

@@ -55,6 +55,8 @@ async fn a_setting_reaches_every_server_and_outlasts_its_file() {
     until_value(&added[0], "maxmemory", "0").await;
     assert_eq!(value(&added[0], "slowlog-log-slower-than").await, "10000");
 
+    assert!(admin(&board, "server set slowlog-log-slower-than 7").contains("keeps its own"));
+    assert_eq!(value(&added[0], "slowlog-log-slower-than").await, "7");
     servers[0]
         .call(&["CONFIG", "SET", "slowlog-log-slower-than", "5"])
         .await
@@ -111,6 +113,15 @@ async fn a_limit_below_the_use_needs_force_and_other_names_are_refused() {
         &[],
     );
     assert_eq!(value(&servers[1], "maxmemory").await, "5242880");
+    admin(&board, "server set maxmemory 1gb --group 1");
+    let unset = "codis-admin server unset maxmemory --group 1";
+    let error = refused(&board, unset, "nothing was changed");
+    run(
+        &board,
+        error.split("first run ").nth(1).unwrap().trim(),
+        &[],
+    );
+    run(&board, unset, &[]);
     servers[0].process.kill();
     refused(
         &board,

@@ -36,10 +36,20 @@ pub struct SettingDiffers {
 pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     for (name, drain) in &seen.stats.drained {
         let by = &drain.by;
+        let mut masters = seen
+            .stats
+            .group
+            .models
+            .iter()
+            .flat_map(|it| it.servers.first());
+        let effect = match masters.any(|it| host(&it.addr) == name) {
+            true => "Do not stop it yet: it has a master.",
+            false => "It may be stopped. Its groups then have one copy fewer.",
+        };
         out.push(
             Symptom::new(Info, Code::HostDrained, name)
                 .summary(format!("Host {name} is drained by {by}."))
-                .effect("It may be stopped. Its groups then have one copy fewer.")
+                .effect(effect)
                 .advice("Resume it when the maintenance is over.")
                 .admin(format!("host resume {}", quoted(name)))
                 .detail(&drain.note)

@@ -92,7 +92,7 @@ impl Call<'_> {
 
     fn is_limited(&self) -> bool {
         let identity = self.env.identity();
-        self.client.has_users && !identity.is_some_and(|it| it.account.user.reads_everything())
+        self.client.has_users && !identity.is_some_and(|it| it.account.may_run_on_everything(self))
     }
 
     /// Confines a limited user to its own connections.

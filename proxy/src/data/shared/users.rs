@@ -156,8 +156,12 @@ impl Rules {
 impl Account {
     /// Returns true if the user may keep receiving the output of `MONITOR`.
     pub fn may_monitor(&self) -> bool {
-        let is_allowed = |command| self.verdict(command, 0, &["MONITOR"][..]).is_ok();
-        self.user.reads_everything() && command::lookup(b"MONITOR").is_ok_and(is_allowed)
+        self.may_run_on_everything(&["MONITOR"][..])
+    }
+
+    /// Returns true if the user may apply a request to the connections of other users.
+    pub fn may_run_on_everything<A: Args + ?Sized>(&self, args: &A) -> bool {
+        command::lookup(args.get(0)).is_ok_and(|it| self.user.may_run_on_everything(it, args))
     }
 
     /// Decides whether the user may send a request in database `db`.
