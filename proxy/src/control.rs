@@ -285,7 +285,7 @@ impl Control {
         // Leases first: no worker may see a new group without its lease.
         self.leases.set_table(routes.fence().revisions());
         self.leases.apply(routes.leases());
-        let ids = table.routes.iter().flat_map(|route| &route.wire.server_ids);
+        let ids = routes.ranges().flat_map(|slot| &slot.server_ids);
         let ids: BTreeMap<_, _> = ids.collect();
         identity::expect(
             ids.into_iter()

@@ -13,6 +13,7 @@ use codis_core::belief::Listed;
 use codis_core::mastership::Mastership;
 use codis_core::topology::{CHANNEL, Topology};
 use futures_util::StreamExt as _;
+use redis::aio::PubSubSink;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
@@ -23,6 +24,8 @@ use crate::peer::{self, Error, Login, Peer, parse_topology};
 pub const SAID_MAX: usize = 256;
 /// How often a sentinel is asked for its list.
 const LIST_EVERY: Duration = Duration::from_secs(1);
+/// With [`Listening::start_lazy`], one in so many lists is requested without a reason.
+const LAZY_LISTS: u32 = 5;
 /// How long the list may take before the sentinel counts as lost.
 const LIST_MAX: Duration = Duration::from_secs(2);
 /// The first pause between two attempts to connect.
@@ -67,11 +70,34 @@ impl Listening {
         login: &Login,
         said: &mpsc::Sender<Said>,
     ) -> Self {
+        Self::spawn(product, sentinels, login, said, false)
+    }
+
+    /// Like [`Self::start`], for a receiver that needs only what sentinels publish. While nothing
+    /// is published, a `PING` on the subscription replaces most lists: it shows that no message
+    /// was lost, at a cost that does not grow with the groups.
+    pub fn start_lazy(
+        product: &str,
+        sentinels: &[String],
+        login: &Login,
+        said: &mpsc::Sender<Said>,
+    ) -> Self {
+        Self::spawn(product, sentinels, login, said, true)
+    }
+
+    fn spawn(
+        product: &str,
+        sentinels: &[String],
+        login: &Login,
+        said: &mpsc::Sender<Said>,
+        is_lazy: bool,
+    ) -> Self {
         let listener = |sentinel: &String| Listener {
             product: product.to_owned(),
             sentinel: sentinel.clone(),
             login: login.clone(),
             said: said.clone(),
+            is_lazy,
         };
         let tasks = sentinels
             .iter()
@@ -117,6 +143,7 @@ struct Listener {
     sentinel: String,
     login: Login,
     said: mpsc::Sender<Said>,
+    is_lazy: bool,
 }
 
 impl Listener {
@@ -155,22 +182,31 @@ impl Listener {
         let (mut peer, login) = greet(&self.sentinel, &self.login, LIST_MAX).await?;
         let subscription =
             peer::subscribe(&self.sentinel, &login, &[CHANNEL, SWITCH_MASTER]).await?;
-        let (_keep, mut messages) = subscription.split();
+        let (mut sink, mut messages) = subscription.split();
         let mut ticks = tokio::time::interval(LIST_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // How many of the next lists a PING may replace.
+        let mut skips = 0;
         loop {
             let going = tokio::select! {
                 biased;
                 message = messages.next() => {
                     let message = message.ok_or_else(|| self.ended())?;
+                    skips = 0;
                     if message.get_channel_name() == CHANNEL {
                         let text: String = message.get_payload().unwrap_or_default();
                         self.send_records(parse_topology(&text)).await
                     } else {
-                        self.list(&mut peer).await?
+                        self.list(&mut peer, &mut skips).await?
                     }
                 }
-                _ = ticks.tick() => self.list(&mut peer).await?,
+                _ = ticks.tick() => {
+                    if skips > 0 && self.is_ping_answered(&mut sink).await? {
+                        skips -= 1;
+                        continue;
+                    }
+                    self.list(&mut peer, &mut skips).await?
+                }
             };
             if !going {
                 return Ok(());
@@ -179,6 +215,17 @@ impl Listener {
                 tracing::info!(sentinel = self.sentinel, "subscribed to sentinel");
                 *heard = true;
             }
+        }
+    }
+
+    /// Returns false if the sentinel refuses the command.
+    async fn is_ping_answered(&self, sink: &mut PubSubSink) -> Result<bool, Error> {
+        match tokio::time::timeout(LIST_MAX, sink.ping::<redis::Value>()).await {
+            Ok(reply) => Ok(reply.is_ok()),
+            Err(_) => Err(Error::Broken {
+                addr: self.sentinel.clone(),
+                reason: format!("no answer to PING within {LIST_MAX:?}"),
+            }),
         }
     }
 
@@ -191,10 +238,11 @@ impl Listener {
     }
 
     /// Requests the list with `SENTINEL TOPOLOGY`, or with `SENTINEL MASTERS` from a stock
-    /// sentinel.
-    async fn list(&self, peer: &mut Peer) -> Result<bool, Error> {
+    /// sentinel. Sets `skips` if a PING may replace the next lists.
+    async fn list(&self, peer: &mut Peer, skips: &mut u32) -> Result<bool, Error> {
         let groups = match peer.topology(&format!("{}-*", self.product)).await {
             Ok(records) => {
+                *skips = if self.is_lazy { LAZY_LISTS - 1 } else { 0 };
                 let of_record = |record| Mastership::of_record(&self.product, record);
                 let groups = records.iter().filter_map(of_record).map(Listed::from);
                 let groups = groups.collect();

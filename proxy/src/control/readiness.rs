@@ -22,6 +22,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use super::Control;
 use crate::data::backend::{dial, retry};
 use crate::data::stats::metrics::{LinkMetrics, Refusal};
+use crate::route::Route;
 use judge::{Finding, Judge, Traffic, finding};
 
 /// How often a master is checked, and how long it may take to answer.
@@ -78,8 +79,16 @@ impl Control {
 
     fn masters(&self) -> BTreeMap<u32, String> {
         let mut masters = BTreeMap::new();
-        for route in &self.shared.table.load().routes {
-            let slot = &route.wire;
+        let table = self.shared.table.load();
+        let owners = |it: &Route| {
+            (
+                it.master,
+                it.wire.backend_addr_group_id,
+                it.wire.migrate_from_group_id,
+            )
+        };
+        for range in table.routes.chunk_by(|a, b| owners(a) == owners(b)) {
+            let slot = &range[0].wire;
             let owner = (slot.backend_addr_group_id, &slot.backend_addr);
             for (group, address) in [owner, (slot.migrate_from_group_id, &slot.migrate_from)] {
                 if !address.is_empty() {

@@ -127,7 +127,7 @@ async fn follow(control: Arc<Control>, servers: Vec<String>) {
         password: settings.sentinel_auth_pass.clone(),
     };
     let (said, mut sayings) = mpsc::channel(SAID_MAX);
-    let _listening = Listening::start(&product, &servers, &login, &said);
+    let _listening = Listening::start_lazy(&product, &servers, &login, &said);
     let _asking = pace::ask_all(&control, &servers, &login);
     let _renewing = control.renew_leases(&servers, &login);
     let mut answers = Answers::default();

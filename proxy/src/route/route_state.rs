@@ -42,6 +42,8 @@ pub enum Problem {
 pub struct RouteState {
     version: u64,
     slots: Vec<api::Slot>,
+    /// The same, for tables to share. Copying them for each table would delay failovers.
+    shared: Vec<Arc<api::Slot>>,
     fence: TableState,
     holds: BTreeMap<u16, Hold>,
     groups: BTreeMap<u32, Mastership>,
@@ -63,9 +65,11 @@ impl RouteState {
             id: s.get(),
             ..api::Slot::default()
         });
+        let slots = Vec::from_iter(slots);
         Self {
             version: 0,
-            slots: slots.collect(),
+            shared: slots.iter().cloned().map(Arc::new).collect(),
+            slots,
             fence: TableState::default(),
             holds: BTreeMap::new(),
             groups: BTreeMap::new(),
@@ -174,6 +178,7 @@ impl RouteState {
             self.holds.remove(&slot.id);
             self.switched.remove(&slot.id);
             let locked = next.is_fully_locked();
+            self.shared[usize::from(slot.id)] = Arc::new(next.clone());
             self.slots[usize::from(slot.id)] = next;
             if locked {
                 self.holds.insert(slot.id, Hold::Held);
@@ -254,7 +259,8 @@ impl RouteState {
 
     fn redirect_slots(&mut self, new: &Mastership) {
         let group = new.group;
-        for slot in &mut self.slots {
+        let all = self.slots.iter_mut().zip(&mut self.shared);
+        for (slot, shared) in all.filter(|it| groups_of(it.0).contains(&group)) {
             let mut moved = false;
             if slot.backend_addr_group_id == group && !slot.backend_addr.is_empty() {
                 slot.backend_addr_epoch = new.epoch;
@@ -266,6 +272,7 @@ impl RouteState {
                 moved |= slot.migrate_from != new.master;
                 slot.migrate_from.clone_from(&new.master);
             }
+            *shared = Arc::new(slot.clone());
             if moved {
                 self.switched.insert(slot.id);
             }
@@ -316,7 +323,7 @@ impl RouteState {
 
     /// Creates a lease for each group whose epoch has changed.
     fn renew_leases(&mut self, now: u64) {
-        let groups: BTreeSet<u32> = self.slots.iter().flat_map(groups_of).collect();
+        let groups: BTreeSet<u32> = self.ranges().flat_map(groups_of).collect();
         self.leases.retain(|group, _| groups.contains(group));
         for group in groups.into_iter().filter(|group| *group != 0) {
             let epoch = self.groups.get(&group).map_or(Epoch::ZERO, |it| it.epoch);
@@ -345,7 +352,8 @@ impl RouteState {
         let mut masters = vec![false; self.addresses.len()].into_boxed_slice();
         let mut leases = vec![None; self.addresses.len()].into_boxed_slice();
         let mut routes = Vec::with_capacity(SLOTS);
-        for slot in &self.slots {
+        for range in self.shared.chunk_by(|a, b| has_same_servers(a, b)) {
+            let slot = &range[0];
             let master = refer(&slot.backend_addr);
             let source = refer(&slot.migrate_from).filter(|source| Some(*source) != master);
             let migration = source.map(|source| Migration {
@@ -376,27 +384,32 @@ impl RouteState {
             let open = migration.map_or(Hold::Open, |_| Hold::Moving);
             let mut stopped = groups_of(slot).into_iter();
             let stopped = stopped.find_map(|group| self.stopped.get(&group));
-            let hold = self.holds.get(&slot.id).or(stopped).copied();
-            let hold = hold.or(self.fence.lacks_pins().then_some(Hold::Held));
-            let is_partly_held = slot.locked && hold.is_none() && migration.is_none();
-            let hold = hold.unwrap_or(if slot.locked { Hold::Held } else { open });
-            routes.push(Route {
-                wire: slot.clone(),
-                master,
-                migration,
-                replicas,
-                hold,
-                is_partly_held,
-            });
+            routes.extend(range.iter().map(|slot| {
+                let hold = self.holds.get(&slot.id).or(stopped).copied();
+                let hold = hold.or(self.fence.lacks_pins().then_some(Hold::Held));
+                Route {
+                    wire: slot.clone(),
+                    master,
+                    migration,
+                    replicas: replicas.clone(),
+                    hold: hold.unwrap_or(if slot.locked { Hold::Held } else { open }),
+                    is_partly_held: slot.locked && hold.is_none() && migration.is_none(),
+                }
+            }));
         }
         let addresses = self.addresses.clone();
         Table::new(self.version, routes, addresses, referenced, masters, leases)
     }
 
+    /// Returns the first slot of each range of slots that have the same servers.
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = &api::Slot> {
+        self.slots.chunk_by(has_same_servers).map(|range| &range[0])
+    }
+
     fn learn_addresses(&mut self) {
         let mut fresh: Vec<Arc<str>> = Vec::new();
-        for slot in &self.slots {
-            for address in addresses(slot) {
+        for range in self.slots.chunk_by(has_same_servers) {
+            for address in addresses(&range[0]) {
                 if !address.is_empty() && !self.ids.contains_key(address.as_str()) {
                     let id = BackendId((self.addresses.len() + fresh.len()) as u32);
                     let address: Arc<str> = Arc::from(address.as_str());
@@ -446,6 +459,13 @@ fn source_of(slot: &api::Slot) -> Named<'_> {
 /// Returns the groups of the slot's owner and of its migration source.
 fn groups_of(slot: &api::Slot) -> [u32; 2] {
     [slot.backend_addr_group_id, slot.migrate_from_group_id]
+}
+
+fn has_same_servers(a: &api::Slot, b: &api::Slot) -> bool {
+    groups_of(a) == groups_of(b)
+        && (&a.backend_addr, &a.migrate_from) == (&b.backend_addr, &b.migrate_from)
+        && (a.forward_method, &a.replica_groups) == (b.forward_method, &b.replica_groups)
+        && a.server_ids == b.server_ids
 }
 
 /// Every address that a slot names.

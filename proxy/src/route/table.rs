@@ -62,7 +62,7 @@ pub struct Migration {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Route {
     /// The slot as the admin API shows it.
-    pub wire: api::Slot,
+    pub wire: Arc<api::Slot>,
     /// The owner; none means offline.
     pub master: Option<BackendId>,
     /// The previous owner, while the slot migrates.
@@ -153,7 +153,7 @@ impl Table {
         Self {
             version,
             direct: routes.iter().map(Direct::of).collect(),
-            pins: Pins::of_slots(routes.iter().map(|route| &route.wire)),
+            pins: Pins::of_slots(routes.iter().map(|route| &*route.wire)),
             routes: routes.into_boxed_slice(),
             addresses,
             referenced,
@@ -166,10 +166,10 @@ impl Table {
     pub fn offline() -> Self {
         let routes = SlotId::all()
             .map(|slot| Route {
-                wire: api::Slot {
+                wire: Arc::new(api::Slot {
                     id: slot.get(),
                     ..api::Slot::default()
-                },
+                }),
                 ..Route::default()
             })
             .collect();
@@ -236,6 +236,9 @@ impl Table {
     /// All slots in the form of the admin API.
     pub fn wire(&self) -> Vec<api::Slot> {
         debug_assert_eq!(self.routes.len(), SLOTS);
-        self.routes.iter().map(|route| route.wire.clone()).collect()
+        self.routes
+            .iter()
+            .map(|route| (*route.wire).clone())
+            .collect()
     }
 }

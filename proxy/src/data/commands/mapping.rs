@@ -51,8 +51,9 @@ mod tests {
         assert_eq!(null, "*4\r\n+7\r\n+\r\n+\r\n*-1\r\n");
         let null = one(&route, Protocol::Resp3);
         assert_eq!(null, "*4\r\n+7\r\n+\r\n+\r\n_\r\n");
-        route.wire.backend_addr = "a:1".to_owned();
-        route.wire.replica_groups = vec![vec!["b:1".to_owned()]];
+        let wire = std::sync::Arc::make_mut(&mut route.wire);
+        wire.backend_addr = "a:1".to_owned();
+        wire.replica_groups = vec![vec!["b:1".to_owned()]];
         assert_eq!(
             one(&route, Protocol::Resp2),
             "*4\r\n+7\r\n+a:1\r\n+\r\n*1\r\n*1\r\n+b:1\r\n"
