@@ -95,6 +95,7 @@ configs:
     content: |
       coordinator_addr = "/data/coordinator"
       sentinel_down_after = "5s"
+      sentinel_unreachable_after = "1s"
       sentinel_failover_timeout = "1m"
   proxy:
     content: |

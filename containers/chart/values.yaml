@@ -70,6 +70,7 @@ dashboard:
   # Keys of dashboard.toml.
   settings:
     sentinel_down_after: 5s
+    sentinel_unreachable_after: 1s
     sentinel_failover_timeout: 1m
   resources:
     requests: {cpu: 100m, memory: 256Mi}

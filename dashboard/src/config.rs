@@ -10,12 +10,13 @@ use serde::Serialize;
 mod ha_lease;
 mod logins;
 mod refused_after;
+mod span_or_off;
 mod validate;
 mod write_ack;
 
 pub use ha_lease::HaLease;
 pub use refused_after::RefusedAfter;
-pub use write_ack::UncleanAfter;
+pub use span_or_off::{SpanOrOff, UncleanAfter, UnreachableAfter};
 
 use validate::{
     coordinator_name, credentials, host_names, listen_addr, not_empty, one_line, one_word,
@@ -116,6 +117,10 @@ codis_runtime::settings! {
         /// How long a master may refuse connections before it counts as dead, without waiting for
         /// `sentinel_down_after`.
         sentinel_refused_after: RefusedAfter => span(RefusedAfter::Off..=RefusedAfter::MAX),
+        /// With `"sync"`: how long a master's host may acknowledge no TCP segment before it counts
+        /// as lost, without waiting for `sentinel_down_after`.
+        sentinel_unreachable_after: UnreachableAfter = UnreachableAfter::Off
+            => span(UnreachableAfter::Off..=UnreachableAfter::Fixed(seconds(60))),
         /// How long a master that is down has to return before a replica with less data is
         /// promoted.
         sentinel_master_wait: TimeSpan = seconds(20)

@@ -5,18 +5,21 @@
 //! connection's number, so that late reports from a closed connection are dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::fd::RawFd;
+use std::sync::Arc;
 
 use codis_core::addr::Addr;
 use codis_core::guard::gaps::Tenure;
 use codis_sentinel_proto::ids::{CommandId, LinkId};
-use codis_sentinel_proto::{Channel, Command, DisconnectReason, Input, Reply};
-use tokio::sync::mpsc;
+use codis_sentinel_proto::{Channel, Command, DisconnectReason, Input, Reply, TcpAcks};
+use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
 pub mod command;
 pub mod connect;
 pub mod pubsub;
 pub mod tls_log;
+mod unsafe_tcp_info;
 mod wire;
 
 use command::Outgoing;
@@ -30,6 +33,9 @@ const REPORTS_LEN: usize = 4096;
 
 /// The maximum size of a reply. An INFO with thousands of replicas fits.
 const REPLY_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// What a probe of the host writes. Servers ignore an empty line.
+const HOST_PROBE: &[u8] = b"\r\n";
 
 /// One of a link's connections.
 type Key = (LinkId, Channel);
@@ -56,6 +62,7 @@ enum News {
     Gone(DisconnectReason),
     Reply(CommandId, Reply),
     Activity,
+    HostProbed(TcpAcks),
     Hello(codis_sentinel_proto::hello::Hello),
 }
 
@@ -65,9 +72,18 @@ struct Reporter {
     key: Key,
     connection: u64,
     reports: mpsc::Sender<Report>,
+    /// Notified when the task should report its acknowledgements and write a probe.
+    probes: Arc<Notify>,
 }
 
 impl Reporter {
+    /// Reports what the peer has acknowledged, if the system provides that.
+    async fn send_acks(&self, socket: RawFd) {
+        if let Ok(acks) = unsafe_tcp_info::acks(socket) {
+            self.send(News::HostProbed(acks)).await;
+        }
+    }
+
     /// Sends a report, waiting for queue space. If the loop has ended, the task is about to end
     /// too.
     async fn send(&self, news: News) {
@@ -96,6 +112,7 @@ struct Open {
     addr: Addr,
     outbox: mpsc::Sender<Outgoing>,
     renames: BTreeMap<String, String>,
+    probes: Arc<Notify>,
     task: AbortHandle,
 }
 
@@ -121,10 +138,12 @@ impl Links {
     /// Opens a connection, closing any previous one on the same channel.
     pub fn connect(&mut self, link: LinkId, channel: Channel, target: Target) {
         self.last_connection += 1;
+        let probes = Arc::new(Notify::new());
         let reporter = Reporter {
             key: (link, channel),
             connection: self.last_connection,
             reports: self.reports.clone(),
+            probes: probes.clone(),
         };
         let (outbox, orders) = mpsc::channel(OUTBOX_LEN);
         let (addr, renames) = (target.addr.clone(), target.renames.clone());
@@ -137,6 +156,7 @@ impl Links {
             addr,
             outbox,
             renames,
+            probes,
             task: task.abort_handle(),
         };
         self.open.insert((link, channel), open);
@@ -145,6 +165,13 @@ impl Links {
     /// Closes a connection.
     pub fn disconnect(&mut self, link: LinkId, channel: Channel) {
         self.open.remove(&(link, channel));
+    }
+
+    /// Probes the host at the other end of a connection.
+    pub fn probe_host(&self, link: LinkId, channel: Channel) {
+        if let Some(open) = self.open.get(&(link, channel)) {
+            open.probes.notify_one();
+        }
     }
 
     /// Queues a command. If the connection cannot accept it, closes the connection and returns the
@@ -226,6 +253,11 @@ impl Links {
                 reply,
             },
             News::Activity => Input::PubSubActivity { link },
+            News::HostProbed(acks) => Input::HostProbed {
+                link,
+                channel,
+                acks,
+            },
             News::Hello(hello) => Input::Hello(hello),
         })
     }

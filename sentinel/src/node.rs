@@ -24,10 +24,10 @@ use crate::links::tls_log::{self, TlsLog};
 use crate::links::{self, Links};
 use crate::log::{Level, Log};
 use crate::port::commands::acl::change;
-use crate::port::commands::{self, Context, Outcome};
+use crate::port::commands::{self, Context, Outcome, Standing};
 use crate::port::{Answer, Call, Request, Shared};
 use crate::process::Process;
-use crate::pubsub::Hub;
+use crate::pubsub::{Hub, SessionId};
 use crate::resolver::{self, Resolver};
 use crate::scripts::{self, Scripts};
 use crate::simulate::Simulated;
@@ -114,6 +114,7 @@ pub struct Node {
     links: Links,
     infos: Infos,
     hub: Hub,
+    standing: BTreeMap<SessionId, Standing>,
     scripts: Scripts,
     waits: Waits,
     deferred: Vec<DeferredFailover>,
@@ -169,6 +170,7 @@ pub async fn run(parts: Parts) -> End {
         links,
         infos: Infos::default(),
         hub: Hub::default(),
+        standing: BTreeMap::new(),
         scripts,
         waits: Waits::default(),
         deferred: Vec::new(),
@@ -376,7 +378,10 @@ impl Node {
         match call {
             // A cancelled scrape needs no answer.
             Call::Metrics(answer) => drop(answer.send(self.metrics())),
-            Call::Gone(session) => self.hub.forget(session),
+            Call::Gone(session) => {
+                self.hub.forget(session);
+                self.standing.remove(&session);
+            }
             Call::Request(request) => self.requested(request),
             Call::Users {
                 session,
@@ -403,6 +408,7 @@ impl Node {
             globals: &mut self.globals,
             server: &mut self.written.server,
             hub: &mut self.hub,
+            standing: &mut self.standing,
             scripts: &mut self.scripts,
             infos: &self.infos,
             history: &self.history,

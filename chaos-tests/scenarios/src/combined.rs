@@ -12,6 +12,7 @@ mod objects;
 mod operator;
 mod pairs;
 mod probe;
+mod reach;
 mod redundancy;
 mod singles;
 mod soak;
@@ -35,6 +36,7 @@ use stage::Stage;
 pub use ending::Ending;
 pub use named::named;
 pub use pairs::{LINEARIZABLE_ABOUT, PAIRS_ABOUT, linearizable, pairs, pairs_with_migration};
+pub use reach::{PACKET_LOSS_ABOUT, packet_loss};
 pub use redundancy::redundancy;
 pub use singles::singles;
 pub use soak::{SOAK_ABOUT, soak};
@@ -179,6 +181,8 @@ enum Event {
     Leave(u32),
     /// A server of the group serves a full sync.
     FullSync(u32),
+    /// The sentinels replace any master.
+    Failover,
 }
 
 /// Starts a cluster on isolated hosts and plays `script`. The process must have been started by a

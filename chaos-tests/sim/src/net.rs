@@ -19,6 +19,11 @@ pub const RETRANSMIT: Duration = Duration::from_millis(200);
 /// See [`RETRANSMIT`].
 pub const RETRANSMIT_MAX: Duration = Duration::from_millis(1_600);
 
+/// The most segments that are sent without an acknowledgement.
+pub const WINDOW: u32 = 10;
+/// How long the acknowledgement of a probe takes.
+pub const PROBE_ROUND_TRIP: Duration = Duration::from_millis(2);
+
 /// A host's index, in the order of the plan. Each process has its own host.
 pub type Host = usize;
 
@@ -100,6 +105,8 @@ pub struct Conn {
     pub down: Pipe,
     /// A message on it was lost without TCP noticing.
     pub holed: bool,
+    /// When a probe of the host was last acknowledged, and the number of probes since.
+    pub probes: (Moment, u32),
 }
 
 impl Conn {

@@ -39,6 +39,8 @@ pub struct Plan {
     pub parallel_syncs: u32,
     /// `refused-after-milliseconds` of all groups; zero is off.
     pub refused_after: Duration,
+    /// `unreachable-after-milliseconds` of all groups; zero is off.
+    pub unreachable_after: Duration,
     /// `lease-milliseconds` of all groups; zero is off.
     pub lease: Duration,
     /// How many proxies. Without a dashboard they only keep their leases.
@@ -183,6 +185,7 @@ impl Plan {
             failover_timeout,
             parallel_syncs: rng.within(1..3) as u32,
             refused_after: Duration::ZERO,
+            unreachable_after: Duration::ZERO,
             lease: Duration::ZERO,
             proxies: 0,
             boards: 0,

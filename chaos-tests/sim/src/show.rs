@@ -45,6 +45,7 @@ impl fmt::Display for InputLine<'_> {
                 show_reply(f, reply)
             }
             Input::PubSubActivity { link } => write!(f, "activity l{}", link.0),
+            Input::HostProbed { link, acks, .. } => write!(f, "acks l{} {acks:?}", link.0),
             Input::Hello(hello) => write!(f, "hello {hello}"),
             Input::Asked {
                 request,
@@ -124,6 +125,7 @@ impl fmt::Display for EffectLine<'_> {
             } => {
                 write!(f, "connect l{} {channel:?} {addr}", link.0)
             }
+            Effect::ProbeHost { link, channel } => write!(f, "probe l{} {channel:?}", link.0),
             Effect::Resolve { host } => write!(f, "resolve {host}"),
             Effect::Disconnect { link, channel } => write!(f, "disconnect l{} {channel:?}", link.0),
             Effect::Send { link, id, command } => {

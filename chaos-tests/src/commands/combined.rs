@@ -33,6 +33,8 @@ pub const SINGLES: &str = "single-faults";
 const REDUNDANCY: &str = "redundancy";
 /// The name of the long run without faults.
 const SOAK: &str = "soak";
+const PACKET_LOSS: &str = "packet-loss";
+const PACKET_LOSS_DEFAULT: Duration = Duration::from_secs(10 * 60);
 const SOAK_DEFAULT: Duration = Duration::from_secs(30 * 60);
 /// The history of the clients is kept in memory.
 const SOAK_MAX: Duration = Duration::from_secs(12 * 3600);
@@ -54,7 +56,7 @@ pub struct Selection {
     /// Run the servers with `appendfsync always`, so that a power cut must lose nothing.
     #[arg(long)]
     fsync_always: bool,
-    /// For `soak`: how long the load runs [default: 30m].
+    /// For `soak` and `packet-loss`: how long the load runs [default: 30m and 10m].
     #[arg(long, value_parser = duration)]
     duration: Option<Duration>,
     /// Clusters that run side by side [default: 1].
@@ -89,6 +91,7 @@ pub fn list() -> Vec<(&'static str, String)> {
         (PAIRS, combined::PAIRS_ABOUT),
         (LINEARIZABLE, combined::LINEARIZABLE_ABOUT),
         (SOAK, combined::SOAK_ABOUT),
+        (PACKET_LOSS, combined::PACKET_LOSS_ABOUT),
         (
             REDUNDANCY,
             "each of the scenarios from here to single-faults",
@@ -127,8 +130,8 @@ pub struct Runs {
 impl Selection {
     fn scripts(&self, name: &str) -> anyhow::Result<Vec<(Option<u64>, Script)>> {
         anyhow::ensure!(
-            name == SOAK || self.duration.is_none(),
-            "--duration applies only to `{SOAK}`"
+            name == SOAK || name == PACKET_LOSS || self.duration.is_none(),
+            "--duration applies only to `{SOAK}` and `{PACKET_LOSS}`"
         );
         let draw: Option<fn(u64) -> Script> = match name {
             PAIRS if self.write_ack == Some(WriteAck::Sync) => Some(combined::pairs_with_migration),
@@ -151,10 +154,12 @@ impl Selection {
                     .filter(move |it| name == set || name == it.name)
             };
             let soak = combined::soak(self.duration.unwrap_or(SOAK_DEFAULT));
+            let loss = combined::packet_loss(self.duration.unwrap_or(PACKET_LOSS_DEFAULT));
             let named = of(ALL, combined::named())
                 .chain(of(SINGLES, combined::singles()))
                 .chain(of(REDUNDANCY, combined::redundancy()))
-                .chain(of(SOAK, vec![soak]));
+                .chain(of(SOAK, vec![soak]))
+                .chain(of(PACKET_LOSS, vec![loss]));
             named.map(|it| (None, it)).collect()
         };
         for (_, script) in &mut scripts {

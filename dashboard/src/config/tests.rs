@@ -5,7 +5,8 @@ use super::*;
 const SHIPPED: &str = include_str!("../../../conf/dashboard.toml");
 const PAGE: &str = include_str!("../../../docs/reference/dashboard.md");
 /// The keys for which the shipped file deliberately differs from the default.
-const SHIPPED_OTHERWISE: [&str; 3] = [
+const SHIPPED_OTHERWISE: [&str; 4] = [
+    "sentinel_unreachable_after",
     "coordinator_addr",
     "sentinel_down_after",
     "sentinel_failover_timeout",

@@ -153,6 +153,7 @@ fn options(settings: &Settings, cluster: &Cluster) -> Options {
         parallel_syncs: settings.sentinel_parallel_syncs,
         down_after: settings.sentinel_down_after.duration(),
         refused_after: settings.sentinel_refused_after.duration(),
+        unreachable_after: settings.sentinel_unreachable_after.duration(),
         lease: settings.ha_lease.duration(),
         master_wait: settings.sentinel_master_wait.duration(),
         sentinels: cluster.sentinel().servers.len(),

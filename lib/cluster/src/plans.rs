@@ -251,7 +251,8 @@ impl Planner {
                 .set_number("ha_min_sync", self.settings.min_sync),
         };
         if self.layout.net.is_isolated() {
-            return spec;
+            // Below the down-after of drills, so that it takes effect.
+            return spec.set("sentinel_unreachable_after", "500ms");
         }
         let (notify, reconfig) = (self.script("notify.sh"), self.script("client-reconfig.sh"));
         spec.set_duration("sentinel_failover_timeout", self.settings.failover_timeout)

@@ -5,6 +5,7 @@
 //! lets the election proceed. The workers check the leases themselves before each write, so safety
 //! does not depend on the timing of this module.
 
+mod exchange;
 mod renew;
 mod voters;
 
@@ -14,8 +15,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use codis_core::epoch::Epoch;
 use codis_core::guard::Lease;
-use codis_core::in_sync::{DRAINING_SUFFIX, InSyncSet};
-use codis_core::lease::{Answer, Claim, Leases, WritePermit};
+use codis_core::in_sync::DRAINING_SUFFIX;
+use codis_core::lease::{Claim, Leases, WritePermit};
 use codis_core::paths::monitored_group;
 use codis_core::table::Revisions;
 use codis_core::time::Time;
@@ -246,7 +247,7 @@ impl LeaseManager {
         sentinel: &str,
         sent: Time,
         claims: &[(u32, Claim)],
-        answers: &[(Answer, Option<InSyncSet>)],
+        answers: &[exchange::Answered],
     ) -> (bool, bool) {
         let now = self.now();
         let mut state = self.state();
@@ -255,7 +256,7 @@ impl LeaseManager {
         let lacking: Vec<u32> = groups.filter(|it| !state.may_write(now, *it)).collect();
         for (claim, (answer, set)) in claims.iter().zip(answers) {
             let leases = &mut state.leases;
-            if let Some(set) = set {
+            if let Some(set) = set.as_deref().filter(|it| leases.set(claim.0) != Some(it)) {
                 leases.record_set(claim.0, answer, set.clone());
             }
             leases.answered(sentinel, sent, *claim, *answer);

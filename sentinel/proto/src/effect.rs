@@ -40,6 +40,9 @@ pub enum Effect {
         id: CommandId,
         command: Command,
     },
+    /// Report the connection's acknowledgements as `HostProbed`, and then write an empty line to
+    /// it, which the server ignores. A system without that information reports nothing.
+    ProbeHost { link: LinkId, channel: Channel },
     /// Write the snapshot to disk (write, sync, rename, sync the directory), and report
     /// `Persisted`. If several are queued, writing only the newest is enough.
     Persist {

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
@@ -38,6 +39,12 @@ pub enum Input {
     },
     /// Data arrived on the link's pub/sub connection, so that connection is alive.
     PubSubActivity { link: LinkId },
+    /// The result of an [`Effect::ProbeHost`](crate::Effect::ProbeHost).
+    HostProbed {
+        link: LinkId,
+        channel: Channel,
+        acks: TcpAcks,
+    },
     /// A hello, from a pub/sub connection or a peer's `PUBLISH`. The shell parses it with
     /// [`Hello::parse`] and drops malformed ones.
     Hello(Hello),
@@ -80,6 +87,17 @@ pub enum Channel {
     /// [`Command::WriteProbe`](crate::Command::WriteProbe) and its replies, so that a hanging write
     /// blocks no other command; only for masters with the write check.
     Probe,
+}
+
+/// What the peer's kernel has acknowledged on a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TcpAcks {
+    /// Segments that were sent, and not acknowledged.
+    pub unacked: u32,
+    /// Retransmission timeouts since the last progress.
+    pub timeouts: u8,
+    /// The time since the last acknowledgement of any kind.
+    pub since_last: Duration,
 }
 
 /// Why a connection closed or failed to open.

@@ -41,6 +41,6 @@ pub use views::{event, view};
 pub use effect::{Auth, Command, Effect, ReconfigScript};
 pub use input::{
     CannotTell, Channel, Configuration, DisconnectReason, Input, Opinion, OrderProbe, OrderRefusal,
-    PingReply, Reply, WriteProbe, WriteRefusal,
+    PingReply, Reply, TcpAcks, WriteProbe, WriteRefusal,
 };
 pub use machine::Machine;

@@ -110,6 +110,16 @@ impl Machine {
                     link.note_activity(self.core.now);
                 }
             }
+            Input::HostProbed {
+                link: id,
+                channel,
+                acks,
+            } => {
+                if let Some(link) = self.core.links.get_mut(&id) {
+                    link.reach.note_acks(self.core.now, channel, acks);
+                    self.core.touch(Key::Link(id));
+                }
+            }
             Input::Hello(hello) => self.hello(&hello),
             Input::Resolved { host, answers } => self.resolved(&host, &answers),
             Input::Asked {

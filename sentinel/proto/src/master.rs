@@ -352,6 +352,7 @@ impl Master {
                 server.orders.reset_probe();
             }
         }
+        self.watch_host(core, who);
         let mut next = None;
         if *who == Who::Master {
             self.note_presence(core);

@@ -39,6 +39,9 @@ pub struct MasterSettings {
     /// `refused-after-milliseconds`: connections refused for this long make the master S_DOWN
     /// before down-after; zero is off.
     pub refused_after: Duration,
+    /// `unreachable-after-milliseconds`: a master whose host acknowledges nothing for this long is
+    /// S_DOWN before down-after, if its in-sync set has a member; zero is off.
+    pub unreachable_after: Duration,
     /// `lease-milliseconds`: how long a proxy may write to the master, counted from its lease
     /// request; zero is off.
     pub lease: Duration,
@@ -156,6 +159,7 @@ impl Default for MasterSettings {
             reboot_down_after: Duration::ZERO,
             forget_after: Duration::ZERO,
             refused_after: Duration::ZERO,
+            unreachable_after: Duration::ZERO,
             lease: Duration::ZERO,
             lease_floor: Floor::NONE,
             master_wait: Duration::ZERO,

@@ -64,6 +64,12 @@ pub(super) const EXTENSIONS: &[Setting] = &[
         millis::<0>,
         as_millis
     ),
+    setting!(
+        "unreachable-after-milliseconds",
+        unreachable_after,
+        unreachable_after,
+        as_millis
+    ),
     setting!("lease-milliseconds", lease, lease, as_millis),
     setting!("lease-floor", lease_floor, floor),
     setting!(
@@ -119,6 +125,13 @@ pub(super) fn as_yes_no(is_yes: &bool) -> String {
 /// Parses a count, which Redis stores as a 32-bit signed integer.
 pub(crate) fn count<const MIN: u32>(text: &str) -> Result<u32, String> {
     number(text, MIN, i32::MAX as u32)
+}
+
+fn unreachable_after(text: &str) -> Result<Duration, String> {
+    match text {
+        "0" => Ok(Duration::ZERO),
+        _ => number(text, 300, 60_000).map(Duration::from_millis),
+    }
 }
 
 fn members(text: &str) -> Result<u8, String> {

@@ -2,17 +2,18 @@
 
 use std::borrow::Cow;
 use std::io;
+use std::os::fd::AsRawFd;
 
 use bytes::BytesMut;
 use codis_core::addr::Addr;
 use codis_core::resp::{Value, encode_command};
 use codis_sentinel_proto::hello::{CHANNEL, Hello};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 
 use super::command::renamed;
 use super::connect::{self, Opened, Target};
 use super::wire::next_value;
-use super::{News, Reporter};
+use super::{HOST_PROBE, News, Reporter};
 use crate::conf::hosts;
 
 pub(super) async fn run(target: Target, reporter: Reporter) {
@@ -36,16 +37,22 @@ async fn listen(opened: Opened, target: &Target, reporter: &Reporter) -> io::Err
     for words in &greeting {
         encode_command(&mut out, words);
     }
-    let written = async {
-        stream.write_all(&out).await?;
-        stream.flush().await
-    };
-    if let Err(error) = written.await {
+    if let Err(error) = stream.send(&out).await {
         return error;
     }
     let (mut unread, mut unanswered) = (BytesMut::new(), greeting.len());
     loop {
-        match stream.read_buf(&mut unread).await {
+        let read = tokio::select! {
+            read = stream.read_buf(&mut unread) => read,
+            () = reporter.probes.notified() => {
+                reporter.send_acks(stream.tcp().as_raw_fd()).await;
+                match stream.send(HOST_PROBE).await {
+                    Ok(()) => continue,
+                    Err(error) => Err(error),
+                }
+            }
+        };
+        match read {
             Ok(0) => return io::ErrorKind::UnexpectedEof.into(),
             Ok(_) => {}
             Err(error) => return error,

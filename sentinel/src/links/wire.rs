@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::os::fd::AsRawFd;
 
 use bytes::{Buf, BytesMut};
 use codis_core::resp::{Limits, Value, encode_command};
@@ -13,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::command::{Expect, Outgoing};
 use super::connect::{self, Opened, Target};
-use super::{News, REPLY_BYTES_MAX, Reporter};
+use super::{HOST_PROBE, News, REPLY_BYTES_MAX, Reporter};
 use crate::tls::Stream;
 
 /// The most commands taken from the queue for one write.
@@ -90,6 +91,7 @@ impl Wire {
         orders: &mut mpsc::Receiver<Outgoing>,
         reporter: &Reporter,
     ) -> io::Error {
+        let socket = stream.tcp().as_raw_fd();
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut batch = Vec::new();
         // A TLS stream buffers written data until it is flushed.
@@ -109,6 +111,11 @@ impl Wire {
                         return io::ErrorKind::Other.into();
                     }
                     self.take(&mut batch);
+                    Ok(())
+                },
+                () = reporter.probes.notified() => {
+                    reporter.send_acks(socket).await;
+                    self.unsent.extend_from_slice(HOST_PROBE);
                     Ok(())
                 },
                 pushed = push(&mut writer, &mut self.unsent), if has_unflushed => {

@@ -47,6 +47,7 @@ impl Node {
             }
             Effect::Resolve { host } => self.resolve(host),
             Effect::Disconnect { link, channel } => self.links.disconnect(link, channel),
+            Effect::ProbeHost { link, channel } => self.links.probe_host(link, channel),
             Effect::Send { link, id, command } => {
                 let promotes = matches!(command, Command::Reconfigure { follow: None });
                 let lost = match promotes.then(|| self.machine.marker_behind(link)).flatten() {

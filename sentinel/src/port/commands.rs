@@ -4,6 +4,8 @@
 //! with access to the machine. A handler changes the machine and returns what the reply waits for
 //! ([`Outcome`]); the loop does the waiting.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
@@ -20,7 +22,7 @@ use crate::history::History;
 use crate::infos::Infos;
 use crate::links::pubsub::foreign_hello;
 use crate::process::Process;
-use crate::pubsub::{Hub, Kind};
+use crate::pubsub::{Hub, Kind, SessionId};
 use crate::scripts::Scripts;
 use crate::simulate::Simulated;
 
@@ -42,6 +44,7 @@ mod queries;
 mod sentinel;
 mod set;
 
+pub use lease::Standing;
 pub use queries::quorum_verdict;
 
 /// The state that handlers use.
@@ -56,6 +59,8 @@ pub struct Context<'a> {
     pub server: &'a mut Server,
     /// The subscribers.
     pub hub: &'a mut Hub,
+    /// The lease claims that are repeated for each session.
+    pub standing: &'a mut BTreeMap<SessionId, Standing>,
     pub scripts: &'a mut Scripts,
     /// The last INFO of each server.
     pub infos: &'a Infos,
@@ -151,7 +156,7 @@ pub fn run(context: &mut Context<'_>, request: &Request) -> Outcome {
     };
     match name.to_ascii_lowercase().as_slice() {
         b"acl" => acl::change::run(context, request),
-        b"sentinel" => sentinel::run(context, args),
+        b"sentinel" => sentinel::run(context, request),
         b"info" => Value::bulk(info::text(context, &args[1..]).into_bytes()).into(),
         b"role" => {
             let names = context.machine.master_names().into_iter().map(bulk);

@@ -64,6 +64,7 @@ pub fn master(view: &MasterView) -> Value {
         failover_timeout,
         parallel_syncs,
         refused_after,
+        unreachable_after,
         lease,
         lease_floor,
         master_wait,
@@ -106,6 +107,7 @@ pub fn master(view: &MasterView) -> Value {
     map.text("product-servers", product_servers);
     map.text("product-ids", product_ids);
     in_sync_part(&mut map, in_sync);
+    map.millis("unreachable-after-milliseconds", *unreachable_after);
     if !blocked.is_empty() {
         let each = blocked.iter().map(|it| match it.server.as_str() {
             "" => it.reason.clone(),
@@ -271,6 +273,7 @@ mod tests {
             failover_timeout: Duration::from_secs(180),
             parallel_syncs: 1,
             refused_after: Duration::ZERO,
+            unreachable_after: Duration::ZERO,
             lease: Duration::ZERO,
             lease_floor: codis_core::table::Floor::NONE,
             paused_until: 0,
@@ -292,6 +295,6 @@ mod tests {
         // This value is at index 33 of the flat array.
         assert_eq!(at(16), (Some("num-other-sentinels"), Some("4")));
         assert_eq!(at(20), (Some("refused-after-milliseconds"), Some("0")));
-        assert_eq!(fields.len(), 32);
+        assert_eq!(fields.len(), 33);
     }
 }

@@ -156,8 +156,9 @@ fn names(hosts: &[Host]) -> String {
 impl fmt::Display for Partition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = match self.filter.block {
-            Block::Drop => "drop",
-            Block::Reject => "reject",
+            Block::Drop => "drop".to_owned(),
+            Block::Reject => "reject".to_owned(),
+            Block::Lose(percent) => format!("lose {percent} % of"),
         };
         let arrow = if self.is_one_way { "->" } else { "<->" };
         let (from, to) = (names(&self.filter.from), names(&self.filter.to));

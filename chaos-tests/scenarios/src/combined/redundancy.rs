@@ -45,6 +45,7 @@ pub fn redundancy() -> Vec<Script> {
         switchovers(),
         crashes(),
         slow_writes(),
+        super::reach::reach(),
     ]
     .concat()
 }
@@ -53,7 +54,8 @@ const fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-fn script(name: &'static str, about: &str, steps: &[Step]) -> Script {
+/// Returns a script that may lose no write, and must end with a clean status.
+pub fn script(name: &'static str, about: &str, steps: &[Step]) -> Script {
     let steps = [&[ForbidLoss], steps].concat();
     Script {
         ends_clean: true,

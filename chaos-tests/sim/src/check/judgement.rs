@@ -34,6 +34,7 @@ const JUDGEMENTS: [&str; 5] = [
 pub struct Judgement {
     down_after: Duration,
     refused_after: Duration,
+    unreachable_after: Duration,
     majority: usize,
     write_check: WriteCheck,
     sentinels: Vec<Evidence>,
@@ -54,6 +55,8 @@ struct Evidence {
     replicas: BTreeMap<Addr, bool>,
     /// Masters that it has ever reported as having lost data.
     accused: BTreeSet<Addr>,
+    /// Servers whose host has left a probe unacknowledged since their last valid reply.
+    unreachable: BTreeSet<Addr>,
     /// Servers that have ever refused writes.
     refused: BTreeSet<Addr>,
 }
@@ -75,6 +78,7 @@ impl Judgement {
                 true => plan.refused_after.min(Duration::from_millis(10)),
                 false => plan.refused_after,
             },
+            unreachable_after: plan.unreachable_after,
             majority: plan.sentinels / 2 + 1,
             write_check: plan.write_check,
             sentinels: (0..plan.sentinels).map(|_| Evidence::default()).collect(),
@@ -108,6 +112,11 @@ impl Judgement {
         self.sentinels[who].pings.insert(command, addr.clone());
     }
 
+    /// A sentinel finds that a probe of a server's host is not acknowledged.
+    pub fn on_unacked(&mut self, who: usize, addr: &Addr) {
+        self.sentinels[who].unreachable.insert(addr.clone());
+    }
+
     /// A reply reaches the process.
     pub fn on_reply(
         &mut self,
@@ -128,6 +137,7 @@ impl Judgement {
                         lost: heard.lost,
                         stalls: heard.stalls,
                     };
+                    heard.unreachable.remove(&addr);
                     heard.proofs.insert(addr, proof);
                 }
             }
@@ -183,8 +193,11 @@ impl Judgement {
             return Ok(());
         };
         let refusals_count = payload.starts_with("master ") && !self.refused_after.is_zero();
+        let unreachable = &self.sentinels[who].unreachable;
         let needed = if refusals_count {
             self.refused_after
+        } else if addr_of(payload).is_some_and(|it| unreachable.contains(&it)) {
+            self.unreachable_after
         } else {
             self.down_after
         };

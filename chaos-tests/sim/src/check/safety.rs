@@ -296,6 +296,7 @@ impl Safety {
             Effect::Send { .. }
             | Effect::Connect { .. }
             | Effect::Disconnect { .. }
+            | Effect::ProbeHost { .. }
             | Effect::Resolve { .. }
             | Effect::Answer { .. }
             | Effect::Event(_)

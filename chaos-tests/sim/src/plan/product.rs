@@ -31,6 +31,7 @@ impl Plan {
         (self.boards, self.proxies) = (2, 2);
         self.down_after = Duration::from_secs([2, 5, 5][rng.index(3)]);
         self.refused_after = Duration::from_millis(300);
+        self.unreachable_after = Duration::from_millis([0, 500, 0, 300][self.seed as usize % 4]);
         self.master_wait = self.down_after + Duration::from_secs(2);
         self.lease = Duration::from_millis([500, 1_000, 1_000][rng.index(3)]);
         self.reads = match (self.profile, rng.chance(500)) {

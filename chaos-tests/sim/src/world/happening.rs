@@ -27,6 +27,8 @@ pub(super) enum Happening {
     Stray(ConnId, Dir, Box<Packet>),
     /// An attempt to connect times out.
     ConnectTimeout(ConnId),
+    /// The task of a connection probes its host.
+    ProbeHost(ConnId),
     /// A sentinel asked to be woken.
     Wake { who: usize, wanted: Moment },
     /// A disk ends the write in progress.
@@ -145,6 +147,7 @@ impl World {
                     conn.holed = true;
                 }
             }
+            Happening::ProbeHost(conn) => self.probe_host(conn),
             Happening::ConnectTimeout(conn) => self.connect_timeout(conn),
             Happening::Wake { who, wanted } => {
                 if self.sentinels[who].wake == Some(wanted) {

@@ -188,6 +188,7 @@ enum Message {
     Lost(ConnId, DisconnectReason),
     Reply(ConnId, CommandId, Reply),
     PubSub(ConnId, Option<Hello>),
+    Acks(ConnId, codis_sentinel_proto::TcpAcks),
     Command(ConnId, CommandId, Command),
     Persisted(PersistId, bool),
     Letter(letters::Envelope),

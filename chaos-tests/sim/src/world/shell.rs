@@ -93,10 +93,24 @@ impl World {
                     }
                 }
             }
+            Message::Acks(id, acks) => self.feed_acks(who, id, acks),
             Message::Command(id, command, body) => self.serve_peer(who, id, command, body),
             Message::Persisted(id, ok) => self.feed(who, Input::Persisted { id, ok }),
             Message::Letter(envelope) => self.serve_letter(who, envelope),
             Message::Wake => self.wake(who),
+        }
+    }
+
+    fn feed_acks(&mut self, who: usize, id: ConnId, acks: codis_sentinel_proto::TcpAcks) {
+        if let Some((link, channel)) = self.socket(who, id) {
+            self.feed(
+                who,
+                Input::HostProbed {
+                    link,
+                    channel,
+                    acks,
+                },
+            );
         }
     }
 
@@ -364,6 +378,11 @@ impl World {
             Effect::Disconnect { link, channel } => {
                 if let Some(socket) = self.sentinels[who].links.remove(&(link, channel)) {
                     self.client_closes(socket.conn);
+                }
+            }
+            Effect::ProbeHost { link, channel } => {
+                if let Some(socket) = self.sentinels[who].links.get(&(link, channel)) {
+                    self.queue.push(self.now, Happening::ProbeHost(socket.conn));
                 }
             }
             Effect::Send { link, id, command } => self.send(who, link, id, command),

@@ -239,6 +239,7 @@ pub(super) fn settings(plan: &Plan, sabotage: Sabotage) -> MasterSettings {
         failover_timeout: plan.failover_timeout,
         parallel_syncs: plan.parallel_syncs,
         refused_after: plan.refused_after,
+        unreachable_after: plan.unreachable_after,
         lease: plan.lease,
         master_wait: if waits {
             plan.master_wait

@@ -2,7 +2,7 @@
 
 use codis_core::addr::Addr;
 use codis_sentinel_proto::ids::LinkId;
-use codis_sentinel_proto::{Channel, DisconnectReason};
+use codis_sentinel_proto::{Channel, DisconnectReason, TcpAcks};
 
 use super::{Happening, Message, Socket, World, log};
 use crate::check::Rule;
@@ -31,6 +31,7 @@ impl World {
             up: Pipe::default(),
             down: Pipe::default(),
             holed: false,
+            probes: (self.now, 0),
         };
         self.conns.insert(id, conn);
         self.sentinels[who].links.insert(
@@ -55,6 +56,36 @@ impl World {
         {
             self.client_loses(id, DisconnectReason::TimedOut);
         }
+    }
+
+    /// Reports the acknowledgements of a connection, and probes its host. The kernel of a frozen or
+    /// busy server acknowledges too.
+    pub(super) fn probe_host(&mut self, id: ConnId) {
+        let (permille, until) = self.net.loss;
+        let is_lost = self.now < until && self.net_rng.chance(permille);
+        let Some(conn) = self.conns.get_mut(&id) else {
+            return;
+        };
+        let (who, (acked_at, unacked)) = (conn.client, conn.probes);
+        conn.probes = match self.net.connects(who, conn.server) && !is_lost {
+            true => (self.now, 0),
+            false => (acked_at, net::WINDOW.min(unacked + 1)),
+        };
+        // The acknowledgement took a round trip.
+        let since_last = self
+            .now
+            .since(acked_at)
+            .saturating_sub(net::PROBE_ROUND_TRIP);
+        let acks = TcpAcks {
+            unacked,
+            timeouts: 0,
+            since_last,
+        };
+        if unacked > 0 {
+            let addr = self.addr_of(self.conns[&id].dialled).clone();
+            self.judgement.on_unacked(who, &addr);
+        }
+        self.tell(who, Message::Acks(id, acks));
     }
 
     /// Sends a packet.

@@ -19,7 +19,7 @@ const SEARCH: u64 = 2_000;
 const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 13] = [
     (Sabotage::PopsAtServer, Rule::LostJob, Profile::Apps, 36),
     (Sabotage::ClaimsAsPops, Rule::DoubleClaim, Profile::Apps, 4),
-    (Sabotage::NoProbes, Rule::SilentGap, Profile::Apps, 53),
+    (Sabotage::NoProbes, Rule::SilentGap, Profile::Apps, 38),
     (Sabotage::AnyMarker, Rule::SilentGap, Profile::Apps, 15148),
     (Sabotage::SilentSwitch, Rule::SilentGap, Profile::Apps, 100),
     (

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{Fields, LEASE, MASTER_WAIT, REFUSED_AFTER, WRITE_ACK, WRITE_ACK_SYNC};
 
 const SENTINELS: &str = "product-sentinels";
+const UNREACHABLE_AFTER: &str = "unreachable-after-milliseconds";
 
 /// The settings of every monitor.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -18,6 +19,8 @@ pub struct Options {
     pub down_after: Duration,
     /// Refused connections that make a master count as dead before that; zero is off.
     pub refused_after: Duration,
+    /// Silence of a master's host that makes it count as lost before that; zero is off.
+    pub unreachable_after: Duration,
     /// How long a proxy may write by one lease; zero is off.
     pub lease: Duration,
     /// How long a master has to return before a replica with less data is promoted; zero is off.
@@ -54,6 +57,7 @@ impl Options {
         ];
         let own = [
             (REFUSED_AFTER, self.refused_after.as_millis()),
+            (UNREACHABLE_AFTER, self.unreachable_after.as_millis()),
             (LEASE, self.lease.as_millis()),
             (MASTER_WAIT, self.master_wait.as_millis()),
             (WRITE_ACK, u128::from(self.write_ack)),
@@ -89,6 +93,7 @@ impl fmt::Debug for Options {
             .field("parallel_syncs", &self.parallel_syncs)
             .field("down_after", &self.down_after)
             .field("refused_after", &self.refused_after)
+            .field("unreachable_after", &self.unreachable_after)
             .field("lease", &self.lease)
             .field("master_wait", &self.master_wait)
             .field("write_ack", &self.write_ack)

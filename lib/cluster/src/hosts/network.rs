@@ -18,6 +18,8 @@ pub enum Block {
     Drop,
     /// Its sender gets a TCP reset.
     Reject,
+    /// It vanishes with this probability, in percent.
+    Lose(u8),
 }
 
 /// Packets in one direction that do not arrive.
@@ -134,8 +136,9 @@ fn ruleset(net: Net, filters: &[Filter]) -> String {
             None => "ip protocol tcp".to_owned(),
         };
         let verdict = match filter.block {
-            Block::Drop => "drop",
-            Block::Reject => "reject with tcp reset",
+            Block::Drop => "drop".to_owned(),
+            Block::Reject => "reject with tcp reset".to_owned(),
+            Block::Lose(percent) => format!("numgen random mod 100 < {percent} drop"),
         };
         text.push_str(&format!(
             "add rule ip drill between ip saddr {{ {from} }} ip daddr {{ {to} }} {packets} \

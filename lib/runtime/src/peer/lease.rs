@@ -30,11 +30,35 @@ impl Peer {
     /// See [`Error`]; a stock sentinel refuses.
     pub async fn lease_with_sets(
         &mut self,
-        (holder, number): (&str, u64),
+        request: (&str, u64),
         claims: &[(String, Claim)],
     ) -> Result<Vec<(Answer, Option<InSyncSet>)>, Error> {
+        let rows = self.send_claims(request, false, claims).await?;
+        Ok(rows.into_iter().map(|it| (it.1, it.2)).collect())
+    }
+
+    /// `SENTINEL LEASE ... CHANGES`: also repeats this connection's requests and releases for other
+    /// names. Returns the names and answers of `claims`, and then those whose answer has changed.
+    ///
+    /// # Errors
+    /// See [`Error`]; a sentinel of 0.1 refuses.
+    pub async fn lease_changes(
+        &mut self,
+        request: (&str, u64),
+        claims: &[(String, Claim)],
+    ) -> Result<Vec<(String, Answer, Option<InSyncSet>)>, Error> {
+        self.send_claims(request, true, claims).await
+    }
+
+    async fn send_claims(
+        &mut self,
+        (holder, number): (&str, u64),
+        only_changes: bool,
+        claims: &[(String, Claim)],
+    ) -> Result<Vec<(String, Answer, Option<InSyncSet>)>, Error> {
         let mut command = redis::cmd("SENTINEL");
         command.arg("LEASE").arg(holder).arg(number);
+        command.arg(only_changes.then_some("CHANGES"));
         for (name, claim) in claims {
             let (kind, epoch) = match claim {
                 Claim::Applied(epoch) => ("APPLIED", epoch),
@@ -63,7 +87,8 @@ impl Peer {
         }
         let rows: Vec<Vec<String>> = self.call(&command).await?;
         let answers: Option<Vec<_>> = rows.iter().map(|row| answer(row)).collect();
-        let answers = answers.filter(|answers| answers.len() == claims.len());
+        let extra = |answers: &Vec<_>| answers.len().checked_sub(claims.len());
+        let answers = answers.filter(|it| extra(it).is_some_and(|n| n == 0 || only_changes));
         answers.ok_or_else(|| Error::Broken {
             addr: self.addr.clone(),
             reason: "an invalid reply to SENTINEL LEASE".to_owned(),
@@ -91,8 +116,8 @@ impl Peer {
     }
 }
 
-fn answer(row: &[String]) -> Option<(Answer, Option<InSyncSet>)> {
-    let [_name, verdict, millis, config_epoch, fence_epoch, rest @ ..] = row else {
+fn answer(row: &[String]) -> Option<(String, Answer, Option<InSyncSet>)> {
+    let [name, verdict, millis, config_epoch, fence_epoch, rest @ ..] = row else {
         return None;
     };
     let answer = Answer {
@@ -102,5 +127,5 @@ fn answer(row: &[String]) -> Option<(Answer, Option<InSyncSet>)> {
         fence_epoch: Epoch(fence_epoch.parse().ok()?),
     };
     let set = rest.first().map(|set| set.parse()).transpose().ok()?;
-    Some((answer, set))
+    Some((name.clone(), answer, set))
 }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::lease::{Answer, Claim};
-use codis_core::paths::monitor_name;
 use codis_runtime::peer::{Error, Login, Peer};
 use codis_runtime::sentinels;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::exchange::Exchange;
 use crate::control::Control;
 
 /// How long a sentinel may take to answer.
@@ -57,6 +57,7 @@ impl Control {
     ) -> Result<std::convert::Infallible, Error> {
         let mut peer = sentinels::connect(sentinel, login, ANSWER_MAX).await?;
         let process = process(&mut peer, has_names).await?;
+        let mut exchange = Exchange::new(peer, &self.settings().product_name, &self.leases.holder);
         let mut claimed = self.leases.claimed.subscribe();
         let mut noted = self.shared.noted.subscribe();
         let (mut pause, mut slow_answers) = (RETRY_MIN, 0);
@@ -66,17 +67,8 @@ impl Control {
             // Anything recorded after this point has not been reported to the sentinel.
             let sent = self.leases.now();
             let claims = self.leases.claims(sentinel);
-            let product = &self.settings().product_name;
-            let name = |group| monitor_name(product, group);
-            let named: Vec<_> = claims
-                .iter()
-                .map(|(id, claim)| (name(*id), *claim))
-                .collect();
             let number = sent.since_origin().as_nanos() as u64;
-            let answers = match peer
-                .lease_with_sets((&self.leases.holder, number), &named)
-                .await
-            {
+            let answers = match exchange.send(number, &claims).await {
                 Err(error) if error.is_refusal() => {
                     let reports = unknown_reports(&claims);
                     if !reports.is_empty() {

@@ -29,6 +29,8 @@ use crate::route::{SlotSet, Table};
 
 /// Neither confirmations nor a new master wait for a server that has been silent for this long.
 const SILENCE_MAX: u64 = 2_000_000;
+/// The same for a replaced master that the sentinels have reported as down.
+const DOWN_SILENCE_MAX: u64 = 250_000;
 /// How long a new master's messages wait for the marker.
 const SWITCH_MAX: u64 = 250_000;
 /// How long a replica stays subscribed after a vote.
@@ -96,6 +98,8 @@ struct Link {
     /// When it last sent something, or began to owe an answer.
     active_at: u64,
     is_silent: bool,
+    /// For how long it may be silent once it is replaced.
+    patience: u64,
     /// The time for which it has been down, or has owed an answer without sending anything.
     outage: Outage,
     /// How its last connection has ended.
@@ -255,8 +259,16 @@ impl Links {
         }
     }
 
-    /// Subscribes at the replicas that an election may promote.
+    /// Subscribes at the servers of a group that are up, since an election may promote them.
     pub fn add_candidates(&mut self, now: u64, group: u32, addresses: &[String]) {
+        for link in self.all.values_mut().filter(|it| it.share.group == group) {
+            let is_down = !addresses.iter().any(|it| **it == *link.address);
+            link.patience = if is_down {
+                DOWN_SILENCE_MAX
+            } else {
+                SILENCE_MAX
+            };
+        }
         let role = Role::Candidate {
             until: now + CANDIDACY,
         };
@@ -298,6 +310,7 @@ impl Links {
             refused: 0,
             active_at: now,
             is_silent: false,
+            patience: SILENCE_MAX,
             outage: Outage::default(),
             ending: Ending::Broken,
             gap,
@@ -374,7 +387,7 @@ impl Links {
                 }
                 Role::Candidate { until } => Some(until),
                 Role::Successor { until, .. } => link.kept.is_none().then_some(until),
-                Role::Retiring => Some(link.active_at + SILENCE_MAX),
+                Role::Retiring => Some(link.active_at + link.patience),
             };
             let is_awaited = link.owes_answer() && !link.is_silent;
             [of_role, is_awaited.then_some(link.active_at + SILENCE_MAX)]
@@ -385,8 +398,8 @@ impl Links {
     pub fn handle_timeout(&mut self, now: u64, hold: u64) {
         let mut broken = Vec::new();
         for (id, link) in &mut self.all {
-            let is_silent = now.saturating_sub(link.active_at) >= SILENCE_MAX;
-            link.is_silent |= link.owes_answer() && is_silent;
+            let silence = now.saturating_sub(link.active_at);
+            link.is_silent |= link.owes_answer() && silence >= SILENCE_MAX;
             let gap = match link.role {
                 Role::Master if link.outage.take_due(time(now), outage_limit(hold)) => {
                     // A new connection recovers sooner than the retransmissions of this one.
@@ -397,7 +410,7 @@ impl Links {
                     link.role = Role::Master;
                     receive::UNANNOUNCED
                 }
-                Role::Retiring if is_silent => {
+                Role::Retiring if silence >= link.patience => {
                     broken.push(*id);
                     continue;
                 }

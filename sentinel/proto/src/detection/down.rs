@@ -3,9 +3,10 @@
 //! S_DOWN is this sentinel's own verdict: no valid reply arrived for down-after, measured on a
 //! clock that stops while this process is stalled. PING is sent ten times per down-after, so a
 //! server is S_DOWN at most down-after after it dies, and at least down-after after its last valid
-//! reply. With `refused-after-milliseconds`, a master that refuses connections for that long is
-//! S_DOWN earlier. One host's network may be the cause, so until down-after has passed this leads
-//! to O_DOWN only if a majority of the sentinels agree and none has reached the master since.
+//! reply. A master is S_DOWN earlier if it refuses connections for `refused-after-milliseconds`, or
+//! its host acknowledges nothing for `unreachable-after-milliseconds`. One host's network may be
+//! the cause, so until down-after has passed this leads to O_DOWN only if a majority of the
+//! sentinels agree and none has reached the master since.
 //! O_DOWN is the shared verdict: enough sentinels report S_DOWN for a master.
 
 use std::time::Duration;
@@ -33,7 +34,7 @@ impl Master {
     pub(crate) fn update_s_down(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
         let node = self.node(who)?;
         let (silence_over, was) = (self.silence_deadline(core, node), node.s_down);
-        let early = sooner(self.unfit_at(core, who), self.refused_at(core, who));
+        let early = sooner(self.unfit_at(core, who), self.vanished_at(core, who));
         let at = sooner(Some(silence_over), early);
         let is = at.is_some_and(|at| at <= core.now);
         match (was, is) {
@@ -56,26 +57,58 @@ impl Master {
         core.real(node.silent_since(core) + self.settings.down_after)
     }
 
+    /// Returns when a server's process or host is found to be gone. For a replica, that was while
+    /// it was the master.
+    fn vanished_at(&self, core: &Core, who: &Who) -> Option<Time> {
+        match who {
+            Who::Master => sooner(self.refused_at(core), self.unreachable_at(core)),
+            Who::Replica(_) => core.link(self.node(who)?.link)?.reach.lost_at(),
+            Who::Peer(_) => None,
+        }
+    }
+
+    /// Returns when the master's host was found unreachable, if that counts.
+    pub(crate) fn unreachable_at(&self, core: &Core) -> Option<Time> {
+        let lost_at = core.link(self.server.node.link)?.reach.lost_at();
+        lost_at.filter(|_| self.has_member())
+    }
+
+    /// Checks the host of the master, and no other, while a promotion would lose nothing.
+    pub(crate) fn watch_host(&self, core: &mut Core, who: &Who) {
+        let span = match *who == Who::Master && self.has_member() {
+            true => self.settings.unreachable_after,
+            false => Duration::ZERO,
+        };
+        let link = self.node(who).and_then(|it| core.links.get_mut(&it.link));
+        if let Some(id) = link.and_then(|it| it.reach.set_span(span).then_some(it.id)) {
+            core.touch(Key::Link(id));
+        }
+    }
+
+    fn has_member(&self) -> bool {
+        self.replicas.values().any(|it| self.in_sync.is_member(it))
+    }
+
     /// Returns when connections to the master have been refused for long enough.
-    fn refused_at(&self, core: &Core, who: &Who) -> Option<Time> {
-        let span = match self.replicas.values().any(|it| self.in_sync.is_member(it)) {
+    fn refused_at(&self, core: &Core) -> Option<Time> {
+        let span = match self.has_member() {
             true => self.settings.refusal_span(),
             false => self.settings.refused_after,
         };
-        if *who != Who::Master || span.is_zero() {
+        if span.is_zero() {
             return None;
         }
         let refusals = core.link(self.server.node.link)?.refusals?;
         refusals.lasted(span).map(|at| core.real(at))
     }
 
-    /// Returns until when the master's S_DOWN is based only on refused connections. The cause may
-    /// be local to one sentinel, so until then a majority must agree.
-    pub(crate) fn refused_until(&self, core: &Core) -> Option<Time> {
+    /// Returns until when the master's S_DOWN is based only on [`Self::vanished_at`]. The cause
+    /// may be local to one sentinel, so until then a majority must agree.
+    pub(crate) fn early_until(&self, core: &Core) -> Option<Time> {
         let due = |at: Option<Time>| at.is_some_and(|at| at <= core.now);
         let over = self.silence_deadline(core, &self.server.node);
         let only =
-            due(self.refused_at(core, &Who::Master)) && !due(self.unfit_at(core, &Who::Master));
+            due(self.vanished_at(core, &Who::Master)) && !due(self.unfit_at(core, &Who::Master));
         (only && over > core.now).then_some(over)
     }
 
@@ -133,6 +166,9 @@ impl Master {
         if *who == Who::Master && self.must_yield(core) {
             self.emit_for(core, "+master-yields", who);
         }
+        if *who == Who::Master && self.unreachable_at(core).is_some() {
+            self.emit_for(core, "+master-unreachable", who);
+        }
         self.emit_for(core, "+sdown", who);
         self.s_down_changed(core, who);
     }
@@ -171,7 +207,7 @@ impl Master {
         if core.stall.is_tilt() {
             return None;
         }
-        let (s_down, early) = (self.server.node.s_down, self.refused_until(core));
+        let (s_down, early) = (self.server.node.s_down, self.early_until(core));
         let agreeing =
             self.peers
                 .agreeing(core, s_down, early.is_some(), self.course.election_epoch());
@@ -215,7 +251,7 @@ impl Master {
             s_down: self.server.node.s_down,
             is_writing_vote: self.is_writing_vote(core),
             is_o_down: self.o_down.is_down(),
-            is_early: self.refused_until(core).is_some(),
+            is_early: self.early_until(core).is_some(),
         };
         self.peers.ask(core, &poll)
     }

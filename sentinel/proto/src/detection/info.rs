@@ -123,14 +123,12 @@ impl Info {
     /// Parses an INFO reply. Unknown fields and malformed values are ignored, because the set of
     /// fields differs between server versions.
     pub fn parse(text: &str) -> Self {
-        let mut info = Self::with_parts(text);
+        let fields = Vec::from_iter(fields(text));
+        let mut info = Self::with_parts(text, &fields);
         let (mut host, mut port) = (None, None);
         let (mut master_offset, mut replica_offset) = (0, 0);
         let mut without_offset = Vec::new();
-        for line in text.lines() {
-            let Some((key, value)) = line.trim_end().split_once(':') else {
-                continue;
-            };
+        for (key, value) in fields {
             match key {
                 INFO_FIELD => info.id = Shown::of_path(value).id,
                 "run_id" => value.clone_into(&mut info.run_id),
@@ -190,14 +188,14 @@ impl Info {
     }
 
     /// Returns the defaults, and the parts that have parsers of their own.
-    fn with_parts(text: &str) -> Self {
+    fn with_parts(text: &str, fields: &[(&str, &str)]) -> Self {
         Self {
             priority: PRIORITY_DEFAULT,
             announced: true,
-            abilities: Abilities::read(|name| fields(text).find(|it| it.0 == name).map(|it| it.1)),
+            abilities: Abilities::read(|name| fields.iter().find(|it| it.0 == name).map(|it| it.1)),
             lacks_backlog: text.contains("repl_backlog_active:0"),
-            data: Data::parse(text),
-            trouble: Trouble::parse(text),
+            data: Data::parse(text, fields),
+            trouble: Trouble::parse(fields),
             text: text.to_owned(),
             ..Self::default()
         }
@@ -250,12 +248,16 @@ impl Data {
         Some(has >= lasting && (has > 0 || had == 0))
     }
 
-    fn parse(text: &str) -> Self {
+    fn parse(text: &str, fields: &[(&str, &str)]) -> Self {
         let mut data = Self::default();
-        if text.lines().any(|line| line.trim_end() == "# Keyspace") {
+        if text
+            .lines()
+            .rev()
+            .any(|line| line.trim_end() == "# Keyspace")
+        {
             data.keys = Some(0);
         }
-        for (key, value) in fields(text) {
+        for &(key, value) in fields {
             match key {
                 "master_replid" if is_history(value) => value.clone_into(&mut data.history),
                 "master_replid2" if is_history(value) => value.clone_into(&mut data.history_before),
@@ -287,10 +289,10 @@ impl Data {
 }
 
 impl Trouble {
-    fn parse(text: &str) -> Self {
+    fn parse(fields: &[(&str, &str)]) -> Self {
         let (mut appends, mut append_failed, mut snapshot_failed) = (false, false, false);
         let (mut used, mut uncounted, mut limit, mut evicts) = (0_u64, 0, 0, false);
-        for (key, value) in fields(text) {
+        for &(key, value) in fields {
             let bytes = || value.parse().unwrap_or(0);
             match key {
                 "aof_enabled" => appends = value == "1",

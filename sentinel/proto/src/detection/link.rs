@@ -14,14 +14,16 @@ use codis_core::time::Time;
 
 use crate::effect::{Auth, Command, Effect};
 use crate::ids::{CommandId, LinkId};
-use crate::input::{Channel, DisconnectReason, PingReply};
+use crate::input::{Channel, DisconnectReason};
 use crate::schedule::{MasterId, User, sooner};
 
 mod identity;
 mod latency;
 mod outbox;
 mod pace;
+mod ping;
 mod probe;
+mod reach;
 mod recheck;
 mod refusals;
 
@@ -90,22 +92,6 @@ impl Conn {
     }
 }
 
-/// PING state. All times are awake time.
-#[derive(Default, Debug)]
-pub(crate) struct Ping {
-    in_flight: Option<CommandId>,
-    sent: Option<Time>,
-    /// When the oldest PING without an acceptable reply was sent.
-    pub(crate) waiting_since: Option<Time>,
-    /// When the last acceptable reply arrived.
-    pub(crate) proof: Option<Time>,
-    /// When the last reply of any kind arrived.
-    pub(crate) replied: Option<Time>,
-    /// True if the last reply was an authentication error.
-    denied: bool,
-    pub(crate) latency: latency::Latency,
-}
-
 /// The connections to one server process.
 #[derive(Debug)]
 pub(crate) struct Link {
@@ -118,7 +104,7 @@ pub(crate) struct Link {
     /// The users that are S_DOWN.
     pub(crate) down: BTreeSet<User>,
     pub(crate) pending: BTreeMap<CommandId, Purpose>,
-    pub(crate) ping: Ping,
+    pub(crate) ping: ping::Ping,
     pub(crate) identity: identity::Identity,
     /// The local address of the command connection.
     pub(crate) local_ip: String,
@@ -128,6 +114,7 @@ pub(crate) struct Link {
     pub(crate) attempts: u64,
     /// Connections refused since the last valid PING reply.
     pub(crate) refusals: Option<Refusals>,
+    pub(crate) reach: reach::Reach,
     /// Awake time since which the command connection is down.
     down_since: Option<Time>,
     command: Conn,
@@ -153,12 +140,13 @@ impl Link {
             users: BTreeSet::new(),
             down: BTreeSet::new(),
             pending: BTreeMap::new(),
-            ping: Ping::default(),
+            ping: ping::Ping::default(),
             identity: identity::Identity::default(),
             local_ip: String::new(),
             opened: 0,
             attempts: 0,
             refusals: None,
+            reach: reach::Reach::default(),
             down_since: None,
             command: Conn::new(),
             pubsub,
@@ -226,6 +214,7 @@ impl Link {
             // The attempt was abandoned before this report arrived.
             return;
         }
+        self.reach.note_answer();
         if channel == Channel::Command {
             self.local_ip = local_ip;
             self.opened += 1;
@@ -242,6 +231,14 @@ impl Link {
     pub(crate) fn lost(&mut self, awake: Time, channel: Channel, reason: DisconnectReason) {
         if self.conn(channel).is_none_or(|it| it.state == State::Idle) {
             return;
+        }
+        match reason {
+            DisconnectReason::TimedOut | DisconnectReason::Other => {
+                self.reach.note_timeout(channel)
+            }
+            DisconnectReason::Refused | DisconnectReason::Closed | DisconnectReason::Answered => {
+                self.reach.note_answer();
+            }
         }
         match channel {
             Channel::Command => {
@@ -293,34 +290,6 @@ impl Link {
         }
     }
 
-    /// Records a PING reply. Returns true if the reply proves that the server is alive.
-    pub(crate) fn pinged(&mut self, awake: Time, command: CommandId, reply: PingReply) -> bool {
-        if self.ping.in_flight == Some(command) {
-            self.ping.in_flight = None;
-        }
-        self.ping.replied = Some(awake);
-        self.ping.denied = reply == PingReply::NoAuth;
-        let alive = match reply {
-            PingReply::Pong | PingReply::Loading | PingReply::MasterDown => {
-                self.identity.is_trusted()
-            }
-            PingReply::Busy | PingReply::Misconf | PingReply::NoAuth | PingReply::Other => false,
-        };
-        if alive {
-            let silence = self.ping.proof.replace(awake).map(|at| awake.since(at));
-            let waited = self.ping.waiting_since.map(|at| awake.since(at));
-            // A longer silence was an outage.
-            if let Some(waited) = waited.filter(|it| *it < self.pace.patience) {
-                self.ping
-                    .latency
-                    .record(awake, waited, silence.unwrap_or(waited));
-            }
-            self.ping.waiting_since = None;
-            self.refusals = None;
-        }
-        alive
-    }
-
     /// Closes all connections, for example after a password change. The next sweep reopens them.
     pub(crate) fn close(&mut self, awake: Time, out: &mut Outbox) {
         for channel in CHANNELS {
@@ -331,7 +300,7 @@ impl Link {
         }
     }
 
-    /// Closes all connections to a wrong process. They are reopened at the usual pace.
+    /// Closes all connections to a wrong process or a lost host. They reopen at the usual pace.
     pub(crate) fn reject(&mut self, awake: Time, out: &mut Outbox) {
         for channel in CHANNELS {
             self.drop_conn(awake, channel, out);
@@ -358,9 +327,9 @@ impl Link {
             return (None, false);
         }
         let awake = now.before(stalled);
-        let closed = self
-            .silent_at(stalled, Channel::Command)
-            .is_some_and(|at| at <= now);
+        let silent_at = self.silent_at(stalled, Channel::Command);
+        let closed =
+            self.close_if_unreachable(now, awake, out) || silent_at.is_some_and(|at| at <= now);
         for channel in CHANNELS {
             if self.silent_at(stalled, channel).is_some_and(|at| at <= now) {
                 self.drop_conn(awake, channel, out);
@@ -369,7 +338,10 @@ impl Link {
         }
         let ping = self.ping_if_due(awake, out).map(|at| at + stalled);
         let probe = self.probe_if_due(awake, out).map(|at| at + stalled);
-        let mut next = sooner(ping, probe);
+        let mut next = sooner(
+            sooner(ping, probe),
+            self.probe_host_if_due(now, stalled, out),
+        );
         for channel in CHANNELS {
             next = sooner(next, self.silent_at(stalled, channel));
             next = sooner(next, self.retry_at(stalled, channel));
@@ -396,7 +368,7 @@ impl Link {
     /// Returns when the connection times out, either while opening or for lack of replies.
     fn silent_at(&self, stalled: Duration, channel: Channel) -> Option<Time> {
         let conn = self.conn(channel)?;
-        match (conn.state, channel) {
+        let at = match (conn.state, channel) {
             (State::Idle, _) => None,
             (State::Connecting, _) => Some(conn.attempted? + self.pace.connect_timeout()),
             (State::Up { since, .. }, Channel::Command) => {
@@ -408,7 +380,8 @@ impl Link {
                 Some((heard + self.pace.pubsub_silence_max).max(since + self.pace.age_min))
             }
             (State::Up { .. }, Channel::Probe) => self.probe_silent_at(stalled),
-        }
+        };
+        at.map(|at| at.max(self.reach.needs_connections_until()))
     }
 
     /// Returns when a closed connection may be retried.
@@ -458,24 +431,6 @@ impl Link {
             addr,
             auth,
         });
-    }
-
-    /// Sends a PING if one is due. Returns when the next one is due, in awake time.
-    fn ping_if_due(&mut self, awake: Time, out: &mut Outbox) -> Option<Time> {
-        if !self.is_up() || self.ping.in_flight.is_some() {
-            return None;
-        }
-        let due = self.ping.sent.map(|sent| sent + self.pace.ping_period);
-        if due.is_some_and(|at| awake < at) {
-            return due;
-        }
-        self.ping.sent = Some(awake);
-        self.ping.in_flight = self.send(out, Purpose::Ping, Command::Ping);
-        if self.ping.in_flight.is_some() {
-            self.ping.waiting_since.get_or_insert(awake);
-            return None;
-        }
-        Some(awake + self.pace.ping_period)
     }
 }
 

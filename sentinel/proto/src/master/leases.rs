@@ -97,6 +97,10 @@ impl Leases {
         holder: &str,
         lease: Lease,
     ) -> bool {
+        // The checks below have passed for this epoch, and no lower one is granted afterwards.
+        if self.renew(core.now, holder, lease) {
+            return true;
+        }
         self.held.retain(|_, held| held.until > core.now);
         let has_room = self.held.len() < HOLDERS_MAX || self.held.contains_key(holder);
         let mut others = self.held.iter().filter(|(other, _)| *other != holder);

@@ -144,8 +144,9 @@ impl Core {
         for link in self.links.values_mut() {
             if concerned(&link.addr) {
                 link.close(awake, &mut self.out);
-                // The refusals came from the previous address.
+                // This evidence is about the previous address.
                 link.refusals = None;
+                link.reach.note_answer();
                 ids.push(link.id);
             }
         }

@@ -67,6 +67,7 @@ fn level(name: &str) -> Level {
         | "+in-sync"
         | "-in-sync"
         | "+master-yields"
+        | "+master-unreachable"
         | "+master-lost-data"
         | "-master-lost-data"
         | "+failover-state-send-slaveof-noone"

@@ -60,6 +60,7 @@ impl Machine {
             failover_timeout: settings.failover_timeout,
             parallel_syncs: settings.parallel_syncs,
             refused_after: settings.refused_after,
+            unreachable_after: settings.unreachable_after,
             lease: settings.lease,
             lease_floor: settings.lease_floor,
             master_wait: settings.master_wait,
@@ -223,8 +224,13 @@ impl Master {
     /// Returns the flags of `SENTINEL MASTER`, plus those that a stock sentinel does not have.
     fn topology_flags(&self, core: &Core) -> Vec<&'static str> {
         let mut flags = self.master_flags(core);
-        if self.server.node.s_down.is_some() && self.refused_until(core).is_some() {
-            flags.push("refused");
+        if self.server.node.s_down.is_some() && self.early_until(core).is_some() {
+            let is_unreachable = self.unreachable_at(core).is_some();
+            flags.push(if is_unreachable {
+                "unreachable"
+            } else {
+                "refused"
+            });
         }
         if self.restarts.lost_data().is_some() {
             flags.push("lost_data");

@@ -89,6 +89,8 @@ pub struct MasterView {
     pub parallel_syncs: u32,
     /// `refused-after-milliseconds`; zero is off.
     pub refused_after: Duration,
+    /// `unreachable-after-milliseconds`; zero is off.
+    pub unreachable_after: Duration,
     /// How long leases last; zero is off.
     pub lease: Duration,
     /// The lowest revision of the slot table that may get a lease.

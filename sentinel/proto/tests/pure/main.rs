@@ -26,6 +26,7 @@ mod server;
 mod stalls;
 mod storms;
 mod timing;
+mod unreachable;
 mod votes;
 mod world;
 mod writes;

@@ -98,6 +98,10 @@ pub struct World {
     pub cut: BTreeSet<(Addr, Addr)>,
     /// Sentinels whose connections to a server are refused by the network.
     pub refused: BTreeSet<(usize, Addr)>,
+    /// The most segments that TCP sends without an acknowledgement.
+    pub window: u32,
+    /// The last acknowledgement on each probed connection, and the probes since.
+    probes: BTreeMap<u64, (Time, u32)>,
     sockets: BTreeMap<Socket, (u64, Addr)>,
     asked: BTreeMap<(usize, RequestId), (Socket, u64, CommandId)>,
     queue: BTreeMap<(Time, u64), Arrival>,
@@ -131,6 +135,8 @@ impl World {
             words: BTreeMap::new(),
             cut: BTreeSet::new(),
             refused: BTreeSet::new(),
+            window: 10,
+            probes: BTreeMap::new(),
             sockets: BTreeMap::new(),
             asked: BTreeMap::new(),
             queue: BTreeMap::new(),

@@ -1,5 +1,7 @@
 //! `SENTINEL LEASE` and `SENTINEL FENCE`: which proxies may write to a master.
 
+mod standing;
+
 use codis_core::epoch::Epoch;
 use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet};
 use codis_core::lease::{Answer, Claim};
@@ -7,31 +9,49 @@ use codis_core::resp::Value;
 
 use super::super::render::bulk;
 use super::{Context, Outcome};
+use crate::pubsub::SessionId;
 
-const SYNTAX: &str = "ERR syntax error: SENTINEL LEASE <holder> <number> \
+pub use standing::Standing;
+
+const SYNTAX: &str = "ERR syntax error: SENTINEL LEASE <holder> <number> [CHANGES] \
                       [APPLIED|FENCED|WROTE|LOST <name> <epoch>] \
                       [TABLE <name> <epoch>/<revision>/<sentinels>] \
                       [LATE <name> <epoch>/<member>] \
                       [VOUCH <name> <epoch>/<member>/<ticket>] ...";
 const FENCE_SYNTAX: &str = "ERR syntax error: SENTINEL FENCE <name> <epoch> <term>.<count>";
-/// The maximum length of a holder's name, which is a token or an address.
-const HOLDER_BYTES_MAX: usize = 256;
+/// The maximum length of a name that is kept: that of a holder, or of a repeated claim.
+const NAME_BYTES_MAX: usize = 256;
 
-pub(super) fn lease(context: &mut Context<'_>, words: &[String]) -> Outcome {
+pub(super) fn lease(context: &mut Context<'_>, session: SessionId, words: &[String]) -> Outcome {
     let [holder, number, rest @ ..] = words else {
         return Outcome::error(SYNTAX);
     };
-    let claims: Option<Vec<_>> = rest.chunks(3).map(claim).collect();
-    let claims = claims.filter(|_| holder.len() <= HOLDER_BYTES_MAX);
+    let only_changes = rest
+        .first()
+        .is_some_and(|it| it.eq_ignore_ascii_case("changes"));
+    let claims: Option<Vec<_>> = rest[usize::from(only_changes)..]
+        .chunks(3)
+        .map(claim)
+        .collect();
+    let is_short = |name: &str| name.len() <= NAME_BYTES_MAX;
+    let may_keep = |all: &Vec<(String, _)>| !only_changes || all.iter().all(|it| is_short(&it.0));
+    let claims = claims.filter(|all| is_short(holder) && may_keep(all));
     let Some((number, claims)) = number.parse().ok().zip(claims) else {
         return Outcome::error(SYNTAX);
     };
     let request = (holder.as_str(), number);
-    let answers = context.machine.lease(context.now, request, &claims);
-    let rows = claims.iter().zip(&answers);
-    let takes_sets = holder.ends_with(HOLDER_SUFFIX);
-    let set = |name| context.machine.in_sync_set(name).filter(|_| takes_sets);
-    Value::array(rows.map(|((name, _), answer)| row(name, answer, set(name)))).into()
+    let mut once = Standing::default();
+    let standing = match only_changes {
+        true => context.standing.entry(session).or_default(),
+        false => &mut once,
+    };
+    let Some(claims) = standing.merge(claims) else {
+        return Outcome::error("ERR too many claims");
+    };
+    let answers = context.machine.lease(context.now, request, claims);
+    let (machine, takes_sets) = (&*context.machine, holder.ends_with(HOLDER_SUFFIX));
+    let set = |name: &str| machine.in_sync_set(name).filter(|_| takes_sets);
+    Value::array(standing.changes(&answers, set, row)).into()
 }
 
 pub(super) fn fence(context: &mut Context<'_>, words: &[String]) -> Outcome {

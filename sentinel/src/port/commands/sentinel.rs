@@ -1,6 +1,5 @@
 //! `SENTINEL`: dispatches the subcommands.
 
-use bytes::Bytes;
 use codis_core::resp::Value;
 
 use super::super::render::bulk;
@@ -8,9 +7,11 @@ use super::{
     Context, Outcome, candidates, config, debug, history, lease, masters, monitor, queries, set,
     text,
 };
+use crate::port::Request;
 use crate::simulate::{Reply, Simulated, Unknown};
 
-pub(super) fn run(context: &mut Context<'_>, args: &[Bytes]) -> Outcome {
+pub(super) fn run(context: &mut Context<'_>, request: &Request) -> Outcome {
+    let args = &request.args;
     let subcommand = args
         .get(1)
         .map(|w| text(w).to_ascii_lowercase())
@@ -23,7 +24,7 @@ pub(super) fn run(context: &mut Context<'_>, args: &[Bytes]) -> Outcome {
         "replicas" | "slaves" => masters::replicas(context, first),
         "sentinels" => masters::sentinels(context, first),
         "get-master-addr-by-name" => masters::address(context, first),
-        "lease" => lease::lease(context, &words),
+        "lease" => lease::lease(context, request.session, &words),
         "fence" => lease::fence(context, &words),
         "history" => history::history(context, &words),
         "topology" => masters::topology(context, &words),

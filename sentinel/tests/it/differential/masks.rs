@@ -36,6 +36,7 @@ const OWN_FIELDS: &[&str] = &[
     "restart-loss",
     "restart-loss-time",
     "unclean-after-milliseconds",
+    "unreachable-after-milliseconds",
     "write-ack-replicas",
     "write-ack-sync",
 ];

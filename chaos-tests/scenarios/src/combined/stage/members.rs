@@ -51,26 +51,29 @@ impl Meter {
 impl Stage<'_> {
     /// Returns how often `event` has occurred.
     pub(super) async fn count(&self, event: Event) -> anyhow::Result<usize> {
-        let (Event::Leave(group) | Event::FullSync(group)) = event;
-        let layout = self.cluster.layout();
-        let (group, mut count) = (&layout.groups[group as usize - 1], 0);
+        let group = |id: u32| &self.cluster.layout().groups[id as usize - 1];
         match event {
             // Polls would miss a member that returns at once.
-            Event::Leave(_) => {
-                let is_leave =
-                    |it: &&str| it.contains("-in-sync ") && it.contains(&group.monitor());
-                for sentinel in layout.sentinels() {
-                    let log = std::fs::read_to_string(self.cluster.planner().log(sentinel))?;
-                    count = count.max(log.lines().filter(is_leave).count());
-                }
-            }
-            Event::FullSync(_) => {
-                for server in &group.servers {
+            Event::Leave(id) => self.count_logged(&["-in-sync ", &group(id).monitor()]),
+            Event::Failover => self.count_logged(&["+switch-master "]),
+            Event::FullSync(id) => {
+                let mut count = 0;
+                for server in &group(id).servers {
                     let info = query::info(server, "stats").await?;
                     let syncs = info.get("sync_full").context("INFO has no sync_full")?;
                     count += syncs.parse::<usize>()?;
                 }
+                Ok(count)
             }
+        }
+    }
+
+    /// Returns the highest number of lines with all of `parts` in the log of a sentinel.
+    fn count_logged(&self, parts: &[&str]) -> anyhow::Result<usize> {
+        let (matches, mut count) = (|line: &&str| parts.iter().all(|it| line.contains(it)), 0);
+        for sentinel in self.cluster.layout().sentinels() {
+            let log = std::fs::read_to_string(self.cluster.planner().log(sentinel))?;
+            count = count.max(log.lines().filter(matches).count());
         }
         Ok(count)
     }
@@ -82,6 +85,7 @@ impl Stage<'_> {
             self.facts.broken.extend((count > 0).then(|| match event {
                 Event::Leave(it) => format!("P4: a healthy member left group {it} ({count})"),
                 Event::FullSync(it) => format!("P4: group {it} needed a full sync ({count})"),
+                Event::Failover => format!("P4: a healthy master was replaced ({count})"),
             }));
         }
         let Some(Meter { began, stop, task }) = self.meter.take() else {

@@ -301,7 +301,7 @@ fn a_master_that_is_replaced_while_silent_is_a_gap() {
     world.fill(slot(0, 1, "b", 2));
     world.publish("b", "c", "1");
     assert_eq!(world.seen(), "");
-    world.pass(SILENCE_MAX);
+    world.pass(DOWN_SILENCE_MAX);
     assert_eq!(world.seen(), "gap 1");
 }
 

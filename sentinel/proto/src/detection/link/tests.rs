@@ -1,6 +1,7 @@
 //! Unit tests of a link's connections and PING.
 
 use super::*;
+use crate::input::PingReply;
 use crate::timing::Timing;
 
 const NO_STALL: Duration = Duration::ZERO;

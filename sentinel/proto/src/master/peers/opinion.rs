@@ -32,7 +32,7 @@ pub(crate) struct Poll<'a> {
     /// Our own vote is not on disk yet.
     pub(crate) is_writing_vote: bool,
     pub(crate) is_o_down: bool,
-    /// S_DOWN is based only on refused connections, so peers may still retract their opinions.
+    /// S_DOWN precedes down-after, so peers may still retract their opinions.
     pub(crate) is_early: bool,
 }
 

@@ -169,6 +169,7 @@ impl World {
                     self.arrive(LATENCY, Arrival::Command(socket, generation, id, command));
                 }
             }
+            Effect::ProbeHost { link, channel } => self.probe_host((n, link, channel)),
             Effect::Persist { id, snapshot } => {
                 let life = self.sentinels[n].life;
                 self.arrive(FSYNC, Arrival::Persisted(n, life, id, snapshot));
@@ -182,6 +183,30 @@ impl World {
             Effect::Failover { zero, record } => self.failovers.push((zero, n, *record)),
             Effect::ReconfigScript(it) => self.scripts.push((n, it.leader, it.from, it.to)),
         }
+    }
+
+    fn probe_host(&mut self, socket: Socket) {
+        let ((n, link, channel), (generation, to)) = (socket, self.sockets[&socket].clone());
+        let is_acked = self.reachable(n, &to);
+        let (acked_at, sent) = self.probes.entry(generation).or_default();
+        let acks = codis_sentinel_proto::TcpAcks {
+            unacked: self.window.min(*sent),
+            timeouts: 0,
+            since_last: self.now.since(*acked_at),
+        };
+        (*acked_at, *sent) = if is_acked {
+            (self.now + LATENCY, 0)
+        } else {
+            (*acked_at, *sent + 1)
+        };
+        self.inject(
+            n,
+            Input::HostProbed {
+                link,
+                channel,
+                acks,
+            },
+        );
     }
 
     fn connect(&mut self, socket: Socket, addr: Addr) {
