@@ -18,13 +18,15 @@ UPGRADED ?= $(RELEASED) 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build packages image containers release install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test lint parts test-long test-slow sim-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
+.PHONY: help setup build packages image containers release install up drill drill-hosts bench bench-quick bench-cluster bench-size bench-dashboard bench-slots quorums sim check test lint parts test-long test-slow sim-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
 	@echo 'make drill  kill a master under load: timeline, errors, lost writes, PASS or FAIL'
 	@echo 'make bench  measure the cost of a request: the proxy against twemproxy, haproxy and a direct connection'
 	@echo 'make bench-quick  the same in two minutes, less exact'
+	@echo 'make bench-cluster  measure failovers and CPU time beside Redis Cluster, with 3 and 30 groups'
+	@echo 'make bench-size  measure 200 groups with 100 simulated proxies'
 	@echo 'make bench-dashboard  measure the cost of a dashboard with 400 servers and 100 proxies'
 	@echo 'make bench-slots  measure a migration of 512 slots between two servers under load'
 	@echo 'make quorums  compare the failover times of codis-sentinel and Redis Sentinel, and test mixed quorums'
@@ -99,6 +101,13 @@ bench: build
 bench-quick: build
 	@scripts/setup bench
 	@exec $(DRILL) bench --quick
+
+bench-cluster: build setup
+	@chaos-tests/bench/cluster/main.py $(OPTIONS)
+
+bench-size: build setup
+	@chaos-tests/bench/cluster/main.py --groups 200 --proxies 2 --holders 100 --server-hz 1 \
+		--parts idle kills --without-cluster $(OPTIONS)
 
 bench-dashboard:
 	@scripts/setup run
@@ -184,6 +193,7 @@ applications: build
 drills: build setup
 	@scripts/peers
 	@$(DRILL) run redundancy --times 3 --jobs 4
+	@$(DRILL) run packet-loss
 	@$(DRILL) run combinations --times 5 --jobs 8
 	@$(DRILL) run pairs --seed 1-200 --jobs 8
 	@$(DRILL) run single-faults --times 10 --jobs 4
