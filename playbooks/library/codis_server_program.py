@@ -60,7 +60,9 @@ def main() -> None:
     if not files:
         module.exit_json(changed=False, outdated=[])
     program = module.params["program"] or module.get_bin_path("redis-server") or "valkey-server"
-    status, output, error = module.run_command(["runuser", "-u", "codis", "--", program, "--version"])
+    # The checks run before the play creates the user.
+    has_user = module.run_command(["id", "codis"])[0] == 0
+    status, output, error = module.run_command(["runuser", "-u", "codis", "--"] * has_user + [program, "--version"])
     try:
         new = version_of_program(error if status else output)
     except CodisError as cause:

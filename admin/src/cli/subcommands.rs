@@ -150,7 +150,8 @@ mod tests {
             lines.filter(|it| it.starts_with("  codis-admin") && !it.ends_with("--help"));
         let mut count = 0;
         for example in examples {
-            let line = example.split(['|', '\'']).next().unwrap();
+            let line = example.replace("'user:*'", "user:*");
+            let line = line.split(['|', '\'']).next().unwrap();
             let line = line.replace("--note", "--note=text");
             assert!(
                 parse(words(&line), Some("h:1".to_owned())).is_ok(),

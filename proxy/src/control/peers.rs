@@ -133,7 +133,7 @@ impl Proxies {
     async fn list(&self, filter: &ClientFilter) -> Result<String, String> {
         let (clients, errors) = self.clients(filter, false).await?;
         if !errors.is_empty() && self.control.incomplete_lists.is_due() {
-            tracing::warn!(?errors, "CLIENT LIST omits the clients of other proxies");
+            tracing::warn!(?errors, "a list of clients omits those of other proxies");
         }
         Ok(clients.iter().fold(String::new(), |mut text, client| {
             let _ = writeln!(text, "{client}");

@@ -106,8 +106,12 @@ const TEXTS: &[(&[&str], &str)] = &[
         "-ERR handle request, command 'BGSAVE' is not allowed",
     ),
     (
-        &["CLIENT", "KILL", "x"],
+        &["CLIENT", "PAUSE", "1"],
         "-ERR handle request, command 'CLIENT' is not allowed",
+    ),
+    (
+        &["CLIENT", "KILL", "x"],
+        "-ERR handle request, command 'CLIENT' is not allowed: set proxy_allow_client_kill",
     ),
     (
         &["CONFIG", "SET", "save", ""],
