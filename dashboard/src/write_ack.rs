@@ -19,6 +19,8 @@ use crate::state::Audit;
 
 /// The pause between two checks of the polls.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// Failovers change the view in bursts, and each check copies the statistics of all groups.
+const COALESCE: Duration = Duration::from_millis(50);
 
 /// Calls `ask` with the last polls.
 pub fn observe<T>(context: &Context, cluster: &Cluster, ask: impl FnOnce(Observed<'_>) -> T) -> T {
@@ -78,6 +80,7 @@ pub async fn manage(context: Arc<Context>) {
         if let Ok(Err(_)) = tokio::time::timeout(CHECK_EVERY, views.changed()).await {
             return;
         }
+        tokio::time::sleep(COALESCE).await;
     }
 }
 

@@ -200,7 +200,7 @@ pub struct Persisted {
 /// Submits snapshots to the writer task.
 #[derive(Debug)]
 pub struct Writer {
-    newest: watch::Sender<Option<(PersistId, Vec<Line>)>>,
+    newest: watch::Sender<Option<(PersistId, Arc<[Line]>)>>,
 }
 
 impl Writer {
@@ -215,13 +215,13 @@ impl Writer {
 
     /// Submits a snapshot, replacing one that is still waiting.
     pub fn write(&self, id: PersistId, lines: Vec<Line>) {
-        self.newest.send_replace(Some((id, lines)));
+        self.newest.send_replace(Some((id, lines.into())));
     }
 }
 
 async fn write_newest(
     store: Store,
-    mut jobs: watch::Receiver<Option<(PersistId, Vec<Line>)>>,
+    mut jobs: watch::Receiver<Option<(PersistId, Arc<[Line]>)>>,
     results: mpsc::Sender<Persisted>,
 ) {
     while jobs.changed().await.is_ok() {

@@ -381,13 +381,14 @@ impl Leases {
         };
         let majority = self.majority();
         // A dashboard without the slot fence does not say whether the product uses leases.
-        let are_off = states(false).next().is_some() || states(true).count() < majority;
-        if self.table.is_none() && are_off {
+        let are_off = || states(false).next().is_some() || states(true).count() < majority;
+        if self.table.is_none() && are_off() {
             return WritePermit::NotRequired;
         }
         let held = self.groups.get(&group).copied().unwrap_or_default();
         let end = |(epoch, until): (Epoch, Time)| (epoch == held.epoch).then_some(until);
-        let granted = states(true).chain(states(false)).filter_map(|it| it.lease);
+        let all = self.sentinels.values().filter_map(|it| it.get(&group));
+        let granted = all.filter_map(|it| it.is_on.and(it.lease));
         let mut ends: Vec<Time> = granted.filter_map(end).collect();
         ends.sort_unstable_by(|a, b| b.cmp(a));
         let until = ends.get(majority - 1).copied();

@@ -6,6 +6,7 @@
 //! signature. Unused lines of rewritten options are blanked, and consecutive blank lines are
 //! collapsed.
 
+use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
 
 use super::directives::PRIMARY_REBOOT;
@@ -29,11 +30,11 @@ pub fn merge(present: &str, lines: &[Line], form: Form) -> String {
         text => text.split('\n').map(Slot::read).collect(),
     };
     let lines = &in_words_of(&slots, lines);
-    let mut index = Index::of(&slots);
     let mut placed = vec![false; lines.len()];
     for likeness in [Likeness::Words, Likeness::Subject, Likeness::Option] {
-        for (line, placed) in lines.iter().zip(&mut placed) {
-            *placed = *placed || claim(&mut slots, &mut index, line, form, likeness);
+        for (line, at) in likeness.pairs(&slots, lines, &placed) {
+            let text = lines[line].text(form);
+            (slots[at], placed[line]) = (Slot { text, free: None }, true);
         }
     }
     let mut signed = slots.iter().any(|slot| slot.text == SIGNATURE);
@@ -54,7 +55,7 @@ pub fn merge(present: &str, lines: &[Line], form: Form) -> String {
 /// `known-slave`, which every version still reads, and before Redis 6 there were no users. A file
 /// with that keyword keeps it, and gets no line for an unrestricted default user. A Valkey file
 /// keeps Valkey's keywords.
-fn in_words_of(slots: &[Slot], lines: &[Line]) -> Vec<Line> {
+fn in_words_of<'a>(slots: &[Slot], lines: &'a [Line]) -> Cow<'a, [Line]> {
     let has = |key: &str| {
         let free = slots.iter().filter_map(|slot| slot.free.as_ref());
         let mut words = free.filter_map(|(_, words)| words.first());
@@ -63,7 +64,7 @@ fn in_words_of(slots: &[Slot], lines: &[Line]) -> Vec<Line> {
     let old = has("known-slave") && !has("known-replica");
     let valkey = has(PRIMARY_REBOOT) && !has("master-reboot-down-after-period");
     if !old && !valkey {
-        return lines.to_vec();
+        return lines.into();
     }
     let word = |line: &Line| match key_of(line).as_str() {
         "sentinel known-replica" if old => line.renamed("known-slave"),
@@ -91,10 +92,10 @@ impl Slot {
         if text.is_empty() || text.starts_with('#') {
             return Self { text, free: None };
         }
-        let words = split_text(&text).unwrap_or_default();
+        let mut words = split_text(&text).unwrap_or_default();
         let keyword = words.first().map(|word| word.to_ascii_lowercase());
         let free = match (keyword.as_deref(), words.len()) {
-            (Some("sentinel"), 2..) => Some((sentinel_key(&words[1..]), words[1..].to_vec())),
+            (Some("sentinel"), 2..) => Some((sentinel_key(&words[1..]), words.split_off(1))),
             (Some(keyword), _) if server::is_known(keyword) => {
                 options::is_written(keyword).then(|| (keyword.to_owned(), words))
             }
@@ -116,7 +117,7 @@ impl Slot {
 }
 
 /// How much a line of the file must have in common with a line of the state.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Likeness {
     /// All words.
     Words,
@@ -127,63 +128,36 @@ enum Likeness {
 }
 
 impl Likeness {
-    /// Returns the words that must match at this level.
-    fn key(self, option: &str, words: &[String]) -> Vec<String> {
-        let rest: &[String] = match self {
+    /// Returns the words after the option that must match at this level.
+    fn rest(self, words: &[String]) -> &[String] {
+        match self {
             Self::Words => words.get(1..).unwrap_or_default(),
             Self::Subject if words.len() > 2 => &words[1..2],
             Self::Subject | Self::Option => &[],
-        };
-        let option = std::iter::once(option.to_owned());
-        option.chain(rest.iter().cloned()).collect()
+        }
     }
-}
 
-/// The positions of the reusable lines, in file order. Files with hundreds of masters are rewritten
-/// often, and a linear search for each line would take seconds.
-struct Index(HashMap<(Likeness, Vec<String>), VecDeque<usize>>);
-
-impl Index {
-    fn of(slots: &[Slot]) -> Self {
-        let mut index = Self(HashMap::new());
+    /// Pairs the unplaced lines with free slots, in file order. Returns the positions of both.
+    ///
+    /// Each vote rewrites the file, so this uses an index that borrows its keys.
+    fn pairs(self, slots: &[Slot], lines: &[Line], placed: &[bool]) -> Vec<(usize, usize)> {
+        let mut index: HashMap<(Cow<'_, str>, &[String]), VecDeque<usize>> = HashMap::new();
         for (at, slot) in slots.iter().enumerate() {
-            let Some((option, words)) = &slot.free else {
-                continue;
-            };
-            for likeness in [Likeness::Words, Likeness::Subject, Likeness::Option] {
-                let key = (likeness, likeness.key(option, words));
-                index.0.entry(key).or_default().push_back(at);
+            if let Some((option, words)) = &slot.free {
+                let key = (option.into(), self.rest(words));
+                index.entry(key).or_default().push_back(at);
             }
         }
-        index
+        let pair = |(number, line): (usize, &Line)| {
+            // A server directive has one value, and Redis reuses its first line.
+            if placed[number] || (line.is_server() && self != Self::Option) {
+                return None;
+            }
+            let key = (key_of(line).into(), self.rest(lines[number].words()));
+            Some((number, index.get_mut(&key)?.pop_front()?))
+        };
+        lines.iter().enumerate().filter_map(pair).collect()
     }
-}
-
-fn claim(
-    slots: &mut [Slot],
-    index: &mut Index,
-    line: &Line,
-    form: Form,
-    likeness: Likeness,
-) -> bool {
-    // A server directive has one value, and Redis reuses its first line.
-    if line.is_server() && likeness != Likeness::Option {
-        return false;
-    }
-    let key = (likeness, likeness.key(&key_of(line), line.words()));
-    let Some(places) = index.0.get_mut(&key) else {
-        return false;
-    };
-    while let Some(at) = places.pop_front() {
-        if slots[at].free.is_some() {
-            slots[at] = Slot {
-                text: line.text(form),
-                free: None,
-            };
-            return true;
-        }
-    }
-    false
 }
 
 fn key_of(line: &Line) -> String {

@@ -24,6 +24,8 @@ const RECONNECT: Duration = Duration::from_millis(50);
 const OFF_PERIOD: Duration = Duration::from_secs(1);
 /// The longest delay while replies wait for a sentinel to vouch for a member.
 const VOUCH_PAUSE_MAX: Duration = Duration::from_millis(25);
+/// The longest delay that a slow answer adds to a retry.
+const BUSY_PAUSE_MAX: Duration = Duration::from_millis(25);
 /// So many slow answers in a row are logged.
 const SLOW_ANSWERS: u64 = 10;
 
@@ -95,7 +97,8 @@ impl Control {
             let is_asking = self.leases.state().leases.awaits_voucher_from(sentinel);
             let delay = match (is_asking, has_all) {
                 (true, _) => pause.min(VOUCH_PAUSE_MAX),
-                (false, false) => pause,
+                // A sentinel that is busy with elections is asked less often.
+                (false, false) => pause.max(took.min(BUSY_PAUSE_MAX)),
                 // A lease counts from its request.
                 (false, true) => period.saturating_sub(took),
             };
