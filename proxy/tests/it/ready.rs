@@ -115,3 +115,21 @@ fn a_read_that_blocks_its_master_is_not_sent_to_the_next_one() {
     assert_eq!(client.read().text(), "new", "the read behind it is served");
     assert!(!new.run(&["INFO", "commandstats"]).text().contains("eval"));
 }
+
+/// A stopped server's receive buffer is too small for the request, so its host does not acknowledge
+/// all of it, like one that is lost.
+#[test]
+fn a_read_that_has_not_reached_its_master_is_sent_to_the_next_one() {
+    let (old, new) = (Server::start(&[]), Server::start(&[]));
+    let fixture = Fixture::online(patient(), &[&old]);
+    let mut client = fixture.client();
+    client.text(&["GET", "k"]);
+    old.signal(Signal::STOP);
+    let (mut request, padding) = (Vec::new(), "x".repeat(600_000));
+    let words = ["EVAL_RO", "return 'served'", "1", "k", &padding];
+    codis_core::resp::encode_command(&mut request, &words);
+    client.send_raw(&request);
+    assert!(client.is_silent_for(Duration::from_millis(700)));
+    fixture.proxy().control.adopt(elected(1, 1, &new.addr()));
+    assert_eq!(client.read().text(), "served");
+}

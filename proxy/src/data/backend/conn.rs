@@ -87,6 +87,8 @@ pub(crate) struct State {
     pub stale_until: u64,
     /// Nothing more is sent until a reply comes.
     pub stalled: bool,
+    /// While stalled: the server's host has not acknowledged the oldest request in flight.
+    pub is_unreached: bool,
     /// The link is closed because a reply has timed out.
     pub overdue: bool,
     /// The server has permanently refused the password or the database.
@@ -153,6 +155,7 @@ impl Conn {
             abandoned_to: 0,
             stale_until: 0,
             stalled: false,
+            is_unreached: false,
             overdue: false,
             refused: false,
             progress_at: 0,
@@ -330,6 +333,11 @@ impl State {
                 (None, None) => {}
             }
         }
+    }
+
+    /// Returns true if a request in flight may be what blocks the server.
+    pub(crate) fn may_have_blocked(&self) -> bool {
+        self.stalled && !self.is_unreached
     }
 
     /// Returns true if the link has something to write.

@@ -80,6 +80,10 @@ impl Conn {
             return;
         }
         state.stalled = quiet > micros(STALL_MIN);
+        if state.stalled {
+            // The link updates `is_unreached`.
+            state.wake();
+        }
         let unsent = state.sent < state.taken;
         let is_stuck = send > 0 && unsent && quiet > send;
         let is_late = is_stuck || (receive > 0 && quiet > receive);

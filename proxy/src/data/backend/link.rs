@@ -121,6 +121,12 @@ impl Peer for Link {
                 self.reason = reason.to_string();
                 return Next::Close;
             }
+            // The queue of a Unix socket counts what is unread, not what is unacknowledged.
+            let oldest = state.flight.front().filter(|_| state.stalled);
+            state.is_unreached = oldest.is_some_and(|it| {
+                it.end + self.stream.unsent() as u64 > state.sent
+                    && self.stream.local_addr().is_some()
+            });
             // The write would otherwise arrive after its slot has left the server.
             let end = std::mem::take(&mut state.abandoned_to);
             if end > 0 && end + self.stream.unsent() as u64 > state.sent {

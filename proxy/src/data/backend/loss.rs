@@ -115,7 +115,7 @@ impl Conn {
             backends.note_loss(self.backend);
         }
         // A silent replica is abandoned long before it could be considered dead.
-        let stalled = self.state.borrow().stalled && !is_replica;
+        let stalled = self.state.borrow().may_have_blocked() && !is_replica;
         for mut flight in flights {
             let reached = match flight.reached(sent) {
                 Sent::Whole if overdue => Sent::Overdue,

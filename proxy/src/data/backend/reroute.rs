@@ -103,7 +103,7 @@ impl Backends {
                 }
                 again.push(request);
             }
-            let (stalled, mut abandoned_to) = (state.stalled, 0);
+            let (stalled, mut abandoned_to) = (state.may_have_blocked(), 0);
             for flight in &mut state.flight {
                 let reached = flight.reached(sent);
                 let cut = |request: &Request| {
