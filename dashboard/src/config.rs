@@ -215,6 +215,10 @@ impl Settings {
                 d.doubt(key, format_args!("{span} {text}"));
             }
         }
+        if s.sentinel_unreachable_after.duration() > s.sentinel_down_after.duration() {
+            let text = "has no effect, because sentinel_down_after is shorter: lower it";
+            d.doubt("sentinel_unreachable_after", text);
+        }
         document.finish()?;
         Ok(s)
     }

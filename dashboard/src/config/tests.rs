@@ -125,3 +125,12 @@ fn a_file_of_the_original_is_read() {
     assert_eq!(read.migration_parallel_slots, 100);
     assert_eq!(read.migration_async_maxbytes, ByteSize::from_mib(32));
 }
+
+#[test]
+fn an_unreachable_after_beyond_down_after_is_a_warning() {
+    let text = "sentinel_down_after = \"5s\"\nsentinel_unreachable_after = \"10s\"";
+    assert!(read(text).is_ok());
+    let strict = Document::parse("t", text).unwrap().strict();
+    let problems = Settings::read(strict).unwrap_err().to_string();
+    assert!(problems.contains("has no effect"), "{problems}");
+}
