@@ -101,12 +101,13 @@ def repeat() -> None:
 
 
 def upgrade() -> None:
-    """upgrade.yml replaces the RPMs, and restarts all processes"""
+    """upgrade.yml replaces the RPMs, and restarts the daemons"""
     product.use_packages("rpm-1.1")
     play("upgrade.yml")
     for host in RED_HAT:
         expect("versions", {"1.1"}, versions(host))
-        old = ssh(host, "ls -l /proc/*/exe 2>/dev/null | grep 'codis.*deleted'", check=False)
+        # The helper of codis-server-start runs for as long as its server, which restarts only for a new Redis.
+        old = ssh(host, "ls -l /proc/*/exe 2>/dev/null | grep 'codis.*deleted' | grep -v server-start", check=False)
         expect("old programs", "", old)
 
 
