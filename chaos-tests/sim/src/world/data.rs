@@ -22,6 +22,8 @@ use crate::plan::SLOTS;
 const LAST_MOMENTS: Duration = Duration::from_secs(3);
 /// The time between a promotion and its report, in either order.
 const REPORT_WITHIN: Duration = Duration::from_secs(5);
+/// The time between the order to promote and its result. The order cannot be taken back.
+const ORDER_IN_FLIGHT: Duration = Duration::from_millis(50);
 
 /// What the checks know of a group.
 #[derive(Debug)]
@@ -103,7 +105,10 @@ impl World {
             && let Reply::Ping(answer) = reply
             && let Some(node) = self.conns.get(&conn).and_then(|it| self.node_of(it.server))
         {
-            self.nodes[node].last_pong.insert(who, self.now);
+            let before = self.nodes[node].last_pong.insert(who, self.now);
+            if before.is_some_and(|at| self.now.since(at) >= self.plan.down_after) {
+                self.nodes[node].heard_again.insert(who, self.now);
+            }
             if *answer != PingReply::Loading {
                 self.nodes[node].last_pong_loaded.insert(who, self.now);
             }
@@ -150,6 +155,10 @@ impl World {
     }
 
     fn check_promotion(&mut self, group: usize, (old, new): (usize, usize)) {
+        // It has lost its disk since its promotion. Its successor or its restart is judged instead.
+        if self.nodes[new].node.life == Life::Dead && self.nodes[new].boot.was_erased {
+            return;
+        }
         let Some((oldest, text)) = self.accept_loss(new) else {
             return;
         };
@@ -157,10 +166,16 @@ impl World {
         let patience = self.plan.down_after.mul_f32(0.9);
         // A master that died while it was loading has not returned: it may do so forever.
         let heard = match &self.nodes[old] {
-            member if member.node.life == Life::Dead => member.last_pong_loaded.values(),
-            member => member.last_pong.values(),
+            member if member.node.life == Life::Dead => &member.last_pong_loaded,
+            member => &member.last_pong,
         };
-        let heard = heard.filter(|at| self.now.since(**at) < patience).count();
+        let is_too_late = |who: &usize| {
+            let again = self.nodes[old].heard_again.get(who);
+            again.is_some_and(|at| self.now.since(*at) < ORDER_IN_FLIGHT)
+        };
+        let is_recent =
+            |(who, at): &(&usize, &Moment)| self.now.since(**at) < patience && !is_too_late(who);
+        let heard = heard.iter().filter(is_recent).count();
         let is_ordered = (0..self.sentinels.len()).any(|who| self.safety.is_forced(who));
         let has_it = self.nodes[old].node.keys.get(oldest.key) >= Some(oldest.value);
         if has_it && heard > self.sentinels.len() / 2 && !is_ordered {

@@ -134,6 +134,8 @@ struct Member {
     last_pong: BTreeMap<usize, Moment>,
     /// The same without the answers `-LOADING`.
     last_pong_loaded: BTreeMap<usize, Moment>,
+    /// When each sentinel last received an answer after down-after without one.
+    heard_again: BTreeMap<usize, Moment>,
 }
 
 /// A sentinel: its state machine, its shell and its disk.

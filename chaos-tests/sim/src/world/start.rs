@@ -225,6 +225,7 @@ fn nodes(plan: &Plan, rng: &mut Rng) -> Vec<Member> {
                 boot: boot::Boot::new((index == 0).then(|| shape.name.clone())),
                 last_pong: BTreeMap::new(),
                 last_pong_loaded: BTreeMap::new(),
+                heard_again: BTreeMap::new(),
             });
         }
     }

@@ -95,6 +95,8 @@ fn rare_sequences_break_no_rule() {
             Profile::Confirmed,
             "the source of a cancelled copy resumes",
         ),
+        (6995, Profile::Outage, "a new master loses its disk at once"),
+        (14611, Profile::Apps, "a master returns during a promotion"),
         (8476, Profile::Apps, "a proxy is cut off during its start"),
         (
             15148,
