@@ -30,6 +30,8 @@ const OTHERS_MAX: Duration = Duration::from_millis(100);
 const ROUND: Duration = Duration::from_secs(1);
 /// How far each round extends the start timeout of systemd.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
+/// A port that refuses connections.
+const UNUSED_PORT: u16 = 1;
 
 /// The sentinels to query, and for how long.
 #[derive(Clone, Debug)]
@@ -186,7 +188,7 @@ impl Round<'_> {
             );
         }
         Ok(Settlement {
-            role: self.by_ip(role).await,
+            role: not_of_itself(self.by_ip(role).await, server.endpoint),
             group: group.or_else(|| server.before.master_of.clone()),
             binding: place.binding,
             replaces: place.replaces,
@@ -260,6 +262,22 @@ impl Round<'_> {
                 self.server.permit.display()
             )
         }
+    }
+}
+
+/// Replaces a master's former address that this server has now. A replica of itself blocks in the
+/// handshake, and would seem down to the sentinels that must reconfigure or promote it.
+fn not_of_itself(role: Role, endpoint: &Endpoint) -> Role {
+    match &role {
+        Role::ReplicaOf(master) if endpoint.listens_on(master) => {
+            let nowhere = Addr::new("127.0.0.1", UNUSED_PORT);
+            tracing::warn!(
+                "the master's last address, {master}, now leads to this server: following \
+                 {nowhere} until the sentinels find the master"
+            );
+            Role::ReplicaOf(nowhere)
+        }
+        Role::ReplicaOf(_) | Role::Master => role,
     }
 }
 
@@ -402,4 +420,28 @@ fn of_fields(name: &str, master: &Fields, replicas: &[Fields]) -> Option<Group> 
         roster: Roster::default(),
         master_ip: None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_with_its_masters_former_address_does_not_replicate_itself() {
+        let endpoint = Endpoint::new(&["127.0.0.7"], 6379);
+        let of = |addr: &str| Role::ReplicaOf(addr.parse().unwrap());
+        for (role, expected) in [
+            (of("127.0.0.7:6379"), of("127.0.0.1:1")),
+            (of("127.0.0.7:6380"), of("127.0.0.7:6380")),
+            (of("127.0.0.8:6379"), of("127.0.0.8:6379")),
+            (Role::Master, Role::Master),
+        ] {
+            assert_eq!(not_of_itself(role, &endpoint), expected);
+        }
+        let named = Endpoint::new(&["*"], 6379).announced_as(Some("stale.invalid"), None);
+        assert_eq!(
+            not_of_itself(of("127.0.0.1:6379"), &named),
+            of("127.0.0.1:1")
+        );
+    }
 }

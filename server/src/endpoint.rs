@@ -73,6 +73,15 @@ impl Endpoint {
         &self.local
     }
 
+    /// Returns true if a connection to this IP address and port reaches the server, whatever its
+    /// own name resolves to.
+    pub(crate) fn listens_on(&self, addr: &Addr) -> bool {
+        let ip = |addr: &Addr| addr.host().parse::<IpAddr>().ok();
+        let same_port = self.local.iter().filter(|it| it.port() == addr.port());
+        let mut pairs = same_port.filter_map(|it| ip(it).zip(ip(addr)));
+        pairs.any(|(bound, ip)| bound == ip || (bound.is_unspecified() && is_of_this_host(ip)))
+    }
+
     /// Returns those of `listed` that refer to this server.
     pub async fn own(&self, listed: impl IntoIterator<Item = &Addr>) -> BTreeSet<Addr> {
         let same_port = listed.into_iter().filter(|addr| addr.port() == self.port);

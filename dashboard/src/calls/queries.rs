@@ -84,6 +84,8 @@ async fn group(
         let addr: Addr = server.addr.parse().ok()?;
         // A name that does not resolve may be any of the listed replicas.
         let ip = sentinels::resolve_ip(&addr).await.ok()?;
+        // Sentinels list a server with an id by its name, also while the master does not list it.
+        report.servers.insert(addr.clone());
         let addr = Addr::new(ip.as_str(), addr.port());
         if context.polls.run_id(&server.addr).is_none() {
             report.unidentified.push(addr.clone());

@@ -22,7 +22,7 @@ use codis_core::api::SentinelMonitored;
 /// A group, and what all sentinels show of it.
 #[derive(Clone, Debug)]
 pub struct ObservedGroup<'a> {
-    /// The addresses of the group's servers, in numbers, all that are known.
+    /// All known addresses of the group's servers.
     pub servers: &'a BTreeSet<Addr>,
     /// The replicas that the master itself lists.
     pub following: &'a BTreeSet<Addr>,
