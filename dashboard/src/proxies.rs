@@ -74,7 +74,12 @@ impl ProxyApi {
 
     /// Who the proxy at `addr` is.
     pub async fn model(&self, addr: &str) -> Result<Proxy, ClientError> {
-        self.client.get(addr, "/api/proxy/model").await
+        let path = "/api/proxy/model";
+        if addr.parse::<std::net::SocketAddr>().is_ok() {
+            return self.client.get(addr, path).await;
+        }
+        // A pooled connection may lead to the proxy that had this name's former address.
+        self.client.connection(addr).get(path).await
     }
 
     /// Whether the proxy takes our secret.

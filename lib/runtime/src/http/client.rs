@@ -13,6 +13,7 @@ use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::http::request;
 use hyper::{Method, Request, Response, StatusCode, body::Incoming};
 use hyper_util::client::legacy;
+use hyper_util::client::legacy::connect::capture_connection;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -351,8 +352,15 @@ impl Client {
         let request = request.body(Full::new(body));
         let mut request = request.map_err(|_| ClientError::Url(shown.to_owned()))?;
         request.headers_mut().extend(self.headers.clone());
+        let connection = capture_connection(&mut request);
         let response = self.inner.request(request).await;
-        response.map_err(|error| failed(&error, addr, shown))
+        let response = response.map_err(|error| failed(&error, addr, shown))?;
+        if may_be_misdirected(addr, response.status())
+            && let Some(connected) = &*connection.connection_metadata()
+        {
+            connected.poison();
+        }
+        Ok(response)
     }
 
     async fn within_timeout<T>(
@@ -375,6 +383,12 @@ impl fmt::Debug for Client {
             .field("total_timeout", &self.total_timeout)
             .finish_non_exhaustive()
     }
+}
+
+/// Returns true if a connection must not be reused after this status. An outdated name may have led
+/// it to another process, which would refuse each retry and so keep it open.
+pub(super) fn may_be_misdirected(addr: &str, status: StatusCode) -> bool {
+    !status.is_success() && addr.parse::<std::net::SocketAddr>().is_err()
 }
 
 pub(super) async fn read(

@@ -17,7 +17,7 @@ use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 
-use super::client::{ClientError, decode, read};
+use super::client::{ClientError, decode, may_be_misdirected, read};
 use super::dial::{self, root_cause};
 use crate::tls::Stream;
 
@@ -68,6 +68,9 @@ impl Connection {
         let after = self.total_timeout;
         // A call that times out drops its connection, because the response may still arrive.
         let answer = tokio::time::timeout(after, self.exchange(path)).await;
+        if matches!(&answer, Ok(Ok((status, ..))) if may_be_misdirected(&self.addr, *status)) {
+            self.open = None;
+        }
         let url = || self.shown(path);
         match answer {
             Ok(Ok((status, reason, body))) => decode(status, reason, &body, url),

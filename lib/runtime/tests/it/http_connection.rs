@@ -125,3 +125,19 @@ async fn one_that_says_nothing_sensible_is_broken() {
         server.await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_name_is_dialled_again_after_a_refusal() {
+    let server = Server::start(router()).await;
+    let (client, name) = (client(), format!("localhost:{}", server.addr.port()));
+    let mut connection = client.connection(&name);
+    let first: SocketAddr = connection.get("/peer").await.unwrap();
+    assert_eq!(connection.get::<SocketAddr>("/peer").await.unwrap(), first);
+    connection.get::<String>("/fail").await.unwrap_err();
+    assert_ne!(connection.get::<SocketAddr>("/peer").await.unwrap(), first);
+
+    let pooled: SocketAddr = client.get(&name, "/peer").await.unwrap();
+    client.get::<String>(&name, "/fail").await.unwrap_err();
+    let next: SocketAddr = client.get(&name, "/peer").await.unwrap();
+    assert_ne!(next, pooled);
+}
