@@ -129,8 +129,15 @@ impl Master {
         mut probe: Probe,
     ) -> Next {
         let report = probe.report(&self.server);
-        let Some(master) = report.filter(|_| !self.must_yield(core)).cloned() else {
-            let until = probe.began + MASTER_MAX + self.server.node.round_trip(core);
+        let until = probe.began + MASTER_MAX + self.server.node.round_trip(core);
+        // A new set would disqualify the replicas that have what a restarted master lacks.
+        let is_restarted = self.in_sync.has_master_changed(&self.server);
+        if is_restarted && core.now < until && self.awaits_comparison(core) {
+            return Next::At(Some(core.now + ASK_PERIOD));
+        }
+        let must_yield =
+            self.must_yield(core) || (is_restarted && self.restarts.lost_data().is_some());
+        let Some(master) = report.filter(|_| !must_yield).cloned() else {
             if core.now < until {
                 return Next::At(Some(until));
             }
@@ -152,6 +159,16 @@ impl Master {
         let set = self.next_set(core, &master, &joined);
         self.report_given_up(core);
         self.confirm(core, failover, set)
+    }
+
+    /// Returns true if a live replica has sent no INFO since the master's restart was noticed.
+    fn awaits_comparison(&self, core: &Core) -> bool {
+        let seen = self.restarts.open().map(|it| it.seen());
+        let mut servers = self.replicas.values().map(|it| &it.server);
+        servers.any(|server| {
+            let is_live = server.node.s_down.is_none() && !server.node.is_lost(core);
+            is_live && server.info.as_ref().map(|(at, _)| *at) < seen
+        })
     }
 
     fn next_set(&self, core: &Core, master: &Info, joined: &[Addr]) -> Option<InSyncSet> {
