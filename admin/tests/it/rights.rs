@@ -200,6 +200,14 @@ async fn operate(version: &str) -> BTreeSet<String> {
     .await;
     let mut used = fail_over(&board, &sentinels, &mut first).await;
     until_writes(&proxy).await;
+    // The dashboard reads a replica's slow log only while the set is empty.
+    first[1].run("CONFIG SET replica-priority 0");
+    until("the slow log is read", async || {
+        first[1]
+            .run("INFO commandstats")
+            .contains("cmdstat_slowlog")
+    })
+    .await;
     stray(&second).await;
 
     source.audit();

@@ -278,6 +278,13 @@ fn a_transaction_runs_only_with_all_of_its_code() {
     let other = Fixture::online(patient(), &servers.each_ref());
     let mut client = fixture.client();
     let shared = other.client().text(&["SCRIPT", "LOAD", "return 6"]);
+    // A proxy subscribes to the questions of others in the background, after its first script.
+    wait_for("the other proxy listens", || {
+        let channels = |server: &Server| server.run(&["PUBSUB", "CHANNELS"]).text();
+        servers
+            .iter()
+            .any(|it| channels(it).contains("codis:pubsub:ask"))
+    });
     servers[1].run(&["SCRIPT", "FLUSH"]);
     let own = servers[0].run(&["SCRIPT", "LOAD", "return 7"]).text();
     servers[0].run(&["FUNCTION", "LOAD", LIBRARY]);
