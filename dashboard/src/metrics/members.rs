@@ -163,14 +163,14 @@ pub fn blocked(
 
 /// Encodes the groups that are expected to lack a replica.
 pub fn drained(out: &mut DescriptorEncoder<'_>, cluster: &Cluster) -> Encoded {
-    let help = "1 for each group whose replicas are all on drained hosts";
+    let help = "1 if all replicas of a group are on drained hosts";
     let mut family = out.encode_descriptor("group_drained", help, None, MetricType::Gauge)?;
     let hosts = &cluster.maintenance().drained;
     for group in cluster.groups().filter(|it| it.servers.len() > 1) {
         let mut replicas = group.servers[1..].iter();
-        if replicas.all(|it| hosts.contains_key(codis_core::addr::host_of(&it.addr))) {
-            gauge(1).encode(family.encode_family(&[("group", group.id.to_string())])?)?;
-        }
+        let is_drained = replicas.all(|it| hosts.contains_key(codis_core::addr::host_of(&it.addr)));
+        let labels = [("group", group.id.to_string())];
+        gauge(u64::from(is_drained)).encode(family.encode_family(&labels)?)?;
     }
     Ok(())
 }
