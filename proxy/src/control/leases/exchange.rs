@@ -14,6 +14,7 @@ pub(super) type Answered = (Answer, Option<Arc<InSyncSet>>);
 /// A connection to a sentinel, with the claims that the sentinel repeats for it.
 pub(super) struct Exchange<'a> {
     peer: Peer,
+    sentinel: &'a str,
     product: &'a str,
     holder: &'a str,
     /// The last request or release of each group; `None` if the sentinel is too old to repeat them.
@@ -21,9 +22,15 @@ pub(super) struct Exchange<'a> {
 }
 
 impl<'a> Exchange<'a> {
-    pub(super) const fn new(peer: Peer, product: &'a str, holder: &'a str) -> Self {
+    pub(super) const fn new(
+        peer: Peer,
+        sentinel: &'a str,
+        product: &'a str,
+        holder: &'a str,
+    ) -> Self {
         Self {
             peer,
+            sentinel,
             product,
             holder,
             standing: Some(BTreeMap::new()),
@@ -50,7 +57,10 @@ impl<'a> Exchange<'a> {
                     let rows = rows?.into_iter().map(|(name, answer, set)| {
                         (monitored_group(product, &name), (answer, set.map(Arc::new)))
                     });
-                    return Ok(complete(standing, claims, &given, rows));
+                    return complete(standing, claims, &given, rows).ok_or_else(|| Error::Broken {
+                        addr: self.sentinel.to_owned(),
+                        reason: "a reply to SENTINEL LEASE lacks an answer".to_owned(),
+                    });
                 }
             }
         }
@@ -61,13 +71,13 @@ impl<'a> Exchange<'a> {
 }
 
 /// Records the rows of a reply: one for each `given` claim, then the changed answers. Returns the
-/// answers to all `claims`.
+/// answers to all `claims`, or `None` if one is missing.
 fn complete(
     standing: &mut BTreeMap<u32, (Claim, Answered)>,
     claims: &[(u32, Claim)],
     given: &[(u32, Claim)],
     mut rows: impl Iterator<Item = (Option<u32>, Answered)>,
-) -> Vec<Answered> {
+) -> Option<Vec<Answered>> {
     let mut reports = Vec::new();
     for (&(group, claim), (_, answered)) in given.iter().zip(&mut rows) {
         if claim.is_report() {
@@ -86,10 +96,7 @@ fn complete(
         true => reports.next(),
         false => standing.get(group).map(|it| it.1.clone()),
     };
-    let answers = claims.iter().map(answer);
-    answers
-        .map(|it| it.unwrap_or((Answer::OFF, None)))
-        .collect()
+    claims.iter().map(answer).collect()
 }
 
 #[cfg(test)]
@@ -117,7 +124,7 @@ mod tests {
                     ),
                 )
             };
-            let all = complete(&mut standing, claims, given, rows.iter().map(row));
+            let all = complete(&mut standing, claims, given, rows.iter().map(row)).unwrap();
             Vec::from_iter(all.iter().map(|it| it.0.lasts.as_millis()))
         };
         let [one, two] = [1, 2].map(|group| (group, Claim::Applied(Epoch(1))));
@@ -127,5 +134,7 @@ mod tests {
         let rows = [(1, 5), (2, 21)];
         assert_eq!(reply(&[report, one, two], &[report], &rows), [5, 10, 21]);
         assert_eq!(reply(&both, &[], &[]), [10, 21]);
+        let unanswered = complete(&mut BTreeMap::new(), &both, &both, std::iter::empty());
+        assert!(unanswered.is_none());
     }
 }

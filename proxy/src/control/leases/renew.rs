@@ -59,7 +59,8 @@ impl Control {
     ) -> Result<std::convert::Infallible, Error> {
         let mut peer = sentinels::connect(sentinel, login, ANSWER_MAX).await?;
         let process = process(&mut peer, has_names).await?;
-        let mut exchange = Exchange::new(peer, &self.settings().product_name, &self.leases.holder);
+        let product = &self.settings().product_name;
+        let mut exchange = Exchange::new(peer, sentinel, product, &self.leases.holder);
         let mut claimed = self.leases.claimed.subscribe();
         let mut noted = self.shared.noted.subscribe();
         let (mut pause, mut slow_answers) = (RETRY_MIN, 0);
