@@ -132,12 +132,13 @@ impl Master {
         let until = probe.began + MASTER_MAX + self.server.node.round_trip(core);
         // A new set would disqualify the replicas that have what a restarted master lacks.
         let is_restarted = self.in_sync.has_master_changed(&self.server);
-        if is_restarted && core.now < until && self.awaits_comparison(core) {
+        let is_undecided = is_restarted && self.awaits_comparison(core);
+        if is_undecided && core.now < until {
             return Next::At(Some(core.now + ASK_PERIOD));
         }
-        let must_yield =
-            self.must_yield(core) || (is_restarted && self.restarts.lost_data().is_some());
-        let Some(master) = report.filter(|_| !must_yield).cloned() else {
+        let has_lost_data = is_restarted && self.restarts.lost_data().is_some();
+        let keeps_set = is_undecided || has_lost_data || self.must_yield(core);
+        let Some(master) = report.filter(|_| !keeps_set).cloned() else {
             if core.now < until {
                 return Next::At(Some(until));
             }
