@@ -195,7 +195,6 @@ pub async fn run(script: &Script, options: &Options) -> anyhow::Result<Verdict> 
     options.net = Net::ISOLATED;
     options.settings.write_ack = script.write_ack;
     options.settings.reads = script.reads;
-    options.settings.syncs_each_write = script.syncs_each_write;
     (script.adjust)(&mut options.settings);
     let adds_replica = |step: &Step| matches!(step, Step::Inject(Fault::PreferredReplica(_)));
     options.settings.has_spare = script.steps.iter().any(adds_replica);

@@ -9,6 +9,7 @@ use codis_core::model::Group;
 use codis_core::paths;
 use codis_runtime::peer::Error;
 use codis_topom::Cluster;
+use codis_topom::server_settings;
 use codis_topom::watchlist::{ROSTER, Wanted};
 use futures_util::future::join_all;
 
@@ -77,6 +78,7 @@ async fn of_group(context: &Context, cluster: &Cluster, group: &Group) -> Result
         epoch: cluster.epoch(group.id),
         table: context.state.view().layout.revision,
         paused_until: pause.map_or(0, |pause| pause.until),
+        fsync_always: server_settings::syncs_each_write(cluster, group.id),
     })
 }
 

@@ -71,6 +71,13 @@ fn changed(cluster: &Cluster, record: ServerSettings) -> Vec<Change> {
     Vec::from_iter(differs.then_some(Change::PutServerSettings(record)))
 }
 
+/// Returns true if the stored settings make the servers of a group sync each write to disk.
+pub fn syncs_each_write(cluster: &Cluster, group: u32) -> bool {
+    let values = cluster.server_settings().of_group(group);
+    let is = |name, value| values.get(name).is_some_and(|it| it == value);
+    is("appendfsync", "always") && !is("no-appendfsync-on-rewrite", "yes")
+}
+
 /// Returns why a value could cost a group keys or writes. That holds for its replicas too, since
 /// one of them may be promoted. `master` is `None` if it does not answer.
 pub fn hazard(name: &str, value: &str, master: Option<&Server>) -> Option<String> {

@@ -46,6 +46,8 @@ const WRITE_ACK: &str = "write-ack-replicas";
 pub(crate) const WRITE_ACK_SYNC: &str = "write-ack-sync";
 /// Its option for the end of a pause of automatic failover.
 pub const PAUSED_UNTIL: &str = "failover-paused-until";
+/// Its option for servers that have each write on disk.
+pub const FSYNC_ALWAYS: &str = "servers-fsync-always";
 /// Its option for the servers on record.
 const SERVERS: &str = "product-servers";
 /// Its option for their ids and names.
@@ -75,6 +77,8 @@ pub struct Wanted {
     pub table: Revision,
     /// The end of a pause of automatic failover, in seconds since 1970; 0 without one.
     pub paused_until: i64,
+    /// The product's settings make each server sync a write to disk before it confirms it.
+    pub fsync_always: bool,
 }
 
 impl Wanted {
@@ -406,8 +410,11 @@ impl Watchlist {
         let lacks_floor = fields.contains_key(leasing::FLOOR) && leasing::floor(fields).is_none();
         let floor = lacks_floor.then(|| (leasing::FLOOR, wanted.table.to_string()));
         let can_pause = fields.contains_key(PAUSED_UNTIL);
+        let fsync = if wanted.fsync_always { "yes" } else { "no" };
+        let fsync = fields.get(FSYNC_ALWAYS).map(|_| fsync.to_owned());
         let differs: Vec<_> = floor
             .into_iter()
+            .chain(fsync.map(|value| (FSYNC_ALWAYS, value)))
             .chain(can_pause.then(|| (PAUSED_UNTIL, wanted.paused_until.to_string())))
             .chain(
                 fields

@@ -54,8 +54,6 @@ pub struct Settings {
     pub pins_databases: bool,
     /// Whether `codis-server-start` starts the servers. On isolated hosts it always does.
     pub uses_server_start: bool,
-    /// Whether the servers on isolated hosts have `appendfsync always`.
-    pub syncs_each_write: bool,
 }
 
 impl Default for Settings {
@@ -72,7 +70,6 @@ impl Default for Settings {
             allows_flush: false,
             pins_databases: false,
             uses_server_start: false,
-            syncs_each_write: false,
         }
     }
 }
@@ -192,12 +189,7 @@ impl Planner {
         let (dir, addr) = (self.dir(member), &member.addr);
         let starter = self.programs.file("codis-server-start");
         let spec = if self.layout.net.is_isolated() {
-            let spec = Spec::server_start(starter, dir, addr).state_dir(&self.data_dir(member));
-            if self.settings.syncs_each_write {
-                spec.set("appendfsync", "always")
-            } else {
-                spec
-            }
+            Spec::server_start(starter, dir, addr).state_dir(&self.data_dir(member))
         } else {
             let plain = Spec::server(&program, &dir, addr)
                 .announced()

@@ -60,6 +60,8 @@ pub struct MasterSettings {
     /// `unclean-after-milliseconds`: how long a master may be down before a replica outside the set
     /// is promoted; zero is never.
     pub unclean_after: Duration,
+    /// `servers-fsync-always`: each server has a write on its disk before it confirms that write.
+    pub fsync_always: bool,
     /// `failover-paused-until`: before this time, in seconds since 1970, the sentinel starts no
     /// failover by itself, unless a restarted master endangers the data of its replicas.
     pub paused_until: u64,
@@ -167,6 +169,7 @@ impl Default for MasterSettings {
             write_ack_sync: false,
             in_sync_min: 0,
             unclean_after: Duration::ZERO,
+            fsync_always: false,
             paused_until: 0,
             product_sentinels: 0,
             product_servers: ServerList::default(),

@@ -83,6 +83,7 @@ pub(super) const EXTENSIONS: &[Setting] = &[
     setting!("product-ids", product_ids, str::parse),
     setting!("write-ack-replicas", write_ack, count::<0>),
     setting!("write-ack-sync", write_ack_sync, yes_no, as_yes_no),
+    setting!("servers-fsync-always", fsync_always, yes_no, as_yes_no),
     setting!("failover-paused-until", paused_until, unix_time),
     setting!("in-sync-min", in_sync_min, members),
     setting!(

@@ -123,7 +123,9 @@ pub fn master(view: &MasterView) -> Value {
 }
 
 fn in_sync_part(map: &mut Map, view: &InSyncView) {
-    map.text("write-ack-sync", if view.is_wanted { "yes" } else { "no" });
+    let yes_no = |is_yes| if is_yes { "yes" } else { "no" };
+    map.text("write-ack-sync", yes_no(view.is_wanted));
+    map.text("servers-fsync-always", yes_no(view.fsync_always));
     map.number("in-sync-min", view.min);
     map.millis("unclean-after-milliseconds", view.unclean_after);
     if let Some(set) = &view.set {

@@ -51,6 +51,9 @@ pub struct Info {
     pub data: Data,
     /// `aof_current_size`; `None` without an append-only file, or during its rewrite.
     pub aof_bytes: Option<u64>,
+    /// A rewrite of its append-only file runs or is scheduled. After a full sync, its disk has the
+    /// old data until then.
+    pub rewrites_aof: bool,
     /// Conditions under which the server refuses writes.
     pub trouble: Trouble,
     /// `master_failover_state`.
@@ -155,6 +158,9 @@ impl Info {
                 }
                 "aof_current_size" if !text.contains("aof_rewrite_in_progress:1") => {
                     info.aof_bytes = value.parse().ok();
+                }
+                "aof_rewrite_in_progress" | "aof_rewrite_scheduled" => {
+                    info.rewrites_aof |= value == "1";
                 }
                 "replica_announced" => info.announced = value != "0",
                 "loading" | "async_loading" => info.loading |= value == "1",

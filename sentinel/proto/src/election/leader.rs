@@ -138,6 +138,7 @@ impl Master {
             coordinated: false,
             target,
             loss: None,
+            has_acks_on_disk: false,
             histories: Vec::new(),
             marker: None,
             started: core.now,

@@ -210,10 +210,12 @@ impl Master {
                 }
             }
         }
-        let loss = self.replicas.get(&to).and_then(|it| self.loss(core, it));
+        let replica = self.replicas.get(&to);
+        let loss = replica.and_then(|it| self.loss(core, it));
+        let has_acks_on_disk = replica.is_some_and(|it| self.has_acks_on_disk(it));
         let reports = self.members().filter_map(Replica::info);
         let histories = reports.map(|it| it.data.history.clone()).collect();
-        self.course.set_data(histories, loss);
+        self.course.set_data(histories, loss, has_acks_on_disk);
         let chosen = Who::Replica(to.clone());
         self.emit_for(core, "+selected-slave", &chosen);
         self.emit_for(core, "+failover-state-send-slaveof-noone", &chosen);

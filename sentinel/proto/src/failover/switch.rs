@@ -48,7 +48,7 @@ impl Master {
         let (coordinated, is_marked) = (failover.coordinated, failover.marker.is_some());
         self.config.raise(failover.epoch);
         self.emit_for(core, "+promoted-slave", &who);
-        if let Some(loss) = failover.loss {
+        if let Some(loss) = failover.reported_loss() {
             let payload = format!("{} #{to} lacks {loss}", self.describe(&Who::Master));
             self.emit(core, "+failover-loss", payload);
         }

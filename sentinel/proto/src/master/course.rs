@@ -39,6 +39,8 @@ pub(crate) struct Failover {
     pub(crate) target: Option<Addr>,
     /// The data that the chosen replica is missing.
     pub(crate) loss: Option<Loss>,
+    /// The chosen replica is no member since its restart, but its disk had all acknowledged writes.
+    pub(crate) has_acks_on_disk: bool,
     /// The replication ids of the in-sync set's members when it was chosen.
     pub(crate) histories: Vec<String>,
     pub(crate) started: Time,
@@ -147,9 +149,15 @@ impl Course {
     }
 
     /// Records the data that the members have, and what the chosen replica lacks.
-    pub(crate) fn set_data(&mut self, histories: Vec<String>, loss: Option<Loss>) {
+    pub(crate) fn set_data(
+        &mut self,
+        histories: Vec<String>,
+        loss: Option<Loss>,
+        has_acks_on_disk: bool,
+    ) {
         if let Self::Failover(failover) = self {
             (failover.histories, failover.loss) = (histories, loss);
+            failover.has_acks_on_disk = has_acks_on_disk;
         }
     }
 
@@ -184,6 +192,11 @@ impl Course {
 }
 
 impl Failover {
+    /// Returns the loss that operators learn of.
+    pub(crate) fn reported_loss(&self) -> Option<Loss> {
+        self.loss.filter(|_| !self.has_acks_on_disk)
+    }
+
     pub(crate) const fn awaits_votes(&self) -> bool {
         matches!(self.stage, Stage::WaitStart { .. })
     }

@@ -265,6 +265,22 @@ impl Master {
             && !self.in_sync.excludes(replica)
     }
 
+    /// Returns true if a member has restarted from a file with all acknowledged writes, and has
+    /// more than its restarted master. Its extra keys may be ones whose deletion was in flight.
+    pub(crate) fn has_acks_on_disk(&self, replica: &Replica) -> bool {
+        let restart = self.restarts.open();
+        let restart = restart.filter(|_| self.restarts.lost_data().is_some());
+        let has_more = restart
+            .zip(self.server.info.as_ref())
+            .is_some_and(|(restart, (_, it))| self.surplus(restart, &it.data, replica).is_some());
+        self.settings.fsync_always
+            && self.in_sync.set().is_some()
+            && !self.in_sync.excludes(replica)
+            && replica.info().is_some_and(|it| it.aof_bytes.is_some())
+            && replica.server.aof.lost().is_none_or(|bytes| bytes == 0)
+            && has_more
+    }
+
     /// Returns true if a replica's surplus shows that the restarted master lost data. The extra
     /// keys of a lagging replica may have been deleted since, so it counts only against an emptied
     /// master, or where offsets decide. So does one that crashed before the master, unless the

@@ -112,7 +112,7 @@ impl Master {
                 open.record.to = master.course.chosen().cloned();
             }),
             "+promoted-slave" => self.note(core, "promoted", |open, master, core| {
-                open.record.loss = master.failover().and_then(|failover| failover.loss);
+                open.record.loss = master.failover().and_then(|it| it.reported_loss());
                 open.record.to = master.course.chosen().cloned();
                 open.add_votes(master.known_votes(core, open));
             }),

@@ -70,6 +70,7 @@ impl Machine {
                 is_wanted: settings.write_ack_sync,
                 min: settings.in_sync_min,
                 unclean_after: settings.unclean_after,
+                fsync_always: settings.fsync_always,
                 set: master.in_sync.set().cloned(),
                 empty_for: master.in_sync.empty_since().map(|at| now.since(at)),
             },

@@ -59,6 +59,8 @@ pub struct InSyncView {
     pub min: u8,
     /// `unclean-after-milliseconds`; zero means never.
     pub unclean_after: Duration,
+    /// `servers-fsync-always`.
+    pub fsync_always: bool,
     /// The set of the config epoch.
     pub set: Option<InSyncSet>,
     /// For how long this sentinel has known the set to be empty.

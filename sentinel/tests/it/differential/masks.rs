@@ -35,6 +35,7 @@ const OWN_FIELDS: &[&str] = &[
     "refused-after-milliseconds",
     "restart-loss",
     "restart-loss-time",
+    "servers-fsync-always",
     "unclean-after-milliseconds",
     "unreachable-after-milliseconds",
     "write-ack-replicas",

@@ -62,7 +62,13 @@ impl Master {
             && reports.is_some_and(|(info, (_, master))| replicates(info, master))
             && replica.follows.as_ref() == Some(self.addr())
             && replica.lag.is_in_sync()
+            && !self.awaits_file(replica)
             && self.is_eligible(core, replica)
+    }
+
+    /// Returns true if members must have their data on disk, and a replica may not have it yet.
+    fn awaits_file(&self, replica: &Replica) -> bool {
+        self.settings.fsync_always && replica.info().is_some_and(|it| it.rewrites_aof)
     }
 
     /// Probes the replicas that could join. Returns when to check again.
@@ -106,6 +112,8 @@ impl Master {
             format!("{defect}; follow the advice of codis-admin status")
         } else if replica.info().is_some_and(|it| !it.master_link_up) {
             "its link to the master is not up; wait for its sync, or check its log".to_owned()
+        } else if self.awaits_file(replica) {
+            "it is writing its append-only file; wait for that, or check its log".to_owned()
         } else if replica.joining.has_passed() == Some(false) || replica.lag.bytes() > 0 {
             let limit = self.join_max(core, replica).as_millis();
             format!("it is over {limit} ms behind, at a round trip of {round_trip} ms; {advice}")

@@ -1,0 +1,96 @@
+//! All servers of a group with an in-sync set restart together.
+
+use crate::server::Server;
+use crate::world::{NAME, World, ms, server};
+
+const WHOLE_FILE: &str = "aof_current_size:5000\r\n";
+
+fn group(fsync_always: bool, seed: u64) -> World {
+    let mut world = World::with(3, 2, seed, |settings| {
+        (settings.write_ack_sync, settings.lease) = (true, ms(500));
+        (settings.fsync_always, settings.down_after) = (fsync_always, ms(5000));
+    });
+    for it in world.servers.values_mut() {
+        it.trouble = WHOLE_FILE.into();
+    }
+    world.settle();
+    world.run(ms(3000));
+    assert!(has_member(&world));
+    world
+}
+
+fn has_member(world: &World) -> bool {
+    let set = world.sentinels[0].machine.in_sync_set(NAME).unwrap();
+    !set.members.is_empty()
+}
+
+fn edit(world: &mut World, n: u8) -> &mut Server {
+    world.servers.get_mut(&server(n)).unwrap()
+}
+
+/// Starts a killed server from its append-only file.
+fn boot(world: &mut World, n: u8, keys: u64, file: &str) {
+    world.revive(n);
+    let it = edit(world, n);
+    (it.offset, it.data.keys) = (0, keys);
+    it.data.history = format!("booted{n}");
+    it.trouble = format!("{file}uptime_in_seconds:1\r\n");
+    if n > 1 {
+        (it.master, it.link_down_ms) = (Some(server(1)), -1000);
+    }
+}
+
+/// The master has deleted a key, which the replica has not learned.
+fn cut_all_power(world: &mut World, replica_file: &str) {
+    (0..3).for_each(|n| world.crash(n));
+    (1..=2).for_each(|n| world.kill(n));
+    world.run(ms(1000));
+    boot(world, 1, 99, WHOLE_FILE);
+    boot(world, 2, 100, replica_file);
+    (0..3).for_each(|n| world.restart(n, 70 + n as u64));
+    world.until(ms(10_000), "a failover", |it| it.all_say(&server(2)));
+}
+
+#[test]
+fn a_loss_is_reported_unless_the_member_had_each_write_on_disk() {
+    for (fsync_always, file, losses) in
+        [(true, WHOLE_FILE, 0), (false, WHOLE_FILE, 1), (true, "", 1)]
+    {
+        let mut world = group(fsync_always, 1);
+        cut_all_power(&mut world, file);
+        assert_eq!(world.count("+failover-loss"), losses, "{}", world.log());
+    }
+}
+
+#[test]
+fn with_fsync_always_a_replica_joins_only_after_it_has_written_its_file() {
+    for fsync_always in [true, false] {
+        let mut world = group(fsync_always, 2);
+        let synced = edit(&mut world, 2);
+        synced.run_id = "synced".into();
+        synced.trouble = "aof_rewrite_in_progress:1\r\n".into();
+        world.run(ms(20_000));
+        assert_eq!(has_member(&world), !fsync_always, "{}", world.log());
+        edit(&mut world, 2).trouble = WHOLE_FILE.into();
+        world.until(ms(5000), "a join", has_member);
+    }
+}
+
+/// The member's restart makes a change of the set due, which is elected before the member answers.
+#[test]
+fn the_set_keeps_a_restarted_member_until_it_is_compared_with_the_restarted_master() {
+    for seed in 0..10 {
+        let mut world = group(false, seed);
+        (1..=2).for_each(|n| world.kill(n));
+        world.run(ms(200));
+        boot(&mut world, 2, 100, WHOLE_FILE);
+        world.run(ms(1000));
+        edit(&mut world, 2).frozen = true;
+        boot(&mut world, 1, 100, "aof_current_size:4000\r\n");
+        world.until(ms(2000), "the restart", |it| it.count("+reboot master") > 0);
+        world.run(ms(600));
+        assert!(has_member(&world), "{}", world.log());
+        edit(&mut world, 2).frozen = false;
+        world.until(ms(5000), "a failover", |it| it.all_say(&server(2)));
+    }
+}
