@@ -52,6 +52,7 @@ pub struct Polls {
     losses: Mutex<Vec<LostWrites>>,
     unbound: Mutex<Vec<codis_core::findings::Unbound>>,
     setting_differences: Mutex<Vec<codis_core::findings::SettingDiffers>>,
+    syncs_each_write: Mutex<BTreeMap<u32, bool>>,
     /// When each standby has last called.
     standbys: Mutex<BTreeMap<String, tokio::time::Instant>>,
     certificates: Mutex<Vec<CheckedCertificate>>,
@@ -66,6 +67,7 @@ impl Polls {
     /// Drops what is known of peers that are no longer on record.
     pub fn retain(&self, cluster: &Cluster) {
         held(&self.setting_differences).retain(|it| cluster.find_server(&it.server).is_some());
+        held(&self.syncs_each_write).retain(|group, _| cluster.group(*group).is_ok());
         let servers = cluster.groups().flat_map(|group| &group.servers);
         let servers: BTreeSet<&str> = servers.map(|server| server.addr.as_str()).collect();
         held(&self.servers).retain(|addr| servers.contains(addr));

@@ -8,7 +8,7 @@ use codis_core::findings::SettingDiffers;
 use codis_core::server_settings::{NOTE_SETTING, Setting, Values};
 use codis_runtime::peer::{Error, Peer};
 use codis_topom::Cluster;
-use codis_topom::server_settings::{self as rules, MAXMEMORY, Order, POLICY, Server};
+use codis_topom::server_settings::{self as rules, MAXMEMORY, Order, POLICY, SKIPS_FSYNC, Server};
 use futures_util::future::join_all;
 use redis::{Value, cmd};
 use tokio::time::{Instant, sleep};
@@ -195,7 +195,8 @@ async fn apply(context: &Context, audit: &Audit, group: u32, order: Order<'_>) -
     let servers = read_group(context, group, &wanted).await;
     let master = master(&servers).cloned();
     let (mut warnings, mut differences) = (Vec::new(), Vec::new());
-    for (addr, answer) in servers {
+    let mut values = vec![None; servers.len()];
+    for ((addr, answer), values) in servers.into_iter().zip(&mut values) {
         let (mut peer, mut server) = match answer {
             Ok(answer) => answer,
             Err(error) => {
@@ -234,6 +235,10 @@ async fn apply(context: &Context, audit: &Audit, group: u32, order: Order<'_>) -
             actual: server.values.get(name).cloned(),
             obstacle: obstacles.remove(name.as_str()).unwrap_or_default(),
         }));
+        *values = Some(server.values);
+    }
+    if let Some(syncs) = rules::syncs_each_write(&values) {
+        context.polls.set_syncs_each_write(group, syncs);
     }
     context.polls.set_setting_differences(group, differences);
     warnings
@@ -279,7 +284,11 @@ async fn read(context: &Context, addr: &str, wanted: &Values) -> Result<(Peer, S
     if wanted.is_empty() {
         return Ok((peer, server));
     }
-    for name in wanted.keys().map(String::as_str).chain([MAXMEMORY, POLICY]) {
+    for name in wanted
+        .keys()
+        .map(String::as_str)
+        .chain([MAXMEMORY, POLICY, SKIPS_FSYNC])
+    {
         let pair: Vec<String> = peer.call(cmd("CONFIG").arg("GET").arg(name)).await?;
         server
             .values

@@ -44,6 +44,16 @@ impl Polls {
         recent.map(|it| it.0.clone()).collect()
     }
 
+    /// Records whether all servers of a group sync each write to disk.
+    pub fn set_syncs_each_write(&self, group: u32, syncs: bool) {
+        held(&self.syncs_each_write).insert(group, syncs);
+    }
+
+    /// Returns that, if it is known in this term.
+    pub fn syncs_each_write(&self, group: u32) -> Option<bool> {
+        held(&self.syncs_each_write).get(&group).copied()
+    }
+
     /// Replaces the settings in which the servers of a group differ from the product.
     pub fn set_setting_differences(&self, group: u32, differences: Vec<SettingDiffers>) {
         let mut all = held(&self.setting_differences);

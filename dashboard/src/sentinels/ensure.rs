@@ -11,7 +11,7 @@ use redis::Value;
 
 use super::command::command;
 use super::epoch;
-use super::wanted::{by_other_names, wanted};
+use super::wanted::{add_polled, wanted};
 use crate::config::Settings;
 use crate::context::Context;
 use crate::failure::Failure;
@@ -67,7 +67,7 @@ impl SentinelSync {
     ) -> Result<(), Error> {
         let settings = &context.settings;
         let mut wanted = wanted(context, cluster).await?;
-        by_other_names(context, cluster, &mut wanted);
+        add_polled(context, cluster, &mut wanted);
         let mut peer = connect(&self.addr, settings).await?;
         if let Some(why) = crate::write_ack::check_sentinel(context, &mut peer).await? {
             // It has replaced a codis-sentinel. With monitors it could promote any replica.
@@ -88,7 +88,7 @@ impl SentinelSync {
             newer = context.state.cluster();
             cluster = &newer;
             wanted = self::wanted(context, cluster).await?;
-            by_other_names(context, cluster, &mut wanted);
+            add_polled(context, cluster, &mut wanted);
         }
         // Only a monitor that exists shows which options it has, so a new one needs a second pass.
         // Writes to its group wait for that.

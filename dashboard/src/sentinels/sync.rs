@@ -106,7 +106,7 @@ impl Known {
         if let Some(stats) = polled.filter(same) {
             let now = self.now();
             let mut wanted = self.resolve(context, view).await?;
-            wanted::by_other_names(context, &view.cluster, &mut wanted);
+            wanted::add_polled(context, &view.cluster, &mut wanted);
             let seen = stats
                 .sentinel
                 .into_iter()

@@ -78,7 +78,7 @@ async fn of_group(context: &Context, cluster: &Cluster, group: &Group) -> Result
         epoch: cluster.epoch(group.id),
         table: context.state.view().layout.revision,
         paused_until: pause.map_or(0, |pause| pause.until),
-        fsync_always: server_settings::syncs_each_write(cluster, group.id),
+        fsync_always: None,
     })
 }
 
@@ -91,11 +91,17 @@ async fn is_loopback(addr: &Addr) -> bool {
     ip.is_some_and(|it| it.is_loopback())
 }
 
-/// Adds the other addresses by which the sentinels may know the masters.
-pub fn by_other_names(context: &Context, cluster: &Cluster, wanted: &mut [Wanted]) {
+/// Adds what polls have shown: whether servers sync each write, and the other addresses by which
+/// the sentinels may know the masters.
+pub fn add_polled(context: &Context, cluster: &Cluster, wanted: &mut [Wanted]) {
     let masters = cluster.groups().filter(|group| !group.servers.is_empty());
     let sentinels = &cluster.sentinel().servers;
     for (one, group) in wanted.iter_mut().zip(masters) {
+        let stored = cluster.server_settings().of_group(group.id);
+        one.fsync_always = match server_settings::asks_for_fsync(&stored) {
+            true => context.polls.syncs_each_write(group.id),
+            false => Some(false),
+        };
         let master = cluster.master(group.id);
         if !one.ip.is_empty() {
             let own = Addr::new(one.ip.as_str(), one.port).to_string();

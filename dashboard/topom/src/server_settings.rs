@@ -15,13 +15,15 @@ use crate::{Change, Cluster, Refusal};
 pub const MAXMEMORY: &str = "maxmemory";
 /// See [`MAXMEMORY`].
 pub const POLICY: &str = "maxmemory-policy";
+/// The setting that suspends `appendfsync` during a rewrite.
+pub const SKIPS_FSYNC: &str = "no-appendfsync-on-rewrite";
 
 /// What a server has reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Server {
     /// The value of the setting with the note; `None` if it lacks that.
     pub note: Option<String>,
-    /// Its values of the wanted settings and of those for eviction, as far as it has them.
+    /// Its values of the wanted settings and of those that it needs, as far as it has them.
     pub values: Values,
     /// The memory that counts towards its `maxmemory`.
     pub used: u64,
@@ -71,11 +73,21 @@ fn changed(cluster: &Cluster, record: ServerSettings) -> Vec<Change> {
     Vec::from_iter(differs.then_some(Change::PutServerSettings(record)))
 }
 
-/// Returns true if the stored settings make the servers of a group sync each write to disk.
-pub fn syncs_each_write(cluster: &Cluster, group: u32) -> bool {
-    let values = cluster.server_settings().of_group(group);
-    let is = |name, value| values.get(name).is_some_and(|it| it == value);
-    is("appendfsync", "always") && !is("no-appendfsync-on-rewrite", "yes")
+/// Returns true if these values ask for a sync to disk after each write.
+pub fn asks_for_fsync(values: &Values) -> bool {
+    values.get("appendfsync").is_some_and(|it| it == "always")
+}
+
+/// Returns whether all servers of a group sync each write to disk; `None` if that depends on one
+/// that has not answered.
+pub fn syncs_each_write(servers: &[Option<Values>]) -> Option<bool> {
+    let syncs =
+        |it: &Values| asks_for_fsync(it) && it.get(SKIPS_FSYNC).is_some_and(|it| it == "no");
+    if servers.iter().flatten().all(syncs) {
+        servers.iter().all(Option::is_some).then_some(true)
+    } else {
+        Some(false)
+    }
 }
 
 /// Returns why a value could cost a group keys or writes. That holds for its replicas too, since

@@ -47,7 +47,7 @@ pub(crate) const WRITE_ACK_SYNC: &str = "write-ack-sync";
 /// Its option for the end of a pause of automatic failover.
 pub const PAUSED_UNTIL: &str = "failover-paused-until";
 /// Its option for servers that have each write on disk.
-pub const FSYNC_ALWAYS: &str = "servers-fsync-always";
+const FSYNC_ALWAYS: &str = "servers-fsync-always";
 /// Its option for the servers on record.
 const SERVERS: &str = "product-servers";
 /// Its option for their ids and names.
@@ -77,8 +77,8 @@ pub struct Wanted {
     pub table: Revision,
     /// The end of a pause of automatic failover, in seconds since 1970; 0 without one.
     pub paused_until: i64,
-    /// The product's settings make each server sync a write to disk before it confirms it.
-    pub fsync_always: bool,
+    /// Whether each server syncs a write to disk before it confirms it; `None` while unknown.
+    pub fsync_always: Option<bool>,
 }
 
 impl Wanted {
@@ -410,8 +410,8 @@ impl Watchlist {
         let lacks_floor = fields.contains_key(leasing::FLOOR) && leasing::floor(fields).is_none();
         let floor = lacks_floor.then(|| (leasing::FLOOR, wanted.table.to_string()));
         let can_pause = fields.contains_key(PAUSED_UNTIL);
-        let fsync = if wanted.fsync_always { "yes" } else { "no" };
-        let fsync = fields.get(FSYNC_ALWAYS).map(|_| fsync.to_owned());
+        let fsync = fields.get(FSYNC_ALWAYS).and(wanted.fsync_always);
+        let fsync = fsync.map(|is_on| if is_on { "yes" } else { "no" }.to_owned());
         let differs: Vec<_> = floor
             .into_iter()
             .chain(fsync.map(|value| (FSYNC_ALWAYS, value)))

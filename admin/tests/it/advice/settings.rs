@@ -1,7 +1,9 @@
 //! `server set` on servers that `codis-server-start` runs.
 
+use std::collections::BTreeMap;
+
 use codis_bed::process::local;
-use codis_bed::product::{Bed, Dashboard, Redis, Spec, free_port, neighbour, until};
+use codis_bed::product::{Bed, Dashboard, Product, Redis, Spec, free_port, neighbour, until};
 use codis_core::server_settings::{ALLOWED, Kind};
 
 use super::operator::{flag_after, follow_finding, refused, run};
@@ -157,4 +159,26 @@ async fn the_extreme_values_of_each_setting_are_accepted_or_skipped() {
     assert!(admin(&board, "server set set-max-listpack-value 9").contains("skips"));
     board.finding("setting-skipped").await;
     restart(&mut servers[0], &spec).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sentinels_rely_on_appendfsync_only_while_every_server_has_it() {
+    let product = Product::groups(&[1]).sentinels().start().await;
+    let (board, replica) = (&product.board, &product.groups[0][1]);
+    let shows = async |wanted: &str| {
+        let masters = product.sentinels[0].call(&["SENTINEL", "MASTERS"]).await;
+        let masters: Vec<BTreeMap<String, String>> =
+            redis::from_redis_value(masters.unwrap()).unwrap();
+        masters[0]["servers-fsync-always"] == wanted
+    };
+    assert!(shows("no").await);
+    admin(board, "server set appendfsync always");
+    until("it is on", async || shows("yes").await).await;
+    let skip = ["CONFIG", "SET", "no-appendfsync-on-rewrite", "yes"];
+    replica.call(&skip).await.unwrap();
+    until("it is off", async || shows("no").await).await;
+    admin(board, "server set no-appendfsync-on-rewrite no");
+    until("it is on again", async || shows("yes").await).await;
+    admin(board, "server unset appendfsync");
+    until("it is off again", async || shows("no").await).await;
 }

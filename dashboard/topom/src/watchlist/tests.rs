@@ -6,7 +6,7 @@ fn wanted(group: u32, epoch: u64) -> Wanted {
     Wanted {
         roster: Roster::default(),
         paused_until: 0,
-        fsync_always: false,
+        fsync_always: None,
         table: Revision::ZERO,
         name: format!("demo-{group}"),
         ip: "10.0.0.1".to_owned(),

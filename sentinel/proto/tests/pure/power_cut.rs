@@ -4,9 +4,14 @@ use crate::server::Server;
 use crate::world::{NAME, World, ms, server};
 
 const WHOLE_FILE: &str = "aof_current_size:5000\r\n";
+const REWRITING: &str = "aof_rewrite_in_progress:1\r\n";
 
 fn group(fsync_always: bool, seed: u64) -> World {
-    let mut world = World::with(3, 2, seed, |settings| {
+    group_of(2, fsync_always, seed)
+}
+
+fn group_of(servers: u8, fsync_always: bool, seed: u64) -> World {
+    let mut world = World::with(3, servers, seed, |settings| {
         (settings.write_ack_sync, settings.lease) = (true, ms(500));
         (settings.fsync_always, settings.down_after) = (fsync_always, ms(5000));
     });
@@ -68,12 +73,33 @@ fn with_fsync_always_a_replica_joins_only_after_it_has_written_its_file() {
         let mut world = group(fsync_always, 2);
         let synced = edit(&mut world, 2);
         synced.run_id = "synced".into();
-        synced.trouble = "aof_rewrite_in_progress:1\r\n".into();
+        synced.trouble = REWRITING.into();
         world.run(ms(20_000));
         assert_eq!(has_member(&world), !fsync_always, "{}", world.log());
         edit(&mut world, 2).trouble = WHOLE_FILE.into();
         world.until(ms(5000), "a join", has_member);
     }
+}
+
+#[test]
+fn a_routine_rewrite_delays_no_join() {
+    let mut world = group(true, 3);
+    edit(&mut world, 2).priority = 0;
+    world.until(ms(5000), "an empty set", |it| !has_member(it));
+    let replica = edit(&mut world, 2);
+    (replica.priority, replica.trouble) = (100, REWRITING.into());
+    world.until(ms(5000), "a join", has_member);
+}
+
+#[test]
+fn a_failover_does_not_admit_a_replica_that_is_writing_its_file() {
+    let mut world = group_of(3, true, 4);
+    let synced = edit(&mut world, 3);
+    (synced.run_id, synced.trouble) = ("synced".into(), REWRITING.into());
+    world.run(ms(5000));
+    world.kill(1);
+    world.until(ms(10_000), "a failover", |it| it.all_say(&server(2)));
+    assert!(!has_member(&world), "{}", world.log());
 }
 
 /// The member's restart makes a change of the set due, which is elected before the member answers.

@@ -67,8 +67,10 @@ impl Master {
     }
 
     /// Returns true if members must have their data on disk, and a replica may not have it yet.
-    fn awaits_file(&self, replica: &Replica) -> bool {
-        self.settings.fsync_always && replica.info().is_some_and(|it| it.rewrites_aof)
+    pub(super) fn awaits_file(&self, replica: &Replica) -> bool {
+        self.settings.fsync_always
+            && replica.info().is_some_and(|it| it.rewrites_aof)
+            && !replica.server.aof.has_stream()
     }
 
     /// Probes the replicas that could join. Returns when to check again.

@@ -86,6 +86,7 @@ impl Master {
             && (info.role == Role::Replica && !info.loading && info.run_id != master.run_id)
             && (!info.data.history.is_empty() && info.data.history == master.data.history_before)
             && (info.offset == fork || (info.offset < fork && self.in_sync.is_member(replica)))
+            && (self.in_sync.is_member(replica) || !self.awaits_file(replica))
             && info.abilities.defect(master.abilities).is_none()
             && self.is_eligible(core, replica)
     }
