@@ -169,7 +169,7 @@ codis_runtime::settings! {
         proxy_allow_flush: bool = false => boolean(),
         /// Whether clients may send `MONITOR`.
         proxy_allow_monitor: bool = false => boolean(),
-        /// Whether clients may send `CLIENT KILL`.
+        /// Whether clients may send `CLIENT KILL`, `UNBLOCK`, `PAUSE` and `UNPAUSE`.
         proxy_allow_client_kill: bool = false => boolean(),
         /// Whether the proxy answers `CLUSTER` as a Redis Cluster of one node.
         proxy_cluster_commands: bool = false => boolean(),

@@ -131,6 +131,8 @@ pub enum Client {
     NoEvict,
     /// `NO-TOUCH ON|OFF`.
     NoTouch,
+    /// `PAUSE milliseconds [WRITE|ALL]`.
+    Pause,
     /// `REPLY ON|OFF|SKIP`.
     Reply,
     /// `SETINFO LIB-NAME|LIB-VER value`.
@@ -141,6 +143,10 @@ pub enum Client {
     Tracking,
     /// `TRACKINGINFO`.
     TrackingInfo,
+    /// `UNBLOCK id [TIMEOUT|ERROR]`.
+    Unblock,
+    /// `UNPAUSE`.
+    Unpause,
 }
 
 /// Commands with special routing.

@@ -24,6 +24,8 @@ use super::fill_order::FillNumber;
 use super::metrics::FLAG_ALL;
 use super::prometheus::ProxyCollector;
 use super::readiness::judge::Traffic;
+use crate::data::shared::inquiries::Signal;
+use crate::data::shared::pause::PauseOrder;
 use crate::settings::ACKS_TOO_LATE;
 
 type Api = State<Arc<Control>>;
@@ -87,6 +89,8 @@ fn routes(control: Arc<Control>) -> Router {
         .route("/api/proxy/keys/hot/{xauth}", post(hot_keys))
         .route("/api/proxy/clients/{xauth}", post(clients::<false>))
         .route("/api/proxy/clients/kill/{xauth}", post(clients::<true>))
+        .route("/api/proxy/clients/signal/{xauth}", post(signal))
+        .route("/api/proxy/clients/pause/{xauth}", post(pause))
         .route("/api/proxy/monitor/{xauth}", post(monitor))
         .route("/debug", any(no_profiler))
         .route("/debug/{*page}", any(no_profiler))
@@ -333,6 +337,25 @@ async fn clients<const KILLS: bool>(
     control.check_xauth(&xauth)?;
     let clients = control.census(&filter, KILLS).await?;
     aside(move || Ok(json(&clients))).await
+}
+
+async fn signal(
+    State(control): Api,
+    Path(xauth): Path<String>,
+    JsonBody(signal): JsonBody<Signal>,
+) -> Answer {
+    control.check_xauth(&xauth)?;
+    Ok(json(&control.signal(&signal).await?))
+}
+
+async fn pause(
+    State(control): Api,
+    Path(xauth): Path<String>,
+    JsonBody(order): JsonBody<PauseOrder>,
+) -> Answer {
+    control.check_xauth(&xauth)?;
+    control.pause(order)?;
+    Ok(ok())
 }
 
 async fn monitor(

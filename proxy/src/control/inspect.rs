@@ -7,7 +7,8 @@ use tokio::time::timeout;
 
 use super::{APPLY_MAX, Control, Error};
 use crate::data::shared::Port;
-use crate::data::shared::inquiries::Census;
+use crate::data::shared::inquiries::{Census, Signal, SignalEffect};
+use crate::data::shared::pause::PauseOrder;
 use crate::data::stats::hot;
 
 impl Control {
@@ -33,8 +34,8 @@ impl Control {
         filter: &ClientFilter,
         kills: bool,
     ) -> Result<Vec<ClientInfo>, Error> {
-        if kills && filter.is_for_client && !self.settings().proxy_allow_client_kill {
-            return Err(Error::Off("proxy_allow_client_kill"));
+        if kills && filter.is_for_client {
+            self.check_may_interrupt()?;
         }
         let ask = async |port: &Port| {
             let (answer, answered) = oneshot::channel();
@@ -59,6 +60,38 @@ impl Control {
             );
         }
         Ok(clients)
+    }
+
+    /// Passes a signal to a client of this proxy. Returns true if one has taken it.
+    pub(super) async fn signal(&self, signal: &Signal) -> Result<bool, Error> {
+        if matches!(signal.effect, SignalEffect::Unblock { .. }) {
+            self.check_may_interrupt()?;
+        }
+        let ask = async |port: &Port| {
+            let (answer, answered) = oneshot::channel();
+            let _ = port.letters.sender.send((signal.clone(), answer)).await;
+            answered.await.unwrap_or_default()
+        };
+        let ports: Vec<_> = self.shared.started().map(ask).collect();
+        let answers = timeout(APPLY_MAX, join_all(ports)).await;
+        Ok(answers
+            .map_err(|_| Error::Stalled(APPLY_MAX))?
+            .contains(&true))
+    }
+
+    /// Pauses or resumes the clients of this proxy.
+    pub(super) fn pause(&self, order: PauseOrder) -> Result<(), Error> {
+        self.check_may_interrupt()?;
+        tracing::warn!(?order, "a client has sent CLIENT PAUSE or CLIENT UNPAUSE");
+        self.shared.pause.apply(order);
+        Ok(())
+    }
+
+    fn check_may_interrupt(&self) -> Result<(), Error> {
+        let is_allowed = self.settings().proxy_allow_client_kill;
+        is_allowed
+            .then_some(())
+            .ok_or(Error::Off("proxy_allow_client_kill"))
     }
 
     /// Returns the requests since the cursor.

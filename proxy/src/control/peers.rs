@@ -1,8 +1,8 @@
-//! Runs `CLIENT LIST`, `CLIENT KILL` and `MONITOR` at all proxies, through their admin ports.
+//! Runs commands about clients at all proxies, through their admin ports.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,32 +11,40 @@ use codis_core::resp::write_simple;
 use codis_core::xauth;
 use codis_runtime::http::{Client, ClientError};
 use futures_util::future::{join, join_all};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::Control;
-use crate::data::shared::inquiries::Inquiry;
+use crate::data::shared::inquiries::{Home, Inquiry, Peer, Signal};
+use crate::data::shared::pause::PauseOrder;
 
 /// How long another proxy may take to accept a connection, and to answer.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// `CLIENT` commands that run at once. Others wait.
+/// Lists of clients that are collected at once, and requests in flight for the signals and pauses
+/// at one proxy. Others wait.
 const RUNNING_MAX: usize = 32;
+/// How long one of the latter may take, including that wait.
+const SIGNAL_MAX: Duration = Duration::from_secs(4);
+/// `CLIENT` commands that run or wait.
+const COMMANDS_MAX: usize = 1024;
+const SILENT: &str = "it does not answer: see codis-admin status";
 const MONITORS_MAX: usize = 16;
 /// The pause between two polls for a monitor, and after one that failed.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// The token and the admin address of another proxy.
-type Peer = (String, String);
-
 #[derive(Clone, Debug)]
 struct Proxies {
     control: Arc<Control>,
     client: Client,
+    running: Arc<Semaphore>,
+    /// The turns at each other proxy, so that one that hangs delays only its own clients.
+    signals: Arc<Mutex<BTreeMap<Peer, Arc<Semaphore>>>>,
 }
 
 /// Answers the inquiries of this proxy's clients until the result is dropped. That takes a thread
@@ -62,18 +70,38 @@ async fn serve(control: Arc<Control>) {
         return;
     };
     let client = Client::new(CONNECT_MAX, ANSWER_MAX).with_password(&control.settings().admin_auth);
-    let proxies = Proxies { control, client };
-    let running = Arc::new(Semaphore::new(RUNNING_MAX));
-    let mut monitors = JoinSet::new();
+    let proxies = Proxies {
+        control,
+        client,
+        running: Arc::new(Semaphore::new(RUNNING_MAX)),
+        signals: Arc::default(),
+    };
+    let (mut commands, mut monitors) = (JoinSet::new(), JoinSet::new());
     while let Some(inquiry) = inquiries.recv().await {
-        let (proxies, permit) = (proxies.clone(), running.clone().acquire_owned().await);
-        while monitors.try_join_next().is_some() {}
+        let proxies = proxies.clone();
+        while commands
+            .try_join_next()
+            .or_else(|| monitors.try_join_next())
+            .is_some()
+        {}
         match inquiry {
-            Inquiry::List(filter, answer) => drop(tokio::spawn(async move {
-                drop((answer.send(proxies.list(&filter).await), permit));
+            // Invalidations must not wait for commands. A client has one in flight.
+            Inquiry::Signal(signal, home @ Some(_), answer) => drop(tokio::spawn(async move {
+                drop(answer.send(proxies.signal(&signal, home).await));
             })),
-            Inquiry::Kill(filter, answer) => drop(tokio::spawn(async move {
-                drop((answer.send(proxies.kill(&filter).await), permit));
+            // The client learns from the dropped sender that the proxy is busy.
+            _ if commands.len() >= COMMANDS_MAX => {}
+            Inquiry::Signal(signal, None, answer) => drop(commands.spawn(async move {
+                drop(answer.send(proxies.signal(&signal, None).await));
+            })),
+            Inquiry::List(filter, answer) => drop(commands.spawn(async move {
+                drop(answer.send(proxies.list(&filter).await));
+            })),
+            Inquiry::Kill(filter, answer) => drop(commands.spawn(async move {
+                drop(answer.send(proxies.kill(&filter).await));
+            })),
+            Inquiry::Pause(order, answer) => drop(commands.spawn(async move {
+                drop(answer.send(proxies.pause(order).await));
             })),
             Inquiry::Monitor(answer) if monitors.len() >= MONITORS_MAX => {
                 let text = format!("ERR this proxy has {MONITORS_MAX} monitors: close one");
@@ -106,9 +134,30 @@ impl Proxies {
             Err(ClientError::Remote(cause)) => cause,
             Err(ClientError::Status { code: 404, .. }) => "it is too old: upgrade it".to_owned(),
             Err(ClientError::Status { code: 401, .. }) => "it has another admin_auth".to_owned(),
-            Err(_) => "it does not answer: see codis-admin status".to_owned(),
+            Err(_) => SILENT.to_owned(),
         };
         Err(format!("proxy {addr}: {why}"))
+    }
+
+    /// Like [`Self::ask`], with a limit of requests in flight at that proxy.
+    async fn ask_in_turn<T: DeserializeOwned>(
+        &self,
+        peer: &Peer,
+        route: &str,
+        body: &(impl Serialize + Sync),
+    ) -> Result<Option<T>, String> {
+        let turns = {
+            let mut all = self.signals.lock().unwrap_or_else(PoisonError::into_inner);
+            all.retain(|_, turns| Arc::strong_count(turns) > 1);
+            let new = || Arc::new(Semaphore::new(RUNNING_MAX));
+            all.entry(peer.clone()).or_insert_with(new).clone()
+        };
+        let asked = timeout(SIGNAL_MAX, async {
+            let _turn = turns.acquire().await;
+            self.ask(peer, route, body).await
+        });
+        let silent = |_| Err(format!("proxy {}: {SILENT}", peer.1));
+        asked.await.unwrap_or_else(silent)
     }
 
     /// Returns the clients that match, and the errors of the other proxies.
@@ -117,6 +166,7 @@ impl Proxies {
         filter: &ClientFilter,
         kills: bool,
     ) -> Result<(Vec<ClientInfo>, Vec<String>), String> {
+        let _turn = self.running.acquire().await;
         let (peers, route) = (self.peers(), if kills { "clients/kill" } else { "clients" });
         let asked = peers.iter().map(|it| self.ask::<Vec<_>>(it, route, filter));
         let (own, others) = join(self.control.census(filter, kills), join_all(asked)).await;
@@ -150,6 +200,42 @@ impl Proxies {
             )),
             (count, _) => Ok(count),
         }
+    }
+
+    async fn pause(&self, order: PauseOrder) -> Result<(), String> {
+        self.control
+            .pause(order)
+            .map_err(|it| format!("ERR {it}"))?;
+        let peers = self.peers();
+        let ask = |peer| self.ask_in_turn::<IgnoredAny>(peer, "clients/pause", &order);
+        let mut answers = join_all(peers.iter().map(ask)).await.into_iter();
+        let error = answers.find_map(Result::err);
+        error.map_or(Ok(()), |error| {
+            Err(format!("ERR this proxy has obeyed, but not {error}"))
+        })
+    }
+
+    /// Sends a signal to the proxy `home`, or to all. Returns the one whose client has taken it.
+    async fn signal(&self, signal: &Signal, home: Option<Home>) -> Result<Option<Home>, String> {
+        let all = || [None].into_iter().chain(self.peers().into_iter().map(Some));
+        let homes = home.map_or_else(|| all().collect(), |home| vec![home]);
+        let send = async |home: Home| {
+            let is_taken = match &home {
+                Some(peer) => self.ask_in_turn(peer, "clients/signal", signal).await? == Some(true),
+                None => (self.control.signal(signal).await).map_err(|it| it.to_string())?,
+            };
+            Ok::<_, String>(is_taken.then_some(home))
+        };
+        let mut answers: FuturesUnordered<_> = homes.into_iter().map(send).collect();
+        let mut result = Ok(None);
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(Some(home)) => return Ok(Some(home)),
+                Ok(None) => {}
+                Err(error) => result = Err(format!("ERR the client may be at {error}")),
+            }
+        }
+        result
     }
 
     /// Polls another proxy, or this one.

@@ -73,7 +73,11 @@ impl Control {
     /// Returns the lines that follow `ready` in the body of `/ready`.
     pub fn remarks(&self) -> Option<String> {
         let failing = describe(self.problems().iter()).map(|why| format!("writes fail: {why}"));
-        let lines: Vec<String> = self.remark().into_iter().chain(failing).collect();
+        let paused = self.shared.pause.left(true).map(|left| {
+            let millis = left.as_millis();
+            format!("writes wait for {millis} ms, or until CLIENT UNPAUSE")
+        });
+        let lines = Vec::from_iter(self.remark().into_iter().chain(failing).chain(paused));
         (!lines.is_empty()).then(|| lines.join("\n"))
     }
 

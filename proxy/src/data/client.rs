@@ -8,6 +8,7 @@ pub mod inbox;
 pub mod io;
 pub mod listen;
 mod monitored;
+mod paused;
 pub(crate) mod registry;
 
 #[doc(hidden)]

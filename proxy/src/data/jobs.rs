@@ -47,6 +47,8 @@ pub(crate) struct Changes {
     pub db: Cell<Option<u16>>,
     /// A `WAIT` has confirmed the earlier writes, or has reported that they may be lost.
     pub forgets_writes: Cell<bool>,
+    /// `CLIENT NO-TOUCH ON` has succeeded.
+    pub stops_touching: Cell<bool>,
     /// The session closes after the reply.
     pub closes: Cell<bool>,
 }

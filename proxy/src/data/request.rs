@@ -28,6 +28,8 @@ pub struct Lane {
     pub number: u16,
     /// The protocol of the connection.
     pub protocol: Protocol,
+    /// The connection has `CLIENT NO-TOUCH ON`.
+    pub is_no_touch: bool,
 }
 
 impl Lane {

@@ -13,6 +13,7 @@ mod login;
 pub(crate) mod memory;
 mod muted;
 pub mod ring;
+mod signals;
 mod subscriptions;
 pub(crate) mod unread;
 
@@ -35,6 +36,8 @@ use crate::data::stats::slow::SlowRequest;
 pub(crate) use listening::Listening;
 use login::Login;
 use muted::Replies;
+use signals::Blocking;
+pub(crate) use signals::invalidation;
 use unread::Reader;
 
 /// Bytes of requests of one session that may wait for replies; one request may exceed it.
@@ -76,6 +79,9 @@ pub struct Session {
     pub(crate) had_element: Cell<bool>,
     /// The client has closed its side while a job runs.
     hung_up: Cell<bool>,
+    blocking: Cell<Blocking>,
+    /// A task waits for the end of `CLIENT PAUSE` to wake it.
+    pub(crate) is_paused: Cell<bool>,
     /// The number of reasons why the client may stay silent.
     listening: Cell<u8>,
     /// Wakes the job that waits for the end of the session.
@@ -129,6 +135,8 @@ impl Session {
             parked: Cell::new(None),
             had_element: Cell::new(false),
             hung_up: Cell::new(false),
+            blocking: Cell::default(),
+            is_paused: Cell::new(false),
             listening: Cell::new(0),
             job_waker: RefCell::default(),
             read_at: Cell::new(now),

@@ -9,6 +9,7 @@ pub mod held;
 pub(crate) mod holders;
 pub(crate) mod inquiries;
 pub(crate) mod lines;
+pub(crate) mod pause;
 pub mod pubsub;
 mod recording;
 pub mod scripts;
@@ -28,8 +29,9 @@ use tokio::sync::{Notify, watch};
 use crate::data::shared::drained::Drained;
 use crate::data::shared::fence::Fence;
 use crate::data::shared::holders::Holders;
-use crate::data::shared::inquiries::{Census, Inquiry, Queue};
+use crate::data::shared::inquiries::{Census, Inquiry, Letter, Queue};
 use crate::data::shared::lines::Lines;
+use crate::data::shared::pause::Pause;
 use crate::data::shared::pubsub::PubSub;
 use crate::data::shared::recording::Recording;
 use crate::data::shared::scripts::Scripts;
@@ -112,6 +114,8 @@ pub struct Shared {
     pub(super) next_client: AtomicU64,
     /// The commands of clients that concern all proxies.
     pub(crate) inquiries: Queue<Inquiry>,
+    /// The effect of `CLIENT PAUSE`.
+    pub(crate) pause: Pause,
     /// The recent requests, while they are monitored.
     pub(crate) recording: Recording,
     /// Limits the log lines about requests from browsers.
@@ -143,6 +147,8 @@ pub struct Port {
     pub(crate) hot: HotKeys,
     /// Questions about its clients.
     pub(crate) censuses: Queue<Census>,
+    /// Signals to single clients, which may be those of another worker.
+    pub(crate) letters: Queue<Letter>,
     links: Mutex<Vec<Weak<LinkMetrics>>>,
 }
 
@@ -158,6 +164,7 @@ impl Port {
             runtime: OnceLock::new(),
             hot: HotKeys::default(),
             censuses: Queue::default(),
+            letters: Queue::default(),
             links: Mutex::default(),
         }
     }
@@ -220,6 +227,7 @@ impl Shared {
             users: Users::new(),
             next_client: AtomicU64::new(random_start()),
             inquiries: Queue::default(),
+            pause: Pause::default(),
             recording: Recording::new(random_start()),
             browsers: LogLimit::default(),
             crossing: LogLimit::default(),

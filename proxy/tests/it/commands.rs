@@ -287,7 +287,6 @@ const REFUSED: &[&str] = &[
     "MONITOR",
     "CLIENT PAUSE 1000",
     "CLIENT UNBLOCK 1",
-    "CLIENT NO-TOUCH ON",
     "SYNC",
     "PSYNC x 0",
     "REPLCONF listening-port 1",
@@ -328,7 +327,7 @@ fn what_would_disturb_a_shared_connection_never_reaches_it() {
             let name = words[0].to_uppercase();
             let start = format!("-ERR handle request, command '{name}");
             assert!(told.starts_with(&start), "{line}: {told}");
-            let refusal = told.trim_end_matches(": set proxy_allow_monitor");
+            let refusal = told.split(": set proxy_allow_").next().unwrap();
             assert!(refusal.ends_with("' is not allowed"), "{line}: {told}");
         }
     }

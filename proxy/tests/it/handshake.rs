@@ -142,7 +142,7 @@ fn passwords_are_taken_in_every_form() {
         ("MULTI", NO_AUTH),
         // What is not allowed is so for everybody.
         (
-            "CLIENT PAUSE 1",
+            "CLIENT IMPORT-SOURCE ON",
             "-ERR handle request, command 'CLIENT' is not allowed",
         ),
         ("AUTH default wrong", WRONG),

@@ -50,6 +50,7 @@ mod model;
 mod moving;
 mod msetex;
 mod mutated;
+mod no_touch;
 mod ordering;
 mod pinned_listener;
 mod process;

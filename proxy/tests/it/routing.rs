@@ -107,7 +107,7 @@ const TEXTS: &[(&[&str], &str)] = &[
     ),
     (
         &["CLIENT", "PAUSE", "1"],
-        "-ERR handle request, command 'CLIENT' is not allowed",
+        "-ERR handle request, command 'CLIENT' is not allowed: set proxy_allow_client_kill",
     ),
     (
         &["CLIENT", "KILL", "x"],

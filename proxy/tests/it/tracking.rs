@@ -116,16 +116,49 @@ fn replies_and_invalidations_are_those_of_one_server() {
     }
 }
 
+/// `S` is the id of the recipient, `<` reads its next message, and `!` is another client.
+const REDIRECTED: [&str; 4] = [
+    "CLIENT TRACKING ON REDIRECT S; GET A; ECHO x; !SET B 1; !SET A 1; <; GET B; SET B 2; <",
+    "CLIENT TRACKING ON REDIRECT S BCAST PREFIX p; !SET q 1; !SET p\u{e9}\\x41 1; <",
+    "CLIENT TRACKING ON REDIRECT S; GET A; RESET; CLIENT GETREDIR; !SET A 2; \
+     CLIENT TRACKING ON REDIRECT S; GET B; !DEL B; <",
+    "CLIENT TRACKING ON REDIRECT 0; CLIENT TRACKING ON REDIRECT x; CLIENT TRACKING ON REDIRECT; \
+     CLIENT TRACKING ON REDIRECT S REDIRECT S; CLIENT GETREDIR",
+];
+
+fn redirected(session: &str, protocol: u8, connect: impl Fn() -> Client) -> Vec<String> {
+    let (mut client, mut recipient, mut writer) = (connect(), connect(), connect());
+    run(&mut recipient, &format!("HELLO {protocol}"));
+    let id = run(&mut recipient, "CLIENT ID");
+    run(&mut recipient, "SUBSCRIBE __redis__:invalidate");
+    let step = |line: &str| match line.strip_prefix('!') {
+        Some(line) => run(&mut writer, line),
+        None if line == "<" => format!("{:?}", recipient.read()),
+        None => run(&mut client, &line.replace("CT S", &format!("CT {id}"))),
+    };
+    session.split("; ").map(step).collect()
+}
+
 #[test]
-fn resp2_and_redirect_are_refused_with_the_remedy() {
+fn redirected_invalidations_are_those_of_one_server() {
     let (_servers, fixture) = start(patient());
-    for line in ["CLIENT TRACKING ON", "CLIENT TRACKING ON REDIRECT 1"] {
-        let error = run(&mut fixture.client(), line);
-        assert!(
-            error.starts_with("-ERR") && error.contains("HELLO 3"),
-            "{error}"
-        );
+    let single = Server::start(&[]);
+    for protocol in [2, 3] {
+        for session in REDIRECTED {
+            let wanted = redirected(session, protocol, || single.client());
+            assert_eq!(redirected(session, protocol, || fixture.client()), wanted);
+        }
     }
+}
+
+#[test]
+fn resp2_without_redirect_is_refused_with_the_remedy() {
+    let (_servers, fixture) = start(patient());
+    let error = run(&mut fixture.client(), "CLIENT TRACKING ON");
+    assert!(
+        error.starts_with("-ERR") && error.contains("HELLO 3"),
+        "{error}"
+    );
     let mut client = tracking(fixture.client(), "ON");
     assert_eq!(run(&mut client, "HELLO 2"), FLUSH);
     client.read();

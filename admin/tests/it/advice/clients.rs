@@ -1,7 +1,8 @@
-//! `CLIENT LIST`, `CLIENT KILL` and `MONITOR` across proxies, for clients and for operators.
+//! `CLIENT` and `MONITOR` across proxies, for clients and for operators.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 use codis_bed::plain::{Client, Text as _};
 use codis_bed::process::Signal;
@@ -83,6 +84,98 @@ async fn clients_list_and_close_each_other_without_a_dashboard() {
     assert!(a.try_read().is_none());
 }
 
+/// Makes `worker` wait for a job, and returns its id.
+async fn block(worker: &mut Client, observer: &mut Client) -> String {
+    let id = ask(worker, "CLIENT ID");
+    worker.send(&["BLPOP", "jobs", "0"]);
+    let list = format!("CLIENT LIST ID {id}");
+    until("it waits", async || {
+        ask(observer, &list).contains("flags=b")
+    })
+    .await;
+    id
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_of_another_proxy_is_unblocked_once() {
+    let product = product(ALLOW).await;
+    let [mut a, mut b] = pair(&product, "").await;
+    for (reason, reply) in [("TIMEOUT", "(nil array)"), ("error", "-UNBLOCKED client")] {
+        let id = block(&mut b, &mut a).await;
+        assert!(ask(&mut a, &format!("CLIENT UNBLOCK {id} x")).contains("should be"));
+        assert_eq!(ask(&mut a, &format!("CLIENT UNBLOCK {id} {reason}")), "1");
+        let seen = b.read().text();
+        assert!(seen.starts_with(reply), "{seen}");
+        assert_eq!(ask(&mut a, &format!("CLIENT UNBLOCK {id}")), "0");
+    }
+    block(&mut b, &mut a).await;
+    assert_eq!(ask(&mut a, "RPUSH jobs next"), "1");
+    assert_eq!(b.read().text(), "jobs next");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_holds_the_writes_of_all_proxies_and_drops_those_of_closed_clients() {
+    let product = product(ALLOW).await;
+    let [mut a, mut b] = pair(&product, "").await;
+    let [mut queued, mut gone] = ["q", "g"].map(|name| named(&product, 1, "", name));
+    assert_eq!(ask(&mut a, "CLIENT PAUSE 600000 WRITE"), "OK");
+    assert_eq!(ask(&mut queued, "MULTI"), "OK");
+    assert_eq!(ask(&mut queued, "INCR n"), "QUEUED");
+    queued.send(&["EXEC"]);
+    b.send(&["INCR", "n"]);
+    gone.send(&["INCR", "n"]);
+    drop(gone);
+    until("it is closed", async || names(&mut a, "") == "a b q").await;
+    assert_eq!(ask(&mut a, "GET n"), "(nil)");
+    assert_eq!(ask(&mut a, "CLIENT PAUSE 600000"), "OK");
+    assert_eq!(ask(&mut a, "PING"), "PONG");
+    assert_eq!(ask(&mut a, "CLIENT UNPAUSE"), "OK");
+    let mut counts = [b.read().text(), queued.read().text()];
+    counts.sort();
+    assert_eq!(counts, ["1", "2"]);
+
+    let began = Instant::now();
+    assert_eq!(ask(&mut a, "CLIENT PAUSE 300 ALL"), "OK");
+    assert_eq!(ask(&mut b, "GET n"), "2");
+    assert!(began.elapsed() >= Duration::from_millis(300));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalidations_reach_another_proxy_or_close_the_tracking_client() {
+    let product = product("").await;
+    let [mut a, mut b] = pair(&product, "").await;
+    let (mut writer, id) = (named(&product, 0, "", "w"), ask(&mut b, "CLIENT ID"));
+    ask(&mut b, "SUBSCRIBE __redis__:invalidate");
+    let redirect = format!("CLIENT TRACKING ON REDIRECT {id}");
+    assert_eq!(ask(&mut a, &redirect), "OK");
+    assert_eq!(ask(&mut a, "CLIENT GETREDIR"), id);
+    ask(&mut a, "GET k");
+    ask(&mut writer, "SET k 1");
+    assert_eq!(b.read().text(), "message __redis__:invalidate k");
+
+    ask(&mut a, "GET k");
+    product.proxies[1].process.signal(Signal::STOP);
+    ask(&mut writer, "SET k 2");
+    assert!(a.try_read().is_none());
+    assert!(ask(&mut writer, &redirect).contains(&product.proxies[1].admin));
+    product.proxies[1].process.signal(Signal::CONT);
+    let everything = "message __redis__:invalidate (nil)";
+    // The batch that timed out may still arrive.
+    while b.read().text() != everything {}
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_end_of_a_tracking_connection_invalidates_everything_at_its_recipient() {
+    let product = product("").await;
+    let [mut a, mut b] = pair(&product, "").await;
+    ask(&mut b, "HELLO 3");
+    let id = ask(&mut b, "CLIENT ID");
+    ask(&mut a, &format!("CLIENT TRACKING ON REDIRECT {id}"));
+    ask(&mut a, "GET k");
+    drop(a);
+    assert_eq!(b.read().text(), "invalidate (nil)");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_monitor_sees_all_proxies_but_no_password_and_a_slow_one_is_dropped() {
     let settings = format!("{ALLOW}\nsession_auth = \"hush\"\nsession_max_push_bytes = \"1mb\"");
@@ -132,6 +225,8 @@ async fn each_proxy_needs_the_settings_for_clients_and_none_for_operators() {
     for client in [&mut a, &mut b] {
         assert!(ask(client, "MONITOR").contains("proxy_allow_monitor"));
         assert!(ask(client, "CLIENT KILL NAME a SKIPME no").contains("proxy_allow_client_kill"));
+        assert!(ask(client, "CLIENT UNBLOCK 1").contains("proxy_allow_client_kill"));
+        assert!(ask(client, "CLIENT UNPAUSE").contains("proxy_allow_client_kill"));
     }
 
     let _load = Load::start(&product.proxies[1].data, |it| drop(ask(it, "GET busy")));
@@ -200,6 +295,13 @@ async fn a_limited_user_reaches_only_its_own_connections() {
     ];
     assert_eq!(names(&mut apps[0], ""), "x y");
     assert!(ask(&mut apps[0], "MONITOR").contains("NOPERM"));
+    assert!(ask(&mut apps[0], "CLIENT PAUSE 1").contains("NOPERM"));
+    let id = block(&mut b, &mut a).await;
+    assert_eq!(ask(&mut apps[0], &format!("CLIENT UNBLOCK {id}")), "0");
+    let redirect = format!("CLIENT TRACKING ON REDIRECT {id}");
+    assert!(ask(&mut apps[0], &redirect).contains("does not exist"));
+    assert_eq!(ask(&mut a, &format!("CLIENT UNBLOCK {id}")), "1");
+    b.read();
     assert_eq!(ask(&mut apps[0], "CLIENT KILL USER ops"), "0");
     assert_eq!(ask(&mut apps[0], "CLIENT KILL TYPE normal"), "1");
     assert_eq!(names(&mut b, ""), "a b x");

@@ -161,9 +161,9 @@ fn sub_commands_are_decided_one_by_one() {
     }
     for (line, what) in [
         ("CLIENT", "CLIENT"),
-        ("client pause 5", "CLIENT"),
+        ("client import-source on", "CLIENT"),
         ("CONFIG SET save 1", "CONFIG"),
-        ("CLIENT unblock 1", "CLIENT"),
+        ("CLIENT nothing 1", "CLIENT"),
         ("ACL NOTHING", "ACL"),
         ("MEMORY PURGE", "MEMORY"),
         ("MEMORY", "MEMORY"),

@@ -47,6 +47,8 @@ enum Step {
     Select,
     /// A server that refuses the name is still used.
     Name,
+    /// So is one that lacks `CLIENT NO-TOUCH`, as after a downgrade.
+    NoTouch,
     /// A frozen server still accepts connections; only a reply shows that it is running.
     Ping,
 }
@@ -57,6 +59,7 @@ pub(crate) struct Endpoint<'a> {
     pub address: &'a str,
     pub db: u16,
     pub protocol: Protocol,
+    pub is_no_touch: bool,
 }
 
 /// Why a dial has failed.
@@ -112,6 +115,9 @@ fn handshake(backends: &Backends, to: Endpoint<'_>) -> (Vec<Step>, Vec<u8>) {
     }
     let name = name(backends, "codis-proxy");
     ask(Step::Name, &["CLIENT", "SETNAME", &name]);
+    if to.is_no_touch {
+        ask(Step::NoTouch, &["CLIENT", "NO-TOUCH", "ON"]);
+    }
     ask(Step::Ping, &["PING"]);
     (steps, out)
 }
@@ -121,6 +127,7 @@ async fn dial(backends: &Backends, conn: &Conn) -> Result<(tls::Stream, bool), S
         address: &conn.address,
         db: conn.db,
         protocol: conn.lane.protocol,
+        is_no_touch: conn.lane.is_no_touch,
     };
     let dialled = dial_endpoint(backends, to, !conn.is_up()).await;
     dialled.map_err(|error| {
@@ -159,7 +166,7 @@ async fn dial_endpoint(
         let is_right = match step {
             Step::Auth | Step::Select => reply.starts_with(b"+"),
             Step::Hello => reply.starts_with(b"%"),
-            Step::Name => true,
+            Step::Name | Step::NoTouch => true,
             Step::Ping => retry::is_alive(&reply),
         };
         if !is_right {

@@ -21,6 +21,7 @@ use super::dial::{self, Endpoint};
 use super::plain::Plain;
 use super::pool::Backends;
 use super::{retry, rights};
+use crate::data::request::Lane;
 use crate::route::BackendId;
 
 /// The name of these connections in `CLIENT LIST`.
@@ -50,6 +51,7 @@ struct Connection {
     plain: Plain,
     db: u16,
     protocol: Protocol,
+    is_no_touch: bool,
     /// Its last user may have left watched keys.
     is_watching: bool,
 }
@@ -81,10 +83,10 @@ impl Drop for Reservation {
 
 impl Reservation {
     /// Returns an unused connection, or a new one.
-    pub async fn connect(self, db: u16, protocol: Protocol) -> Result<Exclusive, String> {
-        let connection = match self.take_idle(db, protocol) {
+    pub async fn connect(self, db: u16, lane: Lane) -> Result<Exclusive, String> {
+        let connection = match self.take_idle(db, lane.protocol) {
             Some(connection) => connection,
-            None => self.dial(db, protocol).await?,
+            None => self.dial(db, lane.protocol).await?,
         };
         let mut exclusive = Exclusive {
             connection,
@@ -93,7 +95,7 @@ impl Reservation {
         if std::mem::take(&mut exclusive.connection.is_watching) {
             exclusive.expect_success(&["UNWATCH"]).await?;
         }
-        exclusive.adapt(db, protocol).await?;
+        exclusive.adapt(db, lane).await?;
         Ok(exclusive)
     }
 
@@ -116,6 +118,7 @@ impl Reservation {
             address: &address,
             db,
             protocol,
+            is_no_touch: false,
         };
         let mut plain = Plain::open(&self.backends, to).await?;
         let name = dial::name(&self.backends, NAME);
@@ -134,6 +137,7 @@ impl Reservation {
             plain,
             db,
             protocol,
+            is_no_touch: false,
             is_watching: false,
         })
     }
@@ -151,8 +155,16 @@ impl Exclusive {
         self.reservation.backend
     }
 
-    /// Switches to a database and a protocol.
-    pub async fn adapt(&mut self, db: u16, protocol: Protocol) -> Result<(), String> {
+    /// Switches to a database, and to the state of a lane's connections.
+    pub async fn adapt(&mut self, db: u16, lane: Lane) -> Result<(), String> {
+        let protocol = lane.protocol;
+        if self.connection.is_no_touch != lane.is_no_touch {
+            let state = if lane.is_no_touch { "ON" } else { "OFF" };
+            let request = ["CLIENT", "NO-TOUCH", state];
+            // A server that lacks the command is still used.
+            self.connection.plain.call(&request).await?;
+            self.connection.is_no_touch = lane.is_no_touch;
+        }
         if self.connection.protocol != protocol {
             self.expect_success(&["HELLO", &protocol.number().to_string()])
                 .await?;

@@ -198,6 +198,7 @@ async fn open(backends: &Backends, backend: BackendId, options: &[&[u8]]) -> Res
         address: &address,
         db: 0,
         protocol: Protocol::Resp3,
+        is_no_touch: false,
     };
     let mut plain = Plain::open(backends, to).await?;
     let command: [&[u8]; 3] = [b"CLIENT", b"TRACKING", b"ON"];

@@ -120,7 +120,7 @@ impl Backends {
     fn place(&self, db: u16, lane: Lane) -> usize {
         let lanes = usize::from(self.settings().lanes());
         let number = usize::from(db) * lanes + usize::from(lane.number);
-        1 + 2 * number + usize::from(lane.is_resp3())
+        1 + 4 * number + 2 * usize::from(lane.is_no_touch) + usize::from(lane.is_resp3())
     }
 
     pub(super) fn existing(&self, backend: BackendId, place: usize) -> Option<Rc<Conn>> {

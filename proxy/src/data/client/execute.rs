@@ -36,13 +36,17 @@ impl Io {
         if self.job.is_some() && !self.finish_job(client) {
             return false;
         }
-        let places = self.scanner.args();
-        if places.is_empty() {
+        if self.scanner.args().is_empty() {
             return self.execute_unnamed(client, len);
+        }
+        if self.shared().pause.may_last()
+            && let Some(is_answered) = self.meet_pause(client)
+        {
+            return is_answered;
         }
         let (command, action) = commands::interpret(Call {
             bytes: &self.buf,
-            places,
+            places: self.scanner.args(),
             client,
             pins: &self.router.backends.table.borrow().pins,
             env: self,
@@ -93,6 +97,7 @@ impl Io {
         Lane {
             number: self.lane,
             protocol: client.protocol,
+            is_no_touch: client.is_no_touch,
         }
     }
 
@@ -113,6 +118,7 @@ impl Io {
             return false;
         };
         client.db = changes.db.get().unwrap_or(client.db);
+        client.is_no_touch |= changes.stops_touching.get();
         client
             .writes
             .since
@@ -155,7 +161,7 @@ impl Io {
         }
     }
 
-    fn close(&mut self, command: u16, reply: Bytes) {
+    pub(super) fn close(&mut self, command: u16, reply: Bytes) {
         let place = self.session.open(command, 0);
         self.input = Input::Refused;
         self.session.complete_last(place, Reply::Shared(reply));

@@ -73,6 +73,18 @@ impl Clients {
         }
     }
 
+    /// Passes signals to the clients of this worker, for as long as it lives.
+    pub async fn deliver_letters(self: Rc<Self>) {
+        let Some(mut letters) = self.local.port.letters.take_receiver() else {
+            return;
+        };
+        while let Some((signal, answer)) = letters.recv().await {
+            self.local.tick();
+            let session = self.sessions.borrow().get(&signal.to).cloned();
+            let _ = answer.send(session.is_some_and(|it| it.signal(signal)));
+        }
+    }
+
     pub(super) fn insert(&self, session: Rc<Session>) {
         self.sessions.borrow_mut().insert(session.id, session);
     }

@@ -79,6 +79,8 @@ pub(crate) struct ClientState {
     /// The database that the client knows as 0.
     pub first_db: u16,
     pub protocol: Protocol,
+    /// Its reads do not count as uses of their keys.
+    pub is_no_touch: bool,
     pub authenticated: bool,
     /// The proxy has a `proxy_acl_file`.
     pub has_users: bool,

@@ -1,13 +1,13 @@
 //! `CLIENT` for the connection that sends it: its name, library, id, description and replies.
-//!
-//! `NO-TOUCH ON` would change a shared connection and is refused.
 
 use bytes::Bytes;
 use codis_core::api::ClientInfo;
 use codis_core::command::{self, Args, Channels, Client, Command, Name};
 use codis_core::resp::Value;
 
-use super::call::{Call, ClientState};
+use super::call::{Action, Call, ClientState};
+use crate::data::jobs::Job;
+use crate::data::jobs::keyspace::survey;
 use crate::data::reply::{self, ReplyChange};
 
 /// Bytes of a name, or of the name or version of a library.
@@ -31,13 +31,16 @@ impl Call<'_> {
             Client::Info => self.verbatim(&(self.line() + "\n")),
             Client::List => self.list_own_client(),
             // No client is ever evicted.
-            Client::NoEvict => self.only(&["ON", "OFF"]),
-            Client::NoTouch => self.only(&["OFF"]),
+            Client::NoEvict => self.switch().err().unwrap_or(reply::OK),
             Client::Reply => self.switch_replies(),
             // The proxy uses none of the capabilities that a client declares.
             Client::Capa => reply::OK,
             // `Call::local` handles these.
             Client::Kill
+            | Client::NoTouch
+            | Client::Pause
+            | Client::Unblock
+            | Client::Unpause
             | Client::Tracking
             | Client::Caching
             | Client::TrackingInfo
@@ -90,17 +93,26 @@ impl Call<'_> {
         reply::OK
     }
 
-    /// Accepts one of `words` as argument 2, and refuses the other values that Redis would accept.
-    fn only(&self, words: &[&str]) -> Bytes {
-        let given = self.get(2);
-        let is = |word: &&str| given.eq_ignore_ascii_case(word.as_bytes());
-        if words.iter().any(is) {
-            return reply::OK;
+    /// Parses argument 2 as `ON` or `OFF`.
+    fn switch(&self) -> Result<bool, Bytes> {
+        match &*self.get(2).to_ascii_uppercase() {
+            b"ON" => Ok(true),
+            b"OFF" => Ok(false),
+            _ => Err(reply::error("ERR syntax error")),
         }
-        if is(&"ON") {
-            return reply::not_allowed("CLIENT");
+    }
+
+    /// `NO-TOUCH ON|OFF`. It selects other connections, which must not overtake earlier requests.
+    pub(super) fn no_touch(&mut self) -> Action {
+        match self.switch() {
+            Err(error) => Action::answer(error),
+            Ok(is_on) if is_on == self.client.is_no_touch => Action::answer(reply::OK),
+            Ok(true) => self.barrier(|_| Action::Run(Job::new(survey::stop_touching))),
+            Ok(false) => self.barrier(|call| {
+                call.client.is_no_touch = false;
+                Action::answer(reply::OK)
+            }),
         }
-        reply::error("ERR syntax error")
     }
 
     /// Returns the name of the command and its sub-command in lower case.
@@ -137,6 +149,7 @@ impl ClientState {
             ('P', tally.is_some()),
             ('x', self.queue.is_some()),
             ('t', self.tracking.is_some()),
+            ('T', self.is_no_touch),
         ];
         let flags = states.into_iter().filter(|it| it.1).map(|it| it.0);
         let flags: String = flags.chain(connection.flags.chars()).collect();

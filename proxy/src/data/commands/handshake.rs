@@ -186,6 +186,7 @@ impl Call<'_> {
         self.log_out();
         self.client.set_name(b"");
         self.client.monitor = None;
+        self.client.is_no_touch = false;
         self.client.protocol = Protocol::default();
         self.env.change_replies(ReplyChange::Reset);
         Bytes::from_static(b"+RESET\r\n")

@@ -28,22 +28,25 @@ impl Call<'_> {
             Local::Hello => self.handshake(Self::hello),
             Local::Acl(part) if self.lacks_users(part) => self.not_allowed(),
             Local::Acl(part) if self.client.authenticated => self.acl(part, command),
-            Local::Client(
-                part @ (Client::Tracking
-                | Client::Caching
-                | Client::TrackingInfo
-                | Client::GetRedir),
-            ) if self.client.authenticated && command.takes(self.count()) => self.tracking(part),
-            Local::Client(part @ (Client::List | Client::Kill))
-                if self.client.authenticated && command.takes(self.count()) =>
-            {
-                match part {
-                    Client::List => self.list_clients(),
-                    _ => self.kill_clients(),
-                }
+            Local::Client(part) if self.client.authenticated && command.takes(self.count()) => {
+                self.client_action(part)
             }
             Local::Monitor if self.client.authenticated => self.monitor(),
             _ => Action::answer(self.local_reply(local, command)),
+        }
+    }
+
+    fn client_action(&mut self, part: Client) -> Action {
+        match part {
+            Client::Tracking | Client::Caching | Client::TrackingInfo | Client::GetRedir => {
+                self.tracking(part)
+            }
+            Client::NoTouch => self.no_touch(),
+            Client::List => self.list_clients(),
+            Client::Kill | Client::Unblock | Client::Pause | Client::Unpause => {
+                self.interrupt_clients(part)
+            }
+            _ => Action::answer(self.client_command(part, true)),
         }
     }
 

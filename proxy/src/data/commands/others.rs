@@ -1,16 +1,20 @@
-//! `CLIENT LIST`, `CLIENT KILL` and `MONITOR`, which concern the clients of all proxies.
+//! `MONITOR`, and the sub-commands of `CLIENT` that concern the clients of all proxies.
 
 use std::rc::Rc;
 
 use bytes::Bytes;
 use codis_core::api::ClientFilter;
-use codis_core::command::Args;
+use codis_core::command::{Args, Client};
 
 use super::call::{Action, Call};
 use crate::data::jobs::{Job, others};
 use crate::data::reply::{self, Outcome};
+use crate::data::shared::inquiries::{Signal, SignalEffect};
+use crate::data::shared::pause::{PAUSE_MAX, PauseOrder};
 
 const SYNTAX: &str = "ERR syntax error";
+const PAUSE_NEEDS_ALL: &str = "NOPERM a pause affects all users, so it needs access to all keys, \
+                               channels and databases";
 const NEEDS_ALL: &str = "NOPERM MONITOR shows the requests of all users, so it needs read access \
                          to all keys, channels and databases";
 
@@ -36,11 +40,25 @@ impl Call<'_> {
         list_filter(self).map_or_else(|error| error, listed)
     }
 
-    /// `CLIENT KILL address`, or `CLIENT KILL filter value ...`.
-    pub(super) fn kill_clients(&mut self) -> Action {
+    /// `CLIENT KILL`, `UNBLOCK`, `PAUSE` and `UNPAUSE`.
+    pub(super) fn interrupt_clients(&mut self, part: Client) -> Action {
         if !self.settings().proxy_allow_client_kill {
             return needs_setting("CLIENT", "proxy_allow_client_kill");
         }
+        let job = match part {
+            Client::Kill => return self.kill_clients(),
+            Client::Unblock => unblocking(self).map(|(to, effect)| {
+                let owner = self.is_limited().then(|| self.user_name());
+                Job::new(move |task| others::unblock(task, Signal { to, owner, effect }))
+            }),
+            _ if self.is_limited() => Err(reply::error(PAUSE_NEEDS_ALL)),
+            _ => pause_order(self).map(|order| Job::new(move |task| others::pause(task, order))),
+        };
+        job.map_or_else(Action::answer, |job| self.barrier(|_| Action::Run(job)))
+    }
+
+    /// `CLIENT KILL address`, or `CLIENT KILL filter value ...`.
+    fn kill_clients(&mut self) -> Action {
         let own = self.description();
         let (filter, skips_own) = match kill_filter(self).and_then(|it| self.check_user(it)) {
             Ok((filter, skips_own)) => (self.restricted(filter), skips_own),
@@ -144,6 +162,38 @@ fn list_filter<A: Args + ?Sized>(args: &A) -> Result<ClientFilter, Bytes> {
     Ok(filter)
 }
 
+/// Parses `CLIENT UNBLOCK id [TIMEOUT|ERROR]`.
+fn unblocking<A: Args + ?Sized>(args: &A) -> Result<(u64, SignalEffect), Bytes> {
+    let fails = match (args.count(), &args.get(3).to_ascii_uppercase()[..]) {
+        (3, _) | (4, b"TIMEOUT") => Ok(false),
+        (4, b"ERROR") => Ok(true),
+        (4, _) => Err("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
+        _ => Err(SYNTAX),
+    };
+    let id = number(args.get(2)).ok_or("ERR value is not an integer or out of range");
+    let (fails, id) = (fails.map_err(reply::error)?, id.map_err(reply::error)?);
+    Ok((id.try_into().unwrap_or(0), SignalEffect::Unblock { fails }))
+}
+
+/// Parses `CLIENT PAUSE milliseconds [WRITE|ALL]`, or `CLIENT UNPAUSE`.
+fn pause_order<A: Args + ?Sized>(args: &A) -> Result<PauseOrder, Bytes> {
+    let order = match (args.count(), &args.get(3).to_ascii_uppercase()[..]) {
+        (2, _) => return Ok(PauseOrder::Resume),
+        (3, _) | (4, b"ALL") => PauseOrder::All,
+        (4, b"WRITE") => PauseOrder::Writes,
+        (4, _) => return Err(reply::error("ERR CLIENT PAUSE mode must be WRITE or ALL")),
+        _ => return Err(reply::error(SYNTAX)),
+    };
+    Err(reply::error(match number(args.get(2)).map(u64::try_from) {
+        Some(Ok(millis)) if u128::from(millis) <= PAUSE_MAX.as_millis() => {
+            return Ok(order(millis));
+        }
+        Some(Ok(_)) => "ERR a pause may last 24 hours: use a shorter timeout",
+        Some(Err(_)) => "ERR timeout is negative",
+        None => "ERR timeout is not an integer or out of range",
+    }))
+}
+
 /// Returns the filter, and whether the caller is exempt from it.
 fn kill_filter<A: Args + ?Sized>(args: &A) -> Result<(ClientFilter, bool), Bytes> {
     let (mut filter, mut skips_own) = (ClientFilter::default(), true);
@@ -184,6 +234,21 @@ mod tests {
     use super::*;
 
     proptest! {
+        #[test]
+        fn a_pause_is_never_longer_or_wider_than_asked(
+            millis in "-?[0-9]{1,20}|x|",
+            mode in prop::collection::vec("(?i)(write|all|x)", 0..3),
+        ) {
+            let mode = Vec::from_iter(mode.iter().map(String::as_str));
+            let args = [&["CLIENT", "PAUSE", &millis], &mode[..]].concat();
+            let is_write = mode.first().is_some_and(|it| it.eq_ignore_ascii_case("write"));
+            if let Ok(order) = pause_order(&args[..]) {
+                let kind = if is_write { PauseOrder::Writes } else { PauseOrder::All };
+                prop_assert_eq!(order, kind(millis.parse::<i64>().unwrap().unsigned_abs()));
+                prop_assert!(mode.len() <= 1);
+            }
+        }
+
         /// A word that is dropped would select more clients than the caller has named.
         #[test]
         fn a_kill_without_a_condition_has_only_skipme(

@@ -11,11 +11,12 @@ use codis_core::resp::{Protocol, Value};
 
 use self::options::{Mode, Options};
 use super::call::{Action, Call, ClientState};
-use crate::data::jobs::tracking::{Cache, QUEUED};
+use crate::data::jobs::tracking::{Cache, QUEUED, Redirect};
 use crate::data::jobs::{Answer, Job, Task};
 use crate::data::reply::{self, Failure};
 
-const NEEDS_RESP3: &str = "ERR the proxy supports CLIENT TRACKING only with RESP3: send HELLO 3";
+const NEEDS_RESP3: &str = "ERR the proxy supports CLIENT TRACKING only with RESP3 or REDIRECT: \
+                           send HELLO 3, or name a subscriber";
 const TOO_MANY_FEEDS: &str = "ERR clients track too many different sets of prefixes: use the \
                               same prefixes in all clients";
 const BCAST_NEEDS_DATABASES: &str = "NOPERM BCAST reports the keys of all databases, and the user \
@@ -96,7 +97,7 @@ impl Call<'_> {
         }
         match command.handling() {
             Handling::Local(Local::Client(_)) => {}
-            Handling::Local(local) if self.client.protocol != Protocol::Resp3 => {
+            Handling::Local(local) if self.ends_tracking(local) => {
                 if local == Local::Hello {
                     cache.flush();
                 }
@@ -109,6 +110,13 @@ impl Call<'_> {
                 .for_each(|it| it.is_excepted = false),
         }
         action
+    }
+
+    /// Returns true if a command has left the client without a way to receive invalidations.
+    fn ends_tracking(&self, local: Local) -> bool {
+        let is_redirected = || self.client.tracking_options().and_then(|it| it.redirect);
+        let is_reset = local == Local::Reset && self.count() == 1;
+        is_reset || (self.client.protocol != Protocol::Resp3 && is_redirected().is_none())
     }
 
     fn begins_tracked_read(&mut self, mode: Mode, place: u64) -> bool {
@@ -125,7 +133,7 @@ impl Call<'_> {
     /// `CLIENT TRACKING`, `CACHING`, `TRACKINGINFO` and `GETREDIR`.
     pub(super) fn tracking(&mut self, part: Client) -> Action {
         let options = self.client.tracking_options();
-        let redirect = Value::Integer(if options.is_some() { 0 } else { -1 });
+        let redirect = Value::Integer(options.as_ref().map_or(-1, |it| it.redirect.unwrap_or(0)));
         Action::answer(match part {
             Client::Tracking => return self.barrier(|call| call.switch_tracking(options)),
             Client::Caching => self.caching(options.map(|it| it.mode)),
@@ -145,11 +153,13 @@ impl Call<'_> {
         }
         let options = match Options::parse(self.args().skip(3), before.as_ref()) {
             Ok(options) if self.client.protocol == Protocol::Resp3 => options,
+            Ok(options) if options.redirect.is_some() => options,
             Ok(_) => return Action::refuse(reply::error(NEEDS_RESP3)),
             Err(error) => return Action::answer(reply::error(&error)),
         };
         let active = self.client.tracking.get_or_insert_default().active.clone();
-        Action::Run(Job::new(|task| activate(task, options, active)))
+        let user = self.user_name();
+        Action::Run(Job::new(|task| activate(task, options, user, active)))
     }
 
     fn caching(&mut self, mode: Option<Mode>) -> Bytes {
@@ -205,15 +215,20 @@ impl Call<'_> {
     }
 }
 
-async fn activate(task: Task, options: Options, active: Active) -> Answer {
+async fn activate(task: Task, options: Options, user: String, active: Active) -> Answer {
     if options.mode == Mode::Broadcast && !task.session.allows(|it| it.user.has_all_databases()) {
         return Ok(reply::error(BCAST_NEEDS_DATABASES));
     }
+    let redirect = match options.redirect {
+        Some(id) => Some(Redirect::open(&task, id.try_into().unwrap_or(0), user).await?),
+        None => None,
+    };
     let cache = active.borrow().as_ref().map(|(_, cache)| cache.clone());
     let cache = cache.unwrap_or_else(|| Cache::new(&task));
     if options.mode == Mode::Broadcast && !cache.broadcast(options.prefixes[..].into()).await {
         return Err(Failure::refused(reply::error(TOO_MANY_FEEDS)));
     }
+    cache.redirect(redirect);
     active.replace(Some((options, cache)));
     Ok(reply::OK)
 }

@@ -64,6 +64,12 @@ impl Queue {
         self.commands.len()
     }
 
+    pub fn may_write(&self) -> bool {
+        let writes = |it: &Remote| it.access == Access::Write;
+        let mut commands = self.commands.iter();
+        commands.any(|it| matches!(it, Queued::Step(Step::Remote(it)) if writes(it)))
+    }
+
     fn abort(&mut self) {
         self.is_aborted = true;
         (self.commands, self.bytes, self.deferred) = (Vec::new(), 0, 0);

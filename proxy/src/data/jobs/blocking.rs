@@ -31,6 +31,7 @@ const TOO_MANY: Bytes = Bytes::from_static(
     b"-ERR too many blocked clients: retry later, use another proxy, or raise \
       proxy_max_blocked\r\n",
 );
+const UNBLOCKED: Bytes = Bytes::from_static(b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");
 /// The keys of one command. Each takes memory while it waits, and a request in each attempt.
 const KEYS_MAX: usize = 16_384;
 /// Streams whose last entry is read at the same time.
@@ -84,7 +85,7 @@ pub(crate) async fn run(task: Task, request: Blocked) -> Answer {
         return Ok(task.null_array());
     }
     check_size(&request)?;
-    let _listening = task.session.listen();
+    let _waiting = (task.session.listen(), task.session.unblockable());
     let pins = &task.table().pins.clone();
     let mut slots: Vec<SlotId> = request
         .keys()
@@ -162,7 +163,8 @@ impl Waiter {
     }
 
     fn is_over(&self) -> bool {
-        self.deadline.is_some_and(|it| Instant::now() >= it)
+        self.task.session.unblocked().is_some()
+            || self.deadline.is_some_and(|it| Instant::now() >= it)
     }
 
     /// Ends the wait without an element.
@@ -171,11 +173,14 @@ impl Waiter {
             // A null would claim a timeout. A server closes such a connection too.
             self.task.session.kill();
         }
+        if self.task.session.unblocked() == Some(true) {
+            return Ok(UNBLOCKED);
+        }
         let failure = self.failure.take().filter(|_| !self.was_empty);
         failure.map_or_else(|| Ok(self.task.null_array()), Err)
     }
 
-    /// Waits for the timeout, or for the end of the session.
+    /// Waits for the timeout, `CLIENT UNBLOCK`, or the end of the session.
     async fn interrupted(&self) {
         let timeout = async {
             match self.deadline {
@@ -185,7 +190,7 @@ impl Waiter {
         };
         tokio::select! {
             () = timeout => {}
-            () = self.task.session.ending() => {}
+            () = self.task.session.interrupted() => {}
         }
     }
 

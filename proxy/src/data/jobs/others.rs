@@ -1,4 +1,4 @@
-//! The jobs of `CLIENT LIST`, `CLIENT KILL` and `MONITOR`. The control side asks the proxies.
+//! The jobs of commands about the clients of all proxies. The control side asks the proxies.
 
 use std::cell::Cell;
 use std::rc::{Rc, Weak};
@@ -13,12 +13,13 @@ use tokio::time::timeout;
 use super::{Answer, Task};
 use crate::data::reply::{self, Failure};
 use crate::data::session::Session;
-use crate::data::shared::inquiries::Inquiry;
+use crate::data::shared::inquiries::{Inquiry, Signal};
+use crate::data::shared::pause::PauseOrder;
 
 /// How often an idle monitor checks whether its client still wants it.
 const RECHECK: Duration = Duration::from_millis(500);
 
-async fn ask<T>(
+pub(super) async fn ask<T>(
     task: &Task,
     inquiry: impl FnOnce(oneshot::Sender<Result<T, String>>) -> Inquiry,
 ) -> Result<T, Failure> {
@@ -39,6 +40,16 @@ async fn ask<T>(
 pub(crate) async fn list(task: Task, filter: ClientFilter) -> Answer {
     let text = ask(&task, |answer| Inquiry::List(filter, answer)).await?;
     Ok(Value::verbatim(Bytes::from(text)).to_bytes_as(task.lane.protocol))
+}
+
+pub(crate) async fn unblock(task: Task, signal: Signal) -> Answer {
+    let home = ask(&task, |answer| Inquiry::Signal(signal, None, answer)).await?;
+    Ok(reply::integer(home.is_some().into()))
+}
+
+pub(crate) async fn pause(task: Task, order: PauseOrder) -> Answer {
+    ask(&task, |answer| Inquiry::Pause(order, answer)).await?;
+    Ok(reply::OK)
 }
 
 /// A `CLIENT KILL`.

@@ -177,7 +177,7 @@ impl Task {
             let master = self.admit(slots, Effect::Inspect).await?.master();
             let error = match self.backends().reserve(master, Share::All) {
                 Some(reservation) => {
-                    let connect = reservation.connect(self.db, self.lane.protocol);
+                    let connect = reservation.connect(self.db, self.lane);
                     match self.unless_cut(master, slots, connect).await {
                         Ok(connection) => {
                             let ticket = self.try_admit(slots, Effect::Inspect, None)?;

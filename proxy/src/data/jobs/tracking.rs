@@ -7,21 +7,22 @@
 mod backlog;
 mod caches;
 mod feed;
+mod redirect;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
-use codis_core::resp::{Protocol, Value};
 
 use self::backlog::Backlog;
 pub(crate) use self::backlog::QUEUED;
 use self::caches::Caches;
 use self::feed::Feed;
+pub(crate) use self::redirect::Redirect;
 use super::Task;
 use crate::data::backend::notices::{Armed, Listener};
-use crate::data::session::Session;
+use crate::data::session::{Session, invalidation};
 use crate::route::BackendId;
 
 /// The memory of a tracked key besides its name, here and among the listeners of its master.
@@ -46,6 +47,8 @@ pub(crate) struct Cache {
     /// Replaces `entries` in `BCAST` mode.
     feed: RefCell<Option<Rc<Feed>>>,
     backlog: RefCell<Backlog>,
+    /// Another client receives the invalidations.
+    redirect: RefCell<Option<Redirect>>,
 }
 
 #[derive(Debug)]
@@ -64,6 +67,7 @@ impl Cache {
             arming: Cell::new(0),
             feed: RefCell::default(),
             backlog: RefCell::default(),
+            redirect: RefCell::default(),
         });
         cache.caches.members.insert(&cache);
         cache.session.local.counters().tracking_clients.add(1);
@@ -85,6 +89,11 @@ impl Cache {
             self.flush();
         }
         true
+    }
+
+    /// Sends later invalidations to another client, or to the tracking one.
+    pub fn redirect(&self, to: Option<Redirect>) {
+        self.redirect.replace(to);
     }
 
     /// Returns the place of the client's next request.
@@ -154,7 +163,7 @@ impl Cache {
     /// Invalidates everything.
     pub fn flush(&self) {
         self.clear();
-        self.push(Value::Null);
+        self.push(None);
         let head = self.session.places().start;
         self.backlog.borrow_mut().defer_reads(head);
     }
@@ -229,13 +238,15 @@ impl Cache {
 
     fn push_keys(&self, keys: Vec<Bytes>) {
         if !keys.is_empty() {
-            self.push(Value::array(keys.into_iter().map(Value::bulk)));
+            self.push(Some(keys));
         }
     }
 
-    fn push(&self, keys: Value) {
-        let message = Value::Push(vec![Value::bulk("invalidate"), keys]);
-        self.session.push(&message.to_bytes_as(Protocol::Resp3));
+    fn push(&self, keys: Option<Vec<Bytes>>) {
+        match &*self.redirect.borrow() {
+            Some(redirect) => redirect.push(keys),
+            None => self.session.push(&invalidation(keys)),
+        }
     }
 
     /// Returns true if the entry is new.
@@ -277,6 +288,10 @@ impl Cache {
 
 impl Drop for Cache {
     fn drop(&mut self) {
+        // The recipient of a redirection may not notice that the tracking connection has ended.
+        if self.session.is_closed() && (self.bytes.get() > 0 || self.feed.get_mut().is_some()) {
+            self.push(None);
+        }
         self.clear();
         self.caches.members.remove(self);
         if let Some(feed) = self.feed.take() {

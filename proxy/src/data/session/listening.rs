@@ -1,9 +1,7 @@
 //! Sessions that wait for something other than a prompt reply: an element, or messages.
 
-use std::future::poll_fn;
 use std::ops::Range;
 use std::rc::Rc;
-use std::task::Poll;
 
 use bytes::Bytes;
 
@@ -76,18 +74,6 @@ impl Session {
     /// Returns true if the client has hung up, or the proxy stops.
     pub(crate) fn is_ending(&self) -> bool {
         self.hung_up.get() || self.leaving.get()
-    }
-
-    /// Waits until [`Session::is_ending`]. Only the session's job may wait for this.
-    pub(crate) async fn ending(&self) {
-        poll_fn(|cx| {
-            if self.is_ending() {
-                return Poll::Ready(());
-            }
-            self.job_waker.replace(Some(cx.waker().clone()));
-            Poll::Pending
-        })
-        .await;
     }
 
     pub(super) fn wake_job(&self) {

@@ -129,6 +129,13 @@ async fn receive(local: Rc<Local>, mut inbox: mpsc::Receiver<Delivery>) {
 }
 
 impl Session {
+    pub(super) fn has_subscriptions(&self) -> bool {
+        let subscribers = self.local.subscriptions.subscribers.borrow();
+        subscribers
+            .get(&self.id)
+            .is_some_and(|it| !it.tally.is_empty())
+    }
+
     /// Subscribes to `names`. Messages are delivered from the moment at which this returns.
     pub(crate) async fn subscribe(
         self: &Rc<Self>,

@@ -39,7 +39,7 @@ pub(super) const TRANSACTIONS: &[Row] = &[
     transaction("WATCH", -2, ALL, Transaction::Watch),
 ];
 
-const CLIENT: [Row; 15] = [
+const CLIENT: [Row; 18] = [
     local("CACHING", 3, Local::Client(Client::Caching)),
     local("CAPA", -3, Local::Client(Client::Capa)),
     local("GETNAME", 2, Local::Client(Client::GetName)),
@@ -50,11 +50,14 @@ const CLIENT: [Row; 15] = [
     local("LIST", -2, Local::Client(Client::List)),
     local("NO-EVICT", 3, Local::Client(Client::NoEvict)),
     local("NO-TOUCH", 3, Local::Client(Client::NoTouch)),
+    local("PAUSE", -3, Local::Client(Client::Pause)),
     local("REPLY", 3, Local::Client(Client::Reply)),
     local("SETINFO", 4, Local::Client(Client::SetInfo)),
     local("SETNAME", 3, Local::Client(Client::SetName)),
     local("TRACKING", -3, Local::Client(Client::Tracking)),
     local("TRACKINGINFO", 2, Local::Client(Client::TrackingInfo)),
+    local("UNBLOCK", -3, Local::Client(Client::Unblock)),
+    local("UNPAUSE", 2, Local::Client(Client::Unpause)),
 ];
 
 const fn pubsub(name: &'static str, arity: i8, access: Access, keys: Keys, kind: PubSub) -> Row {

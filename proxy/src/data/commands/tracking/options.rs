@@ -5,9 +5,8 @@ use bytes::Bytes;
 /// Prefixes of one client.
 const PREFIXES_MAX: usize = 256;
 
+const ONE_REDIRECT: &str = "ERR A client can only redirect to a single other client";
 const SYNTAX: &str = "ERR syntax error";
-const REDIRECT: &str = "ERR the proxy does not support REDIRECT: send HELLO 3, and receive \
-                        invalidations on the same connection";
 
 /// Which keys are tracked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +23,8 @@ pub(super) enum Mode {
 pub(super) struct Options {
     pub mode: Mode,
     pub is_no_loop: bool,
+    /// The id of the client that receives the invalidations.
+    pub redirect: Option<i64>,
     /// Sorted. Not empty in `BCAST` mode.
     pub prefixes: Vec<Bytes>,
 }
@@ -35,7 +36,7 @@ impl Options {
         before: Option<&Self>,
     ) -> Result<Self, String> {
         let (mut is_broadcast, mut is_in, mut is_out, mut is_no_loop) = Default::default();
-        let mut prefixes = Vec::new();
+        let (mut prefixes, mut redirect) = (Vec::new(), None);
         while let Some(word) = words.next() {
             match &word.to_ascii_uppercase()[..] {
                 b"BCAST" => is_broadcast = true,
@@ -43,7 +44,14 @@ impl Options {
                 b"OPTOUT" => is_out = true,
                 b"NOLOOP" => is_no_loop = true,
                 b"PREFIX" => prefixes.push(Bytes::copy_from_slice(words.next().ok_or(SYNTAX)?)),
-                b"REDIRECT" => return Err(REDIRECT.to_owned()),
+                b"REDIRECT" => {
+                    if redirect
+                        .replace(client_id(words.next().ok_or(SYNTAX)?)?)
+                        .is_some()
+                    {
+                        return Err(ONE_REDIRECT.to_owned());
+                    }
+                }
                 _ => return Err(SYNTAX.to_owned()),
             }
         }
@@ -70,9 +78,17 @@ impl Options {
         Ok(Self {
             mode,
             is_no_loop,
+            redirect,
             prefixes,
         })
     }
+}
+
+fn client_id(word: &[u8]) -> Result<i64, &'static str> {
+    let id = std::str::from_utf8(word)
+        .ok()
+        .and_then(|it| it.parse().ok());
+    id.ok_or("ERR value is not an integer or out of range")
 }
 
 fn check_switch(before: Mode, after: Mode) -> Result<(), String> {
@@ -127,7 +143,10 @@ mod tests {
         /// A server would reject the connection of a feed with overlapping prefixes.
         #[test]
         fn accepted_prefixes_never_overlap(
-            lines in prop::collection::vec("(bcast |optin |noloop |prefix [ab]{1,2} ){0,4}", 1..4)
+            lines in prop::collection::vec(
+                "(bcast |optin |noloop |redirect [1x] |prefix [ab]{1,2} ){0,4}",
+                1..4,
+            )
         ) {
             let mut options = None;
             for line in &lines {

@@ -15,7 +15,7 @@ use super::{accepted, bad_reply, owners, parse, parse_count};
 use crate::data::backend::dial::Endpoint;
 use crate::data::backend::exclusive::Share;
 use crate::data::backend::plain::Plain;
-use crate::data::jobs::{Answer, Task};
+use crate::data::jobs::{Answer, Task, encode};
 use crate::data::reply::{self, Failure};
 use crate::route::{BackendId, Table};
 
@@ -92,6 +92,17 @@ pub(super) async fn survey(task: &Task, raw: &Bytes) -> Result<Survey, Failure> 
     })
 }
 
+/// `CLIENT NO-TOUCH ON`, which moves the client to other connections if all masters support it.
+pub(crate) async fn stop_touching(task: Task) -> Answer {
+    // On the client's present connections, this changes nothing.
+    let probe = encode(&["CLIENT", "NO-TOUCH", "OFF"]);
+    for (_, answer) in owners::run_on_all(&task, Access::ReadMaster, &probe).await? {
+        accepted(answer)?;
+    }
+    task.changes.stops_touching.set(true);
+    Ok(reply::OK)
+}
+
 /// `LASTSAVE`: the earliest time, by which all groups had saved.
 pub(crate) async fn last_save(task: Task, raw: Bytes) -> Answer {
     let mut earliest = u64::MAX;
@@ -151,6 +162,7 @@ async fn kill_at(task: &Task, master: BackendId, raw: &[u8]) -> Answer {
         address: &address,
         db: 0,
         protocol: Protocol::Resp2,
+        is_no_touch: false,
     };
     let exchange = async {
         let mut connection = Plain::open(task.backends(), to).await?;

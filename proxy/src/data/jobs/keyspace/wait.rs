@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use codis_core::resp::{Protocol, Value};
+use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -17,6 +17,7 @@ use super::{accepted, bad_reply, owners, parse, parse_number};
 use crate::data::backend::exclusive::{Exclusive, Share};
 use crate::data::jobs::{Answer, Task};
 use crate::data::reply::{self, Failure};
+use crate::data::request::Lane;
 use crate::route::BackendId;
 
 /// A master that has not answered this long after the timeout counts as having no replicas.
@@ -58,7 +59,7 @@ pub(crate) async fn wait(task: Task, wait: Wait) -> Answer {
             () = changed => {}
             counts = counts => break counts?.into_iter().reduce(lowest),
             () = overdue(), if deadline.is_some() => break Some(vec![0; wait.wanted().count()]),
-            () = task.session.ending() => break Some(vec![0; wait.wanted().count()]),
+            () = task.session.interrupted() => break Some(vec![0; wait.wanted().count()]),
         }
     };
     let counts = counts.ok_or(Failure::failed(reply::SLOT_NOT_READY))?;
@@ -141,7 +142,7 @@ async fn connect(task: &Task, master: BackendId) -> Result<Exclusive, Failure> {
     let deadline = Instant::now() + task.hold();
     loop {
         let failure = match task.backends().reserve(master, Share::Most) {
-            Some(it) => match timeout(task.hold(), it.connect(0, Protocol::Resp2)).await {
+            Some(it) => match timeout(task.hold(), it.connect(0, Lane::default())).await {
                 Ok(Ok(connection)) => return Ok(connection),
                 Ok(Err(reason)) => lost(reason),
                 Err(_) => lost("i/o timeout".to_owned()),

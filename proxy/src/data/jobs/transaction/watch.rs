@@ -101,7 +101,7 @@ impl Active {
         let all: Rc<[SlotId]> = self.arrivals.keys().chain(slots).copied().collect();
         let master = self.connection.backend();
         let watched = &all[..self.arrivals.len()];
-        let adapted = self.connection.adapt(task.db, task.lane.protocol);
+        let adapted = self.connection.adapt(task.db, task.lane);
         if task.unless_cut(master, watched, adapted).await.is_err() {
             return Ok(None);
         }

@@ -1,0 +1,119 @@
+//! What other clients can cause at a session: the end of a blocking command, and invalidations.
+
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::Poll;
+
+use bytes::Bytes;
+use codis_core::escape::unescape;
+use codis_core::resp::{Protocol, Value};
+
+use super::Session;
+use crate::data::shared::inquiries::{Signal, SignalEffect};
+
+/// The channel on which a RESP2 client receives invalidations.
+const INVALIDATIONS: &str = "__redis__:invalidate";
+
+/// Whether a session is in a blocking command.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Blocking {
+    #[default]
+    No,
+    Waits,
+    Unblocked {
+        fails: bool,
+    },
+}
+
+/// Lets `CLIENT UNBLOCK` reach a session until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Unblockable(Rc<Session>);
+
+impl Drop for Unblockable {
+    fn drop(&mut self) {
+        self.0.blocking.set(Blocking::No);
+    }
+}
+
+/// Encodes the RESP3 message that invalidates some keys, or all.
+pub(crate) fn invalidation(keys: Option<Vec<Bytes>>) -> Bytes {
+    Value::Push(vec![Value::bulk("invalidate"), key_list(keys)]).to_bytes_as(Protocol::Resp3)
+}
+
+fn key_list(keys: Option<Vec<Bytes>>) -> Value {
+    keys.map_or(Value::Null, |keys| {
+        Value::array(keys.into_iter().map(Value::bulk))
+    })
+}
+
+impl Session {
+    pub(crate) fn unblockable(self: &Rc<Self>) -> Unblockable {
+        self.blocking.set(Blocking::Waits);
+        Unblockable(self.clone())
+    }
+
+    /// Returns whether the blocking command fails, once `CLIENT UNBLOCK` has ended it.
+    pub(crate) fn unblocked(&self) -> Option<bool> {
+        match self.blocking.get() {
+            Blocking::Unblocked { fails } => Some(fails),
+            Blocking::No | Blocking::Waits => None,
+        }
+    }
+
+    /// Waits until the session is ending or unblocked. Only the session's job may wait for this.
+    pub(crate) async fn interrupted(&self) {
+        poll_fn(|cx| {
+            if self.is_ending() || self.unblocked().is_some() {
+                return Poll::Ready(());
+            }
+            self.job_waker.replace(Some(cx.waker().clone()));
+            Poll::Pending
+        })
+        .await;
+    }
+
+    /// Applies a signal. Returns true if the session has taken it.
+    pub(crate) fn signal(&self, signal: Signal) -> bool {
+        if self.is_killed() || signal.owner.is_some_and(|user| !self.belongs_to(&user)) {
+            return false;
+        }
+        match signal.effect {
+            SignalEffect::Unblock { .. } if self.blocking.get() != Blocking::Waits => return false,
+            SignalEffect::Unblock { fails } => {
+                self.blocking.set(Blocking::Unblocked { fails });
+                self.wake_job();
+            }
+            SignalEffect::Invalidate(keys) if keys.is_empty() => {}
+            SignalEffect::Invalidate(keys) => {
+                self.invalidate(Some(keys.iter().map(|it| unescape(it).into()).collect()));
+            }
+            SignalEffect::Flush => self.invalidate(None),
+        }
+        true
+    }
+
+    fn belongs_to(&self, user: &str) -> bool {
+        match self.identity() {
+            Some(identity) => identity.account.user.name() == user,
+            // It becomes the default user with its first command, if that needs no login.
+            None => {
+                let is_logged_in = self.anonymous_for().is_none();
+                user == codis_acl::DEFAULT && (is_logged_in || !self.local.shared.needs_login())
+            }
+        }
+    }
+
+    /// Like Redis, it sends a RESP2 client nothing unless that is a subscriber.
+    fn invalidate(&self, keys: Option<Vec<Bytes>>) {
+        if self.is_resp3() {
+            self.push(&invalidation(keys));
+        } else if self.has_subscriptions() {
+            let message = [
+                Value::bulk("message"),
+                Value::bulk(INVALIDATIONS),
+                key_list(keys),
+            ];
+            self.push(&Value::array(message).to_bytes_as(Protocol::Resp2));
+        }
+    }
+}
