@@ -61,7 +61,9 @@ impl Ending {
 
 /// Whether a promotion was forced in `group`, or the faults damaged the disk of each copy.
 fn may_have_lost_data(facts: &Facts, group: u32) -> bool {
-    let damaged: BTreeSet<_> = facts.damages.iter().map(|it| it.host).collect();
+    let damages = facts.damages.iter();
+    let damages = damages.filter(|it| it.from.is_none() || !facts.syncs_each_write);
+    let damaged: BTreeSet<_> = damages.map(|it| it.host).collect();
     let hosts = facts.hosts.get(&group).into_iter().flatten();
     let copies = if facts.single_copy.contains(&group) {
         1
@@ -105,5 +107,8 @@ mod tests {
         facts.forced.insert(2);
         assert_eq!(of(&facts, Code::CopyInDoubt), Some(Ending::CopyInDoubt));
         assert_eq!(of(&facts, Code::ProxyBehind), None);
+        facts.syncs_each_write = true;
+        facts.damages[1].from = Some(facts.began);
+        assert_eq!(of(&facts, Code::DataLost), None);
     }
 }
