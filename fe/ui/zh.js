@@ -151,7 +151,7 @@ export const ZH = {
   "Last resort": "最后手段",
   "{to} took over from {from}.": "{to} 接替了 {from}。",
   "{to} took over in {time} from {from}, which did not answer.": "{from} 无响应，{to} 用时 {time} 完成接替。",
-  "{to} took over in {time} from {from}, which had lost data.": "{from} 丢失了数据，{to} 用时 {time} 完成接替。",
+  "{to} took over in {time} from {from}, which restarted with less data.": "{from} 重启后数据少于副本，{to} 用时 {time} 完成接替。",
   "{to} took over in {time} from {from}, which refused writes.": "{from} 拒绝写入，{to} 用时 {time} 完成接替。",
   "{to} took over in {time} from {from} on request.": "{to} 按要求接替了 {from}，用时 {time}。",
   "Data lost": "数据丢失",

@@ -72,7 +72,7 @@ fn change(failover: &Failover) -> String {
 fn result(failover: &Failover) -> String {
     let cause = match failover.cause.as_str() {
         "o_down" => "the master did not answer",
-        "lost_data" => "the master had lost data",
+        "lost_data" => "the master restarted with less data than a replica",
         "no_writes" => "the master refused writes",
         "operator" | "coordinated" => "on request",
         other => other,

@@ -45,7 +45,7 @@ export function sentence({ from, to, cause, outcome, took_ms: took }) {
   if (took === undefined) return t("{to} took over from {from}.", { from, to });
   const values = { from, to, time: latency(1000 * took) };
   if (cause === "o_down") return t("{to} took over in {time} from {from}, which did not answer.", values);
-  if (cause === "lost_data") return t("{to} took over in {time} from {from}, which had lost data.", values);
+  if (cause === "lost_data") return t("{to} took over in {time} from {from}, which restarted with less data.", values);
   if (cause === "no_writes") return t("{to} took over in {time} from {from}, which refused writes.", values);
   return t("{to} took over in {time} from {from} on request.", values);
 }
