@@ -73,11 +73,7 @@ impl Control {
     /// Returns the lines that follow `ready` in the body of `/ready`.
     pub fn remarks(&self) -> Option<String> {
         let failing = describe(self.problems().iter()).map(|why| format!("writes fail: {why}"));
-        let paused = self.shared.pause.left(true).map(|left| {
-            let millis = left.as_millis();
-            format!("writes wait for {millis} ms, or until CLIENT UNPAUSE")
-        });
-        let lines = Vec::from_iter(self.remark().into_iter().chain(failing).chain(paused));
+        let lines: Vec<String> = self.remark().into_iter().chain(failing).collect();
         (!lines.is_empty()).then(|| lines.join("\n"))
     }
 
@@ -117,6 +113,7 @@ impl Control {
         }
         let clients = self.shared.alive.load(Ordering::Relaxed);
         findings.extend(judge::full(clients, self.settings().proxy_max_clients));
+        findings.extend(self.shared.pause.left(true).and_then(judge::paused));
         let refusals = self.shared.refusals.since(now.before(REFUSAL_SHOWN));
         for (address, refusal) in refusals {
             let group = masters.iter().find(|(_, master)| **master == address);

@@ -37,7 +37,7 @@ pub(crate) use listening::Listening;
 use login::Login;
 use muted::Replies;
 use signals::Blocking;
-pub(crate) use signals::invalidation;
+pub(crate) use signals::{Receipt, invalidation};
 use unread::Reader;
 
 /// Bytes of requests of one session that may wait for replies; one request may exceed it.
@@ -79,7 +79,7 @@ pub struct Session {
     pub(crate) had_element: Cell<bool>,
     /// The client has closed its side while a job runs.
     hung_up: Cell<bool>,
-    blocking: Cell<Blocking>,
+    blocking: RefCell<Blocking>,
     /// A task waits for the end of `CLIENT PAUSE` to wake it.
     pub(crate) is_paused: Cell<bool>,
     /// The number of reasons why the client may stay silent.
@@ -135,7 +135,7 @@ impl Session {
             parked: Cell::new(None),
             had_element: Cell::new(false),
             hung_up: Cell::new(false),
-            blocking: Cell::default(),
+            blocking: RefCell::default(),
             is_paused: Cell::new(false),
             listening: Cell::new(0),
             job_waker: RefCell::default(),

@@ -111,6 +111,34 @@ async fn a_client_of_another_proxy_is_unblocked_once() {
     block(&mut b, &mut a).await;
     assert_eq!(ask(&mut a, "RPUSH jobs next"), "1");
     assert_eq!(b.read().text(), "jobs next");
+    for _ in 0..50 {
+        let id = block(&mut b, &mut a).await;
+        ask(&mut a, "RPUSH jobs raced");
+        let is_unblocked = ask(&mut a, &format!("CLIENT UNBLOCK {id}")) == "1";
+        assert_eq!(b.read().text() == "(nil array)", is_unblocked);
+        assert_eq!(ask(&mut a, "DEL jobs") == "1", is_unblocked);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocked_client_takes_nothing_during_a_pause_which_the_status_shows() {
+    let product = Product::groups(&[0]).proxies(1).proxy_settings(ALLOW);
+    let product = product.start().await;
+    let [mut a, mut b] = ["a", "b"].map(|name| named(&product, 0, "", name));
+    b.send(&["BLPOP", "jobs", "0"]);
+    // An attempt in flight would complete.
+    until("it has found nothing", async || {
+        ask(&mut a, "INFO clients").contains("blocked_clients:1")
+    })
+    .await;
+    assert_eq!(ask(&mut a, "CLIENT PAUSE 600000 WRITE"), "OK");
+    let mut server = Client::connect(&product.groups[0][0].addr);
+    assert_eq!(ask(&mut server, "RPUSH jobs held"), "1");
+    let finding = product.board.finding("proxy-fails").await;
+    assert!(finding.detail.contains("CLIENT UNPAUSE"), "{finding:?}");
+    assert_eq!(ask(&mut a, "LLEN jobs"), "1");
+    assert_eq!(ask(&mut a, "CLIENT UNPAUSE"), "OK");
+    assert_eq!(b.read().text(), "jobs held");
 }
 
 #[tokio::test(flavor = "multi_thread")]

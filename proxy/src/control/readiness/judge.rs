@@ -14,6 +14,8 @@ use crate::data::backend::lease::NO_SET;
 
 /// How long a lease may be missing: all proxies lose it briefly at each change of master.
 const LEASE_GRACE: Duration = Duration::from_millis(1500);
+/// A shorter pause ends before an operator could act.
+const PAUSE_GRACE: Duration = Duration::from_secs(5);
 /// How long the answer of a sentinel counts.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(3);
 
@@ -212,6 +214,13 @@ pub fn full(clients: usize, max: usize) -> Option<Finding> {
     let text =
         || format!("new clients are refused: raise proxy_max_clients ({max}), or add a proxy");
     (clients >= max).then(|| finding("proxy-full", 0, text(), BOTH))
+}
+
+/// Returns the finding for a `CLIENT PAUSE` that has this much time left.
+pub fn paused(left: Duration) -> Option<Finding> {
+    let text =
+        "a client has sent CLIENT PAUSE: wait for its end, or send CLIENT UNPAUSE to a proxy";
+    (left > PAUSE_GRACE).then(|| finding("paused", 0, text.to_owned(), &[]))
 }
 
 /// Returns the finding for a group whose reads cannot be confirmed.

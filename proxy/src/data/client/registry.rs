@@ -8,13 +8,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use crate::data::routing::dispatch::Router;
-use crate::data::session::Session;
 use crate::data::session::local::Local;
+use crate::data::session::{Receipt, Session};
 
 /// A session that has read nothing for this long is not in the middle of a request.
 const QUIET_MIN: Duration = Duration::from_millis(500);
+/// A client counts as unblocked after this time, although it still waits for a server's reply.
+const UNBLOCK_MAX: Duration = Duration::from_secs(1);
 
 /// The sessions of one worker.
 #[derive(Debug)]
@@ -81,7 +84,13 @@ impl Clients {
         while let Some((signal, answer)) = letters.recv().await {
             self.local.tick();
             let session = self.sessions.borrow().get(&signal.to).cloned();
-            let _ = answer.send(session.is_some_and(|it| it.signal(signal)));
+            match session.map_or(Receipt::Refused, |it| it.signal(signal)) {
+                Receipt::Pending(confirmed) => drop(tokio::task::spawn_local(async move {
+                    let confirmed = timeout(UNBLOCK_MAX, confirmed).await;
+                    let _ = answer.send(!matches!(confirmed, Ok(Err(_))));
+                })),
+                receipt => drop(answer.send(matches!(receipt, Receipt::Taken))),
+            }
         }
     }
 

@@ -162,9 +162,19 @@ impl Waiter {
         }
     }
 
+    /// Waits for the end of `CLIENT PAUSE`. Returns true if the command ends before that.
+    async fn ends_in_pause(&self) -> bool {
+        let pause = &self.task.router.local.shared.pause;
+        pause.may_last()
+            && tokio::select! {
+                biased;
+                () = pause.over(true) => false,
+                () = self.interrupted() => true,
+            }
+    }
+
     fn is_over(&self) -> bool {
-        self.task.session.unblocked().is_some()
-            || self.deadline.is_some_and(|it| Instant::now() >= it)
+        self.task.session.is_unblocked() || self.deadline.is_some_and(|it| Instant::now() >= it)
     }
 
     /// Ends the wait without an element.
@@ -173,7 +183,7 @@ impl Waiter {
             // A null would claim a timeout. A server closes such a connection too.
             self.task.session.kill();
         }
-        if self.task.session.unblocked() == Some(true) {
+        if self.task.session.confirm_unblocking() {
             return Ok(UNBLOCKED);
         }
         let failure = self.failure.take().filter(|_| !self.was_empty);

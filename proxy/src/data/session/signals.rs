@@ -7,6 +7,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use codis_core::escape::unescape;
 use codis_core::resp::{Protocol, Value};
+use tokio::sync::oneshot;
 
 use super::Session;
 use crate::data::shared::inquiries::{Signal, SignalEffect};
@@ -15,14 +16,25 @@ use crate::data::shared::inquiries::{Signal, SignalEffect};
 const INVALIDATIONS: &str = "__redis__:invalidate";
 
 /// Whether a session is in a blocking command.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(super) enum Blocking {
     #[default]
     No,
     Waits,
     Unblocked {
         fails: bool,
+        /// It is dropped unused if an attempt in flight finds an element.
+        confirmation: oneshot::Sender<()>,
     },
+}
+
+/// Whether a session has taken a signal.
+#[derive(Debug)]
+pub(crate) enum Receipt {
+    Refused,
+    Taken,
+    /// It is taken if this completes without an error.
+    Pending(oneshot::Receiver<()>),
 }
 
 /// Lets `CLIENT UNBLOCK` reach a session until it is dropped.
@@ -31,7 +43,7 @@ pub(crate) struct Unblockable(Rc<Session>);
 
 impl Drop for Unblockable {
     fn drop(&mut self) {
-        self.0.blocking.set(Blocking::No);
+        self.0.blocking.take();
     }
 }
 
@@ -48,22 +60,32 @@ fn key_list(keys: Option<Vec<Bytes>>) -> Value {
 
 impl Session {
     pub(crate) fn unblockable(self: &Rc<Self>) -> Unblockable {
-        self.blocking.set(Blocking::Waits);
+        self.blocking.replace(Blocking::Waits);
         Unblockable(self.clone())
     }
 
-    /// Returns whether the blocking command fails, once `CLIENT UNBLOCK` has ended it.
-    pub(crate) fn unblocked(&self) -> Option<bool> {
-        match self.blocking.get() {
-            Blocking::Unblocked { fails } => Some(fails),
-            Blocking::No | Blocking::Waits => None,
-        }
+    pub(crate) fn is_unblocked(&self) -> bool {
+        matches!(*self.blocking.borrow(), Blocking::Unblocked { .. })
+    }
+
+    /// Records that the blocking command ends without an element. Returns true if `CLIENT UNBLOCK`
+    /// has asked for an error.
+    pub(crate) fn confirm_unblocking(&self) -> bool {
+        let Blocking::Unblocked {
+            fails,
+            confirmation,
+        } = self.blocking.take()
+        else {
+            return false;
+        };
+        let _ = confirmation.send(());
+        fails
     }
 
     /// Waits until the session is ending or unblocked. Only the session's job may wait for this.
     pub(crate) async fn interrupted(&self) {
         poll_fn(|cx| {
-            if self.is_ending() || self.unblocked().is_some() {
+            if self.is_ending() || self.is_unblocked() {
                 return Poll::Ready(());
             }
             self.job_waker.replace(Some(cx.waker().clone()));
@@ -72,24 +94,32 @@ impl Session {
         .await;
     }
 
-    /// Applies a signal. Returns true if the session has taken it.
-    pub(crate) fn signal(&self, signal: Signal) -> bool {
+    pub(crate) fn signal(&self, signal: Signal) -> Receipt {
         if self.is_killed() || signal.owner.is_some_and(|user| !self.belongs_to(&user)) {
-            return false;
+            return Receipt::Refused;
         }
         match signal.effect {
-            SignalEffect::Unblock { .. } if self.blocking.get() != Blocking::Waits => return false,
-            SignalEffect::Unblock { fails } => {
-                self.blocking.set(Blocking::Unblocked { fails });
-                self.wake_job();
-            }
+            SignalEffect::Unblock { fails } => return self.unblock(fails),
             SignalEffect::Invalidate(keys) if keys.is_empty() => {}
             SignalEffect::Invalidate(keys) => {
                 self.invalidate(Some(keys.iter().map(|it| unescape(it).into()).collect()));
             }
             SignalEffect::Flush => self.invalidate(None),
         }
-        true
+        Receipt::Taken
+    }
+
+    fn unblock(&self, fails: bool) -> Receipt {
+        if !matches!(*self.blocking.borrow(), Blocking::Waits) {
+            return Receipt::Refused;
+        }
+        let (confirmation, confirmed) = oneshot::channel();
+        self.blocking.replace(Blocking::Unblocked {
+            fails,
+            confirmation,
+        });
+        self.wake_job();
+        Receipt::Pending(confirmed)
     }
 
     fn belongs_to(&self, user: &str) -> bool {

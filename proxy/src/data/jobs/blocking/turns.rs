@@ -136,6 +136,10 @@ impl Waiter {
     }
 
     async fn attempt_in_turn(&mut self, cause: Cause) -> Result<Option<Bytes>, Failure> {
+        let is_repeated = self.was_empty || self.failure.is_some();
+        if is_repeated && self.ends_in_pause().await {
+            return Ok(None);
+        }
         let mut turns = self.place.turns();
         if self.is_over() {
             // Only its own attempt can show that the timeout is a true answer.
