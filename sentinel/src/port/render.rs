@@ -108,6 +108,7 @@ pub fn master(view: &MasterView) -> Value {
     map.text("product-ids", product_ids);
     in_sync_part(&mut map, in_sync);
     map.millis("unreachable-after-milliseconds", *unreachable_after);
+    map.text("servers-fsync-always", yes_no(in_sync.fsync_always));
     if !blocked.is_empty() {
         let each = blocked.iter().map(|it| match it.server.as_str() {
             "" => it.reason.clone(),
@@ -122,10 +123,12 @@ pub fn master(view: &MasterView) -> Value {
     map.into()
 }
 
+const fn yes_no(is_yes: bool) -> &'static str {
+    if is_yes { "yes" } else { "no" }
+}
+
 fn in_sync_part(map: &mut Map, view: &InSyncView) {
-    let yes_no = |is_yes| if is_yes { "yes" } else { "no" };
     map.text("write-ack-sync", yes_no(view.is_wanted));
-    map.text("servers-fsync-always", yes_no(view.fsync_always));
     map.number("in-sync-min", view.min);
     map.millis("unclean-after-milliseconds", view.unclean_after);
     if let Some(set) = &view.set {
@@ -297,6 +300,6 @@ mod tests {
         // This value is at index 33 of the flat array.
         assert_eq!(at(16), (Some("num-other-sentinels"), Some("4")));
         assert_eq!(at(20), (Some("refused-after-milliseconds"), Some("0")));
-        assert_eq!(fields.len(), 33);
+        assert_eq!(fields.len(), 34);
     }
 }
