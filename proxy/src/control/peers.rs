@@ -25,14 +25,16 @@ use crate::data::shared::pause::PauseOrder;
 /// How long another proxy may take to accept a connection, and to answer.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// Lists of clients that are collected at once, and requests in flight for the signals and pauses
-/// at one proxy. Others wait.
+/// The `CLIENT LIST` and `CLIENT KILL` commands that run at once. Others wait.
 const RUNNING_MAX: usize = 32;
-/// How long one of the latter may take, including that wait.
+/// The signals and pauses in flight to one proxy. Others wait.
+const SIGNALS_MAX: usize = 32;
+/// How long a signal or a pause may take, including that wait.
 const SIGNAL_MAX: Duration = Duration::from_secs(4);
 /// `CLIENT` commands that run or wait.
 const COMMANDS_MAX: usize = 1024;
 const SILENT: &str = "it does not answer: see codis-admin status";
+const REFUSES: &str = "it refuses the connection: see codis-admin status";
 const MONITORS_MAX: usize = 16;
 /// The pause between two polls for a monitor, and after one that failed.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
@@ -43,7 +45,7 @@ struct Proxies {
     control: Arc<Control>,
     client: Client,
     running: Arc<Semaphore>,
-    /// The turns at each other proxy, so that one that hangs delays only its own clients.
+    /// Limits the signals to each proxy, so that one that hangs delays only its own clients.
     signals: Arc<Mutex<BTreeMap<Peer, Arc<Semaphore>>>>,
 }
 
@@ -112,6 +114,10 @@ async fn serve(control: Arc<Control>) {
     }
 }
 
+fn refused((_, addr): &Peer) -> String {
+    format!("proxy {addr}: {REFUSES}")
+}
+
 impl Proxies {
     fn peers(&self) -> Vec<Peer> {
         Vec::from_iter(self.control.membership.borrow().peers.clone())
@@ -149,7 +155,7 @@ impl Proxies {
         let turns = {
             let mut all = self.signals.lock().unwrap_or_else(PoisonError::into_inner);
             all.retain(|_, turns| Arc::strong_count(turns) > 1);
-            let new = || Arc::new(Semaphore::new(RUNNING_MAX));
+            let new = || Arc::new(Semaphore::new(SIGNALS_MAX));
             all.entry(peer.clone()).or_insert_with(new).clone()
         };
         let asked = timeout(SIGNAL_MAX, async {
@@ -202,26 +208,37 @@ impl Proxies {
         }
     }
 
+    /// Pauses or resumes all proxies. One that refuses the connection may be behind a firewall and
+    /// still serve clients, so that is an error.
     async fn pause(&self, order: PauseOrder) -> Result<(), String> {
         self.control
             .pause(order)
             .map_err(|it| format!("ERR {it}"))?;
         let peers = self.peers();
-        let ask = |peer| self.ask_in_turn::<IgnoredAny>(peer, "clients/pause", &order);
+        let ask = async |peer: &Peer| {
+            let answer = self.ask_in_turn::<IgnoredAny>(peer, "clients/pause", &order);
+            answer.await?.ok_or_else(|| refused(peer))
+        };
         let mut answers = join_all(peers.iter().map(ask)).await.into_iter();
         let error = answers.find_map(Result::err);
         error.map_or(Ok(()), |error| {
-            Err(format!("ERR this proxy has obeyed, but not {error}"))
+            Err(format!(
+                "ERR the command has taken effect here, but not at {error}"
+            ))
         })
     }
 
     /// Sends a signal to the proxy `home`, or to all. Returns the one whose client has taken it.
     async fn signal(&self, signal: &Signal, home: Option<Home>) -> Result<Option<Home>, String> {
         let all = || [None].into_iter().chain(self.peers().into_iter().map(Some));
+        let is_home_known = home.is_some();
         let homes = home.map_or_else(|| all().collect(), |home| vec![home]);
         let send = async |home: Home| {
             let is_taken = match &home {
-                Some(peer) => self.ask_in_turn(peer, "clients/signal", signal).await? == Some(true),
+                Some(peer) => match self.ask_in_turn(peer, "clients/signal", signal).await? {
+                    None if is_home_known => return Err(refused(peer)),
+                    answer => answer == Some(true),
+                },
                 None => (self.control.signal(signal).await).map_err(|it| it.to_string())?,
             };
             Ok::<_, String>(is_taken.then_some(home))

@@ -80,6 +80,8 @@ async fn clients_list_and_close_each_other_without_a_dashboard() {
     assert!(silent.contains(&product.proxies[1].admin), "{silent}");
     assert!(ask(&mut a, "MONITOR").contains("does not answer"));
     product.proxies[1].process.kill();
+    let partial = ask(&mut a, "CLIENT PAUSE 0");
+    assert!(partial.contains(&product.proxies[1].admin), "{partial}");
     assert_eq!(ask(&mut a, "CLIENT KILL TYPE normal SKIPME no"), "1");
     assert!(a.try_read().is_none());
 }
