@@ -183,7 +183,7 @@ upgrade: build setup
 
 versions: setup
 	@scripts/peers
-	@scripts/test-run --ignored import::versions:: rights::versions
+	@scripts/test-run --ignored import::versions:: rights::the_shipped_rights_suffice_on_other_versions
 
 applications: build
 	@scripts/setup applications
