@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use codis_core::findings::Judge;
+use codis_core::findings::{Judge, OVERLOAD};
 use codis_core::model::SlotMapping;
 use codis_core::series::Series;
 use codis_topom::tally::Tally;
@@ -19,8 +19,9 @@ pub struct Health {
 
 impl Default for Health {
     fn default() -> Self {
+        let overload = codis_runtime::timers::scaled("overload", OVERLOAD);
         Self {
-            judge: Mutex::new(Judge::starting(unixtime())),
+            judge: Mutex::new(Judge::starting(unixtime()).overloaded_from(overload)),
             series: Mutex::default(),
             tally: Mutex::default(),
         }

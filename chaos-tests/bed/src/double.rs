@@ -28,6 +28,8 @@ pub struct Knobs {
     pub full: AtomicBool,
     /// The minimum duration of a batch, in milliseconds.
     pub batch_millis: AtomicU64,
+    /// No batch ends as long as this is set.
+    pub hold_batch: AtomicBool,
     /// Replies for the next commands of a name, instead of running them.
     answers: Mutex<HashMap<String, VecDeque<String>>>,
     seen: Mutex<HashMap<String, u64>>,
@@ -419,6 +421,9 @@ impl Connection {
             self.copy(&words[1], &words[2], &keys)
         };
         std::thread::sleep(Duration::from_millis(millis));
+        while shared.knobs.hold_batch.load(Ordering::Relaxed) {
+            std::thread::sleep(Duration::from_millis(5));
+        }
         let _turn = shared.turn.lock().unwrap();
         shared.batch.lock().unwrap().remove(&self.db);
         if shared.dead.load(Ordering::Relaxed) || cancels() != before {

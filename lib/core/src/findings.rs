@@ -33,6 +33,7 @@ use std::time::Duration;
 pub use certificates::CheckedCertificate;
 pub use code::Code;
 pub use identities::Unbound;
+pub use load::OVERLOAD;
 pub(crate) use observed::{Info, Poll};
 pub use operations::SettingDiffers;
 pub use replicas::{SKIPPED_COMMANDS, SLOW_COMMAND};
@@ -135,6 +136,13 @@ impl Judge {
             started: now,
             ..Self::default()
         }
+    }
+
+    /// Replaces [`OVERLOAD`].
+    #[must_use]
+    pub const fn overloaded_from(mut self, limit: Duration) -> Self {
+        self.load.limit = Some(limit);
+        self
     }
 
     /// Records a proxy's counters between two evaluations.

@@ -272,14 +272,16 @@ fn a_frozen_replica_is_read_around() {
                 .text()
                 .contains("cmdstat_get:")
     });
+    replica.run(&["CONFIG", "RESETSTAT"]);
     replica.signal(Signal::STOP);
-    let began = Instant::now();
     for _ in 0..20 {
         assert_eq!(client.text(&["GET", "k"]), "v");
     }
-    let took = began.elapsed();
-    assert!(took < Duration::from_secs(10), "{took:?}");
     replica.signal(Signal::CONT);
+    let stats = replica.run(&["INFO", "commandstats"]).text();
+    let calls = stats.split("cmdstat_get:calls=").nth(1).unwrap_or("0");
+    let calls: u32 = calls.split(',').next().unwrap().parse().unwrap();
+    assert!(calls < 10, "{calls} reads have waited for the replica");
 }
 
 /// The master of many busy clients is killed and its replica promoted. The only errors are unknown

@@ -62,7 +62,7 @@ fn without_a_majority_reads_go_on_and_writes_wait_and_fail() {
     let server = Server::start(&[]);
     let sentinels = sentinels_with_short_lease(&server);
     let mut settings = settings();
-    settings.ha_hold = TimeSpan::from_millis(800).into();
+    settings.ha_hold = TimeSpan::from_secs(8).into();
     let fixture = Fixture::online(settings, &[&server]);
     follow(&fixture, &sentinels, "held");
     let (mut writer, mut reader) = (fixture.client(), fixture.client());

@@ -171,31 +171,34 @@ fn semi_async_tells_what_the_old_owner_says() {
     );
 }
 
+/// Runs `test` while a batch with the keys of slot 0 is in flight. The batch ends afterwards.
+fn during_a_batch<T>(m: &Migration, test: impl FnOnce() -> T) -> T {
+    m.old.knobs().hold_batch.store(true, Ordering::Relaxed);
+    std::thread::scope(|scope| {
+        scope.spawn(|| migrate_some(m, 0, 10));
+        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            wait_for("the key is copied", || m.at_new(&["EXISTS", "{t}a"]) == "1");
+            test()
+        }));
+        m.old.knobs().hold_batch.store(false, Ordering::Relaxed);
+        outcome.unwrap()
+    })
+}
+
 #[test]
 fn a_write_of_a_key_that_is_being_moved_waits_and_a_read_does_not() {
     let m = Migration::semi_async();
     m.at_old(&["SET", "{t}a", "1"]);
-    m.old.knobs().batch_millis.store(2000, Ordering::Relaxed);
-    std::thread::scope(|scope| {
-        scope.spawn(|| migrate_some(&m, 0, 10));
-        wait_for("the batch is under way", || {
-            m.old.knobs().seen("SLOTSMGRTTAGSLOT-ASYNC") > 0
-        });
-        std::thread::sleep(Duration::from_millis(50));
-        let began = Instant::now();
+    let (mut writer, began) = (m.client(), Instant::now());
+    during_a_batch(&m, || {
         assert_eq!(m.client().text(&["GET", "{t}a"]), "1");
-        let read = began.elapsed();
-        let mut writer = m.client();
         writer.send(&["INCR", "{t}a"]);
-        assert!(writer.is_silent_for(Duration::from_millis(200)));
-        assert_eq!(writer.read().text(), "2");
-        assert!(read < began.elapsed(), "the read came first");
+        assert!(writer.is_silent_for(Duration::from_secs(1)));
     });
+    assert_eq!(writer.read().text(), "2");
     assert_eq!(m.at_new(&["GET", "{t}a"]), "2");
-    assert!(
-        m.old.knobs().seen("SLOTSMGRT-EXEC-WRAPPER") < 250,
-        "it is paced"
-    );
+    let asked = u128::from(m.old.knobs().seen("SLOTSMGRT-EXEC-WRAPPER"));
+    assert!(asked < began.elapsed().as_millis() / 8, "it is paced");
 }
 
 /// Migrates up to `count` keys as the dashboard does, and returns the reply about the remaining
@@ -282,14 +285,8 @@ fn a_full_old_owner_is_still_read() {
 fn a_key_that_is_being_moved_delays_its_slot_only() {
     let m = Migration::semi_async();
     m.at_old(&["SET", "{t}a", "1"]);
-    m.old.knobs().batch_millis.store(2000, Ordering::Relaxed);
-    std::thread::scope(|scope| {
-        scope.spawn(|| migrate_some(&m, 0, 10));
-        wait_for("the batch is under way", || {
-            m.old.knobs().seen("SLOTSMGRTTAGSLOT-ASYNC") > 0
-        });
-        std::thread::sleep(Duration::from_millis(50));
-        let mut client = m.client();
+    let mut client = m.client();
+    during_a_batch(&m, || {
         client.send(&["APPEND", "{t}a", "2"]);
         client.send(&["APPEND", "{t}a", "3"]);
         client.send(&["SET", "other", "x"]);
@@ -298,10 +295,10 @@ fn a_key_that_is_being_moved_delays_its_slot_only() {
             m.at_old(&["GET", "other"]) == "x"
         });
         assert!(client.is_silent_for(Duration::from_millis(50)));
-        for reply in ["2", "3", "OK", "123"] {
-            assert_eq!(client.read().text(), reply);
-        }
     });
+    for reply in ["2", "3", "OK", "123"] {
+        assert_eq!(client.read().text(), reply);
+    }
 }
 
 #[test]
@@ -310,13 +307,7 @@ fn the_wait_for_a_key_is_bounded() {
     with.slot_wait_timeout = TimeSpan::from_millis(400);
     let m = Migration::begin(1, with);
     m.at_old(&["SET", "{t}a", "1"]);
-    m.old.knobs().batch_millis.store(3000, Ordering::Relaxed);
-    std::thread::scope(|scope| {
-        scope.spawn(|| migrate_some(&m, 0, 10));
-        wait_for("the batch is under way", || {
-            m.old.knobs().seen("SLOTSMGRTTAGSLOT-ASYNC") > 0
-        });
-        std::thread::sleep(Duration::from_millis(50));
+    during_a_batch(&m, || {
         let told = m.client().text(&["INCR", "{t}a"]);
         assert_eq!(
             told,
@@ -330,13 +321,7 @@ fn the_wait_for_a_key_is_bounded() {
 fn the_wait_for_a_key_ends_with_its_client() {
     let m = Migration::semi_async();
     m.at_old(&["SET", "{t}a", "1"]);
-    m.old.knobs().batch_millis.store(6000, Ordering::Relaxed);
-    std::thread::scope(|scope| {
-        scope.spawn(|| migrate_some(&m, 0, 10));
-        wait_for("the batch is under way", || {
-            m.old.knobs().seen("SLOTSMGRTTAGSLOT-ASYNC") > 0
-        });
-        let began = Instant::now();
+    during_a_batch(&m, || {
         let mut leaving = m.client();
         leaving.send(&["INCR", "{t}a"]);
         std::thread::sleep(Duration::from_millis(50));
@@ -349,7 +334,6 @@ fn the_wait_for_a_key_ends_with_its_client() {
             std::thread::sleep(Duration::from_millis(150));
             wrapped() == before
         });
-        assert!(began.elapsed() < Duration::from_secs(5), "before the batch");
     });
     assert_eq!(m.at_new(&["GET", "{t}a"]), "1", "its write never ran");
 }
@@ -361,24 +345,21 @@ fn what_waits_for_keys_is_bounded_in_memory() {
     let m = Migration::begin(1, with);
     let large = "x".repeat(20_000);
     m.at_old(&["SET", "{t}a", "1"]);
-    m.old.knobs().batch_millis.store(2000, Ordering::Relaxed);
-    std::thread::scope(|scope| {
-        scope.spawn(|| migrate_some(&m, 0, 10));
-        wait_for("the batch is under way", || {
-            m.old.knobs().seen("SLOTSMGRTTAGSLOT-ASYNC") > 0
-        });
-        std::thread::sleep(Duration::from_millis(50));
-        let mut client = m.client();
+    let mut client = m.client();
+    during_a_batch(&m, || {
         for _ in 0..3 {
             client.send(&["APPEND", "{t}a", &large]);
         }
         client.send(&["SET", "other", "x"]);
-        assert_eq!(client.read().text(), "20001");
-        let full = "-ERR handle request, too many requests wait for locked or migrating slots";
-        let told = [client.read().text(), client.read().text()];
-        assert!(told.contains(&full.to_owned()), "{told:?}");
-        assert_eq!(client.read().text(), "OK");
+        wait_for("the last request has run", || {
+            m.at_old(&["GET", "other"]) == "x"
+        });
     });
+    assert_eq!(client.read().text(), "20001");
+    let full = "-ERR handle request, too many requests wait for locked or migrating slots";
+    let told = [client.read().text(), client.read().text()];
+    assert!(told.contains(&full.to_owned()), "{told:?}");
+    assert_eq!(client.read().text(), "OK");
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn keeping_from(span: TimeSpan) -> Settings {
 }
 
 /// What takes this long is slow. A machine that is busy does the rest in less.
-const SLOW: TimeSpan = TimeSpan::from_millis(1000);
+const SLOW: TimeSpan = TimeSpan::from_secs(5);
 
 /// A request to a server that hangs for long enough from when the proxy has it.
 fn slowed(fixture: &Fixture, server: &Server, client: &mut Client, args: &[&str]) {
@@ -66,7 +66,7 @@ fn slow_requests_are_kept_with_their_arguments() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let time: u64 = time.text().parse().unwrap();
     assert!(time.abs_diff(now.as_secs()) < 60, "{time}");
-    assert!(micros.text().parse::<u64>().unwrap() >= 1_000_000);
+    assert!(micros.text().parse::<u64>().unwrap() >= 5_000_000);
     let cut = format!("SET {slow} {}... (72 more bytes)", "y".repeat(128));
     assert_eq!(args.text(), cut);
     assert_eq!(peer.text(), client.stream.local_addr().unwrap().to_string());

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
 use codis_bed::plain::Client;
-use codis_bed::product::{Dashboard, Product, until};
+use codis_bed::product::{Builder, Dashboard, Product, until};
 use codis_core::api::{BigKeys, HotKeys, KeyInfo};
 use codis_core::rng::SplitMix64;
 use serde::de::DeserializeOwned;
@@ -15,15 +15,13 @@ use super::operator::{attempt, follow_finding, refused, run, shown};
 use crate::tool::stderr;
 
 /// Two groups, of which the first has a replica and the key `k`, behind two proxies.
+fn two_groups() -> Builder {
+    let builder = Product::groups(&[1, 0]).without_sentinels();
+    builder.slots(&[(512..=1023, 1), (0..=511, 2)]).proxies(2)
+}
+
 pub async fn product(proxy_settings: &str) -> Product {
-    let builder = Product::groups(&[1, 0])
-        .without_sentinels()
-        .slots(&[(512..=1023, 1), (0..=511, 2)]);
-    builder
-        .proxies(2)
-        .proxy_settings(proxy_settings)
-        .start()
-        .await
+    two_groups().proxy_settings(proxy_settings).start().await
 }
 
 /// Runs a command of codis-admin, and returns its JSON output.
@@ -172,7 +170,8 @@ async fn big_keys_are_found_on_replicas_and_one_key_at_its_master() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_overloaded_group_is_reported_with_its_hottest_key() {
-    let product = product("").await;
+    // On a busy machine, a server does not get most of a core.
+    let product = two_groups().timers("overload=0.05").start().await;
     let board = &product.board;
     let load = Load::start(product.data(), |client| {
         let script = ["EVAL", "for i = 1, 3e6 do end", "1", "{k}heavy"];

@@ -1,13 +1,14 @@
 //! Masters whose main thread has little time left.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use super::observed::{Info, Observed};
 use super::{Code, Symptom};
 use crate::api::Severity;
 
-/// The share of a core from which a master is overloaded.
-const BUSY_PERCENT: f64 = 80.0;
+/// The processor time in each second from which a master is overloaded.
+pub const OVERLOAD: Duration = Duration::from_millis(800);
 /// The least time that it is measured over.
 const WINDOW_SECONDS: f64 = 10.0;
 
@@ -19,11 +20,16 @@ struct Sample {
 
 /// The recent CPU times of each master by its run id, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Load(BTreeMap<String, VecDeque<Sample>>);
+pub(super) struct Load {
+    samples: BTreeMap<String, VecDeque<Sample>>,
+    /// Replaces [`OVERLOAD`].
+    pub limit: Option<Duration>,
+}
 
 impl Load {
     pub fn check(&mut self, seen: &Observed<'_>, out: &mut Vec<Symptom>) {
-        let mut known = std::mem::take(&mut self.0);
+        let mut known = std::mem::take(&mut self.samples);
+        let limit = 100.0 * self.limit.unwrap_or(OVERLOAD).as_secs_f64();
         for group in &seen.stats.group.models {
             let addr = group.servers.first().map_or("", |it| &it.addr);
             // A poll may time out because of the load.
@@ -35,9 +41,9 @@ impl Load {
             let mut samples = known.remove(info.text("run_id")).unwrap_or_default();
             let percent = sample(info).and_then(|new| busy_percent(&mut samples, new));
             let is_up = seen.stats.server_poll(addr).up().is_some();
-            let percent = percent.filter(|it| is_up && *it >= BUSY_PERCENT);
+            let percent = percent.filter(|it| is_up && *it >= limit);
             out.extend(percent.map(|it| overloaded(group.id, addr, it.min(100.0).round())));
-            self.0.insert(info.text("run_id").to_owned(), samples);
+            self.samples.insert(info.text("run_id").to_owned(), samples);
         }
     }
 }
