@@ -44,10 +44,13 @@ async fn proxy(bed: &Bed, board: &Dashboard) -> Proxy {
 }
 
 async fn until_writes(proxy: &str) {
+    // Only a write shows that writes are accepted. This one changes nothing.
     until("both groups accept writes", async || {
-        run(&mut Client::connect(proxy), "MSET {low}w 1 {B}w 1") == "OK"
+        run(&mut Client::connect(proxy), "DEL {low}absent {B}absent") == "0"
     })
     .await;
+    let mut client = Client::connect(proxy);
+    assert_eq!(run(&mut client, "MSET {low}w 1 {B}w 1"), "OK");
 }
 
 /// Makes the replica of a group its master, once no earlier change delays that.

@@ -160,7 +160,7 @@ async fn nothing_waits_for_peers_that_are_stopped() {
     world.hang(Hang::Stopped).await;
     let mut calls = Calls::new(&world);
     calls.all_may_fail_for_the_proxy().await;
-    world.until_the_proxy_is_not_waited_for().await;
+    world.board.until_no_proxy_is_waited_for(0).await;
     calls.all_succeed().await;
     calls.promotion_through_sentinels().await;
     are_stale_and_age(&world).await;

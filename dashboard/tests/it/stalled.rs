@@ -49,19 +49,6 @@ async fn assign(product: &Product, slot: u16, group: u32) -> (Answer, Duration) 
     (answer, begun.elapsed())
 }
 
-/// Assigns a slot back and forth until the dashboard no longer waits for the stopped proxy.
-/// Returns how long that took.
-async fn until_not_waited_for(product: &Product, slot: u16) -> Duration {
-    let mut group = 1;
-    until("the stopped proxy is not waited for", async || {
-        group = 3 - group;
-        let (answer, took) = assign(product, slot, group).await;
-        assert!(took < FILL_TIMEOUT, "{took:?}");
-        answer.status == 200
-    })
-    .await
-}
-
 /// Stops a proxy. Right after that an edit is refused: the proxy may still serve.
 async fn stop_bad(product: &Product, slot: u16) {
     product.proxies[BAD].process.signal(Signal::STOP);
@@ -108,9 +95,10 @@ async fn a_stopped_proxy_is_not_waited_for_and_goes_on_by_the_newest_routes() {
         ask(client, &["SET", "k", "old"], "+OK\r\n").await;
     }
     stop_bad(&product, slot).await;
-    until_not_waited_for(&product, slot).await;
+    product.board.until_no_proxy_is_waited_for(slot).await;
     // It counts as stopped now. The slot changes its owner while a request waits in its socket.
-    product.board.give(slot..=slot, 2).await;
+    let (answer, took) = assign(&product, slot, 2).await;
+    assert!(answer.status == 200 && took < FILL_TIMEOUT, "{took:?}");
     say(&mut client, &["SET", "k", "new"]).await;
     product.proxies[BAD].process.signal(Signal::CONT);
     hear(&mut client, "+OK\r\n").await;
@@ -182,11 +170,10 @@ async fn a_proxy_whose_dashboard_is_gone_serves_on_after_a_stop() {
 async fn a_proxy_that_is_gone_is_not_waited_for() {
     let mut product = two_proxies().start().await;
     product.proxies[BAD].process.kill();
-    let took = until_not_waited_for(&product, 7).await;
-    assert!(
-        took < Duration::from_secs(10),
-        "no silence to wait for: {took:?}"
-    );
+    let begun = Instant::now();
+    product.board.until_no_proxy_is_waited_for(7).await;
+    let took = begun.elapsed();
+    assert!(took < FILL_TIMEOUT, "no silence to wait for: {took:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

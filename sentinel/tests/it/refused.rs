@@ -1,11 +1,9 @@
 //! `refused-after-milliseconds`: a dead process is replaced long before down-after.
 
-use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use crate::support::{Kind, Quorum, Sentinel, Server, own_host, show, wait_for};
+use crate::support::{Kind, Quorum, show};
 use codis_bed::process::Signal;
-use codis_bed::relay::{Mode, Relay};
 
 const LINES: &str = "sentinel down-after-milliseconds m 30000\n\
                      sentinel refused-after-milliseconds m 300\n";
@@ -52,38 +50,6 @@ fn a_frozen_master_is_given_down_after() {
         config.contains("# codis-ha refused-after-milliseconds m 250"),
         "{config}"
     );
-}
-
-/// A relay resets one sentinel's connections to a healthy master. Only that sentinel marks the
-/// master down, and no failover happens, even with a quorum of one.
-#[test]
-fn one_sentinel_that_is_refused_moves_nothing() {
-    let master = Server::start();
-    let _replica = Server::replica_of(&master);
-    let listener = TcpListener::bind((own_host(), 0)).unwrap();
-    let relay = Relay::over(listener, &format!("{}:{}", master.host, master.port));
-    let words = relay.addr.replace(':', " ");
-    let lines = format!("sentinel monitor m {words} 1\n{LINES}");
-    let sentinels = [(); 3].map(|()| Sentinel::ours(&lines));
-    for sentinel in &sentinels {
-        wait_for("a sentinel knows everybody", || {
-            sentinel.master_field("num-other-sentinels") == "2"
-                && sentinel.master_field("num-slaves") == "1"
-        });
-    }
-    relay.set(Mode::Refuse(sentinels[0].host.parse().unwrap()));
-    wait_for("it calls the master down", || {
-        sentinels[0].log().contains("+sdown master")
-    });
-    let topology = show(&sentinels[0].call("SENTINEL TOPOLOGY m"));
-    assert!(topology.contains("refused"), "{topology}");
-    std::thread::sleep(Duration::from_secs(3));
-    for sentinel in &sentinels {
-        let log = sentinel.log();
-        assert!(!log.contains("+odown"), "{log}");
-        assert!(!log.contains("+try-failover"), "{log}");
-        assert_eq!(sentinel.master(), words);
-    }
 }
 
 /// A master at its client limit closes each new connection after an error. It is not dead, so

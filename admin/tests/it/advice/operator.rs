@@ -116,12 +116,15 @@ pub async fn until_figure(addr: &str, series: &str, value: f64) {
     until(series, async || figure(addr, series).await == Some(value)).await;
 }
 
-/// Waits until a write of `key` through the proxy at `data` succeeds.
+/// Waits until the proxy at `data` accepts writes to the slot of `key`, and then writes it once.
 pub async fn until_writes(data: &str, key: &str) {
-    until("writes succeed", async || {
-        redis_call(data, &["SET", key, "v"]).await.is_ok()
+    // Only a write shows that writes are accepted. This one changes nothing.
+    let absent = format!("{{{key}}}absent");
+    until("writes are accepted", async || {
+        redis_call(data, &["SET", &absent, "v", "XX"]).await.is_ok()
     })
     .await;
+    redis_call(data, &["SET", key, "v"]).await.unwrap();
 }
 
 /// Returns the commands in `text` that start with `start` and end at a bracket or a backtick.

@@ -37,4 +37,22 @@ impl Dashboard {
         self.put_body("slots/assign/X", &super::mappings(&[(slots, group)]))
             .await;
     }
+
+    /// Waits until changes of slots no longer wait for a proxy that is stopped or gone. `slot`
+    /// ends at group 1.
+    ///
+    /// Only such a change makes the dashboard examine the proxy, so the slot alternates between
+    /// groups 1 and 2. Any refusal for another reason fails the test.
+    pub async fn until_no_proxy_is_waited_for(&self, slot: u16) {
+        let mut group = 1;
+        super::until("the proxy is not waited for", async || {
+            group = 3 - group;
+            let answer = self.assign(slot..=slot, group).await;
+            let is_done = answer.status == 200;
+            let waits = || answer.cause().ends_with("resync slots failed");
+            assert!(is_done || waits(), "{}", answer.body);
+            is_done && group == 1
+        })
+        .await;
+    }
 }

@@ -232,24 +232,17 @@ impl CrashRun {
         is_quiet(stats) && self.tells_what_is_stored(stats).await
     }
 
-    /// Asks until it is done, with nothing armed. One that is asked again may be done already.
+    /// Makes a call that must succeed, with nothing armed.
     pub async fn put(&self, path: &str) {
-        let told = RefCell::new(String::new());
-        let done = async || {
-            let Some((status, body)) = self.call(path, "").await else {
-                return false;
-            };
-            let again = !told.borrow().is_empty();
-            let already = ["already exists", "doesn't exist", "not found"];
-            let already = already.iter().any(|words| body.contains(words));
-            let is_done = status == 200 || again && already;
-            if !is_done && *told.borrow() != body {
-                eprintln!("{}: {path}: {body}", self.at);
-            }
-            *told.borrow_mut() = body;
-            is_done
-        };
-        self.until(path, done).await;
+        self.until_led().await;
+        let answer = self.call(path, "").await;
+        let is_done = matches!(answer, Some((200, _)));
+        assert!(is_done, "{}: {path}: {answer:?}", self.at);
+    }
+
+    async fn until_led(&self) {
+        self.until("a dashboard leads", async || self.stats().await.is_some())
+            .await;
     }
 
     /// Registers a proxy. One that is slow to take its slots is given them later.
@@ -269,12 +262,10 @@ impl CrashRun {
         self.ask("slots/assign/X", &body).await
     }
 
-    /// The same until all proxies hold it.
+    /// The same, and all proxies must confirm it.
     pub async fn give(&self, slots: std::ops::RangeInclusive<u16>, group: u32) {
-        self.until("the slots are given", async || {
-            self.assign(slots.clone(), group).await == Some(200)
-        })
-        .await;
+        self.until_led().await;
+        assert_eq!(self.assign(slots, group).await, Some(200), "{}", self.at);
     }
 
     /// Has something go wrong at the `count`th passing of `point` by the leader.

@@ -78,7 +78,7 @@ async fn the_commands_of_an_operator_answer_while_peers_hang() {
     let mut world = HungPeers::new().await;
     world.add_sentinels().await;
     world.hang(Hang::Stopped).await;
-    world.until_the_proxy_is_not_waited_for().await;
+    world.board.until_no_proxy_is_waited_for(0).await;
     for words in commands(&world) {
         succeeds(&world, &words).await;
     }

@@ -191,16 +191,6 @@ impl HungPeers {
         codis_core::json::decode(answer.body.as_bytes()).unwrap()
     }
 
-    /// Moves a slot to and fro until that needs no word of the proxy that hangs.
-    pub async fn until_the_proxy_is_not_waited_for(&self) {
-        let mut group = 1;
-        until("slots of other groups are given away", async || {
-            group = 3 - group;
-            self.board.assign(0..=0, group).await.status == 200 && group == 1
-        })
-        .await;
-    }
-
     /// Waits until the peers that hung have caught up.
     pub async fn all_in_step(&self) {
         let wanted = self.board.get("/topom/slots").await;

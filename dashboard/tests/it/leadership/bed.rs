@@ -171,7 +171,8 @@ impl Writer {
         done
     }
 
-    /// Repeats the call until it is acknowledged, and returns how long that took.
+    /// Calls throughout a change of leader, as a client does, until a call is acknowledged. Each
+    /// call creates another group, and [`Writer::check`] covers all of them. Returns the time.
     pub async fn until_acknowledged(&mut self, board: &Dashboard) -> Duration {
         let begun = Instant::now();
         until("a call is carried out", async || self.write(board).await).await;

@@ -30,7 +30,7 @@ async fn killed(boards: Boards) {
     let (mut leader, standby) = pair(&boards).await;
     let (standby, mut writer) = (&standby, Writer::new());
     for _ in 0..5 {
-        writer.until_acknowledged(standby).await;
+        assert!(writer.write(standby).await, "{:?}", writer.refused);
     }
     let term = boards.last_leader().await.term;
     leader.process.kill();
@@ -50,7 +50,7 @@ async fn killed(boards: Boards) {
     // The one that was killed comes back on its address and stands by.
     let back = boards.start_at(leader.port, &[]);
     until_stands_by(&back, standby).await;
-    writer.until_acknowledged(&back).await;
+    assert!(writer.write(&back).await, "{:?}", writer.refused);
     writer.check(standby).await;
 }
 

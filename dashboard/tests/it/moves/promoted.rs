@@ -17,7 +17,7 @@ async fn counter(server: &Redis, key: &str) -> u64 {
 /// At first it may serve its clients from the old master, and the promotion is undone.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promotion_while_a_proxy_is_stopped_loses_no_write() {
-    let product = Product::groups(&[1])
+    let product = Product::groups(&[1, 0])
         .without_sentinels()
         .proxies(2)
         .start()
@@ -28,11 +28,11 @@ async fn a_promotion_while_a_proxy_is_stopped_loses_no_write() {
     load.warm_up();
     hung.process.signal(Signal::STOP);
     let path = format!("group/promote/X/1/{}", servers[1].addr);
-    until("the replica is the master", async || {
-        dashboard.try_put(&path, "").await;
-        dashboard.order(1).await[0] == servers[1].addr
-    })
-    .await;
+    assert_eq!(dashboard.try_put(&path, "").await.status, 800);
+    assert_eq!(dashboard.order(1).await[0], servers[0].addr);
+    dashboard.until_no_proxy_is_waited_for(1023).await;
+    dashboard.put(&path).await;
+    assert_eq!(dashboard.order(1).await[0], servers[1].addr);
     load.go_on();
     let ledger = load.stop(true);
     assert!(!ledger.is_empty());
