@@ -10,6 +10,7 @@ mod keys;
 mod monitor;
 mod problem;
 mod proxy;
+mod recovery;
 mod status;
 mod sync;
 mod traffic;
@@ -35,6 +36,7 @@ pub use proxy::{
     Backend, CommandStats, Ops, OpsRedis, ProxyOverview, ProxySentinels, ProxyStats, Runtime,
     RuntimeGc, RuntimeGeneral, RuntimeHeap, Rusage, RusageRaw, Sessions, Slot,
 };
+pub use recovery::{Overlap, ProxyWitness, Recovery, RecoveryRequest};
 pub use status::{
     GroupStatus, Health, ProxyStatus, SentinelStatus, ServerStatus, Status, Switchover,
 };

@@ -18,6 +18,7 @@ mod masters;
 mod observed;
 mod operations;
 mod proxies;
+mod records;
 mod replicas;
 mod requests;
 mod sentinels;
@@ -37,11 +38,12 @@ pub use load::OVERLOAD;
 pub(crate) use observed::{Info, Poll};
 pub use operations::SettingDiffers;
 pub use replicas::{SKIPPED_COMMANDS, SLOW_COMMAND};
-pub use sentinels::votes_needed;
+pub use sentinels::{SENTINEL_ID, votes_needed};
 
 use crate::api::{Finding, Problem, Severity, Stats, Traffic};
 use crate::model::{GroupServer, Promoting};
 use crate::records::Acknowledgement;
+use crate::stamp::Objection;
 use crate::write_ack::WriteAck;
 use observed::Observed;
 use requests::Requests;
@@ -94,6 +96,10 @@ pub struct Facts<'a> {
     pub certificates: &'a [CheckedCertificate],
     /// Acknowledgements by finding id.
     pub acknowledged: Option<&'a BTreeMap<String, Acknowledgement>>,
+    /// The process that contradicts the records.
+    pub objection: Option<&'a Objection>,
+    /// The groups whose master on record the running product does not confirm.
+    pub unconfirmed: &'a [u32],
 }
 
 /// The result of [`Judge::judge`].
@@ -165,17 +171,8 @@ impl Judge {
     pub fn judge(&mut self, stats: &Stats, facts: &Facts<'_>) -> Verdict {
         let seen = Observed::new(stats, *facts);
         self.note_records(&seen);
-        let mut symptoms = Vec::new();
-        slots::check(&seen, &mut symptoms);
-        groups::check(&seen, &mut symptoms);
-        sentinels::check(&seen, &mut symptoms);
-        proxies::check(&seen, &mut symptoms);
-        operations::check(&seen, &mut symptoms);
-        self.load.check(&seen, &mut symptoms);
-        certificates::check(facts.certificates, facts.now, &mut symptoms);
-        symptoms.extend(self.requests.check(&seen));
-        symptoms.extend(causes::dead_hosts(&seen));
-        symptoms.extend(causes::tls_failures(&seen));
+        let mut symptoms = self.check(&seen);
+        records::withhold_advice(&mut symptoms, facts.unconfirmed);
 
         // A failed poll is never outdated, and it confirms the symptoms that it explains.
         let certain = symptoms.iter().filter(|it| !it.needs_new_poll);
@@ -207,6 +204,25 @@ impl Judge {
             finding.acknowledged = stored.filter(applies).cloned();
         }
         Verdict { findings, problems }
+    }
+
+    fn check(&mut self, seen: &Observed<'_>) -> Vec<Symptom> {
+        let mut symptoms = Vec::new();
+        slots::check(seen, &mut symptoms);
+        groups::check(seen, &mut symptoms);
+        sentinels::check(seen, &mut symptoms);
+        proxies::check(seen, &mut symptoms);
+        operations::check(seen, &mut symptoms);
+        self.load.check(seen, &mut symptoms);
+        certificates::check(seen.facts.certificates, seen.facts.now, &mut symptoms);
+        symptoms.extend(self.requests.check(seen));
+        symptoms.extend(causes::dead_hosts(seen));
+        symptoms.extend(causes::tls_failures(seen));
+        if let Some(objection) = seen.facts.objection {
+            records::keep_reliable(&mut symptoms);
+            symptoms.push(records::outdated(objection));
+        }
+        symptoms
     }
 
     fn note_records(&mut self, seen: &Observed<'_>) {

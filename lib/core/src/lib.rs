@@ -37,6 +37,7 @@ pub mod rng;
 pub mod series;
 pub mod server_settings;
 pub mod slot;
+pub mod stamp;
 pub mod table;
 pub mod time;
 pub mod topology;

@@ -132,6 +132,11 @@ pub fn ha_server_settings(product: &str) -> String {
     format!("{ROOT}/{product}/ha/server-settings")
 }
 
+/// The id of the product, and the version of its records.
+pub fn ha_product(product: &str) -> String {
+    format!("{ROOT}/{product}/ha/product")
+}
+
 /// The current leader and its term.
 pub fn ha_leader(product: &str) -> String {
     format!("{ROOT}/{product}/ha/leader")

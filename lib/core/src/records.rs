@@ -5,6 +5,7 @@
 //! - `slot-action`: the settings and state of migrations
 //! - `sentinel-leaving`: removed sentinels that still monitor the product
 //! - `proxy-leaving`: proxies that are being removed
+//! - `product`: the [stamp](crate::stamp) of all records
 //! - `fence`: the slot fence and the acknowledgement mode
 //! - `maintenance`: pauses, drained hosts and acknowledged findings
 //! - `group-pins`: the pinned databases

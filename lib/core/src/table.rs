@@ -33,7 +33,7 @@ pub struct Invalid;
 pub struct Revision {
     /// The term of the dashboard that created the table.
     pub term: Term,
-    /// Increases within the term.
+    /// Increases within the term. Its high part is the [version](Revision::version) of the records.
     pub count: u64,
 }
 
@@ -43,6 +43,25 @@ impl Revision {
         term: Term(0),
         count: 0,
     };
+    /// The weight of the version in the count.
+    const VERSION_UNIT: u64 = 1_000_000_000;
+
+    /// Returns the revision of the `number`th snapshot of a term, whose records have `version`.
+    pub const fn of(term: Term, version: u64, number: u64) -> Self {
+        let count = version.saturating_mul(Self::VERSION_UNIT);
+        let count = count.saturating_add(number);
+        Self { term, count }
+    }
+
+    /// Returns the version of the records that the table was computed from; 0 if unknown.
+    pub const fn version(self) -> u64 {
+        self.count / Self::VERSION_UNIT
+    }
+
+    /// Returns true if this table is known to come from older records than those of `version`.
+    pub const fn predates(self, version: u64) -> bool {
+        self.version() > 0 && self.version() < version
+    }
 }
 
 /// The lowest revision for which a sentinel grants leases of a group.
@@ -66,9 +85,16 @@ impl Floor {
         }
     }
 
-    /// Raises the floor. Revision zero carries no information, and changes nothing.
+    /// Returns true if a table comes from older records than the floor, whatever its term is.
+    pub fn outdates(self, table: Revision) -> bool {
+        self.revision()
+            .is_some_and(|it| table.predates(it.version()))
+    }
+
+    /// Raises the floor. Revision zero carries no information, and changes nothing. Neither does a
+    /// later term with older records.
     pub fn raise(&mut self, to: Revision) {
-        if to > Revision::ZERO {
+        if to > Revision::ZERO && !self.outdates(to) {
             *self = (*self).max(Self::At(to));
         }
     }
@@ -236,6 +262,11 @@ impl TableState {
     /// Returns the revision of the newest layout.
     pub const fn announced(&self) -> Revision {
         self.layout.revision
+    }
+
+    /// Returns the routes of the newest layout; none without a layout.
+    pub fn announced_routes(&self) -> &[Route] {
+        &self.layout.routes
     }
 
     /// Returns the newest layout, if the product uses leases.

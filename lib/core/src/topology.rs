@@ -18,6 +18,16 @@ pub const CHANNEL: &str = "+topology";
 /// The channel of a server on which its promotion is marked, if its group has leases. Earlier
 /// messages are those of the old master.
 pub const PROMOTED_CHANNEL: &str = "codis:pubsub:promoted";
+/// The flag of a group whose master will be compared with the members when it returns. A member
+/// that starts meanwhile follows [`parking`], and the sentinels attach it afterwards.
+pub const COMPARES_MEMBERS: &str = "compares_members";
+/// The flag of a group whose master is unreachable, and may have a set that the sentinel lacks.
+pub const SET_UNKNOWN: &str = "set_unknown";
+
+/// Returns the master of a replica that must not sync yet. The address refuses connections.
+pub fn parking() -> Addr {
+    Addr::new("127.0.0.1", 1)
+}
 
 /// A monitored master as one sentinel knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

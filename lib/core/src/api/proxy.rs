@@ -106,6 +106,12 @@ pub struct ProxyStats {
     /// Extension: the newest revision of the slot table that it has received.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table_revision: Option<Revision>,
+    /// Codis HA: the newest records that it has received a table from.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stamp: Option<crate::stamp::Stamp>,
+    /// Codis HA: the last time at which each group had two masters with leases.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub overlaps: Vec<super::Overlap>,
     /// Extension: the slot fence covers this proxy.
     #[serde(skip_serializing_if = "is_zero")]
     pub fenced: bool,

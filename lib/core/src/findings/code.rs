@@ -84,6 +84,8 @@ codes! {
     CertificateNotLoaded "certificate-not-loaded",
     UsersNotLoaded "users-not-loaded",
     BrokenInvariant "broken-invariant",
+    RecordsOutdated "records-outdated",
+    SentinelClone "sentinel-clone",
 }
 
 impl Code {

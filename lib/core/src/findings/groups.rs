@@ -147,7 +147,7 @@ fn losses(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                 .summary(format!(
                     "In group {gid}, the failover from {from} lost {size}."
                 ))
-                .advice("Read the timeline. The old master may still have the writes in its files.")
+                .advice("Read the timeline. The old master may still have the writes in set-aside.")
                 .admin(format!("failovers {gid}"))
                 .problem(Problem::DATA_LOST, "failover"),
         );
@@ -170,5 +170,28 @@ fn losses(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                 .advice("Check its latest keys. If too much is missing, restore a backup.")
                 .problem(Problem::DATA_LOST, "restart")
         }));
+        out.extend(two_masters(seen, gid).map(|(age, master)| {
+            lost(gid, seen.facts.now.saturating_sub_unsigned(age))
+                .summary(format!(
+                    "Group {gid} had two masters at once. One of them was {master}."
+                ))
+                .effect("Writes that clients saw acknowledged may be gone.")
+                .advice("A sentinel has lost votes. The demoted server has its files in set-aside.")
+                .problem(Problem::DATA_LOST, "failover")
+        }));
     }
+}
+
+/// Returns the age in seconds of the last report of two masters, and one of them.
+fn two_masters<'a>(seen: &Observed<'a>, gid: u32) -> Option<(u64, &'a str)> {
+    let monitors = seen.monitors(gid).into_iter().filter_map(|it| it.1);
+    let of_sentinels = monitors.filter_map(|it| {
+        let age = Info(it).number("overruled-master-time") / 1000;
+        Some((age, it.get("overruled-master")?.as_str()))
+    });
+    let proxies = seen.stats.proxy.stats.values();
+    let overlaps = proxies.flat_map(|it| it.stats.iter().flat_map(|it| &it.overlaps));
+    let of_proxies = overlaps.filter(|it| it.group == gid);
+    let all = of_sentinels.chain(of_proxies.map(|it| (it.age, it.from.as_str())));
+    all.min().filter(|it| it.0 < LOSS_SHOWN_FOR.as_secs())
 }

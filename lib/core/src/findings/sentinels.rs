@@ -67,8 +67,36 @@ impl<'a> Quorum<'a> {
     }
 }
 
+/// The field that the dashboard adds to a sentinel's `INFO`: the reply to `SENTINEL MYID`.
+pub const SENTINEL_ID: &str = "sentinel_id";
+
+/// Reports each sentinel process that has the id of an earlier one.
+fn clones(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    let mut known = std::collections::BTreeMap::new();
+    for addr in &seen.stats.sentinels.model.servers {
+        let Some(info) = seen.stats.sentinel_poll(addr).up().map(|it| &it.stats) else {
+            continue;
+        };
+        let Some(id) = info.get(SENTINEL_ID) else {
+            continue;
+        };
+        let (first, run_id) = *known.entry(id).or_insert((addr, info.get("run_id")));
+        if run_id != info.get("run_id") {
+            out.push(
+                Symptom::new(Warning, Code::SentinelClone, addr)
+                    .summary(format!("Sentinel {addr} has the id of sentinel {first}."))
+                    .effect("The two have one vote, so a failover may lack its majority.")
+                    .advice(
+                        "Stop it, delete its state and any `sentinel myid` line, and start it.",
+                    ),
+            );
+        }
+    }
+}
+
 pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     let quorum = Quorum::of(seen);
+    clones(seen, out);
     out.extend(number(seen, &quorum));
     for addr in &seen.stats.sentinels.model.servers {
         out.extend(seen.stats.sentinel_poll(addr).down().map(|down| {

@@ -62,6 +62,16 @@ impl Symptom {
         self
     }
 
+    /// Replaces the advice and its commands, also in the problems.
+    pub fn replace_advice(&mut self, text: &str) {
+        text.clone_into(&mut self.finding.advice);
+        self.finding.command.clear();
+        self.finding.last_resort.clear();
+        for problem in &mut self.problems {
+            problem.text = format!("{} {text}", self.finding.summary);
+        }
+    }
+
     pub fn detail(mut self, text: impl Into<String>) -> Self {
         self.finding.detail = text.into();
         self
