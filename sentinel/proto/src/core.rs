@@ -44,7 +44,7 @@ pub(crate) struct Core {
     pub(crate) survives_breaches: bool,
     /// The highest known config epoch of each name that was ever monitored.
     pub(crate) floors: BTreeMap<String, Epoch>,
-    /// The last epoch and address of each name that an operator removed.
+    /// The last epoch and address of each name that an operator removed, or has on record.
     pub(crate) removed: BTreeMap<String, (Epoch, Addr)>,
     /// The proxies that have asked for leases.
     pub(crate) holders: Holders,
@@ -279,7 +279,8 @@ impl Core {
             master: self.hosts.announced(master.addr()),
             config_epoch: master.config.epoch(),
             wanted_min: master.settings.wanted_min(),
-            checks_versions: master.settings.wanted_min().is_some(),
+            checks_versions: master.settings.wanted_min().is_some()
+                && !master.votes.is_abstaining(),
             set: master.in_sync.set().cloned(),
         };
         let command = Command::Publish(hello);

@@ -86,6 +86,7 @@ pub(crate) struct Master {
     pub(crate) leases: Leases,
     pub(crate) in_sync: InSync,
     pub(crate) samples: Samples,
+    pub(crate) witness: crate::safety::older::Witness,
 
     // Reports.
     pub(crate) obstacles: Obstacles,
@@ -123,6 +124,7 @@ impl Master {
             course: Course::Idle,
             selection: Selection::default(),
             leases: Leases::default(),
+            witness: Default::default(),
             in_sync: InSync::default(),
             samples: Samples::default(),
             obstacles: Obstacles::default(),

@@ -22,6 +22,7 @@ impl Machine {
     /// Starts to monitor a master with default settings.
     ///
     /// If the name was removed earlier with the same address, it gets its old config epoch back.
+    /// A [recorded master](Self::record_master) gets its epoch too.
     /// Any other address starts at epoch zero, because no election chose it, and the first hello
     /// with a higher epoch corrects it. For a name that was monitored before, no vote is cast at or
     /// below the current epoch.
@@ -53,6 +54,7 @@ impl Machine {
             if again {
                 master.votes.skip_to(self.core.current_epoch);
             }
+            self.core.raise_floor(name, epoch);
             master.emit_monitor(&mut self.core);
         }
         self.core.disk.want();

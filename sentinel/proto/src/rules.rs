@@ -57,13 +57,15 @@ pub enum Rule {
     MembersOnly,
     /// A promotion proceeds only while the replica is still a member, or the loss is reported.
     StillMember,
+    /// The configuration of a sentinel that abstains or lacks its set justifies no order.
+    Testify,
     /// Outside a failover, a server is made a replica only if a majority knows nothing newer.
     Demote,
 }
 
 impl Rule {
     /// All rules.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self::OneVote,
         Self::Abstain,
         Self::Rejoin,
@@ -86,6 +88,7 @@ impl Rule {
         Self::MemberIntact,
         Self::MembersOnly,
         Self::StillMember,
+        Self::Testify,
         Self::Demote,
     ];
 

@@ -10,5 +10,6 @@ pub(crate) mod in_sync;
 pub(crate) mod invariants;
 pub(crate) mod leases;
 pub(crate) mod loss;
+pub(crate) mod older;
 pub(crate) mod restart;
 pub(crate) mod unreplicated;

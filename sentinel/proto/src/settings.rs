@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use codis_core::identity::Roster;
+use codis_core::stamp::ProductId;
 use codis_core::table::Floor;
 
 use crate::ids::SentinelId;
@@ -72,6 +73,10 @@ pub struct MasterSettings {
     pub product_servers: ServerList,
     /// `product-ids`: their ids, and the names under which they are monitored.
     pub product_ids: Roster,
+    /// `product-id`: the product whose dashboard has configured this monitor.
+    pub product_id: Option<ProductId>,
+    /// `product-version`: the version of the newest records that a dashboard has announced.
+    pub product_version: u64,
     /// `master-lost-data-failover`: a master that restarted with less data than its replicas is
     /// failed over, and not only reported.
     pub lost_data_failover: bool,
@@ -174,6 +179,8 @@ impl Default for MasterSettings {
             product_sentinels: 0,
             product_servers: ServerList::default(),
             product_ids: Roster::default(),
+            product_id: None,
+            product_version: 0,
             lost_data_failover: true,
             write_check: WriteCheck::No,
         }

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use codis_core::stamp::ProductId;
 use codis_core::table::Floor;
 use codis_sentinel_proto::settings::{MasterSettings, WriteCheck};
 
@@ -81,6 +82,8 @@ pub(super) const EXTENSIONS: &[Setting] = &[
     setting!("product-sentinels", product_sentinels, count::<0>),
     setting!("product-servers", product_servers, str::parse),
     setting!("product-ids", product_ids, str::parse),
+    setting!("product-id", product_id, product_id, as_product_id),
+    setting!("product-version", product_version, version),
     setting!("write-ack-replicas", write_ack, count::<0>),
     setting!("write-ack-sync", write_ack_sync, yes_no, as_yes_no),
     setting!("servers-fsync-always", fsync_always, yes_no, as_yes_no),
@@ -141,6 +144,18 @@ fn members(text: &str) -> Result<u8, String> {
 
 fn unix_time(text: &str) -> Result<u64, String> {
     number(text, 0, i64::MAX as u64)
+}
+
+fn product_id(text: &str) -> Result<Option<ProductId>, String> {
+    ProductId::parse_optional(text).map_err(|error| error.to_string())
+}
+
+fn as_product_id(id: &Option<ProductId>) -> String {
+    ProductId::format_optional(*id)
+}
+
+fn version(text: &str) -> Result<u64, String> {
+    text.parse().map_err(|_| "expected a number".to_owned())
 }
 
 fn floor(text: &str) -> Result<Floor, String> {

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use codis_core::resp::Value;
+use codis_core::stamp::ProductId;
 use codis_sentinel_proto::ids::SentinelId;
 use codis_sentinel_proto::view::{
-    InSyncView, InstanceView, MasterView, ReplicaView, RoleView, SentinelView,
+    InSyncView, InstanceView, MasterView, ReplicaView, RoleView, SentinelView, WitnessView,
 };
 
 /// Names and values in order: a map in RESP3, a flat array in RESP2.
@@ -76,8 +77,9 @@ pub fn master(view: &MasterView) -> Value {
         product_ids,
         notification_script,
         client_reconfig_script,
-        blocked,
+        blocked: _,
         restart_loss,
+        witness,
         current: _,
     } = view;
     let mut map = Map::default();
@@ -109,18 +111,33 @@ pub fn master(view: &MasterView) -> Value {
     in_sync_part(&mut map, in_sync);
     map.millis("unreachable-after-milliseconds", *unreachable_after);
     map.text("servers-fsync-always", yes_no(in_sync.fsync_always));
-    if !blocked.is_empty() {
-        let each = blocked.iter().map(|it| match it.server.as_str() {
+    add_obstacles(&mut map, view);
+    if let Some((age, size)) = restart_loss {
+        map.text("restart-loss", size);
+        map.millis("restart-loss-time", *age);
+    }
+    add_witness(&mut map, witness);
+    map.into()
+}
+
+fn add_obstacles(map: &mut Map, view: &MasterView) {
+    if !view.blocked.is_empty() {
+        let each = view.blocked.iter().map(|it| match it.server.as_str() {
             "" => it.reason.clone(),
             server => format!("{} {server}", it.reason),
         });
         map.text("failover-blocked", each.collect::<Vec<_>>().join(", "));
     }
-    if let Some((age, size)) = restart_loss {
-        map.text("restart-loss", size);
-        map.millis("restart-loss-time", *age);
+}
+
+fn add_witness(map: &mut Map, witness: &WitnessView) {
+    map.text("product-id", ProductId::format_optional(witness.stamp.id));
+    map.number("product-version", witness.stamp.version);
+    map.number("leased-version", witness.leased_version);
+    if let Some((age, master)) = &witness.overruled {
+        map.text("overruled-master", master.to_string());
+        map.millis("overruled-master-time", *age);
     }
-    map.into()
 }
 
 const fn yes_no(is_yes: bool) -> &'static str {
@@ -292,6 +309,7 @@ mod tests {
             client_reconfig_script: None,
             blocked: Vec::new(),
             restart_loss: None,
+            witness: WitnessView::default(),
         };
         let value = master(&view);
         let fields = value.as_map().unwrap();
@@ -300,6 +318,6 @@ mod tests {
         // This value is at index 33 of the flat array.
         assert_eq!(at(16), (Some("num-other-sentinels"), Some("4")));
         assert_eq!(at(20), (Some("refused-after-milliseconds"), Some("0")));
-        assert_eq!(fields.len(), 34);
+        assert_eq!(fields.len(), 37);
     }
 }

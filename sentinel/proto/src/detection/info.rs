@@ -41,6 +41,10 @@ pub struct Info {
     pub received: u64,
     /// `repl_backlog_active:0`. A replica drops its backlog when a full sync replaces its data.
     pub lacks_backlog: bool,
+    /// It has become a master outside an election. The sentinel infers this from two reports.
+    pub is_detached: bool,
+    /// It has lost all keys as a detached replica. The sentinel infers this from two reports.
+    pub is_flushed: bool,
     /// `latest_fork_usec`.
     pub fork: Duration,
     /// Its version, and the replicated commands that it has skipped.
@@ -78,7 +82,8 @@ impl Info {
             is_linked: self.master_link_up,
             is_loading: self.loading,
             has_skipped: self.abilities.skipped > 0,
-            is_emptied: self.lacks_backlog && self.data.keys == Some(0) && !self.loading,
+            is_emptied: self.is_flushed
+                || self.lacks_backlog && self.data.keys == Some(0) && !self.loading,
         }
     }
 }

@@ -146,8 +146,9 @@ impl Master {
         core: &mut Core,
         who: &Who,
         id: CommandId,
-        info: Arc<Info>,
+        mut info: Arc<Info>,
     ) {
+        self.mark_detached(core, who, &mut info);
         core.touch(Key::Node(self.id, who.clone()));
         if self.failover().is_some() || self.restarts.open().is_some() {
             core.touch(Key::Master(self.id));

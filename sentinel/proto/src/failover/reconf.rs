@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::time::Time;
+use codis_core::topology;
 
 use crate::core::Core;
 use crate::detection::link::Purpose;
@@ -248,6 +249,7 @@ impl Master {
         let known_deposed = self.config.is_former(addr)
             && !self.has_succeeded_master(replica)
             && !self.expects_switch(core)
+            && epochs::may_testify(self.votes.is_abstaining()).is_empty()
             && self.looks_sane(core, MASTER_INFO_FRESH)
             && self.agreeing_since(core, server.role_since) + 1 >= self.majority();
         let convert_after = core.timing.convert_after();
@@ -255,7 +257,7 @@ impl Master {
             && server.node.was_up_for(core, convert_after)
             && self.may_overwrite(core, server.role_since)
             && self.looks_sane(core, 2 * core.timing.info_period);
-        if known_deposed || waited {
+        if (known_deposed || waited) && !self.has_missed_failover() {
             self.report_unreplicated(core, addr);
             self.order_to_follow(core, addr, Some("+convert-to-slave"));
         }
@@ -279,8 +281,10 @@ impl Master {
     /// an in-sync set that this sentinel has missed. Servers obey orders of any epoch.
     fn may_overwrite(&self, core: &Core, since: Time) -> bool {
         let agreeing = self.agreeing_since(core, since);
+        let lacks_set = self.in_sync.set().is_none() && self.next_min().is_some();
         !self.policy().uses_set()
             || epochs::may_demote(self.voter(core), agreeing, self.voters()).is_empty()
+                && epochs::may_testify(lacks_set).is_empty()
     }
 
     /// Counts the sentinels that have sent a recent hello after `since`, with no config epoch above
@@ -288,7 +292,9 @@ impl Master {
     fn agreeing_since(&self, core: &Core, since: Time) -> usize {
         self.peers.count_hellos(|hello| {
             let is_recent = hello.at > since && core.age(hello.at) <= HELLO_FRESH;
-            is_recent && hello.config_epoch <= self.config.epoch()
+            let may_abstain = self.policy().uses_set() && !hello.checks_versions;
+            let counts = epochs::may_testify(may_abstain).is_empty();
+            is_recent && counts && hello.config_epoch <= self.config.epoch()
         })
     }
 
@@ -302,6 +308,18 @@ impl Master {
             && restart.is_none_or(|it| core.age(it.seen()) > MOVED_AFTER)
             && replica.info().is_some_and(|it| !it.master_link_up)
             && replica.follows.as_ref().is_some_and(is_old)
+    }
+
+    /// Returns true if a replica waits to be compared with the master, and that has happened.
+    fn may_unpark(&self, core: &Core, replica: &Replica) -> bool {
+        let link = core.link(self.server.node.link);
+        let is_known = link.is_some_and(|it| it.is_up() && !it.waits_for(self.server.info_command));
+        let restart = self.restarts.open();
+        replica.follows == Some(topology::parking())
+            && is_known
+            && self.server.info.as_ref().is_some_and(|it| !it.1.loading)
+            && restart.is_none_or(|it| core.age(it.seen()) > MOVED_AFTER)
+            && !self.must_yield(core)
     }
 
     /// Reconfigures a replica that follows the wrong master. Waits for failover-timeout first,
@@ -327,7 +345,7 @@ impl Master {
         let configured = replica.info().and_then(|it| it.master.as_ref());
         let by_name = configured.is_some_and(|it| core.hosts.pinned_ip(it.host()).is_some())
             && replica.follows.as_ref() == Some(self.addr());
-        if by_name || self.has_moved_from(core, replica) {
+        if by_name || self.has_moved_from(core, replica) || self.may_unpark(core, replica) {
             timeout = timeout.min(MOVED_AFTER);
         }
         let astray = by_name || replica.follows.as_ref() != Some(self.addr());

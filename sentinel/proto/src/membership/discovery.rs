@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::InSyncSet;
 
 use crate::core::Core;
 use crate::epochs::is_plausible;
@@ -49,6 +50,7 @@ impl Machine {
         self.core.see_epoch(master, hello.current_epoch);
         let (hosts, host) = (&self.core.hosts, hello.master.host());
         let unknown = hosts.is_unknown(host) && !hosts.is_pinned(host);
+        master.check_for_two_masters(&mut self.core, hello);
         if !unknown {
             master.adopt(&mut self.core, hello);
         }
@@ -217,17 +219,30 @@ impl Master {
         if to == *self.addr() {
             return self.adopt_configuration(core, Configuration { epoch, set });
         }
+        self.adopt_master(core, &to, (epoch, set), Some(&hello.id));
+    }
+
+    /// Adopts another master if its epoch is higher than ours. `sender` is the peer that names it.
+    pub(crate) fn adopt_master(
+        &mut self,
+        core: &mut Core,
+        to: &Addr,
+        (epoch, set): (Epoch, Option<InSyncSet>),
+        sender: Option<&SentinelId>,
+    ) {
         let has_set = set.is_some();
         if !may_adopt(self.version(), Known { epoch, has_set }, false).is_empty() {
             return;
         }
         self.raise_config_epoch(core, epoch);
         let old = self.addr().clone();
-        self.emit_for(core, "+config-update-from", &Who::Peer(hello.id.clone()));
-        self.switch(core, &to, Course::Idle);
+        if let Some(sender) = sender {
+            self.emit_for(core, "+config-update-from", &Who::Peer(sender.clone()));
+        }
+        self.switch(core, to, Course::Idle);
         self.adopt_set(core, set);
         self.close_observed(core);
-        self.run_reconfig_script(core, false, &old, &to);
+        self.run_reconfig_script(core, false, &old, to);
     }
 
     /// Adopts a newer configuration of the current master, or the in-sync set that ours lacks.

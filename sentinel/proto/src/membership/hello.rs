@@ -1,7 +1,8 @@
 //! The hello that sentinels exchange about a master: eight comma-separated fields on the channel
 //! `__sentinel__:hello` (Redis Sentinel documentation, "Sentinels and replicas auto discovery").
 //! A sentinel that uses an in-sync set adds two fields, each of which may be empty. The first
-//! begins with `+` if the sender checks the versions of members; 0.1 reads it as the same number.
+//! begins with `+` if the sender has its state and checks the versions of members; 0.1 reads it as
+//! the same number.
 
 use std::fmt;
 use std::str::FromStr;
@@ -32,7 +33,8 @@ pub struct Hello {
     pub config_epoch: Epoch,
     /// The sender's `in-sync-min`, if it is configured to use an in-sync set.
     pub wanted_min: Option<u8>,
-    /// Whether the sender admits only members that can apply all writes of their master.
+    /// Whether the sender admits only members that can apply all writes of their master. One that
+    /// abstains does not claim that, so its hello justifies no command to a server.
     pub checks_versions: bool,
     /// The in-sync set of the config epoch.
     pub set: Option<InSyncSet>,

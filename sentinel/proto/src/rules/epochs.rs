@@ -116,9 +116,16 @@ pub fn may_grant(voter: Voter, request: LeaseRequest) -> Objections {
         .require(Rule::LeaseWithSet, request.has_set || !request.wants_set)
 }
 
+/// Judges whether a sentinel's configuration may justify an order to a server: its own, or with its
+/// hello another sentinel's. One that abstains may have forgotten a failover. One that lacks its
+/// set cannot tell whether the master has restarted.
+pub const fn may_testify(is_incomplete: bool) -> Objections {
+    Objections::NONE.require(Rule::Testify, !is_incomplete)
+}
+
 /// Judges an order to follow the master, outside a failover. Servers obey orders of any epoch.
 /// `agreeing` other sentinels have announced no higher config epoch since its role changed.
 pub fn may_demote(voter: Voter, agreeing: usize, voters: usize) -> Objections {
     let is_current = voter.voted <= voter.config && agreeing + 1 >= majority(voters);
-    Objections::NONE.require(Rule::Demote, is_current)
+    may_testify(voter.is_abstaining).require(Rule::Demote, is_current)
 }

@@ -127,6 +127,8 @@ impl Master {
                 Verdict::Stale
             }
             Some(Claim::Table(epoch, revision, _)) => {
+                let seen = &mut self.witness.leased_version;
+                *seen = revision.version().max(*seen);
                 self.grant(core, holder, epoch, Some(revision))
             }
         };
@@ -152,6 +154,7 @@ impl Master {
             _ if lasts.is_zero() => Verdict::Off,
             (Some(_), Floor::Unknown) => Verdict::Refused,
             (Some(revision), Floor::At(floor)) if revision < floor => Verdict::Stale,
+            (Some(revision), floor) if floor.outdates(revision) => Verdict::Stale,
             // Our vote is neither sent nor counted while this lease lasts.
             _ if drains && self.leases.renew(core.now, holder, lease) => Verdict::Drain,
             _ if self.try_grant(core, holder, epoch, lease) => Verdict::Granted,
@@ -283,7 +286,7 @@ impl Master {
     pub(crate) fn confirm_if_due(&mut self, core: &mut Core) -> Option<Time> {
         let at = self.leases.confirm_at()?;
         let is_there = core.link_is_up(self.server.node.link) && self.server.info.is_some();
-        if !self.needs_confirmation(core) || !is_there {
+        if !self.needs_confirmation(core) || !is_there || self.has_missed_failover() {
             // The next refused lease request schedules it again.
             self.leases.cancel_confirmation();
             return None;

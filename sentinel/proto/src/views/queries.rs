@@ -80,6 +80,7 @@ impl Machine {
             notification_script: settings.notification_script.clone(),
             client_reconfig_script: settings.client_reconfig_script.clone(),
             blocked: master.obstacles.reported().to_vec(),
+            witness: master.witness_view(now),
             restart_loss: loss.map(|(at, size)| (now.since(*at), size.clone())),
         })
     }
@@ -245,6 +246,13 @@ impl Master {
             && self.has_lossless_successor(core)
         {
             flags.push("replica_has_acks");
+        }
+        if !core.link_is_up(node.link) {
+            let has_set = self.in_sync.set().is_some();
+            flags.extend(has_set.then_some(codis_core::topology::COMPARES_MEMBERS));
+            if self.votes.is_abstaining() || (!has_set && self.settings.wanted_min().is_some()) {
+                flags.push(codis_core::topology::SET_UNKNOWN);
+            }
         }
         flags
     }

@@ -116,6 +116,19 @@ pub struct MasterView {
     pub blocked: Vec<Blocked>,
     /// The last loss in a restart that no promotion could undo: its age and its size.
     pub restart_loss: Option<(Duration, String)>,
+    /// What it knows about the records and about older state.
+    pub witness: WitnessView,
+}
+
+/// What a sentinel can show against older state (`docs/design/0033-older-state.md`).
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct WitnessView {
+    /// `product-id` and `product-version`.
+    pub stamp: codis_core::stamp::Stamp,
+    /// The highest version of the records in a request for a lease, since the sentinel started.
+    pub leased_version: u64,
+    /// The age of the last sign of two masters, and the master that it had then.
+    pub overruled: Option<(Duration, Addr)>,
 }
 
 /// A replica.

@@ -15,6 +15,7 @@ mod links;
 mod loss;
 mod names;
 mod never_synced;
+mod older;
 mod power_cut;
 mod refresh;
 mod refused;

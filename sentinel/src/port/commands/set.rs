@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::resp::Value;
 use codis_sentinel_proto::settings::MasterSettings;
@@ -31,6 +32,11 @@ pub(super) fn run(context: &mut Context<'_>, words: &[String]) -> Outcome {
     let Some((name, options)) = words.split_first() else {
         return masters::no_such_master();
     };
+    if let [option, value] = options
+        && option.eq_ignore_ascii_case("recorded-master")
+    {
+        return record_master(context, name, value);
+    }
     let Some((settings, quorum)) = context.machine.settings_of(name) else {
         return masters::no_such_master();
     };
@@ -70,6 +76,27 @@ pub(super) fn run(context: &mut Context<'_>, words: &[String]) -> Outcome {
     })
 }
 
+/// `SENTINEL SET <name> recorded-master <epoch>@<ip>:<port>`. The name need not be monitored.
+fn record_master(context: &mut Context<'_>, name: &str, value: &str) -> Outcome {
+    let parsed = value.split_once('@').and_then(|(epoch, addr)| {
+        let addr: std::net::SocketAddr = addr.parse().ok()?;
+        let addr = Addr::new(addr.ip().to_string(), addr.port());
+        Some((Epoch(epoch.parse().ok()?), addr))
+    });
+    let seen = context.machine.current_epoch();
+    match parsed.filter(|(epoch, addr)| epochs::is_plausible(*epoch, seen) && addr.port() > 0) {
+        Some((epoch, addr)) => {
+            context
+                .machine
+                .record_master(context.now, name, epoch, &addr);
+            Outcome::Durable(Value::ok())
+        }
+        None => Outcome::error(format!(
+            "ERR Invalid argument '{value}' for SENTINEL SET 'recorded-master'"
+        )),
+    }
+}
+
 fn is_about_forgetting(change: &str) -> bool {
     let option = change.split(' ').next().unwrap_or_default();
     let options = ["forget-after", "down-after-milliseconds"];
@@ -103,6 +130,16 @@ impl Draft {
             "lease-floor" => settings
                 .lease_floor
                 .raise(value.parse().map_err(|_| bad())?),
+            "product-id" => {
+                let id = value.parse().map_err(|_| bad())?;
+                if *settings.product_id.get_or_insert(id) != id {
+                    return Err("ERR This monitor belongs to another product".to_owned());
+                }
+            }
+            "product-version" => {
+                let version = value.parse().map_err(|_| bad())?;
+                settings.product_version = settings.product_version.max(version);
+            }
             "notification-script" => {
                 const MISSING: &str =
                     "ERR Notification script seems non existing or non executable";

@@ -50,7 +50,7 @@ impl Master {
     /// Returns the minimum size of the next set; `None` if there should be no set. It changes only
     /// when a majority has the same setting, so that sentinels do not keep reverting each other's
     /// change.
-    pub(super) fn next_min(&self) -> Option<u8> {
+    pub(crate) fn next_min(&self) -> Option<u8> {
         let wanted = self.settings.wanted_min();
         if self.peers.count_hellos(|it| it.wanted_min == wanted) + 1 >= self.majority() {
             wanted
@@ -78,7 +78,10 @@ impl Master {
         let abilities = master.map(|it| it.abilities).unwrap_or_default();
         let is_unfit =
             |info: &Info| info.priority == 0 || info.abilities.defect(abilities).is_some();
+        // Anyone can change the data of a server that was detached by hand.
+        let is_detached = replica.info().is_some_and(|it| it.is_detached);
         self.in_sync.is_late(member)
+            || is_detached
             || (self.in_sync.is_behind(core.now, replica) && !is_excused)
             || self.in_sync.report(&replica.server).is_some_and(is_unfit)
             || !self.may_have_acks(core, member)
@@ -95,7 +98,8 @@ impl Master {
     /// Opens an election if the set should change. Returns when to check again.
     pub(crate) fn change_set_if_due(&mut self, core: &mut Core) -> Option<Time> {
         let can_win = self.peers.reachable_voters(core) >= self.votes_needed();
-        if !(can_win && self.server.node.s_down.is_none() && self.should_change(core)) {
+        let is_master = self.server.node.s_down.is_none() && !self.has_missed_failover();
+        if !(can_win && is_master && self.should_change(core)) {
             self.in_sync.cancel_change();
             return None;
         }

@@ -26,7 +26,9 @@ impl Machine {
 
 impl Master {
     fn fence(&mut self, core: &mut Core, epoch: Epoch, floor: Revision) -> FenceVerdict {
-        if self.settings.lease.is_zero() || self.votes.is_abstaining() {
+        let held = self.settings.lease_floor.revision().unwrap_or_default();
+        let is_outdated = self.settings.lease_floor.outdates(floor) && floor.term > held.term;
+        if self.settings.lease.is_zero() || self.votes.is_abstaining() || is_outdated {
             return FenceVerdict::Off;
         }
         if epoch != self.config.epoch() || self.is_unsettled(core) {

@@ -1,0 +1,140 @@
+//! Keeps older state from overwriting newer state, and reports where that has happened
+//! (`docs/design/0033-older-state.md`).
+
+use std::sync::Arc;
+
+use codis_core::addr::Addr;
+use codis_core::epoch::Epoch;
+use codis_core::in_sync::InSyncSet;
+use codis_core::stamp::Stamp;
+use codis_core::time::Time;
+
+use crate::core::Core;
+use crate::epochs::is_plausible;
+use crate::hello::Hello;
+use crate::info::{Info, Role};
+use crate::machine::Machine;
+use crate::master::Master;
+use crate::schedule::Who;
+use crate::view::WitnessView;
+
+/// What a sentinel has seen of one group since it started.
+#[derive(Debug, Default)]
+pub(crate) struct Witness {
+    /// The highest version of the records in a request for a lease.
+    pub(crate) leased_version: u64,
+    /// The last sign of two masters: its time, our config epoch, and our master.
+    overruled: Option<(Time, Epoch, Addr)>,
+}
+
+impl Machine {
+    /// Handles the master that a dashboard has on record, with the epoch at which it was published.
+    ///
+    /// A monitor adopts another master like that of a hello. Without a monitor, the next `MONITOR`
+    /// of this address begins at that epoch, so no older hello can replace it.
+    pub fn record_master(&mut self, now: Time, name: &str, epoch: Epoch, addr: &Addr) {
+        if !is_plausible(epoch, self.core.current_epoch) {
+            return;
+        }
+        self.enter(now);
+        let core = &mut self.core;
+        match self.names.get(name).and_then(|id| self.masters.get_mut(id)) {
+            Some(master) => {
+                let to = master.known(core, addr);
+                if to != *master.addr() {
+                    master.adopt_master(core, &to, (epoch, None), None);
+                }
+            }
+            None if core.removed.get(name).is_some_and(|it| it.0 > epoch) => {}
+            None => drop(core.removed.insert(name.to_owned(), (epoch, addr.clone()))),
+        }
+        self.settle();
+    }
+}
+
+impl Master {
+    pub(crate) fn witness_view(&self, now: Time) -> WitnessView {
+        let overruled = self.witness.overruled.as_ref();
+        WitnessView {
+            stamp: Stamp {
+                id: self.settings.product_id,
+                version: self.settings.product_version,
+            },
+            leased_version: self.witness.leased_version,
+            overruled: overruled.map(|(at, _, master)| (now.since(*at), master.clone())),
+        }
+    }
+
+    /// Returns true if a failover seems to have happened without this sentinel: a proxy has a
+    /// higher epoch, and a server has succeeded the master. Confirming the master would undo it.
+    pub(crate) fn has_missed_failover(&self) -> bool {
+        let mut replicas = self.replicas.values();
+        self.leases.applied() > self.config.epoch()
+            && replicas.any(|it| it.server.role == Role::Master && self.has_succeeded_master(it))
+    }
+
+    /// Reports a hello that only a lost vote can explain.
+    pub(crate) fn check_for_two_masters(&mut self, core: &mut Core, hello: &Hello) {
+        let (Some(own), Some(other)) = (self.in_sync.set(), &hello.set) else {
+            return;
+        };
+        let (epoch, is_other) = (self.config.epoch(), own.master != other.master);
+        let is_overruled = match hello.config_epoch.cmp(&epoch) {
+            std::cmp::Ordering::Less => false,
+            std::cmp::Ordering::Equal => is_other,
+            std::cmp::Ordering::Greater => is_other && self.has_succeeded(own, other),
+        };
+        let is_reported = self
+            .witness
+            .overruled
+            .as_ref()
+            .is_some_and(|it| it.1 == epoch);
+        if is_overruled && !is_reported {
+            let (master, other) = (self.server.node.shown.clone(), &hello.master);
+            let payload = format!("{} #{other} was master too", self.describe(&Who::Master));
+            self.emit(core, "+failover-loss", payload);
+            self.witness.overruled = Some((core.now, epoch, master));
+        }
+    }
+
+    /// Returns true if our master has succeeded the stream of `next`, whose master is no member.
+    fn has_succeeded(&self, own: &InSyncSet, next: &InSyncSet) -> bool {
+        let before = self
+            .server
+            .info
+            .as_ref()
+            .map(|it| &it.1.data.history_before);
+        !own.has(&next.master) && !next.history.is_empty() && before == Some(&next.history)
+    }
+
+    /// Marks the report of a replica that was detached, and perhaps flushed, outside an election.
+    /// Its previous replication id still is the master's, whatever has happened to that data.
+    pub(crate) fn mark_detached(&self, core: &Core, who: &Who, info: &mut Arc<Info>) {
+        let Who::Replica(addr) = who else {
+            return;
+        };
+        let before = self.replicas.get(addr).and_then(|it| it.info());
+        let Some(before) = before.filter(|it| it.run_id == info.run_id) else {
+            return;
+        };
+        if !self.policy().uses_set() || info.role != Role::Master {
+            return;
+        }
+        let is_same = before.data.history == info.data.history;
+        if (before.role == Role::Replica && !self.expects_switch(core))
+            || (before.is_detached && is_same)
+        {
+            Arc::make_mut(info).is_detached = true;
+        }
+        let had_keys = before.data.keys > Some(before.data.expires);
+        let is_flushed = had_keys && info.data.keys == Some(0) && !self.expects_election(core);
+        if is_flushed || (before.is_flushed && is_same) {
+            Arc::make_mut(info).is_flushed = true;
+        }
+    }
+
+    /// Returns true if a leader may have promoted a replica without our knowledge.
+    fn expects_election(&self, core: &Core) -> bool {
+        self.failover().is_some() || self.voter(core).binding > self.config.epoch()
+    }
+}

@@ -1,0 +1,107 @@
+//! Older state does not overwrite newer state.
+
+use codis_core::epoch::Epoch;
+use codis_core::lease::{Claim, Verdict};
+use codis_core::records::Term;
+use codis_core::table::Revision;
+
+use crate::world::{NAME, World, ms, server};
+
+fn group(seed: u64) -> World {
+    let mut world = World::with(3, 2, seed, |settings| {
+        (settings.write_ack_sync, settings.lease) = (true, ms(500));
+    });
+    world.settle();
+    world.run(ms(7000));
+    world
+}
+
+fn members(world: &World) -> usize {
+    let set = world.sentinels[0].machine.in_sync_set(NAME);
+    set.unwrap().members.len()
+}
+
+/// Does what `REPLICAOF NO ONE` does to the replica, and leaves it `keys`.
+fn detach(world: &mut World, keys: u64) {
+    let replica = world.servers.get_mut(&server(2)).unwrap();
+    replica.master = None;
+    let history = std::mem::replace(&mut replica.data.history, "detached".to_owned());
+    (replica.data.history_before, replica.data.keys) = (history, keys);
+}
+
+#[test]
+fn a_member_that_was_detached_leaves_the_set() {
+    let mut world = group(1);
+    assert_eq!(members(&world), 1);
+    let epoch = world.config_epoch(0);
+    detach(&mut world, 7);
+    world.until(ms(3000), "it has left", |it| members(it) == 0);
+    assert_eq!(world.config_epoch(0), Epoch(epoch.0 + 1));
+}
+
+#[test]
+fn a_member_that_was_flushed_just_before_the_crash_is_not_promoted() {
+    let mut world = group(2);
+    detach(&mut world, 0);
+    world.kill(1);
+    world.run(ms(20_000));
+    assert!(world.count("+odown") > 0 && world.all_say(&server(1)));
+}
+
+#[test]
+fn a_recorded_master_is_not_replaced_by_an_older_hello() {
+    let mut world = group(3);
+    let (now, epoch) = (world.now, Epoch(world.config_epoch(0).0 + 1));
+    let machine = &mut world.sentinels[2].machine;
+    machine.remove(now, NAME).unwrap();
+    machine.record_master(now, NAME, epoch, &server(2));
+    machine.monitor(now, NAME, server(2), 2).unwrap();
+    assert_eq!(world.config_epoch(2), epoch);
+    // A monitor takes it like a hello.
+    for (epoch, expected) in [(world.config_epoch(0), server(1)), (epoch, server(2))] {
+        let machine = &mut world.sentinels[0].machine;
+        machine.record_master(now, NAME, epoch, &server(2));
+        assert_eq!(world.master_at(0), expected);
+    }
+}
+
+#[test]
+fn a_proxy_that_knows_of_a_failover_keeps_the_successor_from_being_overwritten() {
+    let mut world = group(4);
+    let epoch = world.config_epoch(0);
+    detach(&mut world, 200);
+    for _ in 0..150 {
+        for n in 0..3 {
+            world.lease(n, "proxy", Claim::Applied(Epoch(epoch.0 + 1)));
+        }
+        world.run(ms(100));
+    }
+    assert_eq!(world.count("+convert-to-slave"), 0);
+    assert_eq!(
+        world.config_epoch(0),
+        epoch,
+        "the old master is not confirmed"
+    );
+}
+
+#[test]
+fn a_later_term_with_older_records_gets_no_lease() {
+    let mut world = World::with(3, 2, 5, |settings| {
+        settings.lease = ms(500);
+        settings.lease_floor.raise(Revision::of(Term(1), 5, 9));
+    });
+    world.settle();
+    let epoch = world.config_epoch(0);
+    for (version, expected) in [
+        (4, Verdict::Stale),
+        (5, Verdict::Granted),
+        (0, Verdict::Granted),
+    ] {
+        let claim = Claim::Table(epoch, Revision::of(Term(2), version, 1), 3);
+        assert_eq!(
+            world.lease(0, "proxy", claim).verdict,
+            expected,
+            "{version}"
+        );
+    }
+}
