@@ -10,7 +10,7 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 
-use crate::decide::{Before, Decision, Group, Role, decide};
+use crate::decide::{Before, Decision, Group, Role, decide, is_majority};
 
 /// How long a master waits for its replicas after a power failure.
 const REPLICAS_MAX: Duration = Duration::from_secs(10);
@@ -82,8 +82,10 @@ pub fn admit(facts: &Facts<'_>) -> Decision {
 pub(crate) fn awaits_member<'a>(facts: &Facts<'a>) -> Option<&'a str> {
     let mut groups = facts.answers.iter().flatten();
     let awaits = |group: &&Group| {
+        // A new sentinel has the epoch of the records, but not the set.
         let is_outdated = |other: &Group| {
-            other.epoch > group.epoch
+            let is_informed = other.member_has_acks.is_some() || other.master != group.master;
+            (other.epoch > group.epoch && is_informed)
                 || (other.epoch == group.epoch && other.member_has_acks == Some(false))
         };
         group.member_has_acks == Some(true)
@@ -91,6 +93,38 @@ pub(crate) fn awaits_member<'a>(facts: &Facts<'a>) -> Option<&'a str> {
             && !listed(facts, &group.name).any(is_outdated)
     };
     groups.find(awaits).map(|group| group.name.as_str())
+}
+
+/// What one sentinel knows of the in-sync set of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetKnowledge {
+    /// The monitored name.
+    pub name: String,
+    /// False if the sentinel abstains, or lacks the set of its epoch.
+    pub is_known: bool,
+}
+
+/// Returns true if a server is about to start as master of a group that may have a set, and no
+/// majority knows that set. The sentinels that have lost their state may have known a newer one.
+pub fn is_set_unknown(facts: &Facts<'_>, decision: &Decision, sets: &[SetKnowledge]) -> bool {
+    let Decision::Start {
+        role: Role::Master,
+        group,
+        ..
+    } = decision
+    else {
+        return false;
+    };
+    let Some(name) = group else {
+        return facts.before.master_of.is_some() && facts.answers.iter().any(Vec::is_empty);
+    };
+    let voters = listed(facts, name).filter_map(|it| it.voters).max();
+    let of_group = || sets.iter().filter(|it| it.name == *name);
+    let knowing = of_group().filter(|it| it.is_known).count();
+    let newest = listed(facts, name).max_by_key(|it| (it.epoch, it.member_has_acks.is_some()));
+    let is_known = knowing > voters.unwrap_or(facts.sentinels) / 2
+        && newest.is_some_and(|it| it.member_has_acks.is_some());
+    of_group().count() > 0 && !is_known
 }
 
 /// Returns the servers whose reports [`admit`] needs. Empty for an ordinary restart with data.
@@ -113,7 +147,26 @@ pub fn is_unwatched(facts: &Facts<'_>, decision: &Decision) -> bool {
     opens && !facts.has_data && facts.answers.iter().all(Vec::is_empty)
 }
 
-/// Returns why an empty master must not start while these servers would sync from it.
+/// Returns true if a server is about to start as master without a majority of the sentinels. Its
+/// files may lack the last writes, and no sentinel would promote a replica that has them.
+pub fn is_unconfirmed(facts: &Facts<'_>, decision: &Decision) -> bool {
+    let opens = matches!(decision, Decision::Start { role, .. } if *role == Role::Master);
+    opens && !is_majority(facts.sentinels, facts.answers)
+}
+
+/// Returns true if a replica must not follow its master until the sentinels have compared the two.
+/// `compared` has the groups whose master they will compare with this server.
+pub(crate) fn must_park(
+    before: &Before,
+    role: &Role,
+    group: Option<&str>,
+    compared: &[String],
+) -> bool {
+    let was_replica = before.role != Role::Master;
+    was_replica && *role != Role::Master && compared.iter().any(|it| Some(it.as_str()) == group)
+}
+
+/// Returns why a master that may lack data must not start while these servers would sync from it.
 pub fn replica_at_risk<'a>(
     replicas: impl IntoIterator<Item = &'a Addr>,
     servers: &BTreeMap<Addr, Probed>,
@@ -268,7 +321,9 @@ mod tests {
         let [unknown] = cold(3, &[2]);
         assert!(!opens(&[held.clone(), unknown]));
         assert!(opens(&[held.clone(), ended]));
-        let [newer] = cold(4, &[2]);
+        let [mut newer] = cold(4, &[2]);
+        assert!(!opens(&[held.clone(), newer.clone()]), "it lacks the set");
+        newer[0].member_has_acks = Some(false);
         assert!(opens(&[held, newer]));
     }
 

@@ -5,33 +5,31 @@ use std::path::Path;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::epoch::Epoch;
 use codis_core::findings::is_tls_failure;
-use codis_core::identity::{Binding, ID_PREFIX, Roster, ServerId};
-use codis_runtime::peer::{Error, Fields, Login, Peer, diagnose};
-use codis_runtime::sentinels::connect;
+use codis_core::identity::{Binding, ID_PREFIX, ServerId};
+use codis_core::topology::parking;
+use codis_runtime::peer::{Login, Peer, diagnose};
 use codis_runtime::{identity, tls};
 use sd_notify::NotifyState;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
-use crate::admit::{Facts, Probed, admit, awaits_member, is_unwatched, replica_at_risk, to_probe};
-use crate::decide::{Before, Decision, FAILING_OVER, Group, Role, is_majority};
+use crate::admit::{
+    Facts, Probed, SetKnowledge, admit, awaits_member, is_set_unknown, is_unconfirmed,
+    is_unwatched, must_park, replica_at_risk, to_probe,
+};
+use crate::decide::{Before, Decision, Group, Role, is_majority};
 use crate::endpoint::{Endpoint, resolve};
 use crate::followers;
+use crate::listing::{Listing, ask_all};
 use crate::locate::{Disk, Place, ids, locate};
 
 /// How long a sentinel may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// How long to wait for the other sentinels after a majority has answered. A sentinel on a dead
-/// host must not delay a crashed server that could be back before its failover begins.
-const OTHERS_MAX: Duration = Duration::from_millis(100);
+pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// The interval between queries.
 const ROUND: Duration = Duration::from_secs(1);
 /// How far each round extends the start timeout of systemd.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
-/// A port that refuses connections.
-const UNUSED_PORT: u16 = 1;
 
 /// The sentinels to query, and for how long.
 #[derive(Clone, Debug)]
@@ -98,7 +96,12 @@ pub(crate) async fn settle_as(
     sign_of_life("asking the sentinels for the master");
     loop {
         let round = Instant::now();
-        let (answers, failures) = ask_all(question).await;
+        let Listing {
+            answers,
+            failures,
+            compared,
+            sets,
+        } = ask_all(question).await;
         let failures = match failures.is_empty() {
             true => String::new(),
             false => format!(" ({})", failures.join("; ")),
@@ -108,6 +111,8 @@ pub(crate) async fn settle_as(
             question,
             server,
             answers: &answers,
+            compared: &compared,
+            sets: &sets,
             failures: &failures,
             waited: begun.elapsed(),
         };
@@ -140,6 +145,10 @@ struct Round<'a> {
     question: &'a Question,
     server: &'a Starting<'a>,
     answers: &'a [Vec<Group>],
+    /// See [`Listing::compared`].
+    compared: &'a [String],
+    /// See [`Listing::sets`].
+    sets: &'a [SetKnowledge],
     /// The errors of the other sentinels, for messages.
     failures: &'a str,
     waited: Duration,
@@ -171,6 +180,16 @@ impl Round<'_> {
         ) {
             decision = check_followers(server).await.unwrap_or(decision);
         }
+        if let Some(doubt) = self.doubt(&facts, &decision)
+            && !server.permit.exists()
+            && let Some(why) = check_linked(server).await
+        {
+            return Err(format!(
+                "{doubt}{failures}, and {why}; waiting indefinitely. To open anyway, which can \
+                 erase newer writes there, run: touch {}",
+                server.permit.display()
+            ));
+        }
         let (role, group, reason) = match decision {
             Decision::Start {
                 role,
@@ -188,11 +207,22 @@ impl Round<'_> {
             );
         }
         Ok(Settlement {
-            role: not_of_itself(self.by_ip(role).await, server.endpoint),
+            role: self.to_follow(role, group.as_deref()).await,
             group: group.or_else(|| server.before.master_of.clone()),
             binding: place.binding,
             replaces: place.replaces,
         })
+    }
+
+    /// Returns why the sentinels cannot tell that this master has all acknowledged writes.
+    fn doubt(&self, facts: &Facts<'_>, decision: &Decision) -> Option<&'static str> {
+        if is_unconfirmed(facts, decision) && !is_majority(facts.sentinels, self.answers) {
+            Some("too few sentinels answer")
+        } else if is_set_unknown(facts, decision, self.sets) {
+            Some("too few sentinels know the in-sync set")
+        } else {
+            None
+        }
     }
 
     async fn locate(&self, disk: &Disk) -> Result<Place, String> {
@@ -225,6 +255,15 @@ impl Round<'_> {
             ));
         }
         Ok(place)
+    }
+
+    /// Returns the role to write into the server's settings.
+    async fn to_follow(&self, role: Role, group: Option<&str>) -> Role {
+        if self.server.has_data && must_park(self.server.before, &role, group, self.compared) {
+            tracing::info!("its master is down: it syncs when the sentinels have compared the two");
+            return Role::ReplicaOf(parking());
+        }
+        not_of_itself(self.by_ip(role).await, self.server.endpoint)
     }
 
     /// Replaces the name of a master that the sentinels follow. A replica would block while it
@@ -270,7 +309,7 @@ impl Round<'_> {
 fn not_of_itself(role: Role, endpoint: &Endpoint) -> Role {
     match &role {
         Role::ReplicaOf(master) if endpoint.listens_on(master) => {
-            let nowhere = Addr::new("127.0.0.1", UNUSED_PORT);
+            let nowhere = parking();
             tracing::warn!(
                 "the master's last address, {master}, now leads to this server: following \
                  {nowhere} until the sentinels find the master"
@@ -289,6 +328,32 @@ async fn check_followers(server: &Starting<'_>) -> Option<Decision> {
     };
     let probed = probe_all(replicas.iter().collect(), server.login).await;
     replica_at_risk(&replicas, &probed).map(Decision::AskAgain)
+}
+
+/// Returns why a master that may lack its last writes must not open: a replica has followed its
+/// previous run, and has not restarted since.
+async fn check_linked(server: &Starting<'_>) -> Option<String> {
+    let mut linked = Vec::new();
+    for addr in followers::find(server.endpoint.local(), server.tls)
+        .await
+        .ok()?
+    {
+        let ask = async {
+            let mut peer = Peer::connect_as(&addr.to_string(), server.login, ANSWER_MAX).await?;
+            peer.info().await
+        };
+        let since = ask
+            .await
+            .ok()
+            .and_then(|mut it| it.remove("master_link_down_since_seconds"));
+        if since.is_none_or(|it| it != "-1") {
+            linked.push(addr);
+        }
+    }
+    replica_at_risk(
+        &linked,
+        &probe_all(linked.iter().collect(), server.login).await,
+    )
 }
 
 /// Probes several servers concurrently, and omits those that do not answer.
@@ -336,90 +401,6 @@ fn sign_of_life(status: &str) {
     if let Err(error) = sd_notify::notify(&state) {
         tracing::warn!("cannot notify systemd: {error}");
     }
-}
-
-/// Returns the lists of the sentinels that answer in time, and the errors of the others.
-async fn ask_all(question: &Question) -> (Vec<Vec<Group>>, Vec<String>) {
-    let mut asked = JoinSet::new();
-    let mut silent: BTreeMap<_, _> = BTreeMap::new();
-    for sentinel in &question.sentinels {
-        let (addr, login) = (sentinel.clone(), question.login.clone());
-        let task = asked.spawn(async move { diagnose(list(&addr, &login).await).await });
-        silent.insert(task.id(), sentinel);
-    }
-    let (mut answers, mut failures) = (Vec::new(), Vec::new());
-    let mut counted = BTreeSet::new();
-    let mut deadline = Instant::now() + ANSWER_MAX;
-    while let Ok(Some(ended)) = timeout_at(deadline, asked.join_next_with_id()).await {
-        let Ok((id, outcome)) = ended else { continue };
-        let sentinel = silent.remove(&id);
-        match (outcome, sentinel) {
-            // Two names may lead to one sentinel while addresses change.
-            (Ok((Some(id), _)), _) if !counted.insert(id.clone()) => {}
-            (Ok((_, groups)), _) => answers.push(groups),
-            (Err(error @ Error::Refused(_)), Some(sentinel)) => {
-                failures.push(format!("{sentinel}: {error}"));
-            }
-            (Err(error), _) => failures.push(error.to_string()),
-        }
-        if is_majority(question.sentinels.len(), &answers) {
-            deadline = deadline.min(Instant::now() + OTHERS_MAX);
-        }
-    }
-    let silent = silent.values();
-    failures.extend(silent.map(|sentinel| format!("{sentinel}: no answer in time")));
-    (answers, failures)
-}
-
-/// Returns the id and all groups of a sentinel. A stock one needs a request for each group.
-async fn list(sentinel: &str, login: &Login) -> Result<(Option<String>, Vec<Group>), Error> {
-    let mut peer = connect(sentinel, login, ANSWER_MAX).await?;
-    match peer.topology("*").await {
-        Ok(records) => {
-            let id = records.first().map(|it| it.sentinel.clone());
-            Ok((id, records.into_iter().map(Group::from).collect()))
-        }
-        Err(error) if error.is_refusal() => Ok((None, list_stock(&mut peer).await?)),
-        Err(error) => Err(error),
-    }
-}
-
-async fn list_stock(peer: &mut Peer) -> Result<Vec<Group>, Error> {
-    let mut groups = Vec::new();
-    for master in peer.masters().await? {
-        let name = master.get("name").map(String::as_str).unwrap_or_default();
-        let replicas = peer.slaves(name).await?;
-        groups.extend(of_fields(name, &master, &replicas));
-    }
-    Ok(groups)
-}
-
-/// A group of `SENTINEL MASTERS` and `SENTINEL REPLICAS`.
-fn of_fields(name: &str, master: &Fields, replicas: &[Fields]) -> Option<Group> {
-    let addr = |fields: &Fields| {
-        let port = fields.get("port")?.parse().ok()?;
-        Some(Addr::new(fields.get("ip")?, port))
-    };
-    let mut flags = master.get("flags")?.split(',');
-    let failing_over = flags.any(|flag| flag == FAILING_OVER);
-    let epoch = Epoch(master.get("config-epoch")?.parse().ok()?);
-    let has_seen_master = master.get("runid").is_some_and(|id| !id.is_empty());
-    let others = master.get("num-other-sentinels");
-    let others = others.and_then(|count| count.parse::<usize>().ok());
-    let knows_others = has_seen_master || !replicas.is_empty();
-    Some(Group {
-        name: name.to_owned(),
-        master: addr(master)?,
-        // While it leads a failover, a sentinel lists the new epoch with the old master.
-        epoch: (!failing_over).then_some(epoch),
-        replicas: replicas.iter().filter_map(addr).collect(),
-        failing_over,
-        voters: others.filter(|_| knows_others).map(|others| others + 1),
-        has_seen_master,
-        member_has_acks: None,
-        roster: Roster::default(),
-        master_ip: None,
-    })
 }
 
 #[cfg(test)]

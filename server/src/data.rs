@@ -15,7 +15,7 @@ use crate::operator::{Operator, SNAPSHOT_DEFAULT};
 
 /// The directory, beside the data, with one numbered directory for each set of files.
 const ASIDE: &str = "set-aside";
-/// The directory, beside the data, with links to the files of a running master.
+/// The directory, beside the data, with links to the files of a running server.
 const HELD: &str = ".master-files";
 /// How many sets are kept.
 const SETS_MAX: usize = 2;
@@ -143,21 +143,32 @@ impl DataFiles {
         self.add_set(|set| self.link_into(set))
     }
 
-    /// Holds links to the files while the server is a master. Once it is a replica and has replaced
-    /// them, the links become a new set, whose directory is returned.
+    /// Returns true if the links of [`Self::hold`] are those of the present files.
+    pub(crate) fn are_held(&self) -> bool {
+        self.is_linked_in(&self.held())
+    }
+
+    /// Returns true if there are links of [`Self::hold`].
+    pub(crate) fn has_held(&self) -> bool {
+        self.held().exists()
+    }
+
+    /// Holds links to the files. When the server has replaced them, the links follow if the new
+    /// files continue the old ones, as those of a master do. Otherwise the links become a new set,
+    /// whose directory is returned.
     ///
     /// # Errors
     /// An I/O operation failed.
-    pub fn hold(&self, is_master: impl Fn() -> bool) -> io::Result<Option<PathBuf>> {
+    pub fn hold(&self, continues: impl Fn() -> bool) -> io::Result<Option<PathBuf>> {
         let held = self.held();
-        if self.is_linked_in(&held) || !(held.exists() || self.has_data() && is_master()) {
+        if self.is_linked_in(&held) || !(held.exists() || self.has_data() && continues()) {
             return Ok(None);
         }
         let next = held.with_added_extension("new");
         remove_tree(&next)?;
         // The role is read after linking: a server saves a new role before it syncs.
         self.link_into(&next)?;
-        if is_master() {
+        if continues() {
             remove_tree(&held)?;
             return fs::rename(next, held).map(|()| None);
         }

@@ -18,6 +18,7 @@ mod default_user;
 pub mod endpoint;
 mod followers;
 mod identity;
+mod listing;
 mod local;
 pub mod locate;
 mod memory;

@@ -1,7 +1,7 @@
-//! Preserves the server's data files when the running server is demoted.
+//! Preserves the data files of a running server when a full sync replaces them with other data.
 //!
-//! A master that was frozen or partitioned is reconfigured without a restart. Its full sync then
-//! replaces files that may be the only copy of acknowledged writes.
+//! A master that was frozen or partitioned is reconfigured without a restart. A replica copies a
+//! master that has returned with less. Their files may be the only copy of acknowledged writes.
 
 use std::path::Path;
 use std::thread;
@@ -11,21 +11,44 @@ use anyhow::Context as _;
 
 use crate::data::DataFiles;
 use crate::decide::Role;
+use crate::local::Local;
 use crate::operator::Operator;
+use crate::start::block_on;
 use crate::state::State;
 
 /// How often the files are checked.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Runs until the server exits.
-pub(crate) fn run(operator: &Operator, state_dir: &Path) {
-    let release = || anyhow::Ok(DataFiles::find(operator, state_dir)?.release()?);
-    if let Err(error) = release() {
-        return tracing::warn!("the data files cannot be set aside after a failover: {error:#}");
-    }
+struct Preserver<'a> {
+    operator: &'a Operator,
+    state_dir: &'a Path,
+    local: Local,
+    /// The replication id of the held files, if the server had them as a replica.
+    stream: Option<String>,
+}
+
+/// Runs until the server exits. `file` is the operator's, and `operator` has the settings in force.
+pub(crate) fn run(operator: &Operator, file: &Operator, state_dir: &Path) {
+    let begin = || {
+        DataFiles::find(operator, state_dir)?.release()?;
+        Local::new(state_dir, operator, file)
+    };
+    let mut preserver = match begin() {
+        Ok(local) => Preserver {
+            operator,
+            state_dir,
+            local,
+            stream: None,
+        },
+        Err(error) => {
+            return tracing::warn!(
+                "the data files cannot be set aside after a failover: {error:#}"
+            );
+        }
+    };
     let mut failures = 0_u32;
     loop {
-        match check(operator, state_dir) {
+        match preserver.check() {
             Ok(()) => failures = 0,
             Err(error) => {
                 failures = failures.saturating_add(1);
@@ -41,15 +64,49 @@ pub(crate) fn run(operator: &Operator, state_dir: &Path) {
     }
 }
 
-fn check(operator: &Operator, state_dir: &Path) -> anyhow::Result<()> {
-    let is_master = || {
-        let saved = State::open(state_dir).and_then(|state| state.before(operator));
+impl Preserver<'_> {
+    fn is_master(&self) -> bool {
+        let saved = State::open(self.state_dir).and_then(|state| state.before(self.operator));
         saved.is_ok_and(|saved| saved.role == Role::Master)
-    };
-    let held = DataFiles::find(operator, state_dir)?.hold(is_master);
-    if let Some(set) = held.context("create hard links")? {
-        let set = set.display();
-        tracing::info!("the files that this server had as master are kept in {set}");
     }
-    Ok(())
+
+    fn check(&mut self) -> anyhow::Result<()> {
+        let files = DataFiles::find(self.operator, self.state_dir)?;
+        if self.is_master() {
+            self.stream = None;
+        }
+        if files.are_held() {
+            return Ok(());
+        }
+        let was_master = self.stream.is_none() && files.has_held();
+        let held = if self.is_master() || was_master {
+            files.hold(|| self.is_master())
+        } else {
+            // The ids say nothing about the files before a sync has ended.
+            let Some([id, before]) = self.synced_ids() else {
+                return Ok(());
+            };
+            let continues = self
+                .stream
+                .as_ref()
+                .is_none_or(|it| *it == id || *it == before);
+            let held = files.hold(|| continues);
+            if held.is_ok() {
+                self.stream = Some(id);
+            }
+            held
+        };
+        if let Some(set) = held.context("create hard links")? {
+            let (set, role) = (set.display(), if was_master { "master" } else { "replica" });
+            tracing::info!("the files that this server had as {role} are kept in {set}");
+        }
+        Ok(())
+    }
+
+    /// Returns the replication id of a replica whose link is up, and the one that it continues.
+    fn synced_ids(&self) -> Option<[String; 2]> {
+        let (_, mut info) = block_on(self.local.connect(None)).ok()?;
+        let ids = ["master_replid", "master_replid2"].map(|it| info.remove(it).unwrap_or_default());
+        (info.get("master_link_status")? == "up").then_some(ids)
+    }
 }

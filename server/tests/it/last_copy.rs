@@ -221,3 +221,140 @@ async fn an_append_only_file_with_an_unwritten_end_is_loaded() {
     .await;
     assert!(server.log().contains("last 5000 bytes"), "{}", server.log());
 }
+
+/// Returns the append-only file that a server writes to.
+fn last_log(server: &Server) -> std::path::PathBuf {
+    let files = fs::read_dir(server.dir.path().join("state/appendonlydir")).unwrap();
+    let files = files.map(|it| it.unwrap().path());
+    let logs = files.filter(|it| it.to_string_lossy().ends_with(".incr.aof"));
+    logs.max().unwrap()
+}
+
+/// A group with an in-sync set and the keys `old` and `new` in both append-only files. Also returns
+/// the size of the master's file before `new`.
+async fn appended_group() -> (Group, u64) {
+    let mut group = Group::start(Kind::Ours).await;
+    for server in &mut group.servers {
+        server
+            .call("CONFIG SET appendonly yes appendfsync always")
+            .await;
+        let is_written = async || {
+            let info = format!("{:?}", server.call("INFO persistence").await);
+            info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
+        };
+        until("the first file is written", is_written).await;
+        server.edit("appendonly yes\n");
+    }
+    let [master, replica] = &group.servers;
+    master.call("SET old v").await;
+    let size = fs::metadata(last_log(master)).unwrap().len();
+    master.call("SET new v").await;
+    let has_both = async || replica.call("DBSIZE").await == Value::Int(2);
+    until("the keys have arrived", has_both).await;
+    for sentinel in &group.sentinels {
+        let options = "master-wait-milliseconds 500 lease-milliseconds 500 write-ack-sync yes";
+        let words = format!("SENTINEL SET {GROUP} {options}");
+        call(&sentinel.addr(), &Vec::from_iter(words.split(' ')))
+            .await
+            .unwrap();
+    }
+    for sentinel in &group.sentinels {
+        let has_member = async || {
+            let record = call(&sentinel.addr(), &["SENTINEL", "TOPOLOGY", GROUP]).await;
+            let record = format!("{record:?}").replace('\\', "");
+            record.contains(&format!("\"in_sync\":[\"{}\"]", replica.addr()))
+        };
+        until("the replica is a member", has_member).await;
+    }
+    (group, size)
+}
+
+fn cut_log(server: &Server, size: u64) {
+    let file = fs::File::options().write(true).open(last_log(server));
+    file.unwrap().set_len(size).unwrap();
+}
+
+async fn until_both_have_both_keys(group: &Group) {
+    let [old, new] = &group.servers;
+    until("the roles have changed", async || {
+        call(&old.addr(), &["PING"]).await.is_ok() && old.is_in_sync().await
+    })
+    .await;
+    assert_eq!(new.role().await, "master");
+    assert_eq!(old.call("EXISTS old new").await, Value::Int(2));
+}
+
+#[tokio::test]
+async fn a_master_without_sentinels_waits_for_a_replica_that_has_kept_running() {
+    let (mut group, size) = appended_group().await;
+    for sentinel in &mut group.sentinels {
+        call(&sentinel.addr(), &["SENTINEL", "FLUSHCONFIG"])
+            .await
+            .unwrap();
+        sentinel.kill();
+    }
+    let master = &mut group.servers[0];
+    master.kill();
+    cut_log(master, size);
+    master.set("CODIS_SENTINEL_WAIT", "0");
+    master.launch();
+    until("it waits", async || master.log().contains("To open anyway")).await;
+    group.sentinels.iter_mut().for_each(Sentinel::run);
+    until_both_have_both_keys(&group).await;
+}
+
+#[tokio::test]
+async fn the_better_file_wins_when_both_servers_crash() {
+    let (mut group, size) = appended_group().await;
+    group.servers.iter_mut().rev().for_each(Server::kill);
+    cut_log(&group.servers[0], size);
+    group.servers.iter_mut().for_each(Server::launch);
+    until_both_have_both_keys(&group).await;
+}
+
+#[tokio::test]
+async fn a_parked_replica_follows_a_master_that_has_lost_nothing() {
+    let (mut group, _) = appended_group().await;
+    group.servers.iter_mut().rev().for_each(Server::kill);
+    group.servers.iter_mut().for_each(Server::launch);
+    let [master, replica] = &group.servers;
+    assert_eq!(replica.first_role().await, "slave");
+    assert!(
+        replica.log().contains("compared the two"),
+        "{}",
+        replica.log()
+    );
+    until("it is in sync", async || replica.is_in_sync().await).await;
+    assert_eq!(master.call("EXISTS old new").await, Value::Int(2));
+}
+
+#[tokio::test]
+async fn a_running_replica_keeps_the_files_that_another_stream_replaces() {
+    let (mut group, size) = appended_group().await;
+    group.sentinels.iter_mut().for_each(Sentinel::kill);
+    let [master, replica] = &mut group.servers;
+    let state = replica.dir.path().join("state");
+    let held = state
+        .join(".master-files/appendonlydir")
+        .join(last_log(replica).file_name().unwrap());
+    // The companion reads the settings of the start.
+    replica.kill();
+    replica.set("CODIS_SENTINEL_WAIT", "0");
+    replica.launch();
+    replica.first_role().await;
+    until("it is in sync", async || replica.is_in_sync().await).await;
+    let is_held = async || {
+        held.with_file_name(last_log(replica).file_name().unwrap())
+            .exists()
+            && !format!("{:?}", replica.call("INFO persistence").await)
+                .contains("aof_rewrite_in_progress:1")
+    };
+    until("its files are held", is_held).await;
+    master.kill();
+    cut_log(master, size);
+    master.set("CODIS_SENTINELS", "");
+    master.launch();
+    let kept = "the files that this server had as replica are kept in";
+    until("they are set aside", async || replica.log().contains(kept)).await;
+    assert_eq!(replica.call("DBSIZE").await, Value::Int(1));
+}
