@@ -16,7 +16,7 @@ use codis_runtime::tls::Role;
 use sd_notify::NotifyState;
 
 use crate::control::cache;
-use crate::control::online::{Dashboard, bring_online, refresh_when_stale};
+use crate::control::online::{Dashboard, bring_online, offer_witness, refresh_when_stale};
 use crate::control::snapshot::Snapshot;
 use crate::data::shared::users;
 use crate::run::{self, Inherited, Proxy, handover};
@@ -196,6 +196,10 @@ async fn serve(
                 tracing::error!("{error:#}");
             }
         });
+    }
+    if let Some(dashboard) = dashboard.clone() {
+        let control = proxy.control.clone();
+        tokio::spawn(async move { offer_witness(&control, &dashboard).await });
     }
     let outcome = tokio::select! {
         () = shutdown.requested() => Ok(()),

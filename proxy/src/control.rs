@@ -24,6 +24,7 @@ pub mod report;
 pub mod sentinels;
 pub mod slowlog;
 pub mod snapshot;
+mod witness;
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -83,6 +84,12 @@ pub enum Error {
     /// The fill would drop the pins, and its sender does not know about them.
     #[error("this product has pinned databases, which this dashboard does not support")]
     Pinned,
+    /// The fill comes from the records of another product with this name.
+    #[error("this proxy has the slot table of other records; run codis-admin records recover")]
+    OtherProduct,
+    /// The fill comes from records that have gone back in time.
+    #[error("this proxy has seen newer records; run codis-admin records recover")]
+    OlderRecords,
     /// Too many fills are waiting.
     #[error("too many fills are waiting: try again later")]
     Crowded,
@@ -115,8 +122,6 @@ pub struct Control {
     xauth: String,
     /// The highest term of a dashboard that called.
     term: AtomicU64,
-    /// Calls from leading dashboards.
-    leader_calls: AtomicU64,
     /// Calls of the admin route that starts the proxy.
     pub(crate) start_calls: AtomicU64,
     stale_calls: AtomicU64,
@@ -138,6 +143,7 @@ pub struct Control {
     watching: Mutex<sentinels::Watching>,
     judge: Mutex<readiness::judge::Judge>,
     leases: leases::LeaseManager,
+    witness: Mutex<witness::Witness>,
 }
 
 impl Control {
@@ -163,7 +169,6 @@ impl Control {
             log,
             xauth,
             term: AtomicU64::new(0),
-            leader_calls: AtomicU64::new(0),
             start_calls: AtomicU64::new(0),
             stale_calls: AtomicU64::new(0),
             closed: AtomicBool::new(false),
@@ -178,6 +183,7 @@ impl Control {
             fill_order: fill_order::FillOrder::default(),
             watching: Mutex::default(),
             judge: Mutex::default(),
+            witness: Mutex::default(),
         });
         let asked = Arc::downgrade(&control);
         let info = move || asked.upgrade().map_or_else(String::new, |it| it.info());
@@ -232,7 +238,7 @@ impl Control {
             self.stale_calls.fetch_add(1, Ordering::Relaxed);
             return Err(Error::Stale { claimed, held });
         }
-        self.leader_calls.fetch_add(1, Ordering::Relaxed);
+        self.witness().led_at = Some(std::time::Instant::now());
         if claimed > held {
             tracing::info!(term = %claimed, before = %held, "the leading dashboard has a new term");
         }
@@ -337,6 +343,7 @@ impl Control {
     pub fn adopt(&self, elected: Mastership) {
         let mut routes = self.route_state();
         let before = routes.groups().get(&elected.group).cloned();
+        self.note_overlap(&routes, &elected);
         if !routes.adopt(&elected) {
             return;
         }
@@ -407,6 +414,8 @@ impl Control {
         stats.stall_fence = self.settings().ha_hold.duration() >= fence::HOLD_MIN;
         stats.stalls = self.shared.fence.stalls();
         stats.table_revision = Some(self.route_state().fence().announced());
+        stats.stamp = Some(self.witness().stamp);
+        stats.overlaps = self.overlaps();
         // A restart from an older cache file would end the fence.
         let is_cached = self.is_fence_cached.load(Ordering::Relaxed);
         stats.fenced =

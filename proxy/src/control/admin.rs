@@ -13,6 +13,7 @@ use axum::routing::{any, get, post, put};
 use codis_core::api::{ClientFilter, HotQuery, Membership, MonitorPoll, Slot};
 use codis_core::model;
 use codis_core::records::{TERM_HEADER, Term};
+use codis_core::stamp::{PRODUCT_HEADER, ProductId};
 use codis_core::table::LAYOUT_HEADER;
 use codis_core::write_ack::WriteAck;
 use codis_runtime::http::{ApiError, Guard, Guarded, JsonBody, Standard, json, ok};
@@ -24,6 +25,7 @@ use super::fill_order::FillNumber;
 use super::metrics::FLAG_ALL;
 use super::prometheus::ProxyCollector;
 use super::readiness::judge::Traffic;
+use super::witness::Sender;
 use crate::data::shared::inquiries::Signal;
 use crate::data::shared::pause::PauseOrder;
 use crate::settings::ACKS_TOO_LATE;
@@ -66,6 +68,7 @@ fn routes(control: Arc<Control>) -> Router {
         .route("/proxy/model", get(model))
         .route("/proxy/stats", get(stats))
         .route("/proxy/slots", get(slots))
+        .route("/proxy/witness", get(witness))
         .route("/api/proxy/model", get(model))
         .route("/api/proxy/xping/{xauth}", get(xping))
         .route("/api/proxy/stats/{xauth}", get(basic_stats))
@@ -152,6 +155,10 @@ async fn slots(State(control): Api) -> Response {
     json(&control.shared.table.load().wire())
 }
 
+async fn witness(State(control): Api) -> Response {
+    json(&control.testimony())
+}
+
 async fn xping(State(control): Api, Path(xauth): Path<String>) -> Answer {
     control.check_xauth(&xauth)?;
     control.check_open()?;
@@ -235,7 +242,11 @@ async fn fill_slots(
         let number = number.ok().map(|Query(number)| number);
         let layout = headers.get(LAYOUT_HEADER);
         let layout = layout.map(|text| text.to_str().unwrap_or_default().parse());
-        control.fill_at(slots, number, layout.transpose()?).await?;
+        let id = headers.get(PRODUCT_HEADER);
+        let id = id.map(|text| ProductId::parse_optional(text.to_str().unwrap_or_default()));
+        let sender = id.transpose()?.map_or(Sender::Unknown, Sender::Product);
+        let filled = control.fill_from(sender, slots, number, layout.transpose()?);
+        filled.await?;
         Ok::<_, ApiError>(ok())
     };
     filled.await.into_response()

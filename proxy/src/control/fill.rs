@@ -9,6 +9,7 @@ use codis_core::table::Layout;
 
 use super::fill_order::FillNumber;
 use super::fill_queue::FillPermit;
+use super::witness::Sender;
 use super::{APPLY_MAX, Control, Error};
 use crate::data::shared::Port;
 use crate::route::{Hold, RouteState};
@@ -40,6 +41,16 @@ impl Control {
         number: Option<FillNumber>,
         layout: Option<Layout>,
     ) -> Result<(), Error> {
+        self.fill_from(Sender::Unknown, slots, number, layout).await
+    }
+
+    pub(super) async fn fill_from(
+        self: &Arc<Self>,
+        sender: Sender,
+        slots: Vec<Slot>,
+        number: Option<FillNumber>,
+        layout: Option<Layout>,
+    ) -> Result<(), Error> {
         self.check_open()?;
         RouteState::check(&slots)?;
         let is_unaware = |slot: &Slot| slot.forward_method != Slot::FORWARD_PINNED;
@@ -49,7 +60,7 @@ impl Control {
         let control = self.clone();
         let filled = tokio::spawn(async move {
             control
-                .fill_to_the_end(&slots, number, layout.as_ref())
+                .fill_to_the_end(sender, &slots, number, layout.as_ref())
                 .await
         });
         filled
@@ -59,6 +70,7 @@ impl Control {
 
     async fn fill_to_the_end(
         &self,
+        sender: Sender,
         slots: &[Slot],
         number: Option<FillNumber>,
         layout: Option<&Layout>,
@@ -69,6 +81,7 @@ impl Control {
         }
         let (moving, version) = {
             let mut routes = self.route_state();
+            self.check_records(&routes, sender, layout)?;
             routes.announce(layout);
             let moving = routes.barrier(slots);
             routes.hold(&moving, Hold::Held);
@@ -96,7 +109,9 @@ impl Control {
             }
             routes.fill_at(slots, layout);
             routes.release(&moving);
-            self.publish(&mut routes)
+            let version = self.publish(&mut routes);
+            self.note_records(sender, layout);
+            version
         };
         tracing::debug!(
             slots = slots.len(),

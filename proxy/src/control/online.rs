@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use codis_coordinator::OpenError;
 use codis_core::model::Topom;
+use codis_core::stamp::CONTRADICTED;
 use codis_core::{json, paths, xauth};
 use codis_runtime::http::Client;
 
@@ -21,8 +21,8 @@ use crate::settings::Settings;
 const PAUSE: Duration = Duration::from_secs(3);
 /// How often the leases are checked for an outdated slot table.
 const STALE_CHECK: Duration = Duration::from_millis(500);
-/// A dashboard polls its proxies every second.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// How often a proxy that no dashboard calls offers itself as a witness.
+const WITNESS_EVERY: Duration = Duration::from_secs(2);
 const TRIES_BY_ADDRESS: u32 = 10;
 const TRIES_BY_COORDINATOR: u32 = 30;
 const CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -72,7 +72,8 @@ pub async fn bring_online(
         if is_final(&error) {
             return Err(error);
         }
-        if attempt >= tries {
+        // A proxy without routes stays unready until the records are recovered.
+        if attempt >= tries && !error.to_string().contains(CONTRADICTED) {
             return Err(error.context(format!("not online after {tries} attempts")));
         }
         tracing::warn!(
@@ -91,16 +92,13 @@ pub async fn bring_online(
 /// The sentinels refuse a table that lacks a hold. They accept one that lacks only the end of a
 /// hold, so that case is recognized by the dashboard's silence.
 pub async fn refresh_when_stale(control: &Control, dashboard: Option<&Dashboard>) -> Infallible {
-    let (mut was_stale, mut calls, mut called_at) = (false, 0, Instant::now());
+    let mut was_stale = false;
     loop {
         tokio::time::sleep(STALE_CHECK).await;
-        let count = control.leader_calls.load(Ordering::Relaxed);
-        // A dashboard of Codis 3.2 has no term, so its calls are not counted.
-        if std::mem::replace(&mut calls, count) != count || count == 0 {
-            called_at = Instant::now();
-        }
         let mut groups = BTreeSet::from_iter(control.leases.stale_groups());
-        if called_at.elapsed() >= SILENCE_MAX {
+        // A dashboard of Codis 3.2 has no term, so its calls are not noticed.
+        let was_led = control.witness().led_at.is_some();
+        if was_led && !control.is_led() {
             let table = control.shared.table.load();
             let held = table.routes.iter().filter(|it| it.wire.locked);
             groups.extend(held.map(|it| it.wire.backend_addr_group_id));
@@ -135,6 +133,31 @@ pub async fn refresh_when_stale(control: &Control, dashboard: Option<&Dashboard>
     }
 }
 
+/// Offers the slot table as evidence while no dashboard calls. One that has lost its records would
+/// not know of this proxy. Runs until it is dropped.
+pub(crate) async fn offer_witness(control: &Control, dashboard: &Dashboard) -> Infallible {
+    let (settings, own) = (control.settings(), &control.model.admin_addr);
+    let client = Client::new(CONNECT_MAX, MEET_MAX).with_password(&settings.admin_auth);
+    let product = &settings.product_name;
+    let path = format!(
+        "/api/topom/records/witness/{}/{own}",
+        xauth::dashboard(product)
+    );
+    loop {
+        tokio::time::sleep(WITNESS_EVERY).await;
+        let has_id = control.witness().stamp.id.is_some();
+        if !has_id || control.is_led() {
+            continue;
+        }
+        let list = addresses(dashboard, product).await.unwrap_or_default();
+        for addr in list.split_terminator(',').map(str::trim) {
+            if let Err(error) = client.query::<_, String>(addr, &path, &()).await {
+                tracing::debug!(dashboard = addr, %error, "not accepted as a witness");
+            }
+        }
+    }
+}
+
 /// Returns true if retrying cannot help, because the command line is wrong.
 fn is_final(error: &anyhow::Error) -> bool {
     matches!(
@@ -155,10 +178,7 @@ async fn attempt_once(
     admin_addr: &str,
 ) -> anyhow::Result<Asked> {
     let product = &settings.product_name;
-    let list = match dashboard {
-        Dashboard::Address(list) => list.clone(),
-        Dashboard::Coordinator { name, addr, auth } => find(name, addr, auth, product).await?,
-    };
+    let list = addresses(dashboard, product).await?;
     let mut failures = Vec::new();
     for addr in list.split(',').map(str::trim) {
         match ask(client, addr, product, admin_addr).await {
@@ -167,6 +187,14 @@ async fn attempt_once(
         }
     }
     bail!("{}", failures.join("; "))
+}
+
+/// Returns the addresses of the dashboards, separated by commas.
+async fn addresses(dashboard: &Dashboard, product: &str) -> anyhow::Result<String> {
+    match dashboard {
+        Dashboard::Address(list) => Ok(list.clone()),
+        Dashboard::Coordinator { name, addr, auth } => find(name, addr, auth, product).await,
+    }
 }
 
 async fn ask(

@@ -5,6 +5,7 @@
 mod pace;
 mod seen;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use codis_core::belief::Answers;
@@ -131,16 +132,31 @@ async fn follow(control: Arc<Control>, servers: Vec<String>) {
     let _asking = pace::ask_all(&control, &servers, &login);
     let _renewing = control.renew_leases(&servers, &login);
     let mut answers = Answers::default();
+    // By group, the last master that a sentinel has named for another product with this name.
+    let mut foreign = BTreeMap::new();
     while let Some(saying) = sayings.recv().await {
         match saying {
             Said::Record(record) => {
-                control.record_vote(&record);
-                if let Some(mastership) = Mastership::of_record(&product, &record) {
-                    control.adopt(mastership);
+                match Mastership::of_record(&product, &record) {
+                    Some(it) if control.route_state().is_foreign(it.group, &record.roster) => {
+                        foreign.insert(it.group, it.master);
+                    }
+                    mastership => {
+                        control.record_vote(&record);
+                        if let Some(it) = mastership {
+                            foreign.retain(|_, master| *master != it.master);
+                            control.adopt(it);
+                        }
+                    }
                 }
                 continue;
             }
-            Said::Answer { sentinel, groups } => {
+            Said::Answer {
+                sentinel,
+                mut groups,
+            } => {
+                groups
+                    .retain(|it| foreign.get(&it.mastership.group) != Some(&it.mastership.master));
                 control.mark(&sentinel, Ok(()));
                 answers.set(&sentinel, groups);
             }

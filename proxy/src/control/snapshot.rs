@@ -8,6 +8,7 @@ use codis_core::api::{Membership, Slot};
 use codis_core::epoch::Epoch;
 use codis_core::mastership::Mastership;
 use codis_core::slot::SlotId;
+use codis_core::stamp::Stamp;
 use codis_core::table::Layout;
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +32,9 @@ pub struct Snapshot {
     /// The newest layout, if the product uses leases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layout: Option<Layout>,
+    /// The newest records that the slots come from.
+    #[serde(default)]
+    pub stamp: Stamp,
     /// The other proxies, and whether this one is drained.
     #[serde(default)]
     pub membership: Membership,
@@ -94,19 +98,25 @@ impl Control {
             sentinels,
             write_ack: self.shared.product_write_ack.load(Ordering::Relaxed),
             layout: routes.fence().layout().cloned(),
+            stamp: self.witness().stamp,
             membership: self.membership.borrow().clone(),
             groups: routes.groups().iter().map(master).collect(),
             slots,
         }
     }
 
-    /// Makes the epochs and the term of a snapshot the lower bound from now on.
+    /// Makes the epochs, the term and the stamp of a snapshot the lower bound from now on.
     pub fn remember(&self, snapshot: &Snapshot) {
         if let Some(layout) = &snapshot.layout {
             self.term
                 .fetch_max(layout.revision.term.0, Ordering::AcqRel);
         }
         let mut routes = self.route_state();
+        {
+            let stamp = &mut self.witness().stamp;
+            stamp.id = stamp.id.or(snapshot.stamp.id);
+            stamp.version = stamp.version.max(snapshot.stamp.version);
+        }
         for (group, master) in &snapshot.groups {
             routes.adopt(&Mastership {
                 group: *group,

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use codis_core::addr::unix_path;
 use codis_core::api;
 use codis_core::epoch::Epoch;
+use codis_core::identity::Roster;
 use codis_core::mastership::Mastership;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_core::table::{Layout, Revision, TableState};
@@ -287,6 +288,19 @@ impl RouteState {
             self.enter(elected.clone());
         }
         is_new
+    }
+
+    /// Returns true if a sentinel's roster of a group has none of the servers that its slots name.
+    pub(crate) fn is_foreign(&self, group: u32, roster: &Roster) -> bool {
+        let slot = self
+            .slots
+            .iter()
+            .find(|it| it.backend_addr_group_id == group);
+        let mut ids = slot
+            .into_iter()
+            .flat_map(|it| it.server_ids.values())
+            .peekable();
+        roster.is_complete() && ids.peek().is_some() && ids.all(|id| roster.addr_of(*id).is_none())
     }
 
     /// Sets the groups that sentinels currently monitor.

@@ -29,8 +29,8 @@ const STATS: &str = "\
     ops.qps ops.cmd sessions.total sessions.alive rusage.now rusage.cpu rusage.mem \
     rusage.raw.utime rusage.raw.stime rusage.raw.cutime rusage.raw.cstime \
     rusage.raw.num_threads rusage.raw.vm_size rusage.raw.vm_rss backend.primary_only \
-    stall_fence table_revision pins write_ack ready traffic.uptime_ms traffic.requests \
-    traffic.errors traffic.unserved traffic.held traffic.latency membership \
+    stall_fence table_revision stamp.id stamp.version pins write_ack ready traffic.uptime_ms \
+    traffic.requests traffic.errors traffic.unserved traffic.held traffic.latency membership \
     runtime.general.alloc runtime.general.sys runtime.general.lookups runtime.general.mallocs \
     runtime.general.frees runtime.heap.alloc runtime.heap.sys runtime.heap.idle \
     runtime.heap.inuse runtime.heap.objects runtime.gc.num runtime.gc.cpu_fraction \

@@ -83,6 +83,8 @@ fn slow_requests_are_kept_with_their_arguments() {
 /// The request of a client that did not want to wait is the one that an operator looks for.
 #[test]
 fn the_request_of_a_client_that_left_is_kept() {
+    // Shorter than `backend_ping_period`, so that no timer of the link ends during the stall.
+    const SLOW: TimeSpan = TimeSpan::from_secs(1);
     let server = Server::start(&[]);
     let fixture = Fixture::online(keeping_from(SLOW), &[&server]);
     let mut client = fixture.client();
