@@ -14,6 +14,7 @@ mod open;
 mod operations;
 mod pins;
 mod proxies;
+mod records;
 mod sentinels;
 mod slots;
 
@@ -176,8 +177,10 @@ pub fn router(app: App) -> Router {
         .merge(health::routes())
         .merge(inspect::routes())
         .merge(operations::routes())
+        .merge(records::routes())
         .layer(from_fn_with_state(app.clone(), audited::audited))
-        .merge(inspect::queries());
+        .merge(inspect::queries())
+        .merge(records::queries());
     Router::new()
         .route("/", get(async || found("/topom")))
         .route("/debug", any(no_profiler))

@@ -81,6 +81,9 @@ impl Caller {
             Call::Identify { addr } => Answer::Identity(proxies::identify(context, &addr).await),
             Call::CanMove(slot) => Answer::Way(mover::way(context, &slot).await),
             Call::Search { slot, server } => Answer::Done(self.copies.search(slot, &server).await),
+            Call::CheckSweep { slot, server } => {
+                Answer::Done(self.copies.check_sweep(slot, &server).await)
+            }
             Call::Sweep { slot, server } => {
                 Answer::Slot(self.copies.sweep(id, slot, &server).await)
             }

@@ -86,6 +86,31 @@ impl Copies {
         ))
     }
 
+    /// Fails if a server has keys of a slot, and the master of its owner has none.
+    pub(crate) async fn check_sweep(&self, slot: u16, server: &str) -> Result<(), String> {
+        let (id, cluster) = (
+            SlotId::new(slot).ok_or(NO_SUCH_SLOT)?,
+            self.context.state.cluster(),
+        );
+        let owner = cluster.slot(slot).map_or(0, |it| it.group_id);
+        let count = async |server| {
+            let counted = self.migrations.count(id, server).await;
+            counted.map_err(|error| error.to_string())
+        };
+        let (found, master) = (count(server).await?, cluster.master(owner));
+        if found == 0 || !master.is_empty() && count(master).await? > 0 {
+            return Ok(());
+        }
+        let group = cluster.find_server(server).map_or(0, |(it, _)| it.id);
+        Err(format!(
+            "{STOPPED}: server-[{server}] has {found} keys of slot-[{slot}], and its owner on \
+             record has none, so the records may be outdated. To serve these keys, run \
+             `codis-admin slots cancel {slot}` and then \
+             `codis-admin slots assign {slot} --to {group} --confirm`; \
+             `codis-admin records keep --force` deletes them"
+        ))
+    }
+
     /// Deletes the keys of a slot at a server that does not serve it.
     pub async fn sweep(&self, number: u64, slot: u16, server: &str) -> Outcome {
         let Some(call) = slot_call(number, slot) else {

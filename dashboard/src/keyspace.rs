@@ -45,6 +45,32 @@ pub async fn has_slot(peer: &mut Peer, pins: &Pins, slot: u16) -> Result<bool, p
     Ok(false)
 }
 
+/// Returns the number of keys in each slot that has any. A key may be counted twice.
+///
+/// # Errors
+/// The server refuses, or does not answer.
+pub async fn count_by_slot(
+    peer: &mut Peer,
+    pins: &Pins,
+) -> Result<BTreeMap<u16, u64>, peer::Error> {
+    let mut counts = BTreeMap::new();
+    for (db, keys) in read(peer).await? {
+        let number = u16::try_from(db).unwrap_or(u16::MAX);
+        let () = peer.call(redis::cmd("SELECT").arg(db)).await?;
+        let mut cursor = Some(0_u64).filter(|_| keys > 0);
+        while let Some(at) = cursor {
+            let mut scan = redis::cmd("SCAN");
+            scan.arg(at).arg("COUNT").arg(SCAN_COUNT);
+            let (next, keys): (u64, Vec<Vec<u8>>) = peer.call(&scan).await?;
+            for key in &keys {
+                *counts.entry(pins.slot_of(number, key).get()).or_default() += 1;
+            }
+            cursor = Some(next).filter(|it| *it != 0);
+        }
+    }
+    Ok(counts)
+}
+
 /// Parses lines such as `db0:keys=1,expires=0,avg_ttl=0`.
 fn parse(text: &str) -> BTreeMap<u32, u64> {
     let line = |line: &str| {

@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use codis_core::records::Term;
+use codis_core::stamp::Objection;
+use codis_topom::dashboard::Trust;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -34,6 +36,7 @@ struct Inner {
     tasks: TaskTracker,
     refused: watch::Sender<Option<Refused>>,
     refusals: Refusals,
+    trust: watch::Sender<Trust>,
 }
 
 /// A report that another dashboard is the leader.
@@ -59,6 +62,7 @@ impl Lease {
                 tasks: TaskTracker::new(),
                 refused: watch::Sender::new(None),
                 refusals,
+                trust: watch::Sender::new(Trust::Trusted),
             }),
         };
         lease.renew(until);
@@ -87,7 +91,7 @@ impl Lease {
     ///
     /// # Errors
     /// The lease has expired, was ended or was refused, even if the dashboard has not stepped down
-    /// yet.
+    /// yet. Or the records may be outdated.
     pub fn order(&self) -> Result<Term, Failure> {
         if self.is_denied() || self.left().is_zero() || self.inner.over.is_cancelled() {
             self.inner.refusals.count(RefusedBy::Lease);
@@ -96,7 +100,32 @@ impl Lease {
                 self.inner.term
             )));
         }
-        Ok(self.inner.term)
+        match &*self.inner.trust.borrow() {
+            Trust::Trusted => Ok(self.inner.term),
+            Trust::Checking => Err(Failure::new("the records are being checked; try again")),
+            Trust::Outdated(objection) => Err(Failure::new(objection.to_string())),
+        }
+    }
+
+    /// Sets whether the records may be acted on.
+    pub(crate) fn set_trust(&self, trust: &Trust) {
+        if *self.inner.trust.borrow() != *trust {
+            self.inner.trust.send_replace(trust.clone());
+        }
+    }
+
+    /// Returns the process that contradicts the records, if there is one.
+    pub(crate) fn objection(&self) -> Option<Objection> {
+        match &*self.inner.trust.borrow() {
+            Trust::Outdated(objection) => Some(objection.clone()),
+            Trust::Checking | Trust::Trusted => None,
+        }
+    }
+
+    /// Waits until the verdict about the records is one that `is_it`.
+    pub(crate) async fn until_trust(&self, is_it: fn(&Trust) -> bool) {
+        // The sender lives as long as this value.
+        let _ = self.inner.trust.subscribe().wait_for(is_it).await;
     }
 
     /// Spawns a task that is cancelled when the lease ends; its result is then `None`.

@@ -8,6 +8,7 @@
 mod leading;
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,6 +16,7 @@ use anyhow::anyhow;
 use codis_coordinator::{COMMIT_WRITES_MAX, Lock, Shared};
 use codis_core::model::Topom;
 use codis_core::slot::SLOTS;
+use codis_core::stamp::ProductId;
 use codis_core::time::Time;
 use codis_runtime::host;
 use codis_runtime::shutdown::Shutdown;
@@ -103,9 +105,12 @@ impl Owner {
     /// Creates a dashboard that is not the leader yet. `leads` receives each change of leadership.
     pub fn new(parts: Parts, app: App, leads: watch::Sender<bool>) -> Self {
         let (sender, messages) = mpsc::channel(QUEUE_MAX);
+        // The standard library seeds each hasher from the operating system.
+        let new_id = ProductId(RandomState::new().hash_one(&parts.model.token));
         Self {
             machine: Dashboard::new(Time::ZERO, machine_settings(&parts.settings))
-                .with_write_ack(parts.settings.write_ack()),
+                .with_write_ack(parts.settings.write_ack())
+                .with_stamps(new_id),
             parts,
             app,
             leads,
@@ -247,6 +252,9 @@ impl Owner {
 
     /// Publishes the newest records. A request is answered only after its change is published.
     fn publish(&self) {
+        if let (Some(lease), Some(trust)) = (&self.lease, self.machine.trust()) {
+            lease.set_trust(trust);
+        }
         if let (Some(publisher), Some(view)) = (&self.view, self.machine.view()) {
             publisher.send_if_modified(|known| {
                 let is_newer = known.revision != view.revision;

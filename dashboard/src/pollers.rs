@@ -16,6 +16,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 pub use followed::Followed;
+pub(crate) use sentinels::id_of;
 pub use sentinels::monitored;
 pub use servers::settle;
 

@@ -4,7 +4,7 @@ pub mod aged;
 mod identities;
 mod lacking;
 mod movers;
-mod names;
+pub(crate) mod names;
 mod operations;
 mod pace;
 
@@ -170,6 +170,11 @@ impl Polls {
         proxies
             .knows(token)
             .then(|| proxies.newest(token).is_some())
+    }
+
+    /// Returns the masters and epochs of a proxy, unless its last poll failed.
+    pub(crate) fn proxy_masters(&self, token: &str) -> Option<codis_core::api::ProxySentinels> {
+        Some(held(&self.proxies).newest(token)?.sentinels.clone())
     }
 
     /// Stores the outcome of a proxy's poll.

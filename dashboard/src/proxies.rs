@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use codis_core::api::{Certificate, Membership, ProxyStats, Slot, SlowRequest};
 use codis_core::model::{Proxy, Sentinel};
 use codis_core::records::{TERM_HEADER, Term};
+use codis_core::stamp::{PRODUCT_HEADER, ProductId};
 use codis_core::table::{LAYOUT_HEADER, Layout};
 use codis_core::write_ack::WriteAck;
 use codis_core::xauth;
@@ -80,6 +81,16 @@ impl ProxyApi {
         }
         // A pooled connection may lead to the proxy that had this name's former address.
         self.client.connection(addr).get(path).await
+    }
+
+    /// Reads a page below `/proxy`. The proxy neither checks nor records the term of such a call.
+    pub(crate) async fn open<T: serde::de::DeserializeOwned>(
+        &self,
+        addr: &str,
+        page: &str,
+    ) -> Result<T, ClientError> {
+        let path = format!("/proxy/{page}");
+        self.client.connection(addr).get(&path).await
     }
 
     /// Whether the proxy takes our secret.
@@ -179,6 +190,18 @@ impl ProxyApi {
         self.fill_with(&client, proxy, fill, slots).await
     }
 
+    /// Like [`ProxyApi::fill_at`]. A proxy of another product than `id` refuses the slots.
+    pub(crate) async fn fill_of(
+        &self,
+        (proxy, id): (&Proxy, Option<ProductId>),
+        (fill, layout): (u64, &Layout),
+        slots: &[&Slot],
+    ) -> Result<(), ClientError> {
+        let client = self.client.with_header(LAYOUT_HEADER, &layout.to_string());
+        let client = client.with_header(PRODUCT_HEADER, &ProductId::format_optional(id));
+        self.fill_with(&client, proxy, fill, slots).await
+    }
+
     async fn fill_with(
         &self,
         client: &Client,
@@ -247,15 +270,18 @@ impl ProxyApi {
     ) -> Result<(), ClientError> {
         let ordered = self.lease.order();
         ordered.map_err(|failure| ClientError::Withheld(failure.to_string()))?;
-        let outcome = call.await;
-        if let Err(ClientError::Remote(cause)) = &outcome
+        call.await.map(drop).inspect_err(|it| self.note_refusal(it))
+    }
+
+    /// Ends the lease if a proxy has refused a call because it has seen a higher term.
+    pub(crate) fn note_refusal(&self, error: &ClientError) {
+        if let ClientError::Remote(cause) = error
             && let Some(terms) = cause.strip_prefix(STALE_PREFIX)
         {
             let seen = terms.rsplit(' ').next().and_then(|term| term.parse().ok());
             let why = format!("a proxy refused a request: {cause}");
             self.lease.refuse(RefusedBy::Proxy, why, seen.map(Term));
         }
-        outcome.map(drop)
     }
 
     fn xauth(&self, token: &str) -> String {

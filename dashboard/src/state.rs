@@ -115,6 +115,15 @@ impl State {
         self.edited(Request::Edit(audit, Box::new(decide))).await
     }
 
+    /// Makes a change that repairs outdated records.
+    pub(crate) async fn recover(
+        &self,
+        audit: Audit,
+        decide: impl FnOnce(&Cluster) -> Edit + Send + 'static,
+    ) -> Result<View, Error> {
+        self.edited(Request::Recover(audit, Box::new(decide))).await
+    }
+
     /// Reloads all records.
     ///
     /// # Errors

@@ -89,7 +89,11 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
     // An assignment ends the doubt by removing the slot's mark.
     let mut doubted = context.copying.doubted();
     doubted.retain(|slot| cluster.slot_actions().mark(*slot).is_some());
+    let objection = context.lease.objection();
+    let unconfirmed = crate::witnesses::unconfirmed(context, &cluster);
     let facts = Facts {
+        objection: objection.as_ref(),
+        unconfirmed: &Vec::from_iter(unconfirmed.into_keys()),
         product: &context.settings.product_name,
         now,
         acknowledged: Some(&cluster.maintenance().acknowledged),

@@ -7,10 +7,13 @@
 mod batch;
 mod products;
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
 use codis_coordinator::{Expected, Guard, Write};
 use codis_core::json;
 use codis_core::paths;
 use codis_core::records::{GroupTopology, PinRecord};
+use codis_core::stamp::ProductRecord;
 use codis_topom::{Change, Records};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -23,6 +26,9 @@ pub struct Store {
     coordinator: codis_coordinator::Shared,
     product: String,
     fence: Option<Fence>,
+    /// The record of the stamp, as it was last read or written. A commit that raises the version
+    /// requires it, so one that arrives late cannot lower the version.
+    stamp: Arc<Mutex<Option<Vec<u8>>>>,
 }
 
 /// The condition of a leader's writes.
@@ -63,7 +69,22 @@ impl Store {
             coordinator,
             product: product.to_owned(),
             fence,
+            stamp: Arc::default(),
         }
+    }
+
+    fn stamp(&self) -> MutexGuard<'_, Option<Vec<u8>>> {
+        self.stamp.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn read_stamp(&self) -> Result<ProductRecord, Error> {
+        let (path, kind) = (paths::ha_product(&self.product), "ha product");
+        let text = self.read_bytes(&path, kind).await?;
+        self.stamp().clone_from(&text);
+        text.map_or_else(
+            || Ok(ProductRecord::default()),
+            |it| decode(&path, kind, &it),
+        )
     }
 
     /// Reads all records. A leader first finishes an edit that its predecessor left incomplete.
@@ -80,6 +101,7 @@ impl Store {
         let any = |_: &str| true;
         let ha = paths::ha_groups(product);
         Ok(Records {
+            product: self.read_stamp().await?,
             slots: self.read_all(&paths::slots(product), "slots", any).await?,
             groups: self.read_all(&paths::groups(product), "group", any).await?,
             proxies: self
@@ -146,14 +168,25 @@ impl Store {
         let text = changes
             .first()
             .map_or_else(String::new, |first| first.failure(true));
+        let stamps = changes.iter().rev();
+        let new = stamps
+            .filter(|it| matches!(it, Change::PutProduct(_)))
+            .find_map(value);
+        let old = self.stamp().clone().filter(|_| new.is_some());
+        let (path, edit) = (
+            paths::ha_product(&self.product),
+            paths::ha_edit(&self.product),
+        );
+        let condition = old.as_deref().map(|value| Guard { path: &path, value });
+        let guards = self.guards();
         let outcome = batch
-            .store(
-                &self.coordinator,
-                &paths::ha_edit(&self.product),
-                &self.guards(),
-            )
+            .store(&self.coordinator, &edit, &guards, condition)
             .await;
-        outcome.map_err(|cause| self.failure(text, &cause))
+        outcome.map_err(|cause| self.failure(text, &cause))?;
+        if new.is_some() {
+            *self.stamp() = new;
+        }
+        Ok(())
     }
 
     /// Reads the record of stopped migrations.
@@ -277,6 +310,7 @@ impl Store {
             Change::PutArrivals(_) => paths::ha_arrivals(product),
             Change::PutIdentities(_) => paths::ha_identities(product),
             Change::PutServerSettings(_) => paths::ha_server_settings(product),
+            Change::PutProduct(_) => paths::ha_product(product),
             Change::Lock { .. }
             | Change::Hold { .. }
             | Change::HoldAll(_)
@@ -342,6 +376,7 @@ pub fn value(change: &Change) -> Option<Vec<u8>> {
         Change::PutArrivals(arrivals) => Some(json::encode(arrivals)),
         Change::PutIdentities(all) => Some(json::encode(all)),
         Change::PutServerSettings(all) => Some(json::encode(all)),
+        Change::PutProduct(record) => Some(json::encode(record)),
         Change::DeleteGroup(_)
         | Change::DeleteProxy(_)
         | Change::Lock { .. }
@@ -353,11 +388,25 @@ pub fn value(change: &Change) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use codis_coordinator::{Coordinator as _, Memory};
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_late_commit_does_not_lower_the_version() {
+        let version = |version| {
+            let stamp = codis_core::stamp::Stamp { id: None, version };
+            [Change::PutProduct(ProductRecord { stamp, digest: 0 })]
+        };
+        let memory = Arc::new(Memory::default());
+        let [store, late] = [(); 2].map(|()| Store::new(memory.clone(), "demo", None));
+        store.commit(&version(1)).await.unwrap();
+        late.load().await.unwrap();
+        store.commit(&version(2)).await.unwrap();
+        store.commit(&version(3)).await.unwrap();
+        assert!(!late.commit(&version(2)).await.unwrap_err().is_fenced());
+        assert_eq!(store.load().await.unwrap().product.stamp.version, 3);
+    }
 
     /// A standby may read the partial records; a leader must wait until the restore has finished.
     #[tokio::test]

@@ -83,8 +83,9 @@ def converge(module: Any, admin: Admin, acts: list[str]) -> None:
     if params["has_served"] and not servers_in(stats):
         raise CodisError(
             "Proxies are running, but the product has no groups: the coordinators may have lost the records. "
-            "New records could assign slots to the wrong groups. Run restore.yml -e what=records, or for a new "
-            "product stop codis-proxy.socket and codis-proxy on all hosts and run site.yml again"
+            "New records could assign slots to the wrong groups. Run codis-admin records recover, or restore.yml "
+            "-e what=records. For a new product, run codis-admin records keep --force, stop codis-proxy.socket "
+            "and codis-proxy on all hosts, and run site.yml again"
         )
     recorded = {it for addresses in [*servers_in(stats).values(), sentinels_in(stats)] for it in addresses}
     listed = [it for addresses in [*params["groups"].values(), params["sentinels"]] for it in addresses if it]

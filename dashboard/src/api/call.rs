@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use codis_runtime::http::ApiError;
+use codis_topom::dashboard::Trust;
 
 use super::{App, audited};
 use crate::context::Context;
@@ -100,8 +101,21 @@ impl FromRequestParts<App> for Call {
 
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, ApiError> {
         let authorized = Authorized::from_request_parts(parts, app).await?;
+        let context = app.context()?;
+        if parts.method == axum::http::Method::PUT {
+            let is_decided = |it: &Trust| *it != Trust::Checking;
+            context.lease.until_trust(is_decided).await;
+            let path = parts.uri.path();
+            let path = path.strip_prefix("/api/topom").unwrap_or(path);
+            let repairs = ["/records/", "/reload/"]
+                .iter()
+                .any(|it| path.starts_with(it));
+            if let Some(objection) = context.lease.objection().filter(|_| !repairs) {
+                return Err(ApiError::new(objection.to_string()));
+            }
+        }
         Ok(Self {
-            context: app.context()?,
+            context,
             authorized,
         })
     }

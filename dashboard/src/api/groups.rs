@@ -107,8 +107,12 @@ async fn replica_groups_all(call: Call) -> Reply {
         .await
 }
 
-async fn create_sync(call: Call) -> Reply {
+async fn create_sync(call: Call, RawQuery(query): RawQuery) -> Reply {
     let addr = call.text("addr")?.to_owned();
+    if !is_forced(query.as_deref())? {
+        edit::create_sync(&call.context.state.cluster(), &addr)?;
+        crate::witnesses::confirm_master(&call.context, &addr).await?;
+    }
     call.edit(move |cluster| edit::create_sync(cluster, &addr))
         .await
 }

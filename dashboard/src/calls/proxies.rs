@@ -73,7 +73,8 @@ pub async fn call(
             layout,
         } => {
             let slots: Vec<&Slot> = slots.iter().map(|slot| &**slot).collect();
-            let filled = api.fill_at(proxy, (number, &layout), &slots).await;
+            let to = (proxy, context.state.cluster().stamp().id);
+            let filled = api.fill_of(to, (number, &layout), &slots).await;
             if filled.is_ok() {
                 context.counters.fills.inc();
             }
@@ -91,7 +92,18 @@ pub async fn call(
 /// # Errors
 /// The step that failed, and why.
 pub async fn identify(context: &Context, addr: &str) -> Result<Box<Proxy>, (String, String)> {
-    let proxy = context.proxies.identify(addr).await?;
+    let failed = |step: &str, why: String| (step.to_owned(), why);
+    let api = &context.proxies;
+    let proxy = api.model(addr).await;
+    let proxy = Box::new(proxy.map_err(|it| failed("fetch model", it.to_string()))?);
+    // Before the first call with our term, which would lock out the dashboard of another product.
+    if proxy.product_name == context.settings.product_name {
+        let examined = crate::witnesses::examine_proxy(context, addr).await;
+        examined.map_err(|why| failed("check of its slot table", why))?;
+    }
+    let pinged = api.xping(addr, &proxy.token).await;
+    let pinged = pinged.inspect_err(|it| api.note_refusal(it));
+    pinged.map_err(|it| failed("check xauth", it.to_string()))?;
     let checked = crate::write_ack::check_proxy(context, &proxy).await;
     checked.map_err(|why| ("check of proxy_write_ack".to_owned(), why))?;
     let checked = crate::pins::check_proxy(context, &proxy).await;
@@ -133,11 +145,13 @@ async fn stats(context: &Context, kept: &Kept, proxy: &Proxy) -> Result<ProxyAns
                 stalls: stats.stalls,
                 table: stats.table_revision,
                 is_fenced: stats.fenced,
+                stamp: stats.stamp,
             };
             context.polls.handle_proxy(&proxy.token, Ok(stats));
             Ok(ProxyAnswer::Stats(figures))
         }
         Err(error) => {
+            context.proxies.note_refusal(&error);
             let failed = Err(Failure::from(&error));
             context.polls.handle_proxy(&proxy.token, failed);
             Err(error)

@@ -48,7 +48,13 @@ pub async fn probe(
                 .and_then(|run_id| context.polls.server_of(run_id));
             id = info.get(INFO_FIELD).and_then(|it| Shown::of_path(it).id);
             let same = id.and_then(|id| cluster.server_with(id).cloned()).or(same);
-            let foreign = binding.filter(|it| it.product != context.settings.product_name);
+            // A group that these records have removed keeps its topology.
+            let is_own = |it: &Binding| match cluster.identity(it.group).map(|it| &it.user) {
+                Some(user) if !user.is_empty() => *user == it.to_string(),
+                _ => cluster.topology(it.group).is_some(),
+            };
+            let foreign =
+                binding.filter(|it| it.product != context.settings.product_name || !is_own(it));
             findings.extend(
                 foreign.map(|Binding { product, group, .. }| Finding::Bound { product, group }),
             );

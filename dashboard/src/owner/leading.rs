@@ -13,9 +13,10 @@ use codis_core::{json, paths};
 use codis_runtime::host;
 use codis_runtime::shutdown::Shutdown;
 use codis_topom::Records;
-use codis_topom::dashboard::Input;
+use codis_topom::dashboard::{Input, Trust};
 use codis_topom::leader::{Effect, LockOutcome};
 use codis_topom::replication::Replication;
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -310,17 +311,27 @@ pub(super) async fn next_lock_poll(lock: Option<&Lock>) {
 fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(health::watch(context.clone()));
-    tasks.spawn(crate::identities::manage(context.clone()));
-    tasks.spawn(crate::hosts::evacuate(context.clone()));
-    tasks.spawn(crate::hosts::rank_replicas(context.clone()));
-    tasks.spawn(crate::membership::manage(context.clone()));
-    tasks.spawn(crate::server_settings::manage(context.clone()));
-    tasks.spawn(crate::replication::manage(context.clone()));
-    tasks.spawn(crate::replaced::remove_proxies(context.clone()));
     tasks.spawn(names::resolve_all(context.clone()));
     tasks.spawn(pollers::watch(context.clone()));
     tasks.spawn(sentinels::listen_all(context.clone()));
-    tasks.spawn(write_ack::manage(context.clone()));
+    let changing: [BoxFuture<'static, ()>; 9] = [
+        Box::pin(crate::identities::manage(context.clone())),
+        Box::pin(crate::hosts::evacuate(context.clone())),
+        Box::pin(crate::hosts::rank_replicas(context.clone())),
+        Box::pin(crate::membership::manage(context.clone())),
+        Box::pin(crate::server_settings::manage(context.clone())),
+        Box::pin(crate::replication::manage(context.clone())),
+        Box::pin(crate::replaced::remove_proxies(context.clone())),
+        Box::pin(crate::witnesses::adopt_from_proxies(context.clone())),
+        Box::pin(write_ack::manage(context.clone())),
+    ];
+    for task in changing {
+        let lease = context.lease.clone();
+        tasks.spawn(async move {
+            lease.until_trust(|it| *it == Trust::Trusted).await;
+            task.await;
+        });
+    }
     tasks
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use codis_core::api::{SentinelMonitored, SentinelStats};
+use codis_core::findings::SENTINEL_ID;
 use codis_core::paths;
 
 use super::ANSWER_MAX;
@@ -20,7 +21,13 @@ pub async fn poll(context: Arc<Context>, addr: String) {
         let asked = tokio::time::timeout(ANSWER_MAX, ask(&context, &addr, &mut connection)).await;
         let asked = asked.unwrap_or(Err(Error::TimedOut { addr: addr.clone() }));
         let outcome = diagnose(asked).await.map_err(Failure::from);
+        let monitors = outcome.iter().flat_map(|it| &it.sentinel);
+        let seen = monitors.map(|(name, it)| (name.clone(), it.master.clone()));
+        let seen = outcome.is_ok().then(|| seen.collect());
         context.polls.handle_sentinel(&addr, outcome);
+        if let Some(seen) = seen {
+            crate::witnesses::testify_sentinel(&context, &addr, &seen).await;
+        }
         context.polls.pace().next(turn).await;
     }
 }
@@ -28,15 +35,21 @@ pub async fn poll(context: Arc<Context>, addr: String) {
 async fn ask(
     context: &Context,
     addr: &str,
-    connection: &mut Option<Peer>,
+    connection: &mut Option<(Peer, Option<String>)>,
 ) -> Result<SentinelStats, Error> {
-    let mut peer = match connection.take() {
-        Some(peer) => peer,
-        None => sentinels::connect(addr, &context.settings.sentinel_login(), ANSWER_MAX).await?,
+    let (mut peer, id) = match connection.take() {
+        Some(known) => known,
+        None => {
+            let login = context.settings.sentinel_login();
+            let mut peer = sentinels::connect(addr, &login, ANSWER_MAX).await?;
+            let id = id_of(&mut peer).await?;
+            (peer, id)
+        }
     };
-    let stats = peer.info().await?;
+    let mut stats = peer.info().await?;
+    stats.extend(id.clone().map(|id| (SENTINEL_ID.to_owned(), id)));
     let sentinel = monitored(&mut peer, &context.settings.product_name).await?;
-    *connection = Some(peer);
+    *connection = Some((peer, id));
     Ok(SentinelStats {
         stats,
         sentinel,
@@ -60,4 +73,12 @@ pub async fn monitored(
         }
     }
     Ok(monitored)
+}
+
+/// Returns the id of a sentinel; `None` if it does not show it.
+pub(crate) async fn id_of(peer: &mut Peer) -> Result<Option<String>, Error> {
+    match peer.call(redis::cmd("SENTINEL").arg("MYID")).await {
+        Err(error) if error.is_refusal() => Ok(None),
+        id => id,
+    }
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use codis_core::findings::SENTINEL_ID;
 use codis_core::model::Proxy;
 use codis_core::time::Time;
 use codis_topom::dashboard::{PUSH_MAX, Task};
-use codis_topom::{Cluster, edit};
+use codis_topom::{Cluster, edit, watchlist};
 use futures_util::future::join_all;
 
 use super::ensure::{self, SentinelSync};
@@ -52,6 +53,8 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
     if let Some(why) = crate::write_ack::check_sentinel(context, &mut met).await? {
         return Err(Failure::new(why));
     }
+    let checked = check_identity(context, &mut met, &info).await?;
+    checked.map_err(|why| Failure::new(format!("sentinel-[{addr}] can't be added: {why}")))?;
     check_no_majority_is_silent(context, &addr).await?;
     let peer = (addr.as_str(), &login);
     orders::send::<redis::Value>(context, &audit, peer, limit, &command).await?;
@@ -60,6 +63,31 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
         .edit(audit, move |cluster| edit::add_sentinel(cluster, &addr))
         .await?;
     Ok(())
+}
+
+/// Checks that a sentinel belongs to no other records, and is no clone of one on record.
+async fn check_identity(
+    context: &Context,
+    peer: &mut peer::Peer,
+    info: &peer::Fields,
+) -> Result<Result<(), String>, Error> {
+    let id = crate::pollers::id_of(peer).await?;
+    for other in &context.state.cluster().sentinel().servers {
+        let known = context.polls.sentinel(other).unwrap_or_default().stats;
+        let has_id = id.is_some() && known.get(SENTINEL_ID) == id.as_ref();
+        if has_id && known.get("run_id") != info.get("run_id") {
+            return Ok(Err(format!(
+                "it has the id of sentinel-[{other}], and so no vote of its own; stop it, delete \
+                 its state and any `sentinel myid` line, and start it"
+            )));
+        }
+    }
+    let seen = watchlist::of_product(&context.settings.product_name, peer.masters().await?);
+    Ok(crate::witnesses::check_sentinel(
+        context,
+        peer.addr(),
+        &seen,
+    ))
 }
 
 /// A majority that is cut off would not learn of new sentinels, and would continue to grant leases

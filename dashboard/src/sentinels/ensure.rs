@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use codis_core::time::Time;
 use codis_topom::dashboard::{Input, Task};
-use codis_topom::watchlist::{self, Leasing, Options, Order, Plan, Wanted, Watchlist};
+use codis_topom::watchlist::{self, Leasing, Options, Order, Plan, Wanted, Watchlist, stamps};
 use codis_topom::{Cluster, write_ack};
 use redis::Value;
 
@@ -15,8 +15,8 @@ use super::wanted::{add_polled, wanted};
 use crate::config::Settings;
 use crate::context::Context;
 use crate::failure::Failure;
-use crate::orders;
 use crate::state::Audit;
+use crate::{orders, witnesses};
 use codis_runtime::peer::{Error, Fields, Peer};
 use codis_runtime::sentinels;
 
@@ -49,9 +49,11 @@ impl SentinelSync {
         (settings, cluster): (&Settings, &Cluster),
         seen: &BTreeMap<String, Fields>,
     ) -> Plan {
-        let plan = self
+        let mut plan = self
             .list
             .compare(now, wanted, &options(settings, cluster), seen, false);
+        plan.orders.extend(stamps::recorded_masters(wanted, seen));
+        plan.orders.extend(stamps::orders(cluster.stamp(), seen));
         self.list.handle_plan(now, &plan);
         plan
     }
@@ -77,11 +79,12 @@ impl SentinelSync {
         let info = peer.info().await?;
         let run_id = info.get("run_id").map_or("", String::as_str);
         self.list.handle_connected(run_id);
-        let mut seen = watchlist::of_product(&settings.product_name, peer.masters().await?);
-        let is_unmonitored = |one: &Wanted| !seen.contains_key(&one.name);
+        let mut seen = monitors(settings, &mut peer).await?;
+        witnesses::testify_sentinel(context, &self.addr, &seen).await;
+        witnesses::check_sentinel(context, &self.addr, &seen).map_err(Error::Refused)?;
         let newer;
         let mut cluster = cluster;
-        if wanted.iter().any(is_unmonitored) {
+        if wanted.iter().any(|one| !seen.contains_key(&one.name)) {
             let adopted = context.state.run(audit.clone(), Task::AdoptFromProxies);
             let refused = |failure: Failure| Error::Refused(failure.to_string());
             adopted.await.map_err(refused)?;
@@ -89,6 +92,10 @@ impl SentinelSync {
             cluster = &newer;
             wanted = self::wanted(context, cluster).await?;
             add_polled(context, cluster, &mut wanted);
+        }
+        let recorded = stamps::recorded_masters(&wanted, &seen);
+        if record_masters(context, audit, &mut peer, &recorded).await? {
+            seen = monitors(settings, &mut peer).await?;
         }
         // Only a monitor that exists shows which options it has, so a new one needs a second pass.
         // Writes to its group wait for that.
@@ -108,11 +115,16 @@ impl SentinelSync {
                 self.list.handle_told(&order, taken);
             }
             self.list.handle_plan(now, &plan);
-            seen = watchlist::of_product(&settings.product_name, peer.masters().await?);
+            seen = monitors(settings, &mut peer).await?;
             let is_monitor = |order: &Order| matches!(order, Order::Monitor { .. });
             if !plan.orders.iter().any(is_monitor) {
                 break;
             }
+        }
+        let stamp = stamps::orders(cluster.stamp(), &seen);
+        if store_stamp(context, audit, &mut peer, &stamp).await? {
+            seen = monitors(settings, &mut peer).await?;
+            witnesses::testify_sentinel(context, &self.addr, &seen).await;
         }
         self.report_leasing(context, &seen).await;
         Ok(())
@@ -136,11 +148,58 @@ async fn connect(addr: &str, settings: &Settings) -> Result<Peer, Error> {
     sentinels::connect(addr, &settings.sentinel_login(), limit).await
 }
 
+/// Returns the sentinel's monitors of this product.
+async fn monitors(settings: &Settings, peer: &mut Peer) -> Result<BTreeMap<String, Fields>, Error> {
+    Ok(watchlist::of_product(
+        &settings.product_name,
+        peer.masters().await?,
+    ))
+}
+
+/// Sends the masters on record. Returns false if there are none.
+async fn record_masters(
+    context: &Context,
+    audit: &Audit,
+    peer: &mut Peer,
+    all: &[Order],
+) -> Result<bool, Error> {
+    for order in all {
+        // A stock sentinel, or one of an earlier version, gets only the floor.
+        let outcome = give(context, audit, peer, order).await;
+        optional(outcome.map(|_| Value::Nil))?;
+    }
+    Ok(!all.is_empty())
+}
+
+/// Sends the orders that store the stamp. Returns false if there are none.
+async fn store_stamp(
+    context: &Context,
+    audit: &Audit,
+    peer: &mut Peer,
+    all: &[Order],
+) -> Result<bool, Error> {
+    for order in all {
+        match command(order).filter(|_| stamps::is_version_only(order)) {
+            // The change that has raised the version is in the audit log already.
+            Some(command) => {
+                orders::may_order(context)?;
+                peer.call::<Value>(&command).await?;
+            }
+            None => drop(give(context, audit, peer, order).await?),
+        }
+    }
+    Ok(!all.is_empty())
+}
+
 /// Makes one sentinel forget the product.
 pub async fn forget(context: &Context, audit: &Audit, addr: &str) -> Result<(), Error> {
     let settings = &context.settings;
     let mut peer = connect(addr, settings).await?;
-    let seen = watchlist::of_product(&settings.product_name, peer.masters().await?);
+    let seen = monitors(settings, &mut peer).await?;
+    if witnesses::check_sentinel(context, addr, &seen).is_err() {
+        // These monitors are not ours.
+        return Ok(());
+    }
     for name in seen.into_keys() {
         give(context, audit, &mut peer, &Order::Remove { name }).await?;
     }

@@ -57,16 +57,23 @@ impl Batch {
         serde_json::from_slice(text)
     }
 
-    /// Makes all writes or none. A batch that exceeds one commit is first stored at `edit`.
+    /// Makes all writes or none, if one of its records still has the value in `condition`. A batch
+    /// that exceeds one commit is first stored at `edit`.
     pub async fn store(
         &self,
         coordinator: &codis_coordinator::Shared,
         edit: &str,
         guards: &[Guard<'_>],
+        condition: Option<Guard<'_>>,
     ) -> Result<(), codis_coordinator::Error> {
-        let writes: Vec<Write<'_>> = self.writes.iter().map(Planned::write).collect();
-        if let [all] = commits(&writes).as_slice() {
-            return coordinator.commit(all, guards).await;
+        let mut writes: Vec<Write<'_>> = self.writes.iter().map(Planned::write).collect();
+        if commits(&writes).len() == 1 {
+            for write in &mut writes {
+                if let Some(held) = condition.filter(|it| it.path == write.path) {
+                    write.expected = Expected::Value(held.value);
+                }
+            }
+            return coordinator.commit(&writes, guards).await;
         }
         let text = json::encode(self);
         let whole = Write {
@@ -74,7 +81,8 @@ impl Batch {
             expected: Expected::Missing,
             value: Some(&text),
         };
-        coordinator.commit(&[whole], guards).await?;
+        let first = Vec::from_iter(guards.iter().copied().chain(condition));
+        coordinator.commit(&[whole], &first).await?;
         self.carry_out(coordinator, edit, guards).await
     }
 
@@ -174,7 +182,10 @@ mod tests {
             path: LEADER,
             value: b"mine",
         };
-        batch(100, "x").store(&store, EDIT, &[guard]).await.unwrap();
+        batch(100, "x")
+            .store(&store, EDIT, &[guard], None)
+            .await
+            .unwrap();
         assert_eq!(store.list("/codis3/demo/slots").await.unwrap().len(), 100);
         assert_eq!(store.read(EDIT).await.unwrap(), None);
     }
@@ -204,7 +215,7 @@ mod tests {
             value: b"mine",
         };
         for count in [1, 100] {
-            let refused = batch(count, "x").store(&store, EDIT, &[guard]).await;
+            let refused = batch(count, "x").store(&store, EDIT, &[guard], None).await;
             assert!(matches!(
                 refused,
                 Err(codis_coordinator::Error::Changed { path }) if path == LEADER

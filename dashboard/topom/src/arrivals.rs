@@ -67,7 +67,7 @@ pub fn indexes(mut known: BTreeMap<u32, u16>, ids: &[u32]) -> BTreeMap<u32, u16>
 }
 
 /// Returns the group that receives the requests of a slot, and the one that keys still come from.
-const fn holders(slot: &SlotMapping) -> (u32, u32) {
+pub(crate) const fn holders(slot: &SlotMapping) -> (u32, u32) {
     match slot.action.state {
         ActionState::Prepared | ActionState::Migrating => (slot.action.target_id, slot.group_id),
         ActionState::Finished => (slot.action.target_id, 0),

@@ -6,6 +6,7 @@ use codis_core::records::{
     Arrivals, Fence, GroupTopology, Identities, LeavingProxies, LeavingSentinels, Maintenance,
     ServerSettings, SlotActions,
 };
+use codis_core::stamp::ProductRecord;
 
 /// The write or removal of one record. A list of changes is stored in order, then applied in order.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
@@ -44,6 +45,8 @@ pub enum Change {
     PutIdentities(Identities),
     /// Writes the settings of the servers.
     PutServerSettings(ServerSettings),
+    /// Writes the id of the product, and the version of its records.
+    PutProduct(ProductRecord),
     /// Holds or releases all slots at the proxies for a change of pins. Not stored.
     HoldAll(bool),
     /// Like `HoldAll(true)`, but only the requests for these databases need to wait.
@@ -96,6 +99,7 @@ impl Change {
             Self::PutArrivals(_) => "store: update ha arrivals failed".to_owned(),
             Self::PutIdentities(_) => "store: update ha identities failed".to_owned(),
             Self::PutServerSettings(_) => "store: update ha settings failed".to_owned(),
+            Self::PutProduct(_) => "store: update ha product failed".to_owned(),
             Self::HoldAll(_) | Self::HoldDatabases(_) => "store: hold slots failed".to_owned(),
             Self::Hold { slot, .. } => format!("store: hold slot-[{slot}] failed"),
             Self::Lock { group, .. } => format!("store: lock group-[{group}] failed"),

@@ -10,6 +10,7 @@ use codis_core::records::{
     ServerSettings, SlotActions,
 };
 use codis_core::slot::{SLOTS, SlotId};
+use codis_core::stamp::{ProductRecord, Stamp};
 
 use crate::{Change, Refusal, arrivals};
 
@@ -39,6 +40,8 @@ pub struct Records {
     pub identities: Identities,
     /// The settings of the servers.
     pub server_settings: ServerSettings,
+    /// The id of the product, and the version of these records.
+    pub product: ProductRecord,
 }
 
 /// All records of a product, and the locks of the promotions and migrations in progress.
@@ -58,6 +61,7 @@ pub struct Cluster {
     arrivals: Arrivals,
     identities: Identities,
     server_settings: ServerSettings,
+    product: ProductRecord,
     locked: BTreeSet<u32>,
     held: BTreeSet<u16>,
     is_all_held: bool,
@@ -113,6 +117,7 @@ impl Cluster {
             arrivals,
             identities: records.identities,
             server_settings: records.server_settings,
+            product: records.product,
             is_all_held: false,
             held_databases: Vec::new(),
         }
@@ -135,6 +140,7 @@ impl Cluster {
             Change::PutArrivals(arrivals) => self.arrivals = arrivals.clone(),
             Change::PutIdentities(all) => self.identities = all.clone(),
             Change::PutServerSettings(all) => self.server_settings = all.clone(),
+            Change::PutProduct(record) => self.product = *record,
             Change::HoldAll(held) => (self.is_all_held, self.held_databases) = (*held, Vec::new()),
             Change::HoldDatabases(all) => {
                 (self.is_all_held, self.held_databases) = (true, all.clone())
@@ -278,6 +284,16 @@ impl Cluster {
     /// Returns the settings of the servers.
     pub const fn server_settings(&self) -> &ServerSettings {
         &self.server_settings
+    }
+
+    /// Returns the record of the product's stamp.
+    pub const fn product(&self) -> ProductRecord {
+        self.product
+    }
+
+    /// Returns the id of the product, and the version of these records.
+    pub const fn stamp(&self) -> Stamp {
+        self.product.stamp
     }
 
     /// Returns the index of a group in the cursor of SCAN; 0 for no group.

@@ -247,6 +247,13 @@ impl<'a> Calls<'a> {
         for call in ["group/pause/X/1/60", "group/resume/X/1"] {
             self.put(call, "", End::Refused).await;
         }
+        for call in ["records/recover/X", "records/keep/X"] {
+            self.put(call, "{}", End::Well).await;
+        }
+        let (token, proxy) = (xauth::dashboard(PRODUCT), &self.world.proxies[0].admin);
+        let path = format!("/api/topom/records/witness/{token}/{proxy}");
+        let answer = self.timed("POST", &path, "").await;
+        self.check(&path, &answer, End::Well);
         let more = &self.world.more.addr;
         for change in [
             &format!("sentinels/add/X/{more}"),

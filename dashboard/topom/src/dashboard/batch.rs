@@ -9,12 +9,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use codis_core::stamp::ProductId;
 use codis_core::time::Time;
 
 use super::effect::{Edited, Recorded};
 use super::input::{Audit, Decide, EditError, StoreFailure, View};
 use super::records::{Caller, Ended};
-use crate::{Change, Cluster, Refusal, arrivals};
+use crate::{Change, Cluster, Refusal, arrivals, stamp};
 
 /// A change that is asked for.
 pub struct Asked {
@@ -108,9 +109,19 @@ impl Batch {
         None
     }
 
-    /// Adds the record of arrivals if the decisions change it. No decision may follow.
-    pub fn close(&mut self) {
-        if let Some(change) = arrivals::follow(&self.before.cluster, &self.cluster) {
+    /// Adds the records that are derived from the decisions. No decision may follow.
+    pub fn close(&mut self, new_id: Option<ProductId>) {
+        let mut changes = self.changes.iter();
+        if !changes.any(|it| matches!(it, Change::PutArrivals(_))) {
+            self.derive(arrivals::follow(&self.before.cluster, &self.cluster));
+        }
+        if self.changes.iter().any(Change::is_stored) {
+            self.derive(new_id.and_then(|id| stamp::follow(&self.cluster, id)));
+        }
+    }
+
+    fn derive(&mut self, change: Option<Change>) {
+        if let Some(change) = change {
             Arc::make_mut(&mut self.cluster).apply(&change);
             self.changes.push(change);
         }
@@ -202,6 +213,7 @@ fn is_known(cluster: &Cluster, change: &Change) -> bool {
         | Change::PutArrivals(_)
         | Change::PutIdentities(_)
         | Change::PutServerSettings(_)
+        | Change::PutProduct(_)
         | Change::HoldAll(_)
         | Change::HoldDatabases(_)
         | Change::Hold { .. }

@@ -23,6 +23,8 @@ pub enum Purpose {
         /// Which sign of it.
         sign: Sign,
     },
+    /// The slots of a proxy that has no stamp.
+    Routes(String),
     /// A layout without slots. The proxy's next statistics show whether it has arrived.
     Layout,
     /// The fence of a group at one sentinel.
@@ -46,6 +48,8 @@ pub enum Purpose {
     CanMove(u16),
     /// Whether the target of a slot has keys of it.
     Search(u16),
+    /// Whether a sweep of this server would delete the only keys of a slot.
+    CheckSweep(u16, String),
     /// The end of the connections that these proxies have to a server.
     Disconnect(String, Vec<String>),
     /// Whether pins may change.

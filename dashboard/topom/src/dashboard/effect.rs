@@ -102,6 +102,14 @@ pub enum Call {
         /// All slots are held, so the proxies need no check.
         is_held: bool,
     },
+    /// Fail if a server has keys of a slot, and the master of its owner has none:
+    /// [`Answer::Done`](super::Answer::Done).
+    CheckSweep {
+        /// The slot.
+        slot: u16,
+        /// The server.
+        server: String,
+    },
     /// Delete all keys of a slot at a server: [`Answer::Slot`](super::Answer::Slot).
     Sweep {
         /// The slot.

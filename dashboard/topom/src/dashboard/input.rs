@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::api::Slot;
@@ -12,11 +11,14 @@ use codis_core::belief::Listed;
 use codis_core::lease::FenceVerdict;
 use codis_core::model::Proxy;
 use codis_core::records::Term;
-use codis_core::table::{Layout, Revision};
+use codis_core::stamp::Stamp;
+use codis_core::table::Revision;
 use codis_core::time::Time;
 use codis_core::topology::Topology;
 
 use super::commands::Reading;
+use super::trust::Testimony;
+pub use super::view::View;
 use crate::adopt::Seen;
 use crate::edit::Edit;
 use crate::inquiry::{ServerState, Silent};
@@ -24,7 +26,7 @@ use crate::leader::LockOutcome;
 use crate::pins::PinChange;
 use crate::pulse::{CallResult, Liveness};
 use crate::watchlist::Leasing;
-use crate::{Cluster, Records, Refusal, form, mover};
+use crate::{Cluster, Records, Refusal, mover};
 
 /// A decision: a function of the records that says what to change, or which rule forbids it.
 pub type Decide = Box<dyn FnOnce(&Cluster) -> Edit + Send>;
@@ -96,6 +98,8 @@ pub enum Input {
         /// The highest floor of its monitors.
         floor: Revision,
     },
+    /// A sentinel, or a proxy that is not on record, has shown which records it has seen.
+    Testified(Testimony),
     /// The addresses that host names stand for.
     Resolved(BTreeMap<String, IpAddr>),
 }
@@ -153,6 +157,8 @@ impl Audit {
 pub enum Request {
     /// A change of records: [`Reply::Edited`].
     Edit(Audit, Decide),
+    /// A change that repairs outdated records: [`Reply::Edited`].
+    Recover(Audit, Decide),
     /// Reload all records: [`Reply::Edited`].
     Reload,
     /// To wait until proxies hold slots: [`Reply::Pushed`].
@@ -254,7 +260,7 @@ pub struct Push {
 impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Edit(audit, _) => write!(f, "edit {}", audit.what),
+            Self::Edit(audit, _) | Self::Recover(audit, _) => write!(f, "edit {}", audit.what),
             Self::Reload => f.write_str("reload"),
             Self::Push(push) => write!(f, "{push:?}"),
             Self::Refill(slots) => write!(f, "refill {} slots", slots.len()),
@@ -265,56 +271,6 @@ impl fmt::Debug for Request {
             Self::Settle => f.write_str("settle"),
             Self::Pins(_, change) => write!(f, "{change:?}"),
             Self::Run(_, task) => write!(f, "{task:?}"),
-        }
-    }
-}
-
-/// A snapshot of the records at one revision.
-#[derive(Clone, Debug)]
-pub struct View {
-    /// Grows with each change.
-    pub revision: u64,
-    /// The records.
-    pub cluster: Arc<Cluster>,
-    /// The routes of the slots, with the revision at which they last changed.
-    pub layout: Arc<Layout>,
-}
-
-impl View {
-    /// Returns the first snapshot of a term.
-    pub fn first(term: Term, cluster: Arc<Cluster>) -> Self {
-        let layout = Layout {
-            revision: Revision { term, count: 0 },
-            ..Layout::default()
-        };
-        let before = Self {
-            revision: 0,
-            cluster: cluster.clone(),
-            layout: Arc::new(layout),
-        };
-        before.next(cluster)
-    }
-
-    /// Returns the snapshot that follows this one.
-    #[must_use]
-    pub fn next(&self, cluster: Arc<Cluster>) -> Self {
-        let (revision, leases) = (self.revision + 1, cluster.fence().leases);
-        let routes = cluster.slots().iter().map(|it| form::route(&cluster, it));
-        let routes: Vec<_> = routes.collect();
-        let mut layout = self.layout.clone();
-        if layout.leases != leases || layout.routes != routes || layout.pins != *cluster.pins() {
-            let (term, count) = (layout.revision.term, revision);
-            layout = Arc::new(Layout {
-                revision: Revision { term, count },
-                leases,
-                routes,
-                pins: cluster.pins().clone(),
-            });
-        }
-        Self {
-            revision,
-            cluster,
-            layout,
         }
     }
 }
@@ -427,6 +383,8 @@ pub struct ProxyFigures {
     pub table: Option<Revision>,
     /// It cannot write with an outdated slot table, also after a restart.
     pub is_fenced: bool,
+    /// The newest records that it has seen; `None` for a proxy of an earlier version.
+    pub stamp: Option<Stamp>,
 }
 
 /// Why a call to a proxy failed.

@@ -1,16 +1,17 @@
 //! What belongs to one term: all parts of a dashboard that leads, and who is handed what.
 
 use codis_core::records::Term;
+use codis_core::stamp::ProductId;
 use codis_core::time::Time;
 use codis_core::write_ack::WriteAck;
 
 use super::Settings;
-use super::calls::{Calls, Purpose};
+use super::calls::{Calls, Purpose, Sign};
 use super::context::Context;
 use super::coverage::Coverage;
 use super::fences::{Fences, Held};
 use super::health::Health;
-use super::input::{Answer, Audit, Push, Reply, Request, Said, Ticket};
+use super::input::{Answer, Audit, EditError, Push, Reply, Request, Said, Ticket};
 use super::marks::Marks;
 use super::pinning::Pinning;
 use super::promotions::Promotions;
@@ -22,6 +23,7 @@ use super::sentinels::Sentinels;
 use super::slots::Slots;
 use super::starts::{Starts, Wisher};
 use super::syncs::Syncs;
+use super::trust::{Trust, Witnesses};
 use super::watchers::Watchers;
 use crate::Records;
 
@@ -45,6 +47,9 @@ pub struct Leading {
     removals: Removals,
     jobs: Runner,
     pub watchers: Watchers,
+    pub witnesses: Witnesses,
+    /// The requests that wait until the witnesses were asked.
+    early: Vec<(Ticket, Request)>,
     /// Only what was asked for before is still stored.
     is_closing: bool,
 }
@@ -55,10 +60,11 @@ impl Leading {
         (now, date): (Time, &str),
         term: Term,
         records: Records,
-        (settings, write_ack): (&Settings, WriteAck),
+        (settings, write_ack, new_id): (&Settings, WriteAck, Option<ProductId>),
         calls: Calls,
     ) -> Self {
-        let records = Owner::new(term, records, settings.commit_max);
+        let mut records = Owner::new(term, records, settings.commit_max);
+        records.keep_stamp(new_id);
         let (cluster, layout) = (records.cluster().clone(), records.view().layout.clone());
         Self {
             cx: Context {
@@ -81,6 +87,8 @@ impl Leading {
             removals: Removals::default(),
             jobs: Runner::new(write_ack, term.0),
             watchers: Watchers::default(),
+            witnesses: Witnesses::new(now, new_id),
+            early: Vec::new(),
             is_closing: false,
         }
     }
@@ -115,14 +123,40 @@ impl Leading {
         }
         let cx = &mut self.cx;
         cx.proxies.update(now, cx.records.view());
+        self.witnesses.run(cx);
+        if *self.witnesses.trust() != Trust::Checking {
+            for (ticket, request) in std::mem::take(&mut self.early) {
+                has_moved = true;
+                self.ask(ticket, request);
+            }
+        }
+        if *self.witnesses.trust() == Trust::Trusted {
+            return self.act() || has_moved;
+        }
+        // Only the polls continue.
+        self.health.run(&mut self.cx);
+        for token in self.health.take_idle() {
+            self.health.handle_started(now, &token);
+        }
+        self.end_waits() || has_moved
+    }
+
+    fn end_waits(&mut self) -> bool {
+        let cx = &mut self.cx;
+        let all = cx.proxies.take_over(cx.now, cx.records.cluster());
+        let has_moved = !all.is_empty();
+        all.into_iter().for_each(|over| self.waited(over));
+        has_moved
+    }
+
+    /// Has each part that relies on the records do what it can.
+    fn act(&mut self) -> bool {
+        let (now, cx) = (self.cx.now, &mut self.cx);
         self.sentinels.run(cx);
         self.coverage.run(cx);
         cx.proxies
             .call(now, &cx.records.view().layout, &mut cx.calls);
-        for over in cx.proxies.take_over(now, cx.records.cluster()) {
-            has_moved = true;
-            self.waited(over);
-        }
+        let mut has_moved = self.end_waits();
         let cx = &mut self.cx;
         self.health.run(cx);
         for token in self.health.take_idle() {
@@ -143,7 +177,7 @@ impl Leading {
             }
         }
         self.pinning.run(cx);
-        has_moved |= self.slots.run(cx);
+        has_moved |= self.slots.run(cx, &self.witnesses);
         has_moved |= self.promotions.run(cx);
         has_moved |= self.syncs.run(cx);
         has_moved |= self.jobs.run(cx);
@@ -161,6 +195,12 @@ impl Leading {
         let records = self.cx.records.poll_timeout();
         if self.is_closing {
             return records;
+        }
+        if *self.witnesses.trust() != Trust::Trusted {
+            let verdict = self.witnesses.poll_timeout(self.cx.now);
+            let waits = self.cx.proxies.next_wait_end();
+            let all = [records, verdict, waits, self.health.poll_timeout()];
+            return all.into_iter().flatten().min();
         }
         let all = [
             records,
@@ -183,11 +223,36 @@ impl Leading {
 
     /// A request.
     pub fn ask(&mut self, ticket: Ticket, request: Request) {
+        let why = match self.witnesses.trust() {
+            Trust::Checking => return self.early.push((ticket, request)),
+            Trust::Trusted => return self.begin(ticket, request),
+            Trust::Outdated(objection) => objection.to_string(),
+        };
+        let reply = match request {
+            Request::Recover(..) | Request::Reload => return self.begin(ticket, request),
+            Request::Edit(..) => Reply::Edited(Err(EditError::Store(why))),
+            Request::Push(_) => Reply::Pushed(self.cx.proxies.all_behind()),
+            Request::Refill(_)
+            | Request::Promote { .. }
+            | Request::Register { .. }
+            | Request::Start { .. }
+            | Request::Remove { .. }
+            | Request::Settle
+            | Request::Pins(..)
+            | Request::Run(..) => Reply::Done(Err(why)),
+        };
+        self.cx.calls.reply(ticket, reply);
+    }
+
+    fn begin(&mut self, ticket: Ticket, request: Request) {
         let cx = &mut self.cx;
         let now = cx.now;
         match request {
             Request::Edit(audit, decide) => {
                 cx.records.ask(Caller::Ticket(ticket), audit, decide);
+            }
+            Request::Recover(audit, decide) => {
+                cx.records.ask(Caller::Recovery(ticket), audit, decide);
             }
             Request::Reload => cx.records.reload(Caller::Ticket(ticket)),
             Request::Push(Push {
@@ -241,7 +306,9 @@ impl Leading {
 
     /// Handles a sentinel's report.
     pub fn handle_said(&mut self, said: Said) {
-        self.sentinels.handle(&mut self.cx, said);
+        if !matches!(self.witnesses.trust(), Trust::Outdated(_)) {
+            self.sentinels.handle(&mut self.cx, said);
+        }
     }
 
     /// A call has ended.
@@ -257,7 +324,13 @@ impl Leading {
                 cx.proxies.handle(now, of, answer, &mut cx.calls);
                 self.marks.handle_progress(now);
             }
-            Purpose::Health { token, sign } => self.health.handle(cx, token, sign, answer),
+            Purpose::Health { token, sign } => {
+                if sign == Sign::Stats {
+                    self.witnesses.handle_poll(cx, &token, &answer);
+                }
+                self.health.handle(cx, token, sign, answer);
+            }
+            Purpose::Routes(token) => self.witnesses.handle_routes(cx, token, answer),
             Purpose::Layout => {}
             Purpose::Fence { fence, sentinel } => self.fences.handle(now, fence, sentinel, answer),
             Purpose::Start(id) => self.starts.handle(cx, id, answer),
@@ -268,8 +341,11 @@ impl Leading {
             Purpose::CanMove(slot) => self.slots.handle_checked(cx, slot, answer),
             Purpose::Search(slot) => self.slots.handle_searched(cx, slot, answer),
             Purpose::Disconnect(server, tokens) => {
-                self.slots
-                    .handle_disconnected(cx, &(server, tokens), answer);
+                let sweeps = &mut self.slots.sweeps;
+                sweeps.handle_disconnected(cx, &(server, tokens), answer);
+            }
+            Purpose::CheckSweep(slot, server) => {
+                self.slots.sweeps.handle_checked(cx, slot, server, answer);
             }
             Purpose::Pins => self.pinning.handle_checked(cx, answer),
             Purpose::Promotion { group, server } => {
@@ -289,6 +365,12 @@ impl Leading {
         let cx = &mut self.cx;
         match caller {
             Caller::Ticket(ticket) => cx.calls.reply(ticket, Reply::Edited(outcome)),
+            Caller::Recovery(ticket) => {
+                if outcome.is_ok() {
+                    self.witnesses.handle_recovered();
+                }
+                cx.calls.reply(ticket, Reply::Edited(outcome));
+            }
             Caller::Slot(slot) => self.slots.handle_stored(cx, slot, outcome),
             Caller::Promotion(group) => self.promotions.handle_stored(group, outcome),
             Caller::Sync(server) => self.syncs.handle_stored(cx, &server, outcome),
@@ -321,7 +403,7 @@ impl Leading {
                     self.slots.handle_pushed(slot, &over);
                 }
             }
-            Waiter::Sweep(slot, server) => self.slots.disconnect(cx, slot, server, over),
+            Waiter::Sweep(slot, server) => self.slots.sweeps.disconnect(cx, slot, server, over),
             Waiter::Pins => self.pinning.handle_pushed(cx, &mut self.fences, &over),
             Waiter::Promotion(group) => self.promotions.handle_pushed(cx.now, group, &over),
             Waiter::Fence { token, stalls } => {

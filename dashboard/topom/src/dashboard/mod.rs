@@ -43,13 +43,17 @@ mod runner;
 mod sentinels;
 mod slots;
 mod starts;
+mod sweeps;
 mod syncs;
+mod trust;
+mod view;
 mod watchers;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use codis_core::records::Term;
+use codis_core::stamp::ProductId;
 use codis_core::time::Time;
 use codis_core::write_ack::WriteAck;
 
@@ -71,6 +75,7 @@ pub use jobs::PUSH_MAX;
 pub use proxies::ProxyState;
 pub use sentinels::SentinelsState;
 pub use slots::SlotsState;
+pub use trust::{Testimony, Trust, Witness};
 
 /// How long a shutdown waits for pending changes to be stored.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
@@ -106,6 +111,8 @@ pub struct Dashboard {
     settings: Settings,
     /// The acknowledgement mode of a product that has none stored.
     write_ack: WriteAck,
+    /// The id for a product that has none.
+    new_id: Option<ProductId>,
     now: Time,
     date: String,
     leader: Leader,
@@ -126,6 +133,7 @@ impl Dashboard {
         Self {
             settings,
             write_ack: WriteAck::default(),
+            new_id: None,
             now,
             date: String::new(),
             leader: Leader::new(now),
@@ -142,6 +150,14 @@ impl Dashboard {
     #[must_use]
     pub const fn with_write_ack(mut self, mode: WriteAck) -> Self {
         self.write_ack = mode;
+        self
+    }
+
+    /// Keeps the [stamp](codis_core::stamp) of the records, and compares it with the witnesses. A
+    /// product without an id gets the random `new_id`. The shell must send [`Input::Testified`].
+    #[must_use]
+    pub const fn with_stamps(mut self, new_id: ProductId) -> Self {
+        self.new_id = Some(new_id);
         self
     }
 
@@ -189,6 +205,9 @@ impl Dashboard {
             Input::Leasing {
                 sentinel, leasing, ..
             } => self.in_term(|it| it.coverage.handle_sentinel(sentinel, leasing)),
+            Input::Testified(testimony) => {
+                self.in_term(|it| it.witnesses.handle(&it.cx, testimony))
+            }
             Input::Resolved(names) => self.in_term(|it| {
                 let view = it.cx.records.view().clone();
                 it.cx.proxies.handle_names(names, &view);
@@ -228,6 +247,11 @@ impl Dashboard {
     /// Returns the newest records, if this dashboard is the leader.
     pub fn view(&self) -> Option<&View> {
         self.leading.as_ref().map(|it| it.cx.records.view())
+    }
+
+    /// Returns whether the records are acted on, if this dashboard is the leader.
+    pub fn trust(&self) -> Option<&Trust> {
+        self.leading.as_ref().map(|it| it.witnesses.trust())
     }
 
     /// Returns true if all decisions are stored.
@@ -324,7 +348,7 @@ impl Dashboard {
             leader::Effect::Lead(term) => {
                 let records = self.loaded.take().unwrap_or_default();
                 let (at, calls) = ((self.now, &*self.date), Calls::after(self.last_call));
-                let settings = (&self.settings, self.write_ack);
+                let settings = (&self.settings, self.write_ack, self.new_id);
                 let leading = Leading::new(at, *term, *records, settings, calls);
                 self.leading = Some(leading);
             }

@@ -214,6 +214,15 @@ impl Proxies {
         self.known.iter().map(state).collect()
     }
 
+    /// Returns all proxies as ones that may serve, and lack the slots.
+    pub fn all_behind(&self) -> Vec<super::Behind> {
+        let behind = |token: &String| super::Behind {
+            token: token.clone(),
+            peer: Liveness::Serving,
+        };
+        self.known.keys().map(behind).collect()
+    }
+
     /// Whether these slots are at every proxy that answers as `revision` wants them, and any does.
     pub fn agree(&self, slots: &[u16], revision: u64) -> bool {
         let answers = |known: &&Known| known.row.status().failing.is_none();
@@ -254,7 +263,11 @@ impl Proxies {
             }
             // A proxy that lacks no slot still needs the revision for its leases. The first layout
             // without leases is sent too.
-            let is_needed = layout.leases || self.had_leases || known.is_fenced == Some(true);
+            let lacks_version = |it: Revision| it.version() < layout.revision.version();
+            let is_needed = layout.leases
+                || self.had_leases
+                || known.is_fenced == Some(true)
+                || known.table.is_some_and(lacks_version);
             if is_needed && !known.is_late && known.table.is_some_and(|it| it < layout.revision) {
                 let (proxy, call) = (known.proxy.clone(), known.fill(0, Vec::new(), layout));
                 calls.call(Purpose::Layout, CALL_MAX, Call::Proxy { proxy, call });
@@ -316,8 +329,12 @@ impl Proxies {
     /// When to call [`Proxies::call`] and [`Proxies::next_over`] at the latest.
     pub fn poll_timeout(&self) -> Option<Time> {
         let rows = self.known.values().map(|known| known.row.poll_timeout());
-        let waits = self.waits.iter().map(|wait| Some(wait.due()));
-        rows.chain(waits).flatten().min()
+        rows.chain([self.next_wait_end()]).flatten().min()
+    }
+
+    /// When the next wait ends at the latest.
+    pub fn next_wait_end(&self) -> Option<Time> {
+        self.waits.iter().map(Wait::due).min()
     }
 }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use codis_core::backoff::Backoff;
 use codis_core::records::Term;
+use codis_core::stamp::ProductId;
 use codis_core::time::Time;
 
 use super::batch::{Asked, Batch};
@@ -37,6 +38,8 @@ const RELOAD_MAX: Duration = Duration::from_secs(5);
 pub enum Caller {
     /// A request.
     Ticket(Ticket),
+    /// A request that repairs the records.
+    Recovery(Ticket),
     /// The step of a slot.
     Slot(u16),
     /// The promotion of a group.
@@ -104,6 +107,10 @@ pub struct Owner {
     reload_at: Option<Time>,
     ended: VecDeque<Ended>,
     fenced: Option<String>,
+    /// The id for a product that has none. Without it no stamp is kept.
+    new_id: Option<ProductId>,
+    /// Why nothing but a recovery may be stored.
+    refusal: Option<String>,
 }
 
 impl fmt::Debug for Owner {
@@ -134,7 +141,19 @@ impl Owner {
             reload_at: None,
             ended: VecDeque::new(),
             fenced: None,
+            new_id: None,
+            refusal: None,
         }
+    }
+
+    /// Keeps the stamp of the records from now on. A product without an id gets `new_id`.
+    pub const fn keep_stamp(&mut self, new_id: Option<ProductId>) {
+        self.new_id = new_id;
+    }
+
+    /// Refuses all changes but a recovery for this reason, or accepts them again.
+    pub fn set_refusal(&mut self, why: Option<String>) {
+        self.refusal = why;
     }
 
     /// The newest snapshot.
@@ -281,12 +300,18 @@ impl Owner {
     /// Stores what waits.
     fn commit(&mut self, now: Time, calls: &mut Calls) {
         let mut batch = Batch::over(now, self.view.clone());
-        // One write is left for the record of arrivals.
-        while batch.len() < self.commit_max.saturating_sub(1).max(1)
+        let derived = 1 + usize::from(self.new_id.is_some());
+        while batch.len() < self.commit_max.saturating_sub(derived).max(1)
             && let Some(waiting) = self.queue.pop_front()
         {
             match waiting {
-                Waiting::Edit(asked) => self.ended.extend(batch.add(asked)),
+                Waiting::Edit(asked) => self.ended.extend(match &self.refusal {
+                    Some(why) if !matches!(asked.caller, Caller::Recovery(_)) => Some(Ended {
+                        caller: asked.caller,
+                        outcome: Err(EditError::Store(why.clone())),
+                    }),
+                    Some(_) | None => batch.add(asked),
+                }),
                 reload @ Waiting::Reload(..) => {
                     self.queue.push_front(reload);
                     break;
@@ -296,7 +321,7 @@ impl Owner {
         if batch.is_empty() {
             return;
         }
-        batch.close();
+        batch.close(self.new_id);
         if batch.changes().iter().any(Change::is_stored) {
             for change in batch.changes() {
                 if let Change::PutSlot(slot) = change {

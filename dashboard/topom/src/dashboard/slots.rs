@@ -7,12 +7,13 @@ use std::time::Duration;
 use codis_core::time::Time;
 
 use super::calls::Purpose;
-use super::commands::ServerCall;
 use super::context::Context;
 use super::effect::{Call, Effect as Order, Figure};
 use super::input::{Answer, Audit, EditError, View, Way};
 use super::proxies::{Over, Waiter};
 use super::records::Caller;
+use super::sweeps::{SWEEP_MAX, Sweeps};
+use super::trust::Witnesses;
 use crate::Cluster;
 use crate::mover::{Act, Effect, Limits, Mover, Outcome, Progress, Step};
 
@@ -21,12 +22,6 @@ use crate::mover::{Act, Effect, Limits, Mover, Outcome, Progress, Step};
 const PUSH_MAX: Duration = Duration::from_millis(800);
 /// How long the masters of a slot may take to show that they can move it.
 const CHECK_MAX: Duration = Duration::from_secs(1);
-/// How long a sweep waits for a proxy that is not known to have confirmed the hold.
-const LATE_MAX: Duration = Duration::from_secs(2);
-/// How long a server may take to close the connections of such proxies.
-const DISCONNECT_MAX: Duration = Duration::from_secs(5);
-/// How long a server may take until it was searched for keys.
-const SWEEP_MAX: Duration = Duration::from_secs(6 * 3600);
 /// How long the copy of a server's slots may take.
 const COPY_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 /// How long clients wait for the last keys of a copy.
@@ -53,10 +48,8 @@ pub struct Slots {
     migrate_max: Duration,
     /// The snapshot that each slot's last step is in: what its proxies must hold.
     revisions: BTreeMap<u16, u64>,
-    /// The snapshot of each slot's last hold in this term.
-    holds: BTreeMap<u16, u64>,
-    /// The slots whose sweeps wait for a server to disconnect proxies, by server and tokens.
-    disconnecting: BTreeMap<(String, Vec<String>), Vec<u16>>,
+    /// The sweeps that have not begun.
+    pub sweeps: Sweeps,
     /// Steps whose masters are being asked whether they can move the slot.
     checked: BTreeMap<u16, Step>,
     /// Steps of copied slots whose targets are being searched for keys.
@@ -74,13 +67,12 @@ pub struct Slots {
 
 impl Slots {
     /// Creates the state without migrations.
-    pub const fn new(limits: Limits, migrate_max: Duration) -> Self {
+    pub fn new(limits: Limits, migrate_max: Duration) -> Self {
         Self {
             mover: Mover::new(limits),
             migrate_max,
             revisions: BTreeMap::new(),
-            holds: BTreeMap::new(),
-            disconnecting: BTreeMap::new(),
+            sweeps: Sweeps::default(),
             checked: BTreeMap::new(),
             searched: BTreeMap::new(),
             copying: BTreeMap::new(),
@@ -92,7 +84,10 @@ impl Slots {
     }
 
     /// Advances all slots that can advance. Returns false if there was nothing to do.
-    pub fn run(&mut self, cx: &mut Context) -> bool {
+    pub fn run(&mut self, cx: &mut Context, witnesses: &Witnesses) -> bool {
+        for (slot, why) in self.sweeps.run(cx, witnesses) {
+            self.end(slot, Outcome::Failed(why));
+        }
         let view = cx.records.view().clone();
         let is_due = self.mover.poll_timeout().is_some_and(|at| at <= cx.now);
         let is_stale = std::mem::take(&mut self.is_stale);
@@ -114,7 +109,8 @@ impl Slots {
 
     /// When to call [`Slots::run`] at the latest.
     pub fn poll_timeout(&self) -> Option<Time> {
-        self.mover.poll_timeout()
+        let all = [self.mover.poll_timeout(), self.sweeps.poll_timeout()];
+        all.into_iter().flatten().min()
     }
 
     /// What is shown.
@@ -147,19 +143,7 @@ impl Slots {
                 cx.calls
                     .call(purpose, self.migrate_max, Call::Migrate(command));
             }
-            Effect::Sweep { slot, server } => {
-                // The first snapshot of a term has the flips of all earlier terms.
-                let revision = self.holds.get(&slot).copied().unwrap_or(1);
-                let cluster = cx.records.cluster();
-                let is_fenced =
-                    cluster.fence().leases && cluster.slot_actions().mark(slot).is_some();
-                if is_fenced && !cx.proxies.all_hold(slot, revision) {
-                    let who = Waiter::Sweep(slot, server);
-                    cx.proxies.wait(cx.now, who, vec![slot], revision, LATE_MAX);
-                } else {
-                    sweep(cx, slot, server);
-                }
-            }
+            Effect::Sweep { slot, server } => self.sweeps.begin(cx, slot, server),
             Effect::Copy(copy) => self.copy(cx, copy.slot, COPY_MAX, Call::Copy(copy)),
             Effect::Complete(copy) => {
                 self.copy(cx, copy.slot, COMPLETE_MAX, Call::Complete(copy));
@@ -179,55 +163,6 @@ impl Slots {
     fn copy(&mut self, cx: &mut Context, slot: u16, limit: Duration, call: Call) {
         let id = cx.calls.call(Purpose::Slot(slot), limit, call);
         self.copying.insert(slot, id);
-    }
-
-    /// Disconnects the proxies that missed the hold of a slot from its old owner, then sweeps it.
-    /// They have lost their leases, but TCP could still deliver their writes after the sweep.
-    pub fn disconnect(&mut self, cx: &mut Context, slot: u16, server: String, over: Over) {
-        let tokens: Vec<String> = over.behind.into_iter().map(|it| it.token).collect();
-        if tokens.is_empty() {
-            return sweep(cx, slot, server);
-        }
-        let waiting = self.disconnecting.entry((server.clone(), tokens.clone()));
-        let waiting = waiting.or_default();
-        if waiting.is_empty() {
-            let purpose = Purpose::Disconnect(server.clone(), tokens.clone());
-            let audit = Audit::own(format!("slots/action {slot} Sweep"));
-            let call = ServerCall::Disconnect(tokens);
-            cx.calls.call(
-                purpose,
-                DISCONNECT_MAX,
-                Call::Server {
-                    audit,
-                    server,
-                    call,
-                },
-            );
-        }
-        waiting.push(slot);
-    }
-
-    /// Handles the result of [`Slots::disconnect`].
-    pub fn handle_disconnected(
-        &mut self,
-        cx: &mut Context,
-        of: &(String, Vec<String>),
-        answer: Answer,
-    ) {
-        let result = if let Answer::Read(result) = answer {
-            result.map(drop)
-        } else {
-            answer.of_order()
-        };
-        for slot in self.disconnecting.remove(of).unwrap_or_default() {
-            match &result {
-                Ok(()) => sweep(cx, slot, of.0.clone()),
-                Err(why) => {
-                    let why = format!("cannot disconnect proxies that missed the migration: {why}");
-                    self.end(slot, Outcome::Failed(why));
-                }
-            }
-        }
     }
 
     /// The masters of a slot can move it, or cannot.
@@ -268,6 +203,7 @@ impl Slots {
         };
         match answer.of_order() {
             Ok(()) => {
+                self.sweeps.handle_empty(slot);
                 self.mover.handle_empty(cx.records.cluster(), &step.seen);
                 self.store(cx, step);
             }
@@ -283,8 +219,8 @@ impl Slots {
                 if act == Some(Act::Clear) {
                     cx.calls.push(Order::Count(Figure::SlotMoved));
                 }
-                if act == Some(Act::Hold) {
-                    self.holds.insert(slot, view.revision);
+                if let Some(act) = act {
+                    self.sweeps.handle_stored(slot, act, &view);
                 }
                 self.revisions.insert(slot, view.revision);
                 self.end(slot, Outcome::Done);
@@ -354,9 +290,4 @@ impl Slots {
         }
         self.done.push((slot, outcome));
     }
-}
-
-fn sweep(cx: &mut Context, slot: u16, server: String) {
-    let call = Call::Sweep { slot, server };
-    cx.calls.call(Purpose::Slot(slot), SWEEP_MAX, call);
 }

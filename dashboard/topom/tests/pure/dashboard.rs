@@ -5,6 +5,7 @@ mod jobs;
 mod leading;
 mod moves;
 mod pins;
+mod trust;
 
 use std::time::Duration;
 
@@ -41,6 +42,10 @@ impl Driver {
     }
 
     fn leading_with(records: Records) -> Self {
+        Self::leading_as(records, |machine| machine)
+    }
+
+    fn leading_as(records: Records, configure: fn(Dashboard) -> Dashboard) -> Self {
         let settings = Settings {
             product: "demo".to_owned(),
             slots: 4,
@@ -56,7 +61,7 @@ impl Driver {
             lease: std::time::Duration::from_millis(500),
         };
         let mut driver = Self {
-            machine: Dashboard::new(Time::ZERO, settings),
+            machine: configure(Dashboard::new(Time::ZERO, settings)),
             now: Time::ZERO,
             calls: Vec::new(),
             cancelled: Vec::new(),

@@ -2,10 +2,11 @@
 //!
 //! [`crate::forget`] chooses the sentinel to reset; this job decides when. A replica that still
 //! replicates the master cannot be forgotten, and is handled by [`super::unlisted`]. A sentinel
-//! that counts too many peers again after its reset receives hellos from foreign sentinels that
-//! monitor the same master, so it is not reset twice.
+//! that counts too many peers again after its reset may have received a late hello, which a cut-off
+//! server has kept. After a second reset, the cause is a foreign sentinel that monitors the same
+//! master, so there is no third one.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use codis_core::model::{ActionState, Group};
@@ -24,6 +25,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 const SETTLE: Duration = Duration::from_secs(10);
 /// The same for a sentinel that left. Its last hello arrives within two seconds.
 const SETTLE_PEERS: Duration = Duration::from_secs(4);
+/// How often a sentinel is reset for one wrong count.
+const RECOUNTS_MAX: u8 = 2;
 
 #[derive(Default)]
 enum State {
@@ -37,7 +40,7 @@ enum State {
     Reading(u32),
     /// The unlisted replicas of a group are handled; these are their addresses.
     Shielding(u32, Finding, Vec<String>),
-    /// A sentinel is reset for its count. Only a reset that succeeds is not repeated.
+    /// A sentinel is reset for its count. Only a reset that succeeds is counted.
     Recounting((u32, String, Vec<String>)),
 }
 
@@ -49,8 +52,8 @@ pub struct Forget {
     outdated: BTreeMap<u32, Time>,
     /// Since when a sentinel counts too many peers, by group.
     miscounted: BTreeMap<u32, Time>,
-    /// Resets for a wrong count: the group, the sentinel, and the list of sentinels at that time.
-    recounted: BTreeSet<(u32, String, Vec<String>)>,
+    /// The number of resets for a wrong count, by group, sentinel, and list of sentinels.
+    recounted: BTreeMap<(u32, String, Vec<String>), u8>,
     unlisted: UnlistedReplicas,
 }
 
@@ -62,7 +65,7 @@ impl Forget {
             self.miscounted.clear();
         }
         self.recounted
-            .retain(|(_, _, servers)| *servers == cluster.sentinel().servers);
+            .retain(|(_, _, servers), _| *servers == cluster.sentinel().servers);
         let (monitored, others): (Vec<_>, Vec<_>) = cluster
             .groups()
             .filter(|group| is_quiet(group))
@@ -129,7 +132,7 @@ impl Forget {
         let is_settled = cluster.leaving().servers.is_empty() && !cluster.sentinel().out_of_sync;
         let sentinel = found.miscounts.clone().filter(|_| is_settled)?;
         let recount = (group, sentinel, cluster.sentinel().servers.clone());
-        (!self.recounted.contains(&recount)).then_some(recount)
+        (self.recounted.get(&recount) < Some(&RECOUNTS_MAX)).then_some(recount)
     }
 
     fn reset(&mut self, cx: &Scope<'_>, group: u32, found: &Finding) -> Option<Step> {
@@ -170,8 +173,7 @@ impl Job for Forget {
                 self.reset(cx, group, &found)
             }
             State::Recounting(recount) => {
-                self.recounted
-                    .extend(results.outcome().ok().map(|()| recount));
+                *self.recounted.entry(recount).or_default() += u8::from(results.outcome().is_ok());
                 None
             }
         };

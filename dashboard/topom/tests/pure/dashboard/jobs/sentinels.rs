@@ -58,8 +58,11 @@ fn groups(lists: bool, follows: bool, peers: &str) -> Script {
 }
 
 #[test]
-fn a_reset_waits_for_the_finding_to_last_and_a_wrong_count_is_reset_once() {
-    for (lists, peers, resets) in [(true, "0", &[10_000, 20_000][..]), (false, "1", &[4000])] {
+fn a_reset_waits_for_the_finding_to_last_and_a_wrong_count_is_reset_twice() {
+    for (lists, peers, resets) in [
+        (true, "0", &[10_000, 20_000][..]),
+        (false, "1", &[4000, 8000]),
+    ] {
         let mut product = Product::new(&["s:1"], |_| {});
         product.run(25_000, |call| match call {
             Call::Query(_) => groups(lists, false, peers),
@@ -74,12 +77,12 @@ fn a_reset_waits_for_the_finding_to_last_and_a_wrong_count_is_reset_once() {
 fn a_reset_for_a_wrong_count_is_repeated_until_it_succeeds() {
     let mut product = Product::new(&["s:1"], |_| {});
     for outcome in [Err("down"), Ok(Reading::Done)] {
-        product.run(9000, |call| match call {
+        product.run(11_000, |call| match call {
             Call::Query(_) => groups(false, false, "1"),
             _ => (*of_sentinel(call)?.1 == SentinelCall::Reset(1)).then(|| outcome.clone()),
         });
     }
-    assert_eq!(product.times("Reset"), [6000, 10_000]);
+    assert_eq!(product.times("Reset"), [6000, 10_000, 14_000, 18_000]);
 }
 
 #[test]

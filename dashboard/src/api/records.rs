@@ -1,0 +1,40 @@
+//! Routes for records that the running product contradicts.
+
+use axum::Router;
+use axum::routing::{post, put};
+use codis_core::api::RecoveryRequest;
+use codis_runtime::http::{ApiError, JsonBody, json, ok};
+
+use super::call::Call;
+use super::{App, Reply};
+use crate::{recover, witnesses};
+
+/// The routes below `/api/topom` that change the records.
+pub fn routes() -> Router<App> {
+    Router::new()
+        .route("/records/recover/{xauth}", put(recover))
+        .route("/records/keep/{xauth}", put(keep))
+}
+
+/// The route by which a proxy that no dashboard calls offers itself as a witness.
+pub fn queries() -> Router<App> {
+    Router::new().route("/records/witness/{xauth}/{addr}", post(witness))
+}
+
+async fn recover(call: Call, JsonBody(request): JsonBody<RecoveryRequest>) -> Reply {
+    Ok(json(
+        &recover::recover(&call.context, call.audit(), request).await?,
+    ))
+}
+
+async fn keep(call: Call, JsonBody(request): JsonBody<RecoveryRequest>) -> Reply {
+    Ok(json(
+        &recover::keep(&call.context, call.audit(), request).await?,
+    ))
+}
+
+async fn witness(call: Call) -> Reply {
+    let examined = witnesses::examine_proxy(&call.context, call.text("addr")?).await;
+    examined.map_err(ApiError::new)?;
+    Ok(ok())
+}

@@ -1,0 +1,352 @@
+//! `records/recover` and `records/keep`: collects what the running product knows.
+//! [`codis_topom::recover`] decides what follows from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use codis_core::addr::Addr;
+use codis_core::api::{ProxyStats, Recovery, RecoveryRequest};
+use codis_core::paths::monitored_group;
+use codis_core::pins::Pins;
+use codis_core::server_settings::{NOTE_SETTING, read_note};
+use codis_core::stamp::{ProductId, Stamp};
+use codis_runtime::{host, peer, sentinels};
+use codis_topom::Cluster;
+use codis_topom::recover::{self, Evidence, ProxyEvidence, SentinelEvidence};
+use codis_topom::watchlist::{self, stamps};
+use futures_util::future::join_all;
+
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::polls::names::addr_of;
+use crate::sentinels::resolve_ip;
+use crate::state::Audit;
+use crate::{identities, keyspace, witnesses};
+
+/// How long a sentinel or a server may take to answer.
+const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// The most processes that are asked.
+const WITNESSES_MAX: usize = 1000;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    Proxy,
+    Sentinel,
+    Either,
+}
+
+enum Answer {
+    /// With whether another dashboard calls it.
+    Proxy(Box<ProxyEvidence>, bool),
+    Sentinel(SentinelEvidence),
+}
+
+/// Compares the records with the running product, and stores the result if that is confirmed.
+pub async fn recover(
+    context: &Context,
+    audit: Audit,
+    request: RecoveryRequest,
+) -> Result<Recovery, Failure> {
+    let cluster = context.state.cluster();
+    let (mut evidence, witnesses) = gather(context, &cluster, request.from.as_deref()).await?;
+    let is_empty = cluster.groups().all(|it| it.servers.is_empty());
+    let conflicts = evidence
+        .stamps()
+        .any(|it| cluster.stamp().conflict(it).is_some());
+    if !(is_empty || conflicts || context.lease.objection().is_some()) {
+        return Ok(Recovery {
+            witnesses,
+            ..Recovery::default()
+        });
+    }
+    evidence.names = names(&cluster, &evidence).await;
+    let masters = recover::masters(&cluster, &evidence);
+    let is_filled = |it: &ProxyEvidence| it.stamp.version > 0;
+    let is_known = evidence.newest_proxy().is_some() || evidence.proxies.iter().any(is_filled);
+    if masters.is_empty() || !is_known && evidence.sentinels.iter().all(|it| it.monitors.is_empty())
+    {
+        return Err(Failure::new(format!(
+            "no process that answers knows the product ({}); name one with --from, or keep the \
+             records with codis-admin records keep --force",
+            witnesses.join("; ")
+        )));
+    }
+    if let Some((slot, group)) = request.owners.iter().find(|it| !masters.contains_key(it.1)) {
+        return Err(Failure::new(format!(
+            "slot {slot}: group {group} has no servers"
+        )));
+    }
+    evidence.owners = request.owners;
+    let unknown = read_masters(context, &cluster, &masters, &mut evidence).await?;
+    let facts = (context.settings.write_ack(), host::now_rfc3339());
+    let (_, mut report) = recover::plan(&cluster, &evidence, (facts.0, &facts.1));
+    if request.confirm && report.questions.is_empty() {
+        let decide = move |it: &Cluster| Ok(recover::plan(it, &evidence, (facts.0, &facts.1)).0);
+        context.state.recover(audit, decide).await?;
+        report.is_stored = true;
+    }
+    if report.changes.is_empty() {
+        report
+            .changes
+            .push("only the id and the version".to_owned());
+    }
+    report.witnesses = witnesses;
+    report.unknown.extend(unknown);
+    Ok(report)
+}
+
+/// Makes the witnesses accept the records as they are.
+pub async fn keep(
+    context: &Context,
+    audit: Audit,
+    request: RecoveryRequest,
+) -> Result<Recovery, Failure> {
+    let cluster = context.state.cluster();
+    let (evidence, witnesses) = gather(context, &cluster, request.from.as_deref()).await?;
+    if request.confirm {
+        let decide = move |it: &Cluster| Ok(vec![recover::keep(it, &evidence)]);
+        context.state.recover(audit, decide).await?;
+    }
+    Ok(Recovery {
+        witnesses,
+        is_stored: request.confirm,
+        ..Recovery::default()
+    })
+}
+
+/// Asks the processes on record, the one that objects, the one at `from`, and all that they know.
+/// Also returns a line about each.
+async fn gather(
+    context: &Context,
+    cluster: &Cluster,
+    from: Option<&str>,
+) -> Result<(Evidence, Vec<String>), Failure> {
+    let mut next = first_witnesses(context, cluster, from);
+    let (mut evidence, mut lines, mut asked) = (Evidence::default(), Vec::new(), BTreeSet::new());
+    // The id of the first process that has one: that at `from`, or else the one that objects.
+    let mut id: Option<ProductId> = None;
+    while !next.is_empty() && asked.len() < WITNESSES_MAX {
+        next.retain(|it| asked.insert(it.0.clone()));
+        let wave = std::mem::take(&mut next);
+        let answers = join_all(wave.iter().map(|(addr, kind)| ask(context, addr, *kind))).await;
+        for ((addr, _), answer) in wave.iter().zip(answers) {
+            let mut note = |kind: &str, stamp: Stamp| {
+                id = id.or(stamp.id);
+                let shown = ProductId::format_optional(stamp.id);
+                lines.push(format!(
+                    "{kind} {addr}: id {shown}, version {}",
+                    stamp.version
+                ));
+            };
+            match answer {
+                Ok(Answer::Proxy(found, is_led)) => {
+                    let is_listed = cluster.proxy(&found.record.token).is_ok();
+                    if is_led && !is_listed && found.stamp.id != cluster.stamp().id {
+                        return Err(Failure::new(format!(
+                            "another dashboard manages proxy {addr}, so its records are not lost; \
+                             use another product_name, or stop that dashboard first"
+                        )));
+                    }
+                    note("proxy", found.stamp);
+                    next.extend(of_kind(found.peers.iter().flatten(), Kind::Proxy));
+                    next.extend(of_kind(&found.sentinels, Kind::Sentinel));
+                    evidence.proxies.push(*found);
+                }
+                Ok(Answer::Sentinel(found)) => {
+                    note("sentinel", found.stamp);
+                    next.extend(of_kind(&found.peers, Kind::Sentinel));
+                    evidence.sentinels.push(found);
+                }
+                Err(why) if from == Some(addr) => {
+                    return Err(Failure::new(format!(
+                        "{addr} answers neither as a proxy of this product nor as a sentinel: {why}"
+                    )));
+                }
+                Err(why) => lines.push(format!("{addr}: {why}")),
+            }
+        }
+    }
+    evidence.retain(id);
+    let own = cluster.stamp();
+    let shown = ProductId::format_optional(own.id);
+    lines.insert(0, format!("records: id {shown}, version {}", own.version));
+    Ok((evidence, lines))
+}
+
+fn first_witnesses(
+    context: &Context,
+    cluster: &Cluster,
+    from: Option<&str>,
+) -> Vec<(String, Kind)> {
+    let objection = context.lease.objection().map(|it| it.witness);
+    let objecting = objection.as_deref().and_then(|it| it.split(' ').nth(1));
+    let objecting = objecting.filter(|it| it.parse::<Addr>().is_ok());
+    let named = from.into_iter().chain(objecting);
+    let named = named.map(|it| (it.to_owned(), Kind::Either));
+    let proxies = cluster.proxies().map(|it| &it.admin_addr);
+    let sentinels = &cluster.sentinel().servers;
+    named
+        .chain(of_kind(proxies, Kind::Proxy))
+        .chain(of_kind(sentinels, Kind::Sentinel))
+        .collect()
+}
+
+fn of_kind<'a>(
+    addrs: impl IntoIterator<Item = &'a String>,
+    kind: Kind,
+) -> impl Iterator<Item = (String, Kind)> {
+    addrs.into_iter().map(move |it| (it.clone(), kind))
+}
+
+async fn ask(context: &Context, addr: &str, kind: Kind) -> Result<Answer, String> {
+    // A sentinel logs an HTTP request as an attack, so it is asked first.
+    let as_sentinel = match kind {
+        Kind::Proxy => Err(String::new()),
+        Kind::Sentinel | Kind::Either => {
+            let asked = ask_sentinel(context, addr).await;
+            asked.map(Answer::Sentinel).map_err(|it| it.to_string())
+        }
+    };
+    match as_sentinel {
+        Err(_) if kind != Kind::Sentinel => ask_proxy(context, addr).await,
+        answer => answer,
+    }
+}
+
+async fn ask_proxy(context: &Context, addr: &str) -> Result<Answer, String> {
+    let api = &context.proxies;
+    let read = async {
+        let record = api.model(addr).await?;
+        let (known, is_current) = witnesses::read_proxy(context, addr).await?;
+        let slots = api.open(addr, "slots").await?;
+        let stats: ProxyStats = api.open(addr, "stats").await?;
+        Ok((record, known, is_current, slots, stats))
+    };
+    let read: Result<_, codis_runtime::http::ClientError> = read.await;
+    let (record, known, is_current, slots, stats) = read.map_err(|it| it.to_string())?;
+    if record.product_name != context.settings.product_name {
+        return Err(format!("it belongs to product {}", record.product_name));
+    }
+    let found = ProxyEvidence {
+        record,
+        stamp: known.stamp,
+        slots,
+        behind: known.behind,
+        sentinels: stats.sentinels.servers,
+        peers: is_current.then_some(known.peers),
+        write_ack: stats.write_ack.unwrap_or(0),
+    };
+    Ok(Answer::Proxy(Box::new(found), known.is_led))
+}
+
+async fn ask_sentinel(context: &Context, addr: &str) -> Result<SentinelEvidence, peer::Error> {
+    let (product, login) = (
+        &context.settings.product_name,
+        context.settings.sentinel_login(),
+    );
+    let (mut peer, _) = match peer::first_login(addr, &login, ANSWER_MAX).await {
+        Err(peer::Error::WrongPassword { .. }) => (
+            sentinels::connect(addr, &login, ANSWER_MAX).await?,
+            BTreeMap::new(),
+        ),
+        met => met?,
+    };
+    let seen = watchlist::of_product(product, peer.masters().await?);
+    let mut found = SentinelEvidence {
+        addr: addr.to_owned(),
+        stamp: stamps::of(&seen, None).0,
+        ..SentinelEvidence::default()
+    };
+    let mut peers = BTreeSet::new();
+    for (name, fields) in seen {
+        let group = monitored_group(product, &name).unwrap_or_default();
+        let replicas = peer.slaves(&name).await?;
+        found
+            .replicas
+            .insert(group, replicas.iter().filter_map(addr_of).collect());
+        let mut command = redis::cmd("SENTINEL");
+        let others: Vec<peer::Fields> = peer.call(command.arg("SENTINELS").arg(&name)).await?;
+        peers.extend(others.iter().filter_map(addr_of));
+        found.monitors.insert(group, fields);
+    }
+    found.peers = peers.into_iter().collect();
+    Ok(found)
+}
+
+/// Returns the host names in the records and the slot tables, by the address that each resolves to.
+async fn names(cluster: &Cluster, evidence: &Evidence) -> BTreeMap<String, String> {
+    let servers = cluster
+        .groups()
+        .flat_map(|it| &it.servers)
+        .map(|it| &it.addr);
+    let mut all = BTreeSet::from_iter(servers.chain(&cluster.sentinel().servers));
+    for slot in evidence.proxies.iter().flat_map(|it| &it.slots) {
+        all.extend(slot.server_ids.keys().chain([&slot.backend_addr]));
+    }
+    let resolve = async |name: &String| {
+        let addr: Addr = name.parse().ok()?;
+        let ip = resolve_ip(&addr).await.ok()?;
+        let numeric = Addr::new(ip, addr.port()).to_string();
+        (numeric != *name).then(|| (numeric, name.clone()))
+    };
+    join_all(all.into_iter().map(resolve))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// Adds the masters' settings to the evidence, and their keys if an owner depends on them. Returns
+/// what could not be read.
+async fn read_masters(
+    context: &Context,
+    cluster: &Cluster,
+    masters: &BTreeMap<u32, String>,
+    evidence: &mut Evidence,
+) -> Result<Vec<String>, Failure> {
+    let needs_keys = recover::needs_keys(evidence);
+    let pins = evidence.newest_proxy().map(|it| Pins::of_slots(&it.slots));
+    let knows_pins = pins.is_some() || !cluster.pins().is_empty();
+    let pins = &pins.unwrap_or_else(|| cluster.pins().clone());
+    let read = async |master: &String| {
+        let login = context.settings.server_login();
+        // The ids on record may be outdated too.
+        let mut peer = peer::Peer::connect_unchecked(master, &login, ANSWER_MAX).await?;
+        let note = identities::setting(&mut peer, NOTE_SETTING).await?;
+        let databases = keyspace::read(&mut peer).await?;
+        let keys = match needs_keys {
+            true => keyspace::count_by_slot(&mut peer, pins).await?,
+            false => BTreeMap::new(),
+        };
+        Ok::<_, peer::Error>((note, databases, keys))
+    };
+    let mut unknown = Vec::new();
+    for (group, outcome) in masters
+        .keys()
+        .zip(join_all(masters.values().map(read)).await)
+    {
+        match outcome {
+            Ok((_, databases, _))
+                if needs_keys && !knows_pins && databases.keys().any(|db| *db > 0) =>
+            {
+                return Err(Failure::new(format!(
+                    "group {group} has keys in other databases than 0, and only a proxy knows \
+                     which are pinned: start one that has its ha_cache, or restore any dump first"
+                )));
+            }
+            Ok((note, _, keys)) => {
+                evidence
+                    .settings
+                    .extend(note.map(|it| (*group, read_note(&it))));
+                evidence.keys.insert(*group, keys);
+            }
+            Err(error) if needs_keys => {
+                return Err(Failure::new(format!(
+                    "cannot count the keys of group {group} ({error}): start its master"
+                )));
+            }
+            Err(error) => unknown.push(format!("the server settings of group {group} ({error})")),
+        }
+    }
+    Ok(unknown)
+}

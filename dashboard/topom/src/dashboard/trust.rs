@@ -1,0 +1,323 @@
+//! Decides whether the records may be acted on (`docs/design/0033-older-state.md`).
+//!
+//! A *witness* is a proxy or a sentinel, which shows the stamp of the newest records that it has
+//! seen. A term changes nothing until the witnesses were asked, and nothing while one contradicts
+//! the records. Deleting keys needs more than that: see [`Witnesses::proof`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use codis_core::api::Slot;
+use codis_core::model::ActionState;
+use codis_core::stamp::{Conflict, Objection, ProductId, Stamp};
+use codis_core::table::Route;
+use codis_core::time::Time;
+
+use super::calls::Purpose;
+use super::context::Context;
+use super::effect::{Call, ProxyCall};
+use super::input::{Answer, ProxyAnswer};
+use crate::{Cluster, stamp};
+
+/// How long a term waits for witnesses that do not answer.
+const CHECK_MAX: Duration = Duration::from_millis(1500);
+/// How long the word of another product's process counts. Such a proxy repeats it more often.
+const FOREIGN_FOR: Duration = Duration::from_secs(15);
+
+/// Whether the dashboard acts on its records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Trust {
+    /// The witnesses are being asked.
+    Checking,
+    /// No witness contradicts the records.
+    Trusted,
+    /// One does, so nothing is changed.
+    Outdated(Objection),
+}
+
+/// A process that keeps a stamp.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Witness {
+    /// A proxy, by its admin address.
+    Proxy(String),
+    /// A sentinel, by its address.
+    Sentinel(String),
+}
+
+impl std::fmt::Display for Witness {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Proxy(addr) => write!(f, "proxy {addr}"),
+            Self::Sentinel(addr) => write!(f, "sentinel {addr}"),
+        }
+    }
+}
+
+/// What a witness has shown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Testimony {
+    /// The process.
+    pub witness: Witness,
+    /// The newest records that it has seen.
+    pub stamp: Stamp,
+    /// The version on a sentinel's disk; `None` for any process that stores none.
+    pub stored: Option<u64>,
+}
+
+/// What shows that the keys of a sweep are not the current ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Proof {
+    /// Witnesses that would know of a later change of owner have answered.
+    Witnessed,
+    /// The product has such witnesses, and too few have answered.
+    Pending,
+    /// It has none, so only the keys themselves can tell.
+    Unavailable,
+}
+
+#[derive(Debug)]
+struct Known {
+    stamp: Stamp,
+    stored: Option<u64>,
+    at: Time,
+    /// Its first answer in this term had a version, so it does not just repeat this dashboard.
+    had_version: bool,
+}
+
+/// The testimonies of one term.
+#[derive(Debug)]
+pub struct Witnesses {
+    /// The id for a product that has none. Without it no stamp is kept or checked.
+    new_id: Option<ProductId>,
+    trust: Trust,
+    check_until: Time,
+    known: BTreeMap<Witness, Known>,
+    /// The tokens of the proxies that have answered or failed.
+    asked: BTreeSet<String>,
+    /// A witness that has seen newer records. That stays true when it stops.
+    newer: Option<String>,
+    /// The highest version that this term has had.
+    highest: u64,
+    /// An operator has repaired or confirmed the records in this term.
+    is_confirmed: bool,
+}
+
+impl Witnesses {
+    pub fn new(now: Time, new_id: Option<ProductId>) -> Self {
+        Self {
+            new_id,
+            trust: new_id.map_or(Trust::Trusted, |_| Trust::Checking),
+            check_until: now + CHECK_MAX,
+            known: BTreeMap::new(),
+            asked: BTreeSet::new(),
+            newer: None,
+            highest: 0,
+            is_confirmed: new_id.is_none(),
+        }
+    }
+
+    pub const fn trust(&self) -> &Trust {
+        &self.trust
+    }
+
+    /// Handles what a witness has shown.
+    pub fn handle(&mut self, cx: &Context, testimony: Testimony) {
+        let Testimony {
+            witness,
+            stamp,
+            stored,
+        } = testimony;
+        if cx.records.cluster().stamp().conflict(stamp) == Some(Conflict::Newer) {
+            self.newer.get_or_insert_with(|| witness.to_string());
+        }
+        let before = self.known.get(&witness);
+        let known = Known {
+            stamp,
+            stored,
+            at: cx.now,
+            had_version: before.map_or(stamp.version > 0, |it| it.had_version),
+        };
+        self.known.insert(witness, known);
+    }
+
+    /// Handles the poll of a proxy on record.
+    pub fn handle_poll(&mut self, cx: &mut Context, token: &str, answer: &Answer) {
+        let record = cx.proxies.record(token).filter(|_| self.new_id.is_some());
+        let Some(proxy) = record.cloned() else {
+            return;
+        };
+        if let Answer::Proxy(Ok(ProxyAnswer::Stats(figures))) = answer {
+            let witness = Witness::Proxy(proxy.admin_addr.clone());
+            let is_first = !self.known.contains_key(&witness);
+            let version = figures.table.map_or(0, |it| it.version());
+            let stamp = figures.stamp.unwrap_or(Stamp { id: None, version });
+            let stored = None;
+            let testimony = Testimony {
+                witness,
+                stamp,
+                stored,
+            };
+            self.handle(cx, testimony);
+            // A proxy of Codis 3.2 has no stamp, but its routes can show a finished migration.
+            let is_checking = is_first && self.trust == Trust::Checking;
+            if is_checking && figures.table.is_none() && may_sweep(cx.records.cluster()) {
+                let (purpose, call) = (Purpose::Routes(token.to_owned()), ProxyCall::Slots);
+                let call = Call::Proxy { proxy, call };
+                cx.calls.call(purpose, CHECK_MAX, call);
+                return;
+            }
+        }
+        self.asked.insert(token.to_owned());
+    }
+
+    /// Handles the slots of a proxy of Codis 3.2.
+    pub fn handle_routes(&mut self, cx: &Context, token: String, answer: Answer) {
+        if let (Ok(ProxyAnswer::Slots(slots)), Some(proxy)) =
+            (answer.of_proxy(), cx.proxies.record(&token))
+            && self.trust == Trust::Checking
+            && slots.iter().any(|it| is_ahead(cx.records.cluster(), it))
+        {
+            self.newer = Some(Witness::Proxy(proxy.admin_addr.clone()).to_string());
+        }
+        self.asked.insert(token);
+    }
+
+    /// Forgets all objections, after an operator has repaired or confirmed the records.
+    pub fn handle_recovered(&mut self) {
+        self.known.clear();
+        (self.newer, self.highest, self.is_confirmed) = (None, 0, true);
+    }
+
+    /// Updates the verdict.
+    pub fn run(&mut self, cx: &mut Context) {
+        let Some(new_id) = self.new_id else {
+            return;
+        };
+        let cluster = cx.records.cluster().clone();
+        let version = cluster.stamp().version;
+        if version < self.highest {
+            self.newer
+                .get_or_insert_with(|| "this dashboard".to_owned());
+        }
+        self.highest = self.highest.max(version);
+        self.known
+            .retain(|it, known| is_listed(&cluster, it) || cx.now < known.at + FOREIGN_FOR);
+        let is_checking = self.trust == Trust::Checking && cx.now < self.check_until;
+        let trust = match self.objection(cx.now, &cluster) {
+            Some(objection) => Trust::Outdated(objection),
+            None if is_checking && !self.has_enough_answers(&cluster) => Trust::Checking,
+            None => Trust::Trusted,
+        };
+        if trust == self.trust {
+            return;
+        }
+        if let Trust::Outdated(objection) = &trust {
+            tracing::error!("{objection}");
+            cx.records.set_refusal(Some(objection.to_string()));
+        } else {
+            cx.records.set_refusal(None);
+            // Records of an earlier version, or ones that a dashboard without stamps has changed.
+            if stamp::follow(&cluster, new_id).is_some() {
+                let decide = move |it: &Cluster| Ok(Vec::from_iter(stamp::follow(it, new_id)));
+                let what = "cannot store the version of the records";
+                cx.records.note(what, "records/stamp".to_owned(), decide);
+            }
+        }
+        self.trust = trust;
+    }
+
+    /// Returns when [`Witnesses::run`] must be called next.
+    pub fn poll_timeout(&self, now: Time) -> Option<Time> {
+        match self.trust {
+            Trust::Checking => Some(self.check_until),
+            Trust::Trusted => None,
+            Trust::Outdated(_) => {
+                let ends = self.known.values().map(|it| it.at + FOREIGN_FOR);
+                ends.filter(|at| *at > now).min()
+            }
+        }
+    }
+
+    /// Returns what permits a sweep that relies on the records of `version`.
+    pub fn proof(&self, cluster: &Cluster, version: u64) -> Proof {
+        let has_stored = |it: &Known| it.stored.is_none_or(|stored| stored >= version);
+        let is_witnessed = if cluster.fence().leases && self.new_id.is_some() {
+            if !self.is_majority(cluster, has_stored) {
+                return Proof::Pending;
+            }
+            self.is_majority(cluster, |it| it.had_version)
+        } else {
+            let mut all = self.known.iter();
+            all.any(|(witness, it)| matches!(witness, Witness::Proxy(_)) && it.had_version)
+        };
+        match is_witnessed || self.is_confirmed {
+            true => Proof::Witnessed,
+            false => Proof::Unavailable,
+        }
+    }
+
+    fn objection(&self, now: Time, cluster: &Cluster) -> Option<Objection> {
+        if let Some(witness) = self.newer.clone() {
+            let conflict = Conflict::Newer;
+            return Some(Objection { conflict, witness });
+        }
+        let own = cluster.stamp();
+        let mut all = self.known.values();
+        let is_own_product = own.id.is_some() && all.any(|it| it.stamp.id == own.id);
+        let (witness, _) = self.known.iter().find(|(witness, known)| {
+            let is_own_proxy = matches!(witness, Witness::Proxy(_)) && is_listed(cluster, witness);
+            own.conflict(known.stamp) == Some(Conflict::Foreign)
+                && (!is_own_product || is_own_proxy && now < known.at + FOREIGN_FOR)
+        })?;
+        let (conflict, witness) = (Conflict::Foreign, witness.to_string());
+        Some(Objection { conflict, witness })
+    }
+
+    /// Sentinels that grant leases know the version of every running proxy.
+    fn has_enough_answers(&self, cluster: &Cluster) -> bool {
+        let has_sentinels = self.is_majority(cluster, |_| true);
+        let has_proxies = cluster.proxies().all(|it| self.asked.contains(&it.token));
+        let are_versioned = self.is_majority(cluster, |it| it.stored.is_some() && it.had_version);
+        match cluster.fence().leases {
+            true => are_versioned || has_sentinels && has_proxies,
+            false => has_proxies && (has_sentinels || !cluster.has_sentinels()),
+        }
+    }
+
+    fn is_majority(&self, cluster: &Cluster, counts: impl Fn(&Known) -> bool) -> bool {
+        let all = &cluster.sentinel().servers;
+        let counted = self.known.iter().filter(|(witness, known)| {
+            matches!(witness, Witness::Sentinel(addr) if all.contains(addr))
+                && cluster.stamp().conflict(known.stamp).is_none()
+                && counts(known)
+        });
+        counted.count() > all.len() / 2
+    }
+}
+
+fn is_listed(cluster: &Cluster, witness: &Witness) -> bool {
+    match witness {
+        Witness::Proxy(addr) => cluster.proxies().any(|it| it.admin_addr == *addr),
+        Witness::Sentinel(addr) => cluster.sentinel().servers.contains(addr),
+    }
+}
+
+fn may_sweep(cluster: &Cluster) -> bool {
+    let mut states = cluster.slots().iter().map(|it| it.action.state);
+    !cluster.slot_actions().copies.is_empty() || states.any(|it| it != ActionState::Nothing)
+}
+
+/// Returns true if a proxy serves a slot at a group whose keys of it the records take for outdated.
+/// Each step waits for such a proxy, so it cannot be behind.
+fn is_ahead(cluster: &Cluster, slot: &Slot) -> bool {
+    let Route { group, .. } = Route::of(slot);
+    cluster.slot(slot.id).is_ok_and(|record| {
+        let has_not_begun = matches!(
+            record.action.state,
+            ActionState::Nothing | ActionState::Pending | ActionState::Preparing
+        );
+        let mut copies = cluster.slot_actions().groups_with_copies(slot.id);
+        let is_outdated = record.action.target_id == group || copies.any(|it| it == group);
+        has_not_begun && group != 0 && group != record.group_id && is_outdated
+    })
+}

@@ -1,0 +1,285 @@
+//! Rebuilds the records from what the running product knows (`docs/design/0033-older-state.md`).
+//!
+//! The shell collects the [`Evidence`]. [`needs_keys`] says whether it must also count keys,
+//! and [`plan`] returns the changes. No change makes the dashboard delete a key.
+
+mod groups;
+mod slots;
+
+use std::collections::BTreeMap;
+
+use codis_core::api::{Recovery, Slot};
+use codis_core::model::{Proxy, Sentinel};
+use codis_core::records::{Fence, LeavingSentinels, ServerSettings};
+use codis_core::server_settings::Values;
+use codis_core::stamp::{ProductId, ProductRecord, Stamp};
+use codis_core::write_ack::WriteAck;
+
+use crate::watchlist::{Fields, Leasing, WRITE_ACK_SYNC};
+use crate::{Change, Cluster, edit};
+
+/// How far [`keep`] raises the version, so that it also passes that of a witness that is down.
+const KEEP_JUMP: u64 = 100_000;
+
+/// What a proxy knows.
+#[derive(Clone, Debug, Default)]
+pub struct ProxyEvidence {
+    /// Its record.
+    pub record: Proxy,
+    /// The newest records that it has seen.
+    pub stamp: Stamp,
+    /// All its slots.
+    pub slots: Vec<Slot>,
+    /// Those that differ from its newest layout.
+    pub behind: Vec<u16>,
+    /// The sentinels that it follows.
+    pub sentinels: Vec<String>,
+    /// The admin addresses of the other proxies, if it keeps them.
+    pub peers: Option<Vec<String>>,
+    /// The number of replicas that must have a write.
+    pub write_ack: u16,
+}
+
+/// What a sentinel knows.
+#[derive(Clone, Debug, Default)]
+pub struct SentinelEvidence {
+    /// Its address.
+    pub addr: String,
+    /// The newest records that it has seen.
+    pub stamp: Stamp,
+    /// The fields of its monitors, by group.
+    pub monitors: BTreeMap<u32, Fields>,
+    /// The replicas that it has found, by group.
+    pub replicas: BTreeMap<u32, Vec<String>>,
+    /// The other sentinels that it knows.
+    pub peers: Vec<String>,
+}
+
+/// What the running product knows, and what the operator has decided.
+#[derive(Clone, Debug, Default)]
+pub struct Evidence {
+    /// The proxies that answer.
+    pub proxies: Vec<ProxyEvidence>,
+    /// The sentinels that answer.
+    pub sentinels: Vec<SentinelEvidence>,
+    /// The host names in records and slot tables, by the address that each resolves to.
+    pub names: BTreeMap<String, String>,
+    /// The settings of the product that each group's master has.
+    pub settings: BTreeMap<u32, Values>,
+    /// The number of keys by group and slot, if they were counted.
+    pub keys: BTreeMap<u32, BTreeMap<u16, u64>>,
+    /// The owners that the operator has chosen, by slot.
+    pub owners: BTreeMap<u16, u32>,
+}
+
+impl Evidence {
+    /// Returns the stamps of all witnesses.
+    pub fn stamps(&self) -> impl Iterator<Item = Stamp> {
+        let of_proxies = self.proxies.iter().map(|it| it.stamp);
+        of_proxies.chain(self.sentinels.iter().map(|it| it.stamp))
+    }
+
+    /// Drops the witnesses of other products than `id`.
+    pub fn retain(&mut self, id: Option<ProductId>) {
+        let is_own = |it: Stamp| it.id.is_none() || it.id == id;
+        self.proxies.retain(|it| is_own(it.stamp));
+        self.sentinels.retain(|it| is_own(it.stamp));
+    }
+
+    /// Returns the proxy with the newest slot table, if any has one.
+    pub fn newest_proxy(&self) -> Option<&ProxyEvidence> {
+        let has_table = |it: &&ProxyEvidence| it.slots.iter().any(|it| !it.backend_addr.is_empty());
+        let filled = self.proxies.iter().filter(has_table);
+        filled.max_by_key(|it| (it.stamp.version, it.behind.is_empty()))
+    }
+
+    fn newest_sentinel(&self) -> Option<&SentinelEvidence> {
+        let monitoring = self.sentinels.iter().filter(|it| !it.monitors.is_empty());
+        monitoring.max_by_key(|it| it.stamp.version)
+    }
+
+    fn newest(&self) -> Stamp {
+        Stamp {
+            id: self.stamps().find_map(|it| it.id),
+            version: self.stamps().map(|it| it.version).max().unwrap_or(0),
+        }
+    }
+
+    /// Returns an address as the records or the proxies spell it.
+    fn named(&self, addr: &str) -> String {
+        self.names.get(addr).map_or(addr, String::as_str).to_owned()
+    }
+}
+
+/// Returns the master of each group that the evidence shows.
+pub fn masters(cluster: &Cluster, evidence: &Evidence) -> BTreeMap<u32, String> {
+    let groups = groups::all(cluster, evidence).into_iter();
+    let master = |(id, it): (u32, groups::Found)| Some((id, it.servers.into_iter().next()?));
+    groups.filter_map(master).collect()
+}
+
+/// Returns true if the owner of some slot depends on where its keys are.
+pub fn needs_keys(evidence: &Evidence) -> bool {
+    let mut unsettled = slots::unsettled(evidence).into_iter();
+    unsettled.any(|slot| !evidence.owners.contains_key(&slot))
+}
+
+/// Returns the changes that make the records match the evidence, and their description. They must
+/// not be stored while the description has questions. `mode` is that of `dashboard.toml`.
+pub fn plan(
+    cluster: &Cluster,
+    evidence: &Evidence,
+    (mode, at): (WriteAck, &str),
+) -> (Vec<Change>, Recovery) {
+    let mut report = Recovery::default();
+    let found = groups::all(cluster, evidence);
+    let mut changes = groups::changes(cluster, &found, at, &mut report);
+    changes.extend(slots::changes(cluster, evidence, &found, &mut report));
+    changes.extend(sentinels(cluster, evidence, &mut report));
+    changes.extend(proxies(cluster, evidence, &mut report));
+    changes.extend(guards(cluster, evidence, mode, &mut report));
+    changes.extend(settings(cluster, evidence, &mut report));
+    let stamp = above(cluster, evidence, 1);
+    changes.push(Change::PutProduct(ProductRecord { stamp, digest: 0 }));
+    report.unknown.push(
+        "later changes of data centres, drained hosts, pauses and acknowledged findings".to_owned(),
+    );
+    (changes, report)
+}
+
+/// Returns the change after which the witnesses accept the records as they are.
+pub fn keep(cluster: &Cluster, evidence: &Evidence) -> Change {
+    let stamp = above(cluster, evidence, KEEP_JUMP);
+    Change::PutProduct(ProductRecord { stamp, digest: 0 })
+}
+
+fn above(cluster: &Cluster, evidence: &Evidence, step: u64) -> Stamp {
+    let (own, seen) = (cluster.stamp(), evidence.newest());
+    Stamp {
+        id: seen.id.or(own.id),
+        version: own.version.max(seen.version).saturating_add(step),
+    }
+}
+
+fn sentinels(cluster: &Cluster, evidence: &Evidence, report: &mut Recovery) -> Vec<Change> {
+    let of_sentinel = evidence.newest_sentinel().map(|it| {
+        let all = it.peers.iter().chain([&it.addr]);
+        let mut all = Vec::from_iter(all.map(|addr| evidence.named(addr)));
+        all.sort_unstable();
+        all
+    });
+    let of_proxy = evidence.newest_proxy().map(|it| it.sentinels.clone());
+    let Some(servers) = of_proxy.filter(|it| !it.is_empty()).or(of_sentinel) else {
+        return Vec::new();
+    };
+    if servers == cluster.sentinel().servers {
+        return Vec::new();
+    }
+    let (before, after) = (list(&cluster.sentinel().servers), list(&servers));
+    report
+        .changes
+        .push(format!("sentinels: {before} -> {after}"));
+    let out_of_sync = true;
+    vec![
+        Change::PutSentinel(Sentinel {
+            servers,
+            out_of_sync,
+        }),
+        Change::PutLeaving(LeavingSentinels::default()),
+    ]
+}
+
+fn proxies(cluster: &Cluster, evidence: &Evidence, report: &mut Recovery) -> Vec<Change> {
+    let (mut changes, mut after) = (Vec::new(), cluster.clone());
+    for found in &evidence.proxies {
+        if cluster.proxy(&found.record.token).is_err() {
+            let addr = &found.record.admin_addr;
+            report.changes.push(format!("proxy {addr}: added"));
+        }
+        let registered = edit::online_proxy(&after, found.record.clone()).unwrap_or_default();
+        registered.iter().for_each(|it| after.apply(it));
+        changes.extend(registered);
+    }
+    let peers = evidence.newest_proxy().and_then(|it| it.peers.as_ref());
+    for proxy in after.proxies() {
+        let addr = &proxy.admin_addr;
+        let answers = evidence
+            .proxies
+            .iter()
+            .any(|it| it.record.admin_addr == *addr);
+        if !answers && peers.is_some_and(|it| !it.contains(addr)) {
+            report.changes.push(format!("proxy {addr}: removed"));
+            changes.extend(edit::remove_proxy(&after, &proxy.token).unwrap_or_default());
+        }
+    }
+    let is_unlisted = |addr: &&String| after.proxies().all(|it| it.admin_addr != **addr);
+    for addr in peers.into_iter().flatten().filter(is_unlisted) {
+        let text = format!("proxy {addr}, which does not answer; it registers when it starts");
+        report.unknown.push(text);
+    }
+    changes
+}
+
+/// Returns the record of the slot fence and the write mode.
+fn guards(
+    cluster: &Cluster,
+    evidence: &Evidence,
+    file: WriteAck,
+    report: &mut Recovery,
+) -> Option<Change> {
+    let monitors = evidence.newest_sentinel().map(|it| &it.monitors);
+    let monitors = monitors.into_iter().flatten();
+    let seen: BTreeMap<_, _> = monitors
+        .map(|(id, it)| (id.to_string(), it.clone()))
+        .collect();
+    if seen.is_empty() && (cluster.fence().leases || evidence.newest_proxy().is_none()) {
+        return None;
+    }
+    let is_on = |it: &Fields| it.get(WRITE_ACK_SYNC).is_some_and(|it| it == "yes");
+    let sync = seen.values().any(is_on);
+    let of_sentinels = seen.values().find_map(|it| it.get("write-ack-replicas"));
+    let of_proxy = evidence.newest_proxy().map(|it| it.write_ack.to_string());
+    let number = of_proxy
+        .or(of_sentinels.cloned())
+        .and_then(|it| it.parse().ok());
+    let before = crate::write_ack::mode(cluster, file);
+    let mode = if sync { Some(WriteAck::Sync) } else { number };
+    let mode = mode.filter(|it| *it != before);
+    report
+        .changes
+        .extend(mode.map(|mode| format!("write mode: {before} -> {mode}")));
+    let fence = Fence {
+        leases: sync || cluster.fence().leases || Leasing::of(&seen).0 == Leasing::Ready,
+        proxies: cluster.fence().proxies.clone(),
+        write_ack: mode.or(cluster.fence().write_ack),
+        sync,
+    };
+    (fence != *cluster.fence()).then_some(Change::PutFence(fence))
+}
+
+/// Returns the settings that the masters have. One that all have is stored for all groups.
+fn settings(cluster: &Cluster, evidence: &Evidence, report: &mut Recovery) -> Option<Change> {
+    let (stored, found) = (cluster.server_settings(), &evidence.settings);
+    if found.iter().all(|(id, it)| stored.of_group(*id) == *it) {
+        return None;
+    }
+    let mut all = found.values().next().cloned().unwrap_or_default();
+    all.retain(|name, value| found.values().all(|it| it.get(name) == Some(value)));
+    let mut groups = stored.groups.clone();
+    for (id, values) in found {
+        let mut own = values.clone();
+        own.retain(|name, _| !all.contains_key(name));
+        groups.insert(*id, own);
+    }
+    groups.retain(|_, it| !it.is_empty());
+    let text = "server settings: as the masters have them (codis-admin server list)";
+    report.changes.push(text.to_owned());
+    Some(Change::PutServerSettings(ServerSettings { all, groups }))
+}
+
+fn list(addrs: &[String]) -> String {
+    match addrs {
+        [] => "none".to_owned(),
+        _ => addrs.join(", "),
+    }
+}

@@ -1,0 +1,179 @@
+//! The owner of each slot, by the evidence.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use codis_core::api::{Recovery, Slot};
+use codis_core::model::{ActionState, SlotAction, SlotMapping};
+use codis_core::pins::Pins;
+use codis_core::records::{Arrivals, SlotActions};
+use codis_core::slot::SlotId;
+
+use super::Evidence;
+use super::groups::Found;
+use crate::{Change, Cluster, arrivals};
+
+/// Returns the group that receives the requests of a slot, and the one that keys still come from.
+const fn holders(slot: &Slot) -> (u32, u32) {
+    (slot.backend_addr_group_id, slot.migrate_from_group_id)
+}
+
+/// Returns the slots whose owner no proxy is certain to know.
+pub(super) fn unsettled(evidence: &Evidence) -> BTreeSet<u16> {
+    let newest = evidence.newest_proxy();
+    let Some(newest) = newest.filter(|it| it.stamp.version >= evidence.newest().version) else {
+        return SlotId::all().map(SlotId::get).collect();
+    };
+    let mut unsettled = BTreeSet::from_iter(newest.behind.iter().copied());
+    let is_held = |it: &&Slot| it.locked && !it.migrate_from.is_empty();
+    unsettled.extend(newest.slots.iter().filter(is_held).map(|it| it.id));
+    let equals = evidence.proxies.iter();
+    for other in equals.filter(|it| it.stamp.version == newest.stamp.version) {
+        let differs =
+            |(one, other): &(&Slot, &Slot)| holders(other).0 != 0 && holders(one) != holders(other);
+        let pairs = newest.slots.iter().zip(&other.slots);
+        unsettled.extend(pairs.filter(differs).map(|it| it.0.id));
+    }
+    unsettled
+}
+
+/// Returns the changes that store the owners. Only a migration whose keys are split continues.
+pub(super) fn changes(
+    cluster: &Cluster,
+    evidence: &Evidence,
+    groups: &BTreeMap<u32, Found>,
+    report: &mut Recovery,
+) -> Vec<Change> {
+    let (table, unsettled) = (evidence.newest_proxy(), unsettled(evidence));
+    let (mut slots, mut questions) = (Vec::new(), Vec::new());
+    for old in cluster.slots() {
+        let routed = table.and_then(|it| it.slots.get(usize::from(old.id)));
+        let known = routed.map_or(arrivals::holders(old), holders);
+        let (owner, source) = match evidence.owners.get(&old.id) {
+            Some(owner) => (*owner, 0),
+            None if !unsettled.contains(&old.id) => known,
+            None => by_keys(evidence, old.id, known).unwrap_or_else(|question| {
+                questions.push(question);
+                known
+            }),
+        };
+        let has_servers = groups.get(&owner).is_some_and(|it| !it.servers.is_empty());
+        slots.push(mapping(
+            old.id,
+            if has_servers { (owner, source) } else { (0, 0) },
+        ));
+    }
+    report.questions = questions;
+    if table.is_none() {
+        fill_gaps(&mut slots, report);
+    }
+    describe(cluster, &slots, report);
+    let differs = |it: &SlotMapping| cluster.slot(it.id).is_ok_and(|old| old != it);
+    let mut changes = Vec::from_iter(slots.into_iter().filter(differs).map(Change::PutSlot));
+    changes.push(Change::PutSlotActions(SlotActions {
+        interval: cluster.slot_actions().interval,
+        disabled: cluster.slot_actions().disabled,
+        ..SlotActions::default()
+    }));
+    if let Some(table) = table {
+        let pins = Pins::of_slots(&table.slots);
+        if pins != *cluster.pins() {
+            let text = "pinned databases: as the proxies have them (codis-admin db list)";
+            report.changes.push(text.to_owned());
+            changes.push(Change::PutPins(pins));
+        }
+        changes.extend(arrivals_of(&table.slots).filter(|_| unsettled.is_empty()));
+    }
+    changes
+}
+
+/// Returns the only group with keys of a slot, or else the `known` holders.
+///
+/// # Errors
+/// Several groups have keys of it. The text lists them.
+fn by_keys(evidence: &Evidence, slot: u16, known: (u32, u32)) -> Result<(u32, u32), String> {
+    let counts = evidence.keys.iter();
+    let counts = counts.filter_map(|(group, counts)| Some((*group, *counts.get(&slot)?)));
+    match Vec::from_iter(counts)[..] {
+        [] if known.1 != 0 => Ok((known.1, 0)),
+        [] => Ok(known),
+        [(group, _)] => Ok((group, 0)),
+        ref several => {
+            let places = several.iter();
+            let places = places.map(|(group, keys)| format!("{keys} keys in group {group}"));
+            Err(format!(
+                "slot {slot}: {}",
+                Vec::from_iter(places).join(", ")
+            ))
+        }
+    }
+}
+
+fn mapping(id: u16, (owner, source): (u32, u32)) -> SlotMapping {
+    let action = SlotAction {
+        index: u64::from(id) + 1,
+        state: ActionState::Migrating,
+        target_id: owner,
+    };
+    let (group_id, action) = match source {
+        0 => (owner, SlotAction::default()),
+        source => (source, action),
+    };
+    SlotMapping {
+        id,
+        group_id,
+        action,
+    }
+}
+
+/// Assigns each slot that has neither keys nor a known owner to the group of its neighbour.
+fn fill_gaps(slots: &mut [SlotMapping], report: &mut Recovery) {
+    let first = slots.iter().map(|it| it.group_id).find(|it| *it != 0);
+    let (mut last, mut count) = (first.unwrap_or(0), 0);
+    for slot in slots {
+        if slot.group_id == 0 && last != 0 {
+            slot.group_id = last;
+            count += 1;
+        }
+        last = slot.group_id;
+    }
+    if count > 0 {
+        let text = format!("the owners of {count} slots without keys; they get their neighbours'");
+        report.unknown.push(text);
+    }
+}
+
+fn describe(cluster: &Cluster, slots: &[SlotMapping], report: &mut Recovery) {
+    let name = |slot: &SlotMapping| match (slot.group_id, slot.action.state) {
+        (0, _) => "offline".to_owned(),
+        (group, ActionState::Nothing) => format!("group {group}"),
+        (group, _) => format!("group {group}, moving to {}", slot.action.target_id),
+    };
+    let pairs = cluster.slots().iter().zip(slots);
+    let pairs = Vec::from_iter(pairs.map(|(old, new)| (new.id, name(old), name(new))));
+    for run in pairs.chunk_by(|one, next| (&one.1, &one.2) == (&next.1, &next.2)) {
+        let ((first, old, new), (last, ..)) = (&run[0], &run[run.len() - 1]);
+        if old != new {
+            let text = format!("slots {first}-{last}: {old} -> {new}");
+            report.changes.push(text);
+        }
+    }
+    let text = "queued migrations, and the outdated keys that a migration has left at a group; a \
+                later migration to that group reports them";
+    report.unknown.push(text.to_owned());
+}
+
+/// Returns the record that keeps the cursors of `SCAN` valid. A proxy of Codis 3.2 shows none.
+fn arrivals_of(slots: &[Slot]) -> Option<Change> {
+    let mut arrivals = Arrivals::default();
+    for run in slots.chunk_by(|one, next| one.arrival == next.arrival) {
+        arrivals.slots.insert(run[0].id, run[0].arrival);
+    }
+    for slot in slots {
+        let (group, index) = (slot.backend_addr_group_id, slot.group_index);
+        if index != 0 && group != u32::from(index) {
+            arrivals.groups.insert(group, index);
+        }
+    }
+    let is_known = slots.iter().any(|it| it.arrival > 0);
+    is_known.then_some(Change::PutArrivals(arrivals))
+}

@@ -1,0 +1,212 @@
+//! A dashboard whose records may be older than the product.
+
+use std::time::Duration;
+
+use codis_core::api::Slot;
+use codis_core::model::{ActionState, SlotAction, SlotMapping};
+use codis_core::stamp::{Conflict, ProductId, Stamp};
+use codis_topom::dashboard::{
+    Answer, Audit, Call, Input, ProxyAnswer, ProxyCall, ProxyFigures, Reply, Request, Testimony,
+    Trust, Witness,
+};
+use codis_topom::{Change, Records, edit};
+
+use super::{Driver, is_stats, of_proxy, records};
+
+const fn stamp(id: u64, version: u64) -> Stamp {
+    let id = Some(ProductId(id));
+    Stamp { id, version }
+}
+
+/// Records at version 5, in which slot 0 is being copied to group 2.
+fn migrating(has_leases: bool) -> Driver {
+    let mut stored: Records = records();
+    stored.groups.extend(crate::groups(&[(2, &["m:2"])]));
+    stored.slots.push(SlotMapping {
+        id: 0,
+        group_id: 1,
+        action: SlotAction {
+            index: 1,
+            state: ActionState::Preparing,
+            target_id: 2,
+        },
+    });
+    stored.slot_actions.note_copy(2, 0);
+    stored.product.stamp = stamp(1, 5);
+    if has_leases {
+        stored.sentinel.servers = ["s:1", "s:2", "s:3"].map(str::to_owned).into();
+        stored.fence.leases = true;
+    }
+    Driver::leading_as(stored, |it| it.with_stamps(ProductId(9)))
+}
+
+impl Driver {
+    fn testify(&mut self, witness: Witness, stamp: Stamp) {
+        let stored = matches!(witness, Witness::Sentinel(_)).then_some(stamp.version);
+        self.handle(Input::Testified(Testimony {
+            witness,
+            stamp,
+            stored,
+        }));
+    }
+
+    fn poll_shows(&mut self, stamp: Option<Stamp>) {
+        let (id, _) = self.call(is_stats).unwrap();
+        let figures = ProxyFigures {
+            stamp,
+            ..ProxyFigures::default()
+        };
+        self.answer(id, of_proxy(ProxyAnswer::Stats(figures)));
+    }
+
+    /// Lets two seconds pass with a working store and a proxy that accepts slots.
+    fn work(&mut self) {
+        for _ in 0..20 {
+            let is_easy =
+                |it: &Call| matches!(it, Call::Commit(_) | Call::Proxy { .. }) && !is_stats(it);
+            while let Some((id, call)) = self.call(is_easy) {
+                self.answer(
+                    id,
+                    match call {
+                        Call::Proxy {
+                            call: ProxyCall::Slots,
+                            ..
+                        } => of_proxy(ProxyAnswer::Slots(Vec::new())),
+                        Call::Proxy { .. } => of_proxy(ProxyAnswer::Done),
+                        _ => Answer::Stored(Ok(())),
+                    },
+                );
+            }
+            self.pass(Duration::from_millis(100));
+        }
+    }
+
+    fn sweeps(&self) -> bool {
+        self.calls
+            .iter()
+            .any(|it| matches!(it.1, Call::Sweep { .. }))
+    }
+
+    fn conflict(&self) -> Option<Conflict> {
+        match self.machine.trust().unwrap() {
+            Trust::Outdated(objection) => Some(objection.conflict),
+            Trust::Checking | Trust::Trusted => None,
+        }
+    }
+}
+
+fn sentinel(n: u8) -> Witness {
+    Witness::Sentinel(format!("s:{n}"))
+}
+
+#[test]
+fn one_witness_with_newer_records_stops_everything_but_a_recovery() {
+    let mut driver = migrating(true);
+    driver.edit(|it| edit::create_group(it, 3));
+    driver.testify(sentinel(1), stamp(1, 5));
+    driver.testify(sentinel(2), stamp(1, 6));
+    driver.pass(Duration::from_secs(30));
+    assert_eq!(driver.conflict(), Some(Conflict::Newer));
+    let only_asks = |it: &Call| {
+        matches!(
+            it,
+            Call::Proxy {
+                call: ProxyCall::Stats | ProxyCall::Connect { .. },
+                ..
+            }
+        )
+    };
+    assert!(
+        driver.calls.iter().all(|it| only_asks(&it.1)),
+        "{:?}",
+        driver.calls
+    );
+    assert!(matches!(driver.replies[..], [Reply::Edited(Err(_))]));
+
+    let product = codis_core::stamp::ProductRecord {
+        stamp: stamp(1, 7),
+        digest: 0,
+    };
+    let decide = Box::new(move |_: &_| Ok(vec![Change::PutProduct(product)]));
+    driver.ask(Request::Recover(Audit::own("a test"), decide));
+    driver.work();
+    assert_eq!(driver.machine.trust(), Some(&Trust::Trusted));
+}
+
+#[test]
+fn a_sweep_waits_for_a_majority_of_the_sentinels_but_not_for_a_silent_proxy() {
+    let mut driver = migrating(true);
+    driver.testify(sentinel(1), stamp(1, 5));
+    driver.work();
+    assert_eq!(driver.machine.trust(), Some(&Trust::Trusted));
+    assert!(!driver.sweeps());
+    driver.testify(sentinel(3), stamp(1, 4));
+    driver.work();
+    assert!(driver.sweeps());
+}
+
+#[test]
+fn without_a_witness_an_inherited_sweep_asks_the_keys() {
+    for (shown, needs_check) in [(stamp(1, 5), false), (Stamp::default(), true)] {
+        let mut driver = migrating(false);
+        driver.poll_shows(Some(shown));
+        driver.work();
+        let check = driver.call(|it| matches!(it, Call::CheckSweep { .. }));
+        assert_eq!(
+            (check.is_some(), driver.sweeps()),
+            (needs_check, !needs_check)
+        );
+    }
+}
+
+#[test]
+fn a_proxy_of_codis_that_serves_the_target_shows_a_finished_migration() {
+    for (group, expected) in [(1, None), (2, Some(Conflict::Newer))] {
+        let mut driver = migrating(false);
+        driver.poll_shows(None);
+        let is_slots = |it: &Call| {
+            matches!(
+                it,
+                Call::Proxy {
+                    call: ProxyCall::Slots,
+                    ..
+                }
+            )
+        };
+        let (id, _) = driver.call(is_slots).unwrap();
+        let slot = Slot {
+            backend_addr: format!("m:{group}"),
+            backend_addr_group_id: group,
+            ..Slot::default()
+        };
+        driver.answer(id, of_proxy(ProxyAnswer::Slots(vec![slot])));
+        assert_eq!(driver.conflict(), expected);
+    }
+}
+
+#[test]
+fn another_product_stops_only_records_that_no_witness_confirms() {
+    let (mut driver, stranger) = (migrating(true), || Witness::Proxy("q:1".to_owned()));
+    driver.testify(stranger(), stamp(2, 1));
+    assert_eq!(driver.conflict(), Some(Conflict::Foreign));
+    driver.pass(Duration::from_secs(20));
+    assert_eq!(driver.conflict(), None, "it has left");
+    driver.testify(sentinel(1), stamp(1, 5));
+    driver.testify(stranger(), stamp(2, 99));
+    assert_eq!(driver.conflict(), None);
+}
+
+#[test]
+fn only_a_change_of_what_is_served_raises_the_version() {
+    let mut driver = Driver::leading_as(records(), |it| it.with_stamps(ProductId(9)));
+    let stored = |driver: &mut Driver| {
+        driver.work();
+        driver.machine.view().unwrap().cluster.stamp()
+    };
+    assert_eq!(stored(&mut driver), stamp(9, 1), "records of a release");
+    driver.edit(|it| edit::create_group(it, 3));
+    assert_eq!(stored(&mut driver), stamp(9, 1));
+    driver.edit(|it| edit::remove_server(it, 1, "r:1"));
+    assert_eq!(stored(&mut driver), stamp(9, 2));
+    assert_eq!(driver.machine.view().unwrap().layout.revision.version(), 2);
+}
