@@ -13,7 +13,7 @@ pub use objects::{
     DbCommand, GroupCommand, ImportCommand, ProxyCommand, SentinelCommand, SlotsCommand, Source,
 };
 pub use operations::{
-    Big, ClientCommand, Clients, HostCommand, KeysCommand, Monitor, ServerCommand,
+    Big, ClientCommand, Clients, HostCommand, KeysCommand, Monitor, RecordsCommand, ServerCommand,
 };
 pub use values::{Databases, ProxyName, Slots};
 
@@ -218,6 +218,9 @@ pub enum DashboardCommand {
     /// Import the data of other servers into the product, or compare it
     #[command(subcommand, after_help = objects::IMPORT_EXAMPLES)]
     Import(ImportCommand),
+    /// Repair records that are outdated or lost
+    #[command(subcommand)]
+    Records(RecordsCommand),
     /// Set when the proxies acknowledge a write
     #[command(after_help = "Example:\n  codis-admin write-ack sync")]
     WriteAck {

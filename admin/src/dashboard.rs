@@ -15,6 +15,7 @@ mod logs;
 mod problems;
 mod proxies;
 mod rebalance;
+mod records;
 mod sentinels;
 mod servers;
 mod slots;
@@ -106,6 +107,7 @@ pub async fn run(
         Cmd::Proxy(command) => proxies::run(&connected?, command, as_json).await,
         Cmd::Sentinel(command) => sentinels::run(&connected?, command).await,
         Cmd::Import(command) => run_import(&connected?, command, as_json).await,
+        Cmd::Records(command) => records::run(&connected?, command).await,
         Cmd::WriteAck { mode } => write_ack::run(&connected?, mode).await,
         Cmd::Overview(part) => connected?.overview(part.as_deref()).await,
         Cmd::Listing(Listing::GroupRecords) => {

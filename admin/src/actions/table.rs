@@ -100,7 +100,10 @@ pub static ACTIONS: &[Action] = &[
     dashboard("promote-server")
         .needs(&["gid", "addr"])
         .may(&["force"]),
-    dashboard("sync-action").form("create").needs(&["addr"]),
+    dashboard("sync-action")
+        .form("create")
+        .needs(&["addr"])
+        .may(&["force"]),
     dashboard("sync-action").form("remove").needs(&["addr"]),
     slot_action("create").needs(&["sid", "gid"]).may(&["wait"]),
     slot_action("remove").needs(&["sid"]),

@@ -159,6 +159,7 @@ fn group(verb: &str, options: &Options) -> anyhow::Result<GroupCommand> {
         "sync-action" => GroupCommand::Replicate {
             server: addr()?,
             cancel: options.has("remove"),
+            force,
         },
         _ => bail!("--{verb} is not an action of a dashboard"),
     })

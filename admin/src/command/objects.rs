@@ -74,6 +74,9 @@ pub enum GroupCommand {
         /// Withdraw the command while it is still queued
         #[arg(long)]
         cancel: bool,
+        /// Even if the sentinels do not confirm the master, so that newer data may be lost
+        #[arg(long, conflicts_with = "cancel")]
+        force: bool,
     },
     /// Make a replica the master of its group
     Promote {

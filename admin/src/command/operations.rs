@@ -189,3 +189,40 @@ pub enum HostCommand {
         host: String,
     },
 }
+
+/// Commands for records that the running product contradicts.
+#[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
+pub enum RecordsCommand {
+    /// Compare the records with the running product, and adopt its newer state
+    #[command(after_help = "Example:\n  codis-admin records recover --from 10.0.10.23:11080")]
+    Recover {
+        /// A proxy's admin address or a sentinel, if the records name none
+        #[arg(long, value_name = "ADDR")]
+        from: Option<String>,
+        /// The owner of slots whose keys are in several groups, as in 0-99=2
+        #[arg(long, value_name = "SLOTS=GROUP", value_parser = parse_owner)]
+        owner: Vec<(super::Slots, u32)>,
+        /// Store the result
+        #[arg(long)]
+        confirm: bool,
+    },
+    /// Declare the records right, although proxies or sentinels have seen others
+    Keep {
+        /// A proxy's admin address or a sentinel whose product this one replaces
+        #[arg(long, value_name = "ADDR")]
+        from: Option<String>,
+        /// Accept that keys which have migrated since are hidden or deleted
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+fn parse_owner(text: &str) -> Result<(super::Slots, u32), &'static str> {
+    const EXPECTED: &str = "expected slots from 0 to 1023 and a group, as in 0-99=2";
+    let (slots, group) = text.split_once('=').ok_or(EXPECTED)?;
+    let slots: super::Slots = slots.parse()?;
+    let (first, last) = slots.bounds();
+    let is_valid = first <= last && (last as usize) < codis_core::slot::SLOTS;
+    let group = group.parse().ok().filter(|_| is_valid);
+    Ok((slots, group.ok_or(EXPECTED)?))
+}

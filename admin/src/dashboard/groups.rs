@@ -41,11 +41,13 @@ pub async fn run(
             put_forced(dashboard, *force, "group/add", &parameters).await
         }
         GroupCommand::RemoveServer { group, server } => put("group/del", group, &[server]).await,
-        GroupCommand::Replicate { server, cancel } => {
-            let call = if *cancel { "remove" } else { "create" };
-            dashboard
-                .put(&format!("group/action/{call}"), &[server])
-                .await
+        GroupCommand::Replicate {
+            server,
+            cancel: true,
+            ..
+        } => dashboard.put("group/action/remove", &[server]).await,
+        GroupCommand::Replicate { server, force, .. } => {
+            put_forced(dashboard, *force, "group/action/create", &[server]).await
         }
         GroupCommand::Reads {
             allow,

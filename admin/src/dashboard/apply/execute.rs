@@ -106,7 +106,12 @@ impl Run<'_> {
             }
             Step::Replicate { server, .. } => {
                 let cancel = false;
-                self.group(GroupCommand::Replicate { server, cancel }).await
+                self.group(GroupCommand::Replicate {
+                    server,
+                    cancel,
+                    force: false,
+                })
+                .await
             }
             Step::ReplaceMaster { group, .. } => self.replace_master(group, state).await,
             Step::RemoveServer { group, server } => {

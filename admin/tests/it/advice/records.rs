@@ -1,0 +1,282 @@
+//! Records that are outdated or lost, and their recovery.
+
+use std::path::Path;
+use std::process::Command;
+
+use codis_bed::plain::Client;
+use codis_bed::process::Signal;
+use codis_bed::product::{Bed, Dashboard, PRODUCT, Product, Proxy, call, free_port, until};
+use codis_core::model::ActionState;
+use codis_core::paths;
+use codis_core::resp::Value;
+
+use super::load::Load;
+use super::operator::{attempt, follow_finding, refused, run, shown};
+
+const KEYS: usize = 400;
+
+pub fn copy_dir(from: &Path, to: &Path) {
+    let _ = std::fs::remove_dir_all(to);
+    let copied = Command::new("cp").arg("-a").args([from, to]).status();
+    assert!(copied.unwrap().success());
+}
+
+fn write_keys(data: &str) {
+    let mut client = Client::connect(data);
+    (0..KEYS).for_each(|n| client.send(&["SET", &format!("key{n}"), "v"]));
+    (0..KEYS).for_each(|_| assert_eq!(client.read(), Value::ok()));
+}
+
+fn assert_keys(client: &mut Client) {
+    (0..KEYS).for_each(|n| client.send(&["EXISTS", &format!("key{n}")]));
+    (0..KEYS).for_each(|n| assert_eq!(client.read(), Value::Integer(1), "key{n}"));
+}
+
+/// A client that fails at any error, and at any missing key.
+fn reader(data: &str) -> Load {
+    Load::start(data, |client| {
+        assert_keys(client);
+        std::thread::sleep(std::time::Duration::from_millis(200));
+    })
+}
+
+/// Copies the records to `old`.
+fn save(product: &Product) {
+    product.board.process.signal(Signal::STOP);
+    copy_dir(&product.bed.path("store"), &product.bed.path("old"));
+    product.board.process.signal(Signal::CONT);
+}
+
+/// Restarts the dashboard with the records in `old`, or without any.
+async fn revert(product: &mut Product) {
+    product.board.process.stop();
+    std::fs::create_dir_all(product.bed.path("old")).unwrap();
+    copy_dir(&product.bed.path("old"), &product.bed.path("store"));
+    product.board.process.restart().unwrap();
+    product.board.online().await;
+}
+
+async fn until_migrated(product: &Product) {
+    until(
+        "the slots have migrated, and their old keys are gone",
+        async || {
+            let slots = product.board.stats().await.slots;
+            let actions = product.bed.record(&paths::ha_slot_action(PRODUCT)).unwrap();
+            slots
+                .iter()
+                .all(|it| it.action.state == ActionState::Nothing)
+                && !actions.contains("copies")
+        },
+    )
+    .await;
+}
+
+async fn until_recovered(board: &Dashboard) {
+    until("no finding is left", async || {
+        let findings = board.status().await.findings;
+        findings
+            .iter()
+            .all(|it| it.code == "one-proxy" || it.code == "no-replica")
+    })
+    .await;
+}
+
+/// Starts a proxy that registers itself, with a cache if `is_cached`.
+async fn registered(product: &mut Product, is_cached: bool) -> Proxy {
+    let lines = product.bed.proxy_settings.clone();
+    if is_cached {
+        let cache = product.bed.path("routes");
+        product.bed.proxy_settings += &format!("\nha_cache = {cache:?}\n");
+    }
+    let flag = format!("--dashboard={}", product.board.addr);
+    let proxy = product
+        .bed
+        .proxy_at(free_port(), free_port(), &[&flag])
+        .await;
+    product.bed.proxy_settings = lines;
+    proxy.ready().await;
+    proxy
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_from_the_middle_of_a_migration_delete_no_key() {
+    let mut product = Product::groups(&[1, 1]).proxies(1).start().await;
+    let (mut cached, mut plain) = (
+        registered(&mut product, true).await,
+        registered(&mut product, false).await,
+    );
+    write_keys(product.data());
+    // The migration waits for this replica.
+    product.groups[1][1].process.signal(Signal::STOP);
+    product
+        .board
+        .put("slots/action/create-range/X/100/115/2")
+        .await;
+    until("the migration has begun", async || {
+        product.board.stats().await.slots[100].action.state == ActionState::Preparing
+    })
+    .await;
+    save(&product);
+    product.groups[1][1].process.signal(Signal::CONT);
+    until_migrated(&product).await;
+    let load = reader(product.data());
+
+    revert(&mut product).await;
+    let board = &product.board;
+    board.finding("records-outdated").await;
+    refused(board, "codis-admin slots move 7 --to 2", "records recover");
+    cached.process.kill();
+    plain.process.kill();
+    cached.process.restart().unwrap();
+    plain.process.restart().unwrap();
+    cached.ready().await;
+    assert_keys(&mut Client::connect(&cached.data));
+    let unready = call(&plain.admin, "GET", "/ready", "").await.unwrap();
+    assert_eq!(unready.status, 503);
+
+    let printed = follow_finding(board, "records-outdated", &[]).await;
+    let expected = "slots 100-115: group 1, moving to 2 -> group 2";
+    assert!(printed.contains(expected), "{printed}");
+    assert_eq!(board.stats().await.slots[100].group_id, 1, "not confirmed");
+    run(board, "codis-admin records recover --confirm", &[]);
+    plain.ready().await;
+    assert_keys(&mut Client::connect(&plain.data));
+    run(board, "codis-admin slots move 100-115 --to 1", &[]);
+    until_migrated(&product).await;
+    until_recovered(board).await;
+    drop(load);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_records_are_rebuilt_from_one_proxy() {
+    let builder = Product::groups(&[1, 1])
+        .proxies(1)
+        .slots(&[(0..=511, 1), (512..=1023, 2)]);
+    let mut product = builder.start().await;
+    let proxy = registered(&mut product, false).await;
+    run(&product.board, "codis-admin db pin 3 --group 2", &[]);
+    run(&product.board, "codis-admin server set maxmemory 1gb", &[]);
+    write_keys(product.data());
+    let before = product.board.stats().await;
+    let load = reader(product.data());
+
+    revert(&mut product).await;
+    let board = &product.board;
+    board.finding("records-outdated").await;
+    let add = format!("codis-admin proxy add {}", proxy.admin);
+    refused(board, &add, "records recover");
+    refused(board, "codis-admin group create 1", "records recover");
+    run(board, "codis-admin records recover --confirm", &[]);
+    until_recovered(board).await;
+    let after = board.stats().await;
+    assert_eq!((&after.slots, &after.pins), (&before.slots, &before.pins));
+    assert_eq!(after.group.ids, before.group.ids);
+    assert_eq!(
+        after.sentinels.model.servers,
+        before.sentinels.model.servers
+    );
+    assert_eq!(after.server_settings, before.server_settings);
+    assert_eq!(
+        (after.proxy.models.len(), after.write_ack.mode),
+        (2, before.write_ack.mode)
+    );
+    let promote = format!("codis-admin group promote 1 {}", product.groups[0][1].addr);
+    run(board, &promote, &[]);
+    drop(load);
+    let again = shown(board, "codis-admin records recover --confirm", &[]);
+    assert!(again.contains("No process that answers"), "{again}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_proxy_the_keys_decide_and_a_split_slot_is_a_question() {
+    let builder = Product::groups(&[0, 0])
+        .proxies(1)
+        .slots(&[(0..=511, 1), (512..=1023, 2)]);
+    let mut product = builder.start().await;
+    write_keys(product.data());
+    // The slot of this key is 861.
+    for master in product.masters::<2>() {
+        master.call(&["SET", "k", "v"]).await.unwrap();
+    }
+    product.proxies[0].process.kill();
+    revert(&mut product).await;
+    let (board, sentinel) = (&product.board, &product.sentinels[0].addr);
+    refused(
+        board,
+        &format!("codis-admin sentinel add {sentinel}"),
+        "--from",
+    );
+    let recover = format!("codis-admin records recover --from {sentinel} --confirm");
+    let asked = attempt(board, &recover, &[]);
+    let text = String::from_utf8_lossy(&asked.stdout);
+    assert!(
+        !asked.status.success() && text.contains("slot 861: 1 keys in group 1"),
+        "{asked:?}"
+    );
+    run(board, &format!("{recover} --owner 861=2"), &[]);
+    let proxy = product.bed.online_proxy(board).await;
+    assert_keys(&mut Client::connect(&proxy.data));
+    assert_eq!(
+        product.groups[0][0].call(&["EXISTS", "k"]).await,
+        Ok(redis::Value::Int(1))
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_can_keep_older_records() {
+    let mut product = Product::groups(&[0, 0])
+        .proxies(1)
+        .without_sentinels()
+        .start()
+        .await;
+    save(&product);
+    product.board.give(861..=861, 2).await;
+    Client::connect(product.data()).run(&["SET", "k", "v"]);
+    revert(&mut product).await;
+    let board = &product.board;
+    board.finding("records-outdated").await;
+    refused(board, "codis-admin records keep", "--force");
+    let exists = || Client::connect(product.data()).run(&["EXISTS", "k"]);
+    assert_eq!(exists(), Value::Integer(1));
+    run(board, "codis-admin records keep --force", &[]);
+    until("the proxy has the old table", async || {
+        exists() == Value::Integer(0)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_product_with_the_same_name_is_refused() {
+    let product = Product::groups(&[1]).proxies(1).start().await;
+    write_keys(product.data());
+    let bed = Bed::new();
+    let (board, server) = (bed.dashboard().await, bed.redis().await);
+    board.fill_group(1, std::slice::from_ref(&server)).await;
+    board.put("group/create/X/2").await;
+    let (proxy, master) = (&product.proxies[0].admin, &product.groups[0][0].addr);
+    until("the sentinels have the id", async || {
+        let stats = product.board.stats().await.sentinels.stats;
+        let mut monitors = stats.values().flat_map(|it| it.sentinel.values());
+        monitors.all(|it| it.master["product-id"] != "none")
+    })
+    .await;
+    for (words, cause) in [
+        (
+            format!("sentinel add {}", product.sentinels[0].addr),
+            "other records",
+        ),
+        (format!("proxy add {proxy}"), "serves another product"),
+        (
+            format!("records recover --from {proxy} --confirm"),
+            "another dashboard manages",
+        ),
+        (
+            format!("group add-server 2 {master}"),
+            "its disk belongs to",
+        ),
+    ] {
+        refused(&board, &format!("codis-admin {words}"), cause);
+    }
+    assert_keys(&mut Client::connect(product.data()));
+    until_recovered(&product.board).await;
+}
