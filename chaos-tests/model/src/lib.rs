@@ -97,14 +97,10 @@ pub enum Assumption {
     NamedMaster,
     /// A sentinel restarts with all that it has stored.
     DurableDisks,
-    /// Only one sentinel at a time is without its state.
-    OneLostState,
-    /// Until it has rejoined, no other process relies on the word of such a sentinel.
-    RejoinsUnasked,
-    /// A sentinel that keeps its state knows the epoch of the dashboard's record.
-    RecordIsKnown,
-    /// No replica copies a master that started without the sentinels, until they confirm it.
-    SlowReplicas,
+    /// If two sentinels lose their state, the record or a proxy has the last leader's epoch.
+    NewestRecord,
+    /// A master that starts without the sentinels is reached by its running replicas.
+    ReachedByReplicas,
 }
 
 /// One exploration.

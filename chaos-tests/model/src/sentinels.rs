@@ -49,12 +49,6 @@ impl Check {
         state
     }
 
-    /// Returns true if other processes act on what this sentinel says.
-    pub(crate) fn is_witness(&self, state: &State, index: usize) -> bool {
-        state.sentinels[index].recovery == Recovery::Complete
-            || !self.assumes(Assumption::RejoinsUnasked)
-    }
-
     /// Returns true if a member of this sentinel's set may still have the acknowledged writes.
     pub(crate) fn has_holder(&self, state: &State, index: usize) -> bool {
         let sentinel = &state.sentinels[index];
@@ -82,7 +76,11 @@ impl Check {
         let epochs = || state.decided().map(|(epoch, _)| epoch);
         match sentinel.recovery {
             Recovery::Blank => return epochs().map(SentinelStep::Monitor).for_each(add),
-            Recovery::Monitoring(_) => add(SentinelStep::RaiseFloor),
+            Recovery::Monitoring(first) => {
+                // The record may have changed since the monitor was added.
+                let floors = epochs().filter(|it| *it >= first);
+                floors.map(SentinelStep::RaiseFloor).for_each(&mut add);
+            }
             Recovery::Rejoining => {
                 let others = (0..8).filter(|it: &Subset| it >> index & 1 == 0);
                 others.map(SentinelStep::Rejoin).for_each(&mut add);
@@ -90,8 +88,7 @@ impl Check {
             Recovery::Complete => self.list_voter(state, index, &mut add),
         }
         let published = epochs().filter_map(|epoch| state.view_of(epoch));
-        let witnesses = SENTINELS.filter(|it| self.is_witness(state, *it));
-        let without_set = witnesses.map(|it| state.sentinels[it].view);
+        let without_set = state.sentinels.iter().map(|it| it.view);
         let hellos = published.chain(without_set.filter(|it| it.set == 0));
         let news = hellos.filter(|it| self.may_adopt(sentinel.view, *it));
         news.map(SentinelStep::Hear).for_each(&mut add);
@@ -124,12 +121,7 @@ impl Check {
                 add(SentinelStep::RestartFromOldDisk);
             }
         }
-        let are_complete = state
-            .sentinels
-            .iter()
-            .all(|it| it.recovery == Recovery::Complete);
-        let may_lose = are_complete || !self.assumes(Assumption::OneLostState);
-        if may_lose && self.can_inject(state, Fault::SentinelLoss) {
+        if self.can_inject(state, Fault::SentinelLoss) {
             add(SentinelStep::LoseState);
         }
     }
@@ -171,12 +163,10 @@ impl Check {
                 }
             }
             SentinelStep::Monitor(epoch) => self.monitor(state, index, epoch)?,
-            SentinelStep::RaiseFloor => {
-                let Recovery::Monitoring(floor) = sentinel.recovery else {
-                    return None;
-                };
+            SentinelStep::RaiseFloor(floor) => {
                 (sentinel.floor, sentinel.recovery) = (floor, Recovery::Rejoining);
-                if self.allows(epochs::may_follow_floor(sentinel.view.is_from_operator)) {
+                // A recorded master has the epoch of its election, like that of a hello.
+                if self.allows(epochs::may_follow_floor(false)) {
                     sentinel.view.epoch = sentinel.view.epoch.max(floor);
                 }
             }
@@ -240,9 +230,7 @@ impl Check {
 
     fn demote(&self, state: &mut State, index: usize, server: u8) -> Option<()> {
         let sentinel = state.sentinels[index];
-        // No result arrives if all sentinels that knew it have been replaced.
-        let results_arrive =
-            self.assumes(Assumption::TimelyResults) && self.assumes(Assumption::OneLostState);
+        let results_arrive = self.assumes(Assumption::TimelyResults);
         let agrees = |it: &usize| {
             let other = &state.sentinels[*it];
             let mut missed = (other.view.epoch.max(sentinel.view.epoch) + 1)..=other.voted;
@@ -250,33 +238,30 @@ impl Check {
             other.recovery != Recovery::Blank
                 && !(has_missed_result && results_arrive)
                 && other.view.epoch <= sentinel.view.epoch
-                && self.is_witness(state, *it)
+                && self.allows(epochs::may_testify(other.voter().is_abstaining))
         };
         let agreeing = SENTINELS.filter(|it| *it != index).filter(agrees).count();
         let objections = epochs::may_demote(sentinel.voter(), agreeing, SENTINELS.len());
         let master = state
             .report(sentinel.view.master)
             .filter(|it| it.is_master)?;
-        let is_allowed = self.is_witness(state, index)
-            && self.allows(objections)
+        let is_allowed = self.allows(objections)
+            && self.allows(epochs::may_testify(sentinel.view.set == 0))
             && !self.must_yield(state, index, master);
         let server = &mut state.servers[usize::from(server)];
         server.follows = Some(sentinel.view.master);
         (is_allowed && server.is_up()).then_some(())
     }
 
+    /// Adds a monitor at the epoch of the record, as `recorded-master` and `MONITOR` do.
     fn monitor(&self, state: &mut State, index: usize, epoch: u8) -> Option<()> {
-        let is_allowed = if self.assumes(Assumption::OneLostState) {
-            let is_known = state.sentinels.iter().any(|it| it.stored.0.epoch >= epoch);
-            is_known || !self.assumes(Assumption::RecordIsKnown)
-        } else {
-            // Both are replaced together. With an outdated record, no process could prevent a loss.
-            state.faults == self.bound.faults && state.decided().all(|(other, _)| other <= epoch)
-        };
+        let lost = state.sentinels.iter();
+        let lost = lost.filter(|it| it.recovery != Recovery::Complete).count();
+        let is_allowed = lost == 1 || state.led <= epoch || !self.assumes(Assumption::NewestRecord);
         let master = state.decision(epoch)?.master;
         let sentinel = &mut state.sentinels[index];
         sentinel.recovery = Recovery::Monitoring(epoch);
-        (sentinel.view.master, sentinel.view.is_from_operator) = (master, true);
+        (sentinel.view.master, sentinel.view.epoch) = (master, epoch);
         is_allowed.then_some(())
     }
 
@@ -324,10 +309,7 @@ pub(crate) fn install(state: &mut State, index: usize, view: View) {
     if view.master != before.view.master || view.epoch >= before.voted {
         sentinel.course = Course::Idle;
     }
-    sentinel.view = View {
-        is_from_operator: false,
-        ..view
-    };
+    sentinel.view = view;
 }
 
 fn restart(state: &mut State, index: usize, stored: (View, u8), recovery: Recovery) {

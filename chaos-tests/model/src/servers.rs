@@ -73,9 +73,6 @@ impl Check {
     fn sync(&self, state: &mut State, index: u8) -> Option<()> {
         let before = state.server(index);
         let master = Some(state.server(before.follows?)).filter(|it| it.is_master())?;
-        if master.life == Life::Unconfirmed && self.assumes(Assumption::SlowReplicas) {
-            return None;
-        }
         let is_partial = before.life == Life::Up
             && before.history != 0
             && [master.history, master.history_before].contains(&before.history)
@@ -101,7 +98,7 @@ impl Check {
             state.servers.iter().any(|it| {
                 let is_unpublished = |id: Id| id >= PROMOTED && id != set.history;
                 let is_renamed = is_unpublished(it.history) && is_unpublished(it.history_before);
-                matches!(it.life, Life::Up | Life::Unconfirmed)
+                it.life == Life::Up
                     && (it.run_id == set.master || set.contains(it.run_id))
                     && !(is_renamed && self.assumes(Assumption::OneAbortedPromotion))
             })

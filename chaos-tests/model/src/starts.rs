@@ -7,12 +7,14 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::identity::Roster;
-use codis_server::admit::{Facts, Probed, admit};
+use codis_server::admit::{
+    Facts, Probed, SetKnowledge, admit, is_set_unknown, is_unconfirmed, replica_at_risk,
+};
 use codis_server::decide::{Before, Decision, Group, Role};
 
 use crate::state::{Life, Recovery, State};
 use crate::step::{Subset, indexes};
-use crate::{Check, Safeguard};
+use crate::{Assumption, Check, Safeguard};
 
 /// A sentinel's answer; `None` if it monitors nothing.
 type Answer = Option<Listing>;
@@ -24,6 +26,7 @@ struct Listing {
     master: u8,
     epoch: u8,
     member_has_acks: Option<bool>,
+    knows_set: bool,
 }
 
 /// All that a starting server knows.
@@ -36,6 +39,8 @@ struct Query {
     answers: [Option<Answer>; 3],
     /// For each server that answers, whether it has keys.
     others: [Option<bool>; 3],
+    /// The replicas that connect to its port.
+    followers: [bool; 3],
 }
 
 thread_local! {
@@ -49,7 +54,6 @@ impl Check {
         let before = state.server(index);
         let mut answers = [None; 3];
         for sentinel in indexes(answering).map(usize::from) {
-            self.is_witness(state, sentinel).then_some(())?;
             answers[sentinel] = Some(self.answer(state, sentinel));
         }
         let query = Query {
@@ -59,6 +63,11 @@ impl Check {
             has_data: before.life == Life::Down,
             answers,
             others: state.servers.map(|it| it.is_up().then_some(it.has_write)),
+            followers: state.servers.map(|it| {
+                it.is_up()
+                    && it.follows == Some(index)
+                    && self.assumes(Assumption::ReachedByReplicas)
+            }),
         };
         let follows =
             DECIDED.with_borrow_mut(|it| *it.entry(query).or_insert_with(|| query.ask()))?;
@@ -67,9 +76,6 @@ impl Check {
         server.run_id += 1;
         if follows.is_none() {
             (server.history, server.history_before) = (server.run_id, server.history);
-            if answering == 0 {
-                server.life = Life::Unconfirmed;
-            }
         }
         Some(())
     }
@@ -81,6 +87,7 @@ impl Check {
             master: sentinel.view.master,
             epoch: sentinel.view.epoch,
             member_has_acks: (sentinel.view.set != 0).then_some(has_holder),
+            knows_set: sentinel.view.set != 0 && !sentinel.voter().is_abstaining,
         })
     }
 }
@@ -122,15 +129,25 @@ impl Query {
                     .followed
                     .map_or(Role::Master, |it| Role::ReplicaOf(addr(it))),
                 is_saved: self.has_data,
-                master_of: None,
+                master_of: self.followed.is_none().then(|| "group".to_owned()),
             },
             has_data: self.has_data,
             servers: &others.collect(),
             waited: Duration::MAX,
             wait: Duration::ZERO,
         };
+        let followers = (0..).zip(self.followers).filter(|it| it.1);
+        let followers = Vec::from_iter(followers.map(|it| addr(it.0)));
+        let is_at_risk = replica_at_risk(&followers, facts.servers).is_some();
+        let knowledge = |it: Listing| SetKnowledge {
+            name: "group".to_owned(),
+            is_known: it.knows_set,
+        };
+        let sets = Vec::from_iter(self.answers.into_iter().flatten().flatten().map(knowledge));
         match admit(&facts) {
             Decision::AskAgain(_) => None,
+            decision if is_unconfirmed(&facts, &decision) && is_at_risk => None,
+            decision if is_set_unknown(&facts, &decision, &sets) && is_at_risk => None,
             Decision::Start { role, .. } => {
                 Some((0..self.servers).find(|it| role == Role::ReplicaOf(addr(*it))))
             }

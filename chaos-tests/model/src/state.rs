@@ -83,7 +83,6 @@ pub struct View {
     pub(crate) master: u8,
     /// The epoch that decided its set; zero if it knows none.
     pub(crate) set: u8,
-    pub(crate) is_from_operator: bool,
 }
 
 impl View {
@@ -190,8 +189,6 @@ pub(crate) enum Life {
     /// It is down, and has no files.
     Wiped,
     Up,
-    /// It is up as a master that no sentinel has named at its start.
-    Unconfirmed,
     /// It is up, and a full sync has broken off after it had dropped its data.
     Emptied,
     /// It is up with the data of another group.
@@ -351,7 +348,6 @@ impl State {
             epoch,
             master: it.master,
             set: if it.set.is_some() { epoch } else { 0 },
-            is_from_operator: false,
         })
     }
 

@@ -59,7 +59,7 @@ pub enum SentinelStep {
     LoseState,
     /// The dashboard's record has this epoch.
     Monitor(u8),
-    RaiseFloor,
+    RaiseFloor(u8),
     /// It has hellos from these sentinels.
     Rejoin(Subset),
 }

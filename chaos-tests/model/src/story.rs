@@ -154,7 +154,7 @@ fn of_sentinel(index: usize, step: SentinelStep, after: &State) -> String {
         SentinelStep::Monitor(record) => {
             format!("receives MONITOR {master} from a dashboard whose record has epoch {record}")
         }
-        SentinelStep::RaiseFloor => {
+        SentinelStep::RaiseFloor(_) => {
             let floor = own.floor;
             format!("receives the epoch floor {floor}, and has master {master} at epoch {epoch}")
         }

@@ -11,7 +11,7 @@ use codis_core::table::Revisions;
 use codis_core::time::Time;
 use codis_sentinel_proto::rules::sets;
 
-use crate::state::{SENTINELS, State, Write};
+use crate::state::{SENTINELS, State, Write, server_of};
 use crate::step::{Step, Subset, WriteStep, indexes};
 use crate::{Assumption, Check, Safeguard};
 
@@ -71,8 +71,11 @@ impl Check {
             }
             (WriteStep::Acknowledge(epoch), Write::Executed { epoch: sent, marks }) => {
                 let is_due = self.is_confirmed(state, (sent, epoch), marks);
+                // The write may have reached a replica only after the master's restart.
+                let is_allowed =
+                    !has_unnamed_stream(state, sent) || !self.assumes(Assumption::NamedMaster);
                 state.write = Write::Acknowledged { epoch };
-                is_due.then_some(())
+                (is_due && is_allowed).then_some(())
             }
             (WriteStep::Acknowledge(_), _) => None,
         }
@@ -102,4 +105,17 @@ impl Check {
             }
         }
     }
+}
+
+/// Returns true if a replica has synced from a later run of the master than the set names.
+fn has_unnamed_stream(state: &State, epoch: u8) -> bool {
+    let named = state.decision(epoch).and_then(|it| it.set);
+    named.is_some_and(|set| {
+        let master = server_of(set.master);
+        let is_later_run = |id| id > set.master && server_of(id) == master;
+        let mut servers = state.servers.iter().enumerate();
+        servers.any(|(index, it)| {
+            index != master && (is_later_run(it.history) || is_later_run(it.history_before))
+        })
+    })
 }

@@ -23,49 +23,26 @@ fn loses(assumption: Assumption, bound: Bound, expected: &[&str]) {
 }
 
 #[test]
-fn two_replaced_sentinels_undo_a_failover() {
+fn a_failover_that_no_remaining_process_knows_is_undone() {
     let steps = [
         "publishes epoch 2: master R",
         "is replaced by a new sentinel",
         "is replaced by a new sentinel",
-        "receives MONITOR R from a dashboard whose record has epoch 2",
-        "adopts a hello of epoch 1: master M",
-        "receives the epoch floor 2, and has master M at epoch 1",
         "makes R a replica of M",
     ];
-    loses(
-        Assumption::OneLostState,
-        bound(2, 1, 2, &[SentinelLoss]),
-        &steps,
-    );
+    let bound = bound(2, 1, 2, &[SentinelLoss]);
+    loses(Assumption::NewestRecord, bound, &steps);
 }
 
 #[test]
-fn a_member_copies_a_master_that_started_without_the_sentinels() {
+fn a_member_that_was_cut_off_copies_a_master_that_started_without_the_sentinels() {
     let steps = [
         "acknowledges the write",
         "M crashes, and its disk lacks the write",
         "M reaches no sentinel, and starts as master",
     ];
     let bound = bound(2, 1, 1, &[ServerCrash, SilentStart]);
-    loses(Assumption::SlowReplicas, bound, &steps);
-}
-
-#[test]
-fn the_word_of_a_rejoining_sentinel_undoes_a_failover() {
-    let steps = ["is replaced by a new sentinel", "makes R a replica of M"];
-    loses(
-        Assumption::RejoinsUnasked,
-        bound(2, 1, 1, &[SentinelLoss]),
-        &steps,
-    );
-}
-
-#[test]
-fn a_sentinel_that_rejoins_without_a_set_lets_a_master_start() {
-    let steps = ["rejoins at epoch 2: master M, no set", "starts as master"];
-    let bound = bound(2, 1, 2, &[SentinelLoss, ServerCrash]);
-    loses(Assumption::RecordIsKnown, bound, &steps);
+    loses(Assumption::ReachedByReplicas, bound, &steps);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Without any one safeguard, some run breaks an invariant.
 
 use codis_model::Fault::{ReplicaDamage, SentinelLoss, SentinelRestart, ServerCrash, SilentStart};
-use codis_model::{Assumption, Bound, Check, Safeguard};
+use codis_model::{Bound, Check, Safeguard};
 use codis_sentinel_proto::rules::Rule;
 
 use crate::{bound, counterexample};
@@ -29,7 +29,9 @@ const fn bound_for(rule: Rule) -> Bound {
         | Rule::MembersOnly
         | Rule::Demote => NO_FAULT,
         Rule::VotersSet | Rule::HigherEpoch => bound(2, 2, 0, &[]),
-        Rule::Abstain | Rule::Rejoin | Rule::Floor => bound(2, 1, 1, &[SentinelLoss]),
+        Rule::Abstain | Rule::Rejoin | Rule::Floor | Rule::Testify => {
+            bound(2, 1, 1, &[SentinelLoss])
+        }
         Rule::VoteOnDisk | Rule::VoteAfterRestart => bound(2, 1, 1, &[SentinelRestart]),
         Rule::LeaseOnDisk => bound(2, 2, 1, &[SentinelRestart]),
         Rule::LeaseWithSet => bound(2, 1, 2, &[SentinelLoss, ServerCrash]),
@@ -42,10 +44,7 @@ const fn bound_for(rule: Rule) -> Bound {
 #[test]
 fn each_rule_of_the_sentinel_is_needed() {
     for rule in Rule::ALL {
-        // Otherwise every sentinel has learned the set when it rejoins.
-        let dropped = (rule == Rule::LeaseWithSet).then_some(Assumption::RecordIsKnown);
-        let check = without(Safeguard::Rule(rule), bound_for(rule));
-        counterexample(Check { dropped, ..check });
+        counterexample(without(Safeguard::Rule(rule), bound_for(rule)));
     }
 }
 
