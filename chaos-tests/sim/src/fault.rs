@@ -140,6 +140,10 @@ pub enum Fault {
     LossyStore { span: Duration },
     /// The store is slow.
     SlowStore { span: Duration },
+    /// The records are copied.
+    CopyRecords,
+    /// The dashboards restart with that copy.
+    RevertRecords,
     /// A proxy stops and continues.
     StopProxy { proxy: usize, span: Duration },
     /// A proxy dies and restarts.

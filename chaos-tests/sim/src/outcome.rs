@@ -100,6 +100,8 @@ pub struct Stats {
     pub leftovers: u64,
     /// Forced promotions that a sentinel began.
     pub forced: u64,
+    /// Times that the records went back to a lower version.
+    pub rollbacks: u64,
     /// Sentinels that were added to the records.
     pub added: u64,
     /// Sentinels that were removed from them.
@@ -173,6 +175,7 @@ impl Stats {
         self.large_losses += other.large_losses;
         self.leftovers += other.leftovers;
         self.forced += other.forced;
+        self.rollbacks += other.rollbacks;
         self.added += other.added;
         self.removed += other.removed;
         self.jobs += other.jobs;
@@ -233,6 +236,7 @@ impl Stats {
             ("large losses", self.large_losses),
             ("leftovers", self.leftovers),
             ("forced", self.forced),
+            ("rollbacks", self.rollbacks),
             ("added", self.added),
             ("removed", self.removed),
         ];

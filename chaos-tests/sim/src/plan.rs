@@ -377,7 +377,12 @@ impl Plan {
         matches!(self.profile, Profile::Apps | Profile::Confirmed)
     }
 
-    /// Whether dashboards configure the monitors, and an operator changes the list of sentinels.
+    /// Whether dashboards configure the monitors.
+    pub const fn configures_sentinels(&self) -> bool {
+        self.changes_sentinels() || matches!(self.profile, Profile::Rollback)
+    }
+
+    /// Whether an operator changes the list of sentinels.
     pub const fn changes_sentinels(&self) -> bool {
         matches!(self.profile, Profile::Runbook | Profile::Repairs)
     }

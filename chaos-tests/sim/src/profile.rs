@@ -109,6 +109,8 @@ pub enum Profile {
     Runbook,
     /// The same with an in-sync set.
     Repairs,
+    /// Like `Sync`, and the records go back in time.
+    Rollback,
 }
 
 impl Profile {
@@ -195,7 +197,9 @@ impl Profile {
             Self::Promote => weights::PROMOTE,
             Self::Late => weights::LATE,
             Self::Migrate | Self::Whole => weights::MIGRATE,
-            Self::Pairs | Self::Sync | Self::Slow | Self::Addresses => weights::PAIRS,
+            Self::Pairs | Self::Sync | Self::Slow | Self::Addresses | Self::Rollback => {
+                weights::PAIRS
+            }
             Self::Fence => weights::FENCE,
             Self::Behind | Self::Members => weights::BEHIND,
             Self::Power | Self::Outage => weights::POWER,
@@ -288,6 +292,7 @@ impl Parts {
                 Profile::Slow,
                 Profile::Addresses,
                 Profile::Repairs,
+                Profile::Rollback,
             ],
         }
     }

@@ -16,7 +16,7 @@ use codis_core::guard::Reads;
 use codis_core::in_sync::Member;
 use codis_core::lease::Claim;
 use codis_core::records::Term;
-use codis_core::table::Layout;
+use codis_core::table::{Layout, Revision};
 use codis_core::time::Time;
 use codis_topom::dashboard::ProxyFigures;
 
@@ -212,6 +212,7 @@ impl Proxy {
                 stalls: self.stalls,
                 table: (!self.original).then(|| self.keeper.table.announced()),
                 is_fenced: self.keeper.is_fenced(now),
+                stamp: None,
             }),
             ProxyCall::Connect | ProxyCall::Probe => ProxyAnswer::Done,
             ProxyCall::Digest if self.original => ProxyAnswer::Unknown,
@@ -236,6 +237,11 @@ impl Proxy {
             ProxyCall::Start => {
                 self.online = true;
                 ProxyAnswer::Done
+            }
+            ProxyCall::Fill { layout, .. }
+                if is_from_older_records(&layout, self.keeper.table.announced()) =>
+            {
+                ProxyAnswer::Unknown
             }
             ProxyCall::Fill {
                 run,
@@ -418,4 +424,9 @@ impl Proxy {
             self.out.push(Do::Wake(at));
         }
     }
+}
+
+/// Returns true if a later term has sent the layout, but from older records than the one held.
+fn is_from_older_records(layout: &Layout, held: Revision) -> bool {
+    layout.revision > held && layout.revision.predates(held.version())
 }

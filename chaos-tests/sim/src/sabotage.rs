@@ -151,11 +151,13 @@ pub enum Sabotage {
     Unbound,
     /// A server finds its group by its address.
     StartsByAddress,
+    /// A dashboard does not see the versions that proxies and sentinels have.
+    NoWitnesses,
 }
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 33] = [
+    pub const FIXES: [(&str, Self); 34] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("sweep-proof", Self::UnprovenSweep),
@@ -189,6 +191,7 @@ impl Sabotage {
         ("dashboard-ids", Self::BoardsSkipIds),
         ("group-user", Self::Unbound),
         ("start-ids", Self::StartsByAddress),
+        ("witnesses", Self::NoWitnesses),
     ];
 
     /// The name of the safeguard that it switches off, if the command line has one.

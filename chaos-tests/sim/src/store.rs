@@ -30,6 +30,7 @@ enum Key {
     Arrivals,
     Identities,
     ServerSettings,
+    Product,
     Fence,
 }
 
@@ -55,7 +56,7 @@ pub enum Changed {
 }
 
 /// The store.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Store {
     clock: Clock,
     records: BTreeMap<Key, Change>,
@@ -64,6 +65,10 @@ pub struct Store {
     lock: Option<(u64, Duration, Time)>,
     /// Guards are ignored, as a deliberate defect.
     unguarded: bool,
+    /// A copy of an earlier state.
+    copy: Option<Box<Self>>,
+    /// Older records that the dashboards read and write in place of these.
+    older: Option<Box<Self>>,
 }
 
 impl Store {
@@ -76,6 +81,8 @@ impl Store {
             term: None,
             lock: None,
             unguarded,
+            copy: None,
+            older: None,
         };
         records.into_iter().for_each(|change| store.write(change));
         store
@@ -164,11 +171,57 @@ impl Store {
         self.edit.is_some()
     }
 
+    fn version(&self) -> u64 {
+        match self.records.get(&Key::Product) {
+            Some(Change::PutProduct(record)) => record.stamp.version,
+            _ => 0,
+        }
+    }
+
+    /// Copies the records.
+    pub fn copy(&mut self) {
+        self.copy = Some(Box::new(self.clone()));
+    }
+
+    /// Returns the version of the copy, and the present one.
+    pub fn versions(&self) -> Option<(u64, u64)> {
+        Some((self.copy.as_ref()?.version(), self.version()))
+    }
+
+    /// Shows the copy to the dashboards. As in a restore, the term does not go back, and no commit
+    /// of an earlier term is accepted.
+    pub fn revert(&mut self) {
+        self.end_term();
+        match self.copy.take() {
+            Some(copy) if copy.version() == self.version() => {
+                (self.records, self.edit) = (copy.records, copy.edit);
+            }
+            older => self.older = older,
+        }
+    }
+
+    /// Shows the present records to the dashboards again. Returns false if they see these already.
+    pub fn restore(&mut self) -> bool {
+        self.older.take().map(|_| self.end_term()).is_some()
+    }
+
+    fn end_term(&mut self) {
+        self.term = self.term.map(|it| TermRecord { life: 0, ..it });
+    }
+
     /// Executes a call, and returns its response and what it changed.
     pub fn handle(&mut self, now: Moment, call: StoreCall) -> (StoreAnswer, Option<Changed>) {
         let at = self.clock.local(now);
         if self.lock.is_some_and(|(_, _, until)| until <= at) {
             self.lock = None;
+        }
+        let is_about_records = matches!(
+            call,
+            StoreCall::ReadEdit | StoreCall::Read(_) | StoreCall::Commit { .. }
+        );
+        if let Some(older) = self.older.as_mut().filter(|_| is_about_records) {
+            older.term = self.term;
+            return older.handle(now, call);
         }
         let answer = match call {
             StoreCall::Lock { session, span } => match self.lock {
@@ -211,6 +264,15 @@ impl Store {
         if self.edit.is_some() && writes.iter().any(|it| matches!(it, Write::Edit(_))) {
             return (StoreAnswer::Changed, None);
         }
+        // A commit that arrives late does not lower the version.
+        let stored = self.version();
+        let is_late = |it: &Write| {
+            matches!(it, Write::Record(change)
+                if matches!(**change, Change::PutProduct(new) if new.stamp.version <= stored))
+        };
+        if self.edit.is_none() && writes.iter().any(is_late) {
+            return (StoreAnswer::Changed, None);
+        }
         let (mut slots, mut epochs) = (Vec::new(), Vec::new());
         for write in writes {
             match write {
@@ -251,6 +313,7 @@ impl Store {
             | Key::Arrivals
             | Key::Identities
             | Key::ServerSettings
+            | Key::Product
             | Key::Actions => section == Section::Ha,
         };
         let found = self.records.iter().filter(|(key, _)| wanted(key));
@@ -273,6 +336,7 @@ impl Store {
             Change::PutArrivals(_) => Key::Arrivals,
             Change::PutIdentities(_) => Key::Identities,
             Change::PutServerSettings(_) => Key::ServerSettings,
+            Change::PutProduct(_) => Key::Product,
             Change::DeleteGroup(id) => {
                 self.records.remove(&Key::Group(*id));
                 return;
@@ -306,6 +370,7 @@ pub fn take(records: &mut Records, change: Change) {
         Change::PutPins(pins) => records.pins = pins,
         Change::PutIdentities(all) => records.identities = all,
         Change::PutServerSettings(all) => records.server_settings = all,
+        Change::PutProduct(record) => records.product = record,
         Change::PutArrivals(arrivals) => records.arrivals = arrivals,
         Change::DeleteGroup(_)
         | Change::DeleteProxy(_)

@@ -2,6 +2,7 @@
 
 use codis_core::api::slots_digest;
 use codis_core::lease::FenceVerdict;
+use codis_core::stamp::Stamp;
 use codis_core::time::Time;
 use codis_topom::adopt::Seen;
 use codis_topom::dashboard::{self, Input, ProxyAnswer, ProxyFailure, Reading, ServerReport};
@@ -97,7 +98,12 @@ impl Process {
         };
         match answer {
             wire::ProxyAnswer::Done => Ok(ProxyAnswer::Done),
-            wire::ProxyAnswer::Stats(figures) => Ok(ProxyAnswer::Stats(figures)),
+            wire::ProxyAnswer::Stats(mut figures) => {
+                if self.sabotage == Sabotage::NoWitnesses {
+                    figures.stamp = Some(Stamp::default());
+                }
+                Ok(ProxyAnswer::Stats(figures))
+            }
             wire::ProxyAnswer::Slots(slots) => Ok(ProxyAnswer::Slots(self.shown(proxy, slots))),
             wire::ProxyAnswer::Digested(slots) => {
                 Ok(ProxyAnswer::Digest(slots_digest(self.shown(proxy, slots))))

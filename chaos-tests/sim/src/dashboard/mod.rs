@@ -17,14 +17,14 @@ use std::time::Duration;
 use codis_core::api::Slot;
 use codis_core::model::Proxy;
 use codis_core::records::Term;
-use codis_core::table::Revision;
+use codis_core::stamp::ProductId;
 use codis_core::time::Time;
 use codis_topom::Dashboard;
 use codis_topom::dashboard::{self, Audit, Decide, Effect, Request, Said, Task};
 use codis_topom::inquiry::Silent;
 use codis_topom::leader;
 use codis_topom::mover::Limits;
-use codis_topom::watchlist::{Leasing, Options};
+use codis_topom::watchlist::{Fields, Leasing, Options};
 
 use self::lock::Lock;
 use self::routes::{Route, Routes, Work};
@@ -58,8 +58,8 @@ pub enum Input {
     RemoveSentinel(String, bool),
     /// A message of a sentinel.
     Said(Said),
-    /// Whether the sentinel at an address can fence slot tables, and its highest floor.
-    Leasing(String, Leasing, Revision),
+    /// What the monitors of the sentinel at an address show of leases and records.
+    Leasing(String, BTreeMap<String, Fields>),
 }
 
 impl std::fmt::Debug for Input {
@@ -71,7 +71,8 @@ impl std::fmt::Debug for Input {
                 write!(f, "{} is {} at {}", it.name, it.master, it.epoch)
             }
             Self::Said(said) => write!(f, "{said:?}"),
-            Self::Leasing(sentinel, leasing, floor) => {
+            Self::Leasing(sentinel, seen) => {
+                let (leasing, floor) = Leasing::of(seen);
                 write!(f, "{sentinel} is {leasing:?} at {floor}")
             }
             Self::Operate(_) => f.write_str("an operator"),
@@ -143,7 +144,7 @@ impl Process {
             is_stock: settings.is_stock,
             options: settings.options,
             sentinels: BTreeMap::new(),
-            machine: Dashboard::new(now, machine),
+            machine: Dashboard::new(now, machine).with_stamps(ProductId(1)),
             lock: Lock::new(prefix, settings.lease),
             routes: Routes::default(),
             guard: None,
@@ -182,7 +183,9 @@ impl Process {
             Input::Answer { call, answer } => self.answered(now, call, answer),
             Input::Said(said) => self.machine.handle(now, dashboard::Input::Said(said)),
             Input::Operate(decide) => self.ask(now, Request::Edit(operator(), decide)),
-            Input::Leasing(sentinel, leasing, floor) => {
+            Input::Leasing(sentinel, seen) => {
+                self.testify(now, &sentinel, &seen);
+                let (leasing, floor) = Leasing::of(&seen);
                 let input = dashboard::Input::Leasing {
                     sentinel,
                     leasing,

@@ -43,6 +43,7 @@ impl Process {
             Call::Identify { addr } => return self.identify((id, limit), &addr),
             Call::CanMove(_)
             | Call::Search { .. }
+            | Call::CheckSweep { .. }
             | Call::Sweep { .. }
             | Call::Copy(_)
             | Call::Complete(_) => return self.call_for_copy(id, call),
@@ -140,6 +141,7 @@ impl Process {
                 };
                 return answer(id, dashboard::Answer::Way(way));
             }
+            Call::CheckSweep { .. } => return answer(id, dashboard::Answer::Done(Ok(()))),
             Call::Sweep { .. } if self.sabotage == Sabotage::NoSweep => return answer(id, done),
             Call::Complete(_) if self.sabotage == Sabotage::NoLastKeys => {
                 return answer(id, done);

@@ -7,13 +7,15 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::model::Group;
 use codis_core::paths::monitor_name;
+use codis_core::stamp::Stamp;
 use codis_core::time::Time;
 use codis_topom::dashboard::{self, GroupReport, Input, Reading, SentinelCall, SyncStatus, View};
-use codis_topom::watchlist::{Options, Order, Wanted, Watchlist};
+use codis_topom::watchlist::{Fields, Options, Order, Wanted, Watchlist, stamps};
 
 use super::Process;
 use super::routes::{Kind, Route};
 use crate::plan::PRODUCT;
+use crate::sabotage::Sabotage;
 use crate::wire::{Answer, Body, Monitors, SentinelCommand};
 
 /// How long a sentinel may take to answer.
@@ -61,6 +63,20 @@ impl Process {
             .ask(Route::Dashboard { id, kind }, ANSWER_MAX, body);
     }
 
+    /// Shows the machine which records a sentinel has seen.
+    pub(super) fn testify(&mut self, now: Time, addr: &str, seen: &BTreeMap<String, Fields>) {
+        let (stamp, stored) = match self.sabotage {
+            Sabotage::NoWitnesses => (Stamp::default(), None),
+            _ => stamps::of(seen, None),
+        };
+        let testimony = dashboard::Testimony {
+            witness: dashboard::Witness::Sentinel(addr.to_owned()),
+            stamp,
+            stored: stored.filter(|_| self.options.is_some()),
+        };
+        self.machine.handle(now, Input::Testified(testimony));
+    }
+
     fn reconcile(&mut self, id: u64, sentinel: String, is_first: bool) {
         let Some(view) = self.machine.view().cloned() else {
             return;
@@ -93,6 +109,15 @@ impl Process {
         mut round: Box<Round>,
         answer: Answer,
     ) -> Option<Input> {
+        let mut seen = BTreeMap::new();
+        if let Answer::Monitors(_, monitors) = &answer {
+            seen.extend(
+                monitors
+                    .iter()
+                    .map(|it| (it.0.clone(), it.1.master.clone())),
+            );
+            self.testify(now, &round.sentinel, &seen);
+        }
         let known = self.sentinels.entry(round.sentinel.clone()).or_default();
         let Answer::Monitors(life, monitors) = answer else {
             known.polled = None;
@@ -103,7 +128,10 @@ impl Process {
         if let Some(order) = round.orders.pop_front() {
             known.list.handle_told(&order, true);
         }
-        if round.orders.is_empty() && round.passes < PASSES {
+        let stamp = round.view.cluster.stamp();
+        if stamp.conflict(stamps::of(&seen, None).0).is_some() {
+            round.orders.clear();
+        } else if round.orders.is_empty() && round.passes < PASSES {
             let cluster = &round.view.cluster;
             let options = Options {
                 sentinels: cluster.sentinel().servers.len(),
@@ -111,13 +139,13 @@ impl Process {
             };
             let groups = cluster.groups();
             let wanted: Vec<_> = groups.filter_map(|it| wanted(&round.view, it)).collect();
-            let seen = monitors.iter();
-            let seen = seen.map(|(name, it)| (name.clone(), it.master.clone()));
-            let plan = known
-                .list
-                .compare(now, &wanted, &options, &seen.collect(), false);
+            let plan = known.list.compare(now, &wanted, &options, &seen, false);
             known.list.handle_plan(now, &plan);
-            round.orders = plan.orders.into();
+            round.orders = stamps::recorded_masters(&wanted, &seen).into();
+            if round.orders.iter().all(|it| !is_monitored(it, &seen)) {
+                round.orders.extend(plan.orders);
+            }
+            round.orders.extend(stamps::orders(cluster.stamp(), &seen));
             round.passes += 1;
         }
         known.polled = Some(monitors);
@@ -167,6 +195,10 @@ impl Process {
         let reports: BTreeMap<_, _> = asked.map(report).collect();
         Some(read(id, Reading::Groups(reports)))
     }
+}
+
+fn is_monitored(order: &Order, seen: &BTreeMap<String, Fields>) -> bool {
+    matches!(order, Order::Set { name, .. } if seen.contains_key(name))
 }
 
 fn wanted(view: &View, group: &Group) -> Option<Wanted> {

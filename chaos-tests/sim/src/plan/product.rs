@@ -73,10 +73,27 @@ impl Plan {
         }
         self.draw_wishes(rng);
         self.move_around_faults(rng);
+        if self.profile == Profile::Rollback {
+            self.draw_rollback(rng);
+        }
         if self.profile == Profile::Confirmed && self.seed.is_multiple_of(2) {
             self.faults
                 .extend(fault::crash_before_marks(self, FIRST_FAULT));
         }
+    }
+
+    /// Copies the records while slots begin to move, and puts the copy back later.
+    fn draw_rollback(&mut self, rng: &mut Rng) {
+        let moved = FIRST_FAULT + rng.millis(0..4_000);
+        let (first, last, group) = (0, 5, 1 + rng.index(self.groups.len()) as u32);
+        self.wishes
+            .push((moved, Wish::Range { first, last, group }));
+        let gap_max = [30, 300, 3_000][rng.index(3)];
+        let copied = moved + rng.millis(0..gap_max);
+        let reverted = copied + rng.millis(0..6_000);
+        self.faults.push((copied, Fault::CopyRecords));
+        self.faults.push((reverted, Fault::RevertRecords));
+        self.heal_at = self.heal_at.max(reverted + rng.millis(8_000..20_000));
     }
 
     /// Processes of one kind are on different sites.

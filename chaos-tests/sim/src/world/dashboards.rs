@@ -102,7 +102,7 @@ impl World {
             limits: self.plan.limits,
             sabotage: self.sabotage,
             is_stock: self.plan.profile == Profile::Whole || self.plan.is_product(),
-            options: self.plan.changes_sentinels().then(|| Options {
+            options: self.plan.configures_sentinels().then(|| Options {
                 quorum: self.plan.groups[0].quorum,
                 parallel_syncs: self.plan.parallel_syncs,
                 down_after: self.plan.down_after,

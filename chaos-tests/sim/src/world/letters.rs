@@ -16,8 +16,9 @@ use codis_core::topology::Topology;
 use codis_sentinel_proto::Machine;
 use codis_sentinel_proto::settings::MasterSettings;
 use codis_topom::dashboard::Said;
-use codis_topom::watchlist::Leasing;
+use codis_topom::watchlist::Fields;
 
+use super::monitors::show_witness;
 use super::proxies::Arrival;
 use super::{Happening, Message, Sabotage, Tenant, World, log};
 use crate::brain::Brain;
@@ -46,7 +47,7 @@ pub(super) enum Letter {
     /// A dashboard reads the monitors, and sets this floor on those that have none.
     Monitors(Revision),
     /// What the monitors show.
-    Leasing(Leasing, Revision),
+    Leasing(BTreeMap<String, Fields>),
     /// `SENTINEL FENCE`, and the number of the dashboard's call.
     Fence(u64, Fence),
     /// A command about the monitors, and the number of the dashboard's call.
@@ -192,9 +193,9 @@ impl World {
                 let records = records.into_iter().map(Box::new).map(Said::Record);
                 records.chain([Said::List { sentinel, groups }]).collect()
             }
-            Letter::Leasing(leasing, floor) => {
+            Letter::Leasing(seen) => {
                 let sentinel = self.sentinels[who].addr.to_string();
-                return self.reach_board(board, life, Input::Leasing(sentinel, leasing, floor));
+                return self.reach_board(board, life, Input::Leasing(sentinel, seen));
             }
             _ => Vec::new(),
         };
@@ -294,13 +295,13 @@ fn monitors(machine: &mut Machine, now: Time, table: Revision) -> Letter {
             ("lease-floor", floor.to_string()),
             ("lease-milliseconds", lease.to_string()),
         ];
-        seen.insert(
-            name,
-            fields.map(|(key, value)| (key.to_owned(), value)).into(),
-        );
+        let witness = machine
+            .master(now, &name)
+            .map(|it| show_witness(&it.witness));
+        let fields = fields.into_iter().chain(witness.into_iter().flatten());
+        seen.insert(name, fields.map(|(key, it)| (key.to_owned(), it)).collect());
     }
-    let (leasing, floor) = Leasing::of(&seen);
-    Letter::Leasing(leasing, floor)
+    Letter::Leasing(seen)
 }
 
 /// `SENTINEL LEASE`, through a shell that may be broken.

@@ -35,6 +35,7 @@ mod phase;
 mod proxies;
 mod replication;
 mod rest;
+mod rollback;
 mod runbook;
 mod server;
 mod shell;

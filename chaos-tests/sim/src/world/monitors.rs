@@ -2,10 +2,13 @@
 
 use codis_core::addr::Addr;
 use codis_core::api::SentinelMonitored;
+use codis_core::epoch::Epoch;
+use codis_core::stamp::ProductId;
 use codis_core::table::Floor;
 use codis_core::time::Time;
 use codis_sentinel_proto::Machine;
 use codis_sentinel_proto::settings::MasterSettings;
+use codis_sentinel_proto::view::WitnessView;
 use codis_topom::watchlist::{Fields, Order};
 
 use super::letters::Letter;
@@ -83,6 +86,11 @@ impl World {
                 self.safety.on_monitor(who, self.group_named(&name)?, &addr);
             }
             Order::Remove { name } => machine.remove(now, &name).ok()?,
+            Order::Set { name, options } if options[0].0 == "recorded-master" => {
+                let (epoch, addr) = options[0].1.split_once('@')?;
+                let (epoch, addr) = (Epoch(epoch.parse().ok()?), addr.parse().ok()?);
+                machine.record_master(now, &name, epoch, &addr);
+            }
             Order::Set { name, options } => {
                 let (held, quorum) = machine.settings_of(&name)?;
                 let (mut settings, mut changes) = (held.clone(), Vec::new());
@@ -113,6 +121,8 @@ fn set(settings: &mut MasterSettings, planned: &MasterSettings, option: &str, va
                 lease_floor: settings.lease_floor,
                 product_sentinels: settings.product_sentinels,
                 product_servers: settings.product_servers.clone(),
+                product_id: settings.product_id,
+                product_version: settings.product_version,
                 ..planned.clone()
             };
         }
@@ -122,6 +132,11 @@ fn set(settings: &mut MasterSettings, planned: &MasterSettings, option: &str, va
         }
         "product-sentinels" => settings.product_sentinels = value.parse().expect("a number"),
         "product-servers" => settings.product_servers = value.parse().expect("addresses"),
+        "product-id" => settings.product_id = value.parse().ok(),
+        "product-version" => {
+            let version = value.parse().expect("a number");
+            settings.product_version = settings.product_version.max(version);
+        }
         _ => unreachable!("no monitor shows {option}"),
     }
 }
@@ -146,12 +161,22 @@ fn show(machine: &Machine, now: Time, name: &str) -> Option<SentinelMonitored> {
     ];
     let spans = spans.map(|(option, span)| (option, span.as_millis().to_string()));
     let options = options.into_iter().chain(spans);
+    let options = options.chain(show_witness(&view.witness));
     let mut master = address(&view.instance.addr);
     master.extend(options.map(|(option, value)| (option.to_owned(), value)));
     let replicas = machine.replicas(now, name)?;
     let slaves = replicas.iter().map(|it| address(&it.instance.addr));
     let slaves = slaves.collect();
     Some(SentinelMonitored { master, slaves })
+}
+
+/// Returns the fields that show which records a sentinel has seen.
+pub(super) fn show_witness(view: &WitnessView) -> [(&'static str, String); 3] {
+    [
+        ("product-id", ProductId::format_optional(view.stamp.id)),
+        ("product-version", view.stamp.version.to_string()),
+        ("leased-version", view.leased_version.to_string()),
+    ]
 }
 
 fn address(addr: &Addr) -> Fields {

@@ -36,6 +36,8 @@ impl World {
             Fault::SlowStore { span } => {
                 self.net.slow_store = (now + span, span.min(Duration::from_secs(3)));
             }
+            Fault::CopyRecords => self.store.copy(),
+            Fault::RevertRecords => self.revert_records(),
             Fault::LateProxy { proxy, span } => {
                 self.net.late_calls.insert(proxy, (now + span, span));
             }

@@ -192,6 +192,7 @@ impl World {
             self.nodes[node].node.readonly_until = self.now;
             self.revive(node);
         }
+        self.restore_records();
         for board in 0..self.boards.len() {
             self.revive_board(board);
         }

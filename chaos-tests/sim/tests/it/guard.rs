@@ -21,7 +21,7 @@ const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 13] = [
     (Sabotage::ClaimsAsPops, Rule::DoubleClaim, Profile::Apps, 4),
     (Sabotage::NoProbes, Rule::SilentGap, Profile::Apps, 38),
     (Sabotage::AnyMarker, Rule::SilentGap, Profile::Apps, 15148),
-    (Sabotage::SilentSwitch, Rule::SilentGap, Profile::Apps, 100),
+    (Sabotage::SilentSwitch, Rule::SilentGap, Profile::Apps, 28),
     (
         Sabotage::UnleasedSubscribers,
         Rule::SilentGap,
@@ -40,7 +40,7 @@ const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 13] = [
         Profile::Apps,
         9,
     ),
-    (Sabotage::PlainCursors, Rule::ShortScan, Profile::Apps, 0),
+    (Sabotage::PlainCursors, Rule::ShortScan, Profile::Apps, 2),
     (Sabotage::UnleasedCaches, Rule::StaleCache, Profile::Apps, 4),
     (Sabotage::UnleasedReads, Rule::StaleRead, Profile::Apps, 7),
     (

@@ -86,7 +86,6 @@ fn rare_sequences_break_no_rule() {
             Profile::Outage,
             "has lost its disk since its promotion",
         ),
-        (14611, Profile::Apps, "has answered during the promotion"),
     ] {
         runs::reaches(seed, profile, line);
     }

@@ -1,4 +1,4 @@
-//! Forced promotions, and changes of the list of sentinels.
+//! Forced promotions, changes of the list of sentinels, and outdated records.
 
 use codis_sim::check::Rule;
 use codis_sim::profile::Profile;
@@ -32,4 +32,16 @@ fn a_forced_promotion_whose_loss_is_not_reported_is_caught() {
         &[Rule::InSync],
         SEEDS,
     );
+}
+
+#[test]
+fn outdated_records_do_no_harm() {
+    let sum = runs::hold(Profile::Rollback, SEEDS);
+    assert!(sum.rollbacks > 0, "{sum:?}");
+}
+
+#[test]
+fn a_dashboard_that_asks_no_witness_is_caught() {
+    let rules = [Rule::LastCopy, Rule::LostWrite];
+    runs::caught(Sabotage::NoWitnesses, Profile::Rollback, &rules, 100);
 }
