@@ -9,6 +9,7 @@ mod ending;
 mod fault;
 mod named;
 mod objects;
+mod older;
 mod operator;
 mod pairs;
 mod probe;
@@ -30,11 +31,13 @@ use codis_core::write_ack::WriteAck;
 
 use burst::Burst;
 use fault::Fault;
+use older::Action;
 use probe::Probe;
 use stage::Stage;
 
 pub use ending::Ending;
 pub use named::named;
+pub use older::{ADVICE_ABOUT, CRASH_LOOP_ABOUT, OLD_DISKS_ABOUT, advice, crash_loop, old_disks};
 pub use pairs::{LINEARIZABLE_ABOUT, PAIRS_ABOUT, linearizable, pairs, pairs_with_migration};
 pub use reach::{PACKET_LOSS_ABOUT, packet_loss};
 pub use redundancy::redundancy;
@@ -73,6 +76,8 @@ pub struct Script {
     pause: Option<Duration>,
     /// Whether the status must become clean after the faults.
     ends_clean: bool,
+    /// Whether only [`older::Excuses`] excuse a loss.
+    needs_report: bool,
     /// Changes the settings of the cluster.
     adjust: fn(&mut Settings),
     steps: Vec<Step>,
@@ -98,6 +103,7 @@ impl Script {
             is_patient: false,
             pause: None,
             ends_clean: false,
+            needs_report: false,
             adjust: |_| (),
             steps: steps.to_vec(),
         }
@@ -107,6 +113,7 @@ impl Script {
     fn is_planned(&self) -> bool {
         self.steps.iter().all(|step| match step {
             Step::Inject(fault) => fault.is_planned(),
+            Step::Act(_) => false,
             _ => true,
         })
     }
@@ -137,6 +144,7 @@ enum Step {
     Begin(Probe),
     /// The probe that began last must find its promise kept.
     Verify,
+    Act(Action),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

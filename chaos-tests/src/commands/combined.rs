@@ -34,6 +34,11 @@ pub const SINGLES: &str = "single-faults";
 const REDUNDANCY: &str = "redundancy";
 /// The name of the long run without faults.
 const SOAK: &str = "soak";
+const CRASH_LOOP: &str = "crash-loop";
+/// These seeds make 1,000 crashes.
+const CRASH_LOOP_SEEDS: u64 = 20;
+const OLD_DISKS: &str = "old-disks";
+const ADVICE: &str = "advice";
 const PACKET_LOSS: &str = "packet-loss";
 const PACKET_LOSS_DEFAULT: Duration = Duration::from_secs(10 * 60);
 const SOAK_DEFAULT: Duration = Duration::from_secs(30 * 60);
@@ -44,8 +49,8 @@ const VERDICT_FILE: &str = "verdict.json";
 /// Options of the scenarios on isolated hosts. The others have only `--write-ack`.
 #[derive(Args, Clone, Default, PartialEq, Eq)]
 pub struct Selection {
-    /// For `pairs` and `linearizable`: a seed, or a range such as 1-200; may be given more than
-    /// once [default: 1].
+    /// For the random scenarios, such as `pairs`: a seed, or a range such as 1-200; may be given
+    /// more than once [default: 1; for `crash-loop`, 1-20].
     #[arg(long, value_parser = seeds, value_name = "N[-M]")]
     seed: Vec<RangeInclusive<u64>>,
     /// `proxy_write_ack` [default: sync, unless the scenario is about another mode].
@@ -91,6 +96,9 @@ pub fn list() -> Vec<(&'static str, String)> {
         (ALL, "each of the scenarios above that need root"),
         (PAIRS, combined::PAIRS_ABOUT),
         (LINEARIZABLE, combined::LINEARIZABLE_ABOUT),
+        (CRASH_LOOP, combined::CRASH_LOOP_ABOUT),
+        (OLD_DISKS, combined::OLD_DISKS_ABOUT),
+        (ADVICE, combined::ADVICE_ABOUT),
         (SOAK, combined::SOAK_ABOUT),
         (PACKET_LOSS, combined::PACKET_LOSS_ABOUT),
         (
@@ -153,16 +161,27 @@ impl Selection {
             PAIRS if matches!(self.write_ack, Some(WriteAck::Replicas(_))) => Some(combined::pairs),
             PAIRS => Some(combined::pairs_with_migration),
             LINEARIZABLE => Some(combined::linearizable),
+            CRASH_LOOP => Some(combined::crash_loop),
+            OLD_DISKS => Some(combined::old_disks),
+            ADVICE => Some(combined::advice),
             _ => None,
         };
         let mut scripts: Vec<_> = if let Some(draw) = draw {
             let mut seeds: BTreeSet<_> = self.seed.iter().cloned().flatten().collect();
-            seeds.extend(self.seed.is_empty().then_some(1));
+            if seeds.is_empty() {
+                let last = if name == CRASH_LOOP {
+                    CRASH_LOOP_SEEDS
+                } else {
+                    1
+                };
+                seeds.extend(1..=last);
+            }
             seeds.into_iter().map(|it| (Some(it), draw(it))).collect()
         } else {
             anyhow::ensure!(
                 self.seed.is_empty(),
-                "--seed applies only to `{PAIRS}` and `{LINEARIZABLE}`"
+                "--seed applies only to `{PAIRS}`, `{LINEARIZABLE}`, `{CRASH_LOOP}`, \
+                 `{OLD_DISKS}` and `{ADVICE}`"
             );
             let of = |set, scripts: Vec<Script>| {
                 scripts
@@ -312,6 +331,11 @@ impl fmt::Display for Run {
             f,
             "{outcome}; {lost} of {all} writes lost; recovery {seconds} s"
         )?;
+        if verdict.excused.len() > 1 {
+            for (excuse, writes) in &verdict.excused {
+                write!(f, "; {}: {writes}", excuse.text())?;
+            }
+        }
         if let Some(ending) = verdict.ending {
             write!(f, "; final status: {}", ending.text())?;
         }

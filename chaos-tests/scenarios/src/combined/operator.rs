@@ -35,9 +35,14 @@ impl Operator {
 
     /// Runs `codis-admin` with the words of `line`.
     pub async fn run(&self, line: &str) -> Printed {
+        let words: Vec<_> = line.split_whitespace().collect();
+        self.run_words(&words).await
+    }
+
+    pub async fn run_words(&self, words: &[&str]) -> Printed {
         let output = tokio::process::Command::new(&self.program)
             .arg(&self.dashboards)
-            .args(line.split_whitespace())
+            .args(words)
             .kill_on_drop(true)
             .output();
         let failed = |notes| Printed {

@@ -2,10 +2,12 @@
 //! flaps links, and looks at the status while writes fail.
 
 mod addresses;
+mod advice;
 mod conditions;
 mod failovers;
 mod inject;
 mod members;
+mod older;
 mod recover;
 
 use std::collections::BTreeMap;
@@ -32,6 +34,7 @@ use super::{Burst, Condition, Event, Script, Step};
 use crate::workload::{self, Pace, SlotRange};
 use failovers::Failovers;
 use members::Meter;
+use older::Older;
 
 /// `RestartSec` of the units.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
@@ -80,6 +83,7 @@ pub struct Stage<'a> {
     /// Events that must not occur again, with their count so far.
     forbidden: Vec<(Event, usize)>,
     meter: Option<Meter>,
+    older: Older,
 }
 
 const fn moving_slot(group: &Group) -> u16 {
@@ -215,6 +219,7 @@ impl<'a> Stage<'a> {
             occupants: BTreeMap::new(),
             forbidden: Vec::new(),
             meter: None,
+            older: Older::default(),
             check: None,
             objects: Objects::start(&proxy_addrs(&layout), places)?,
             failovers: (!script.objects.is_empty()).then(|| Failovers::watch(&layout)),
@@ -252,6 +257,7 @@ impl<'a> Stage<'a> {
             Step::ForbidLoss => self.facts.no_loss_from = Some(Instant::now()),
             Step::Begin(probe) => self.begin(*probe)?,
             Step::Verify => self.verify()?,
+            Step::Act(action) => self.act(action).await?,
         }
         Ok(())
     }
@@ -312,6 +318,7 @@ impl<'a> Stage<'a> {
         if let Some(failovers) = &mut self.failovers {
             failovers.poll().await?;
         }
+        self.poll_advice().await?;
         let flaps = |(it, _): &(Fault, _)| matches!(it, Fault::Partition(it) if it.is_flapping);
         if self.flap.1.elapsed() >= FLAP && self.active.iter().any(flaps) {
             self.flap = (!self.flap.0, Instant::now());

@@ -15,12 +15,13 @@ use codis_peers::load::{self, History, Lane, LaneKind, Op, deliveries};
 use serde::{Deserialize, Serialize};
 
 use super::objects::{self, Failover, Finding, Record};
+use super::older::Excuses;
 use super::stage::MOVING;
 use super::{Ending, Script};
 
 /// The tail of writes that may be lost: `appendfsync everysec` may be 2 s behind, and sentinels
 /// poll each second.
-const TAIL: Duration = Duration::from_secs(3);
+pub const TAIL: Duration = Duration::from_secs(3);
 /// How long writes may fail before status and `/ready` must show it.
 const STATUS_DELAY: Duration = Duration::from_secs(8);
 
@@ -34,6 +35,8 @@ pub enum Outcome {
     TailLost,
     /// The faults themselves destroyed every copy of some writes.
     AllCopiesDestroyed,
+    /// A master crashed with an empty in-sync set, before it had written its last writes.
+    CrashedAlone,
     /// A replica that was behind took over; the loss is reported.
     LossReported,
     /// A promotion with `--force` accepted a loss.
@@ -49,6 +52,7 @@ impl Outcome {
             Self::NoLoss => "no loss",
             Self::TailLost => "last moments of a lost master",
             Self::AllCopiesDestroyed => "faults destroyed every copy",
+            Self::CrashedAlone => "master crashed with an empty set",
             Self::LossReported => "longer loss, reported",
             Self::LossAccepted => "loss accepted with --force",
             Self::Failed => "FAIL",
@@ -67,6 +71,9 @@ pub struct Verdict {
     pub acknowledged: u64,
     /// Of these, the ones that are gone.
     pub lost: u64,
+    /// The lost writes that have an excuse, by that excuse.
+    #[serde(default)]
+    pub excused: BTreeMap<Outcome, u64>,
     /// From the end of the faults until writes, slots and replicas were back to normal.
     pub recovery_ms: u64,
     /// What the status showed in the end, if that was checked and allowed.
@@ -110,6 +117,8 @@ pub struct Facts {
     /// The groups that may have owned the slot of each lane.
     pub owners: BTreeMap<u32, Vec<u32>>,
     pub damages: Vec<Damage>,
+    /// If set, nothing else excuses a loss.
+    pub excuses: Option<Excuses>,
     /// Groups that had an election, or whose master restarted.
     pub disturbed: BTreeSet<u32>,
     /// Groups whose in-sync set was empty at some time.
@@ -144,6 +153,7 @@ impl Facts {
             hosts: BTreeMap::new(),
             owners: BTreeMap::new(),
             damages: Vec::new(),
+            excuses: script.needs_report.then(Excuses::default),
             disturbed: BTreeSet::new(),
             single_copy: BTreeSet::new(),
             reported: BTreeSet::new(),
@@ -204,6 +214,9 @@ impl Facts {
         let destroyed = destroyed.max().unwrap_or(0);
         if gap.has_second_writer {
             return Err("P1: two masters acknowledged writes");
+        }
+        if let Some(excuses) = &self.excuses {
+            return excuses.excuse(gap, owners, &self.reported);
         }
         if self.no_loss_from.is_some_and(|from| gap.last_sent >= from) {
             return Err("P3: writes were lost although a server had them");
@@ -391,7 +404,7 @@ pub fn judge(
     lists: &BTreeMap<String, Vec<u64>>,
 ) -> Verdict {
     let findings = checker::check(history, lists);
-    let (mut outcome, mut lost) = (Outcome::NoLoss, 0);
+    let (mut excused, mut lost) = (BTreeMap::<Outcome, u64>::new(), 0);
     let mut unexcused: BTreeMap<&str, u64> = BTreeMap::new();
     for gap in checker::gaps(history, lists) {
         lost += gap.writes;
@@ -400,7 +413,7 @@ pub fn judge(
         let line = format!("lane {lane}: {writes} writes from {from:.1} s to {to:.1} s are lost");
         facts.timeline.push(line);
         match facts.excuse(&gap) {
-            Ok(excuse) => outcome = outcome.max(excuse),
+            Ok(excuse) => *excused.entry(excuse).or_default() += writes,
             Err(promise) => *unexcused.entry(promise).or_default() += writes,
         }
     }
@@ -430,18 +443,18 @@ pub fn judge(
     broken.extend(facts.broken_deliveries(script.is_planned(), history, lists));
     broken.extend(facts.concealed(history));
     broken.append(&mut facts.broken);
-    if !broken.is_empty() {
-        outcome = Outcome::Failed;
-    }
+    let failure = (!broken.is_empty()).then_some(Outcome::Failed);
+    let worst = excused.keys().copied().chain(failure).max();
     facts.note(summary(history));
     let errors = history.ops().filter_map(|(_, op)| op.error());
     let errors: BTreeSet<_> = errors.map(|text| format!("client error: {text}")).collect();
     facts.timeline.extend(errors.into_iter().take(12));
     Verdict {
-        outcome,
+        outcome: worst.unwrap_or(Outcome::NoLoss),
         broken,
         acknowledged: findings.acknowledged,
         lost,
+        excused,
         recovery_ms: 0,
         ending: None,
         timeline: facts.timeline,

@@ -42,6 +42,9 @@ impl Stage<'_> {
             self.expect(Condition::Redundant, RECOVERY_MAX).await?;
             ending = self.await_clean_status().await?;
         }
+        if self.end_advice().await? && self.facts.broken.is_empty() {
+            self.recover().await?;
+        }
         let history = self.workload.stop()?;
         let records = self.objects.stop(READ_MAX)?;
         let (mut lists, deadline) = (BTreeMap::new(), Instant::now() + READ_MAX);
@@ -66,7 +69,11 @@ impl Stage<'_> {
             }
         }
         deliveries::add_consumed(&history, &mut lists);
-        if !checker::gaps(&history, &lists).iter().all(verdict::is_tail) {
+        let gaps = checker::gaps(&history, &lists);
+        if gaps
+            .iter()
+            .any(|it| script.needs_report || !verdict::is_tail(it))
+        {
             self.facts.reported = reported_losses(self.cluster.control()).await;
             self.facts.set_aside = groups_set_aside(self.cluster).await;
         }
