@@ -49,8 +49,16 @@ services:
   server-2a: {<<: *server, hostname: server-2a, volumes: ["server-2a:/data"]}
   server-2b: {<<: *server, hostname: server-2b, volumes: ["server-2b:/data"]}
 
-  proxy-1: {<<: *proxy, hostname: proxy-1, ports: ["127.0.0.1:19000:19000"]}
-  proxy-2: {<<: *proxy, hostname: proxy-2, ports: ["127.0.0.1:19001:19000"]}
+  proxy-1:
+    <<: *proxy
+    hostname: proxy-1
+    ports: ["127.0.0.1:19000:19000"]
+    volumes: ["proxy-1:/data"]
+  proxy-2:
+    <<: *proxy
+    hostname: proxy-2
+    ports: ["127.0.0.1:19001:19000"]
+    volumes: ["proxy-2:/data"]
 
   dashboard:
     <<: *common
@@ -101,12 +109,15 @@ configs:
   proxy:
     content: |
       ha_read_lease = true
+      ha_cache = "/data/proxy.routes"
   products:
     content: |
       [{"name": "codis-demo", "dashboard": "dashboard:18080"}]
 
 volumes:
   dashboard:
+  proxy-1:
+  proxy-2:
   sentinel-1:
   sentinel-2:
   sentinel-3:

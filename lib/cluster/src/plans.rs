@@ -212,10 +212,11 @@ impl Planner {
         let dir = self.dir(member);
         let mut spec = Spec::proxy(program, dir, PRODUCT, &member.addr, &member.admin)
             .arg(format!("--dashboard={}", self.layout.dashboard_list()));
-        if self.layout.net.is_isolated() {
-            let cache = self.data_dir(member).join("proxy.routes");
-            spec = spec.set("ha_cache", cache.display());
-        }
+        let disk = match self.layout.net.is_isolated() {
+            true => self.data_dir(member),
+            false => self.dir(member),
+        };
+        spec = spec.set("ha_cache", disk.join("proxy.routes").display());
         let (key, value) = standard::flag_of(self.settings.reads);
         spec = spec.set_flag(key, value);
         if self.settings.allows_flush {
