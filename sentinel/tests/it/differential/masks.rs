@@ -249,10 +249,10 @@ fn client_lines(text: &[u8]) -> Vec<u8> {
     else {
         return text.to_vec();
     };
-    // Connections of sentinels come and go.
+    // Connections of sentinels come and go. They have no name before their first command.
     let lines = text
         .lines()
-        .filter(|line| !line.contains(" name=sentinel-"));
+        .filter(|line| !line.contains(" name=sentinel-") && !line.contains(" cmd=NULL "));
     let kept = lines.map(|line| {
         let fields = line.split(' ').filter(|field| {
             let name = field.split('=').next().unwrap_or_default();
