@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::admit::{
     Facts, Probed, SetKnowledge, admit, awaits_member, is_set_unknown, is_unconfirmed,
-    is_unwatched, must_park, replica_at_risk, to_probe,
+    is_unwatched, must_park, replica_at_risk, sets_aside, to_probe,
 };
 use crate::decide::{Before, Decision, Group, Role, is_majority};
 use crate::endpoint::{Endpoint, resolve};
@@ -72,6 +72,18 @@ pub(crate) struct Settlement {
     pub(crate) replaces: Option<ServerId>,
 }
 
+impl Settlement {
+    /// Returns that of a server without sentinels, which keeps its last role.
+    pub(crate) fn unasked(before: Before, disk: Disk) -> Self {
+        Self {
+            role: before.role,
+            group: before.master_of,
+            binding: disk.binding,
+            replaces: None,
+        }
+    }
+}
+
 /// Queries the sentinels until the role of a server without an id is decided.
 pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
     let disk = Disk {
@@ -80,7 +92,7 @@ pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
         is_blank: false,
         hostname: String::new(),
     };
-    let settled = settle_as(question, server, &disk, false).await;
+    let settled = settle_as(question, server, &disk, (false, Duration::MAX)).await;
     (settled.role, settled.group)
 }
 
@@ -90,7 +102,7 @@ pub(crate) async fn settle_as(
     question: &Question,
     server: &Starting<'_>,
     disk: &Disk,
-    has_moved: bool,
+    (has_moved, data_age): (bool, Duration),
 ) -> Settlement {
     let begun = Instant::now();
     sign_of_life("asking the sentinels for the master");
@@ -115,6 +127,7 @@ pub(crate) async fn settle_as(
             sets: &sets,
             failures: &failures,
             waited: begun.elapsed(),
+            data_age: data_age.saturating_add(begun.elapsed()),
         };
         let outcome = if has_moved && !is_confirmed && server.before.master_of.is_some() {
             Err(format!(
@@ -152,6 +165,8 @@ struct Round<'a> {
     /// The errors of the other sentinels, for messages.
     failures: &'a str,
     waited: Duration,
+    /// The time since the last write to the data files.
+    data_age: Duration,
 }
 
 impl Round<'_> {
@@ -207,7 +222,7 @@ impl Round<'_> {
             );
         }
         Ok(Settlement {
-            role: self.to_follow(role, group.as_deref()).await,
+            role: self.to_follow(role, group.as_deref(), disk).await,
             group: group.or_else(|| server.before.master_of.clone()),
             binding: place.binding,
             replaces: place.replaces,
@@ -258,12 +273,32 @@ impl Round<'_> {
     }
 
     /// Returns the role to write into the server's settings.
-    async fn to_follow(&self, role: Role, group: Option<&str>) -> Role {
-        if self.server.has_data && must_park(self.server.before, &role, group, self.compared) {
-            tracing::info!("its master is down: it syncs when the sentinels have compared the two");
+    async fn to_follow(&self, role: Role, group: Option<&str>, disk: &Disk) -> Role {
+        let server = self.server;
+        if server.has_data
+            && (must_park(server.before, &role, group, self.compared)
+                || self.may_outlast_master(&role, disk).await)
+        {
+            tracing::info!(
+                "its master is down or has restarted: it syncs when the sentinels have compared \
+                 the two"
+            );
             return Role::ReplicaOf(parking());
         }
-        not_of_itself(self.by_ip(role).await, self.server.endpoint)
+        not_of_itself(self.by_ip(role).await, server.endpoint)
+    }
+
+    /// Returns true if this replica starts without the sentinels, and its master has not run since
+    /// its last write. Only a group that a dashboard manages is certain to have it unparked.
+    async fn may_outlast_master(&self, role: &Role, disk: &Disk) -> bool {
+        let Role::ReplicaOf(master) = role else {
+            return false;
+        };
+        if disk.binding.is_none() || is_majority(self.question.sentinels.len(), self.answers) {
+            return false;
+        }
+        let probed = probe(master, self.server.login).await;
+        sets_aside(self.server.before, role, probed.as_ref(), self.data_age)
     }
 
     /// Replaces the name of a master that the sentinels follow. A replica would block while it

@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::Context as _;
 
@@ -122,10 +122,14 @@ impl DataFiles {
 
     /// The time since the last write to any of them.
     pub fn age(&self) -> Duration {
+        let age = self.written_at().and_then(|at| at.elapsed().ok());
+        age.unwrap_or(Duration::MAX)
+    }
+
+    /// Returns the time of the last write to any of them.
+    pub(crate) fn written_at(&self) -> Option<SystemTime> {
         let modified = |file| fs::metadata(self.dir.join(file)).ok()?.modified().ok();
-        let last = self.files.iter().filter_map(modified).max();
-        last.and_then(|at| at.elapsed().ok())
-            .unwrap_or(Duration::MAX)
+        self.files.iter().filter_map(modified).max()
     }
 
     /// Links the files into a new set and removes the oldest sets. Returns its directory. The

@@ -3,10 +3,12 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, bail};
 use codis_core::identity::{
-    Binding, ID_PREFIX, NO_PASSWORD, REPLACES_PREFIX, REPLICATION_RIGHTS, ServerId,
+    Binding, ID_PREFIX, NO_PASSWORD, REPLACES_PREFIX, REPLICATION_RIGHTS, ServerId, WRITTEN_PREFIX,
 };
 use codis_runtime::config::read_text;
 use codis_runtime::{host, identity};
@@ -27,7 +29,7 @@ pub(crate) struct Identity {
 impl Identity {
     /// Returns the identity in `state_dir`, if there is one.
     pub(crate) fn find(state_dir: &Path) -> anyhow::Result<Option<Self>> {
-        let found = ids_in(state_dir, ID_PREFIX);
+        let found = suffixes_in(state_dir, ID_PREFIX);
         match found.with_context(|| format!("read {}", state_dir.display()))?[..] {
             [] => Ok(None),
             [id] => Ok(Some(Self::of(state_dir, id))),
@@ -64,11 +66,13 @@ impl Identity {
         !last.is_empty() && host::addresses().iter().any(is_new)
     }
 
-    /// Records this start. Returns a path to `file` in the state directory that shows the ids.
+    /// Records this start. Returns a path to `file` in the state directory that shows the ids,
+    /// and when the data files were last written.
     pub(crate) fn record(
         &self,
         file: &Path,
         replaces: Option<ServerId>,
+        written_at: Option<SystemTime>,
     ) -> anyhow::Result<PathBuf> {
         let lines: Vec<String> = host::addresses()
             .iter()
@@ -79,33 +83,49 @@ impl Identity {
             tracing::warn!("cannot write to {}: {error}", self.dir.display());
         }
         let dir_of = |id| self.dir.join(format!("{REPLACES_PREFIX}{id}"));
-        let mut earlier = ids_in(&self.dir, REPLACES_PREFIX)?;
+        let mut earlier: Vec<ServerId> = suffixes_in(&self.dir, REPLACES_PREFIX)?;
         if let Some(id) = replaces.filter(|it| !earlier.contains(it)) {
             earlier
                 .drain(..)
                 .try_for_each(|it| fs::remove_dir(dir_of(it)))?;
             create(&dir_of(id))?;
         }
-        let back = match replaces.or(earlier.first().copied()) {
-            Some(id) => dir_of(id).join("../.."),
-            None => self.dir.join(".."),
+        let mut path = self.dir.clone();
+        match self.mark_written(written_at) {
+            Ok(None) => {}
+            Ok(Some(name)) => path.extend([name.as_str(), ".."]),
+            Err(error) => tracing::warn!("cannot write to {}: {error}", self.dir.display()),
+        }
+        if let Some(id) = replaces.or(earlier.first().copied()) {
+            path.extend([&format!("{REPLACES_PREFIX}{id}"), ".."]);
+        }
+        let file = path.join("..").join(file.file_name().unwrap_or_default());
+        Ok(std::path::absolute(file)?)
+    }
+
+    /// Replaces the directory whose name has the time of the last write. Returns that name.
+    fn mark_written(&self, at: Option<SystemTime>) -> io::Result<Option<String>> {
+        let name = |millis: u128| format!("{WRITTEN_PREFIX}{millis}");
+        for earlier in suffixes_in(&self.dir, WRITTEN_PREFIX)? {
+            fs::remove_dir(self.dir.join(name(earlier)))?;
+        }
+        let Some(since) = at.and_then(|it| it.duration_since(UNIX_EPOCH).ok()) else {
+            return Ok(None);
         };
-        Ok(std::path::absolute(
-            back.join(file.file_name().unwrap_or_default()),
-        )?)
+        let name = name(since.as_millis());
+        fs::create_dir(self.dir.join(&name)).map(|()| Some(name))
     }
 }
 
-fn ids_in(dir: &Path, prefix: &str) -> io::Result<Vec<ServerId>> {
-    let mut ids = Vec::new();
+/// Returns what follows `prefix` in the names in `dir`.
+fn suffixes_in<T: FromStr>(dir: &Path, prefix: &str) -> io::Result<Vec<T>> {
+    let mut found = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
-        ids.extend(
-            name.to_str()
-                .and_then(|it| it.strip_prefix(prefix)?.parse::<ServerId>().ok()),
-        );
+        let suffix = name.to_str().and_then(|it| it.strip_prefix(prefix));
+        found.extend(suffix.and_then(|it| it.parse().ok()));
     }
-    Ok(ids)
+    Ok(found)
 }
 
 /// Durably creates a directory.

@@ -133,6 +133,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let permit = dir.join(START_EMPTY);
     let mut files = DataFiles::of_form(&operator, &dir, state.is_appending(&operator))?;
     warn_of_settings(&state, &operator, &dir);
+    let written_at = files.written_at();
     let is_outdated = repair(arguments, &operator, &dir, &files)?;
     let before = state.before(&operator)?;
     let (identity, login) = (Identity::open(&dir)?, state.login(&operator));
@@ -153,7 +154,8 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
                 tls: &install_tls(&Directives::new(&operator, &dir))?,
             };
             block_on(async {
-                let settled = settle_as(&question, &starting, &disk, identity.has_moved()).await;
+                let last_run = (identity.has_moved(), files.age());
+                let settled = settle_as(&question, &starting, &disk, last_run).await;
                 // After the role is decided: a snapshot may be old, so a replica with data must be
                 // preferred to it.
                 files.adopt_snapshot(&operator)?;
@@ -168,16 +170,11 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
                 before.role
             );
             files.adopt_snapshot(&operator)?;
-            Settlement {
-                role: before.role,
-                group: before.master_of,
-                binding: disk.binding,
-                replaces: None,
-            }
+            Settlement::unasked(before, disk)
         }
     };
     check_start(&operator, &files, &settled.role, &permit)?;
-    let file = identity.record(&state.file(), settled.replaces)?;
+    let file = identity.record(&state.file(), settled.replaces, written_at)?;
     let memory = memory::measure(Path::new("/"), std::process::id()).map(|it| it.0);
     let product = product::lines(state.product_settings(), &operator, &program, memory);
     state.write(&(settings(&state, &operator, &dir, &settled) + &product))?;

@@ -15,6 +15,9 @@ pub use roster::Roster;
 pub const ID_PREFIX: &str = "server-id-";
 /// The start of the name of a directory in it, which names the server that this one has replaced.
 pub const REPLACES_PREFIX: &str = "replaces-";
+/// The start of the name of a directory in it, which has the time of the last write to the data
+/// files before this start. The time is in milliseconds since 1970, by the server's clock.
+pub const WRITTEN_PREFIX: &str = "written-";
 /// The field of `INFO server` whose path has these directories.
 pub const INFO_FIELD: &str = "config_file";
 /// The start of the text of a [`Mismatch`].
@@ -60,6 +63,12 @@ impl TryFrom<String> for ServerId {
     }
 }
 
+/// Returns what follows `prefix` in the last such directory of the value of [`INFO_FIELD`].
+pub fn find_in_path<T: FromStr>(path: &str, prefix: &str) -> Option<T> {
+    let mut parts = path.rsplit('/');
+    parts.find_map(|part| part.strip_prefix(prefix)?.parse().ok())
+}
+
 /// What a process says about its disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Shown {
@@ -72,13 +81,9 @@ pub struct Shown {
 impl Shown {
     /// Reads the value of [`INFO_FIELD`].
     pub fn of_path(path: &str) -> Self {
-        let find = |prefix| {
-            let mut parts = path.rsplit('/');
-            parts.find_map(|part| part.strip_prefix(prefix)?.parse().ok())
-        };
         Self {
-            id: find(ID_PREFIX),
-            replaces: find(REPLACES_PREFIX),
+            id: find_in_path(path, ID_PREFIX),
+            replaces: find_in_path(path, REPLACES_PREFIX),
         }
     }
 

@@ -199,6 +199,11 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
+    /// Returns true if it follows no server until it has been compared with its master.
+    pub(crate) fn is_parked(&self) -> bool {
+        self.follows == Some(codis_core::topology::parking())
+    }
+
     pub(crate) fn new(server: Server, now: Time) -> Self {
         Self {
             server,

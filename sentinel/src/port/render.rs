@@ -134,6 +134,9 @@ fn add_witness(map: &mut Map, witness: &WitnessView) {
     map.text("product-id", ProductId::format_optional(witness.stamp.id));
     map.number("product-version", witness.stamp.version);
     map.number("leased-version", witness.leased_version);
+    if let Some(age) = witness.leased_ago {
+        map.millis("leased-time", age);
+    }
     if let Some((age, master)) = &witness.overruled {
         map.text("overruled-master", master.to_string());
         map.millis("overruled-master-time", *age);

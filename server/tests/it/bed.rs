@@ -152,6 +152,11 @@ impl Sentinel {
         self.process.restart().unwrap();
     }
 
+    pub fn log(&self) -> String {
+        let log = std::fs::read(self.dir.path().join("log")).unwrap_or_default();
+        String::from_utf8_lossy(&log).into_owned()
+    }
+
     /// Its file, which holds its state.
     pub fn config(&self) -> String {
         std::fs::read_to_string(self.dir.path().join("sentinel.conf")).unwrap()

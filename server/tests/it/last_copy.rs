@@ -2,8 +2,10 @@
 
 use std::fs;
 
+use codis_bed::process::neighbour;
 use codis_bed::redis::call;
 use codis_bed::wait::until;
+use codis_core::identity::Binding;
 use redis::Value;
 
 use super::bed::{GROUP, Group, Kind, Sentinel, Server};
@@ -357,4 +359,95 @@ async fn a_running_replica_keeps_the_files_that_another_stream_replaces() {
     let kept = "the files that this server had as replica are kept in";
     until("they are set aside", async || replica.log().contains(kept)).await;
     assert_eq!(replica.call("DBSIZE").await, Value::Int(1));
+}
+
+#[tokio::test]
+async fn a_master_waits_for_a_running_replica_while_no_sentinel_knows_the_set() {
+    let (mut group, size) = appended_group().await;
+    group.sentinels.iter_mut().for_each(Sentinel::kill);
+    let master = &mut group.servers[0];
+    master.kill();
+    cut_log(master, size);
+    let program = neighbour("codis-sentinel");
+    let new = [(); 3].map(|()| Sentinel::start(&program, master, 2, ""));
+    for sentinel in &new {
+        let options = "down-after-milliseconds 900000 lease-milliseconds 500 write-ack-sync yes";
+        let words = format!("SENTINEL SET {GROUP} {options}");
+        let words = Vec::from_iter(words.split(' '));
+        let is_up = async || call(&sentinel.addr(), &["PING"]).await.is_ok();
+        until("it answers", is_up).await;
+        call(&sentinel.addr(), &words).await.unwrap();
+        let has_noticed = async || {
+            let record = call(&sentinel.addr(), &["SENTINEL", "TOPOLOGY", GROUP]).await;
+            format!("{record:?}").contains(codis_core::topology::SET_UNKNOWN)
+        };
+        until("it reports that it lacks the set", has_noticed).await;
+    }
+    master.set(
+        "CODIS_SENTINELS",
+        new.each_ref().map(Sentinel::addr).join(","),
+    );
+    master.launch();
+    let reason = "too few sentinels know the in-sync set";
+    until(reason, async || master.log().contains(reason)).await;
+    let log = master.log();
+    assert_eq!(group.servers[1].call("DBSIZE").await, Value::Int(2));
+
+    let (_, permit) = log.split_once("run: touch ").unwrap();
+    fs::write(permit.lines().next().unwrap(), "").unwrap();
+    assert_eq!(group.servers[0].first_role().await, "master");
+}
+
+#[tokio::test]
+async fn an_old_copy_of_the_files_is_reported_although_it_is_larger() {
+    let (mut group, _) = appended_group().await;
+    group.servers[1].kill();
+    for sentinel in &group.sentinels {
+        let has_left = async || sentinel.log().contains("-in-sync");
+        until("the set is empty", has_left).await;
+    }
+    let master = &mut group.servers[0];
+    master.kill();
+    let long_ago = std::time::SystemTime::now() - std::time::Duration::from_secs(3600);
+    master.start().await;
+    let has_noticed = async || group.sentinels[0].log().contains("+reboot master");
+    until("the sentinel has seen the files' time", has_noticed).await;
+    let master = &mut group.servers[0];
+    master.call("SET newer v").await;
+    master.kill();
+    for file in fs::read_dir(master.dir.path().join("state/appendonlydir")).unwrap() {
+        let file = fs::File::options().append(true).open(file.unwrap().path());
+        file.unwrap().set_modified(long_ago).unwrap();
+    }
+    master.launch();
+    let is_reported = async || group.sentinels[0].log().contains("s older than before");
+    until("the loss is reported", is_reported).await;
+}
+
+#[tokio::test]
+async fn the_better_file_wins_when_the_sentinels_return_after_the_servers() {
+    let (mut group, size) = appended_group().await;
+    for sentinel in &mut group.sentinels {
+        let is_stored = async || sentinel.config().contains("replica-lag");
+        until("the lag is stored", is_stored).await;
+        call(&sentinel.addr(), &["SENTINEL", "FLUSHCONFIG"])
+            .await
+            .unwrap();
+    }
+    group.sentinels.iter_mut().for_each(Sentinel::kill);
+    let user = Binding::parse("codis-group:codis-demo:1:0000000000000001").unwrap();
+    for server in group.servers.iter_mut().rev() {
+        // A dashboard sets this user, which shows that the group has one.
+        server.call(&format!("CONFIG SET masteruser {user}")).await;
+        server.call("CONFIG REWRITE").await;
+        server.kill();
+        server.set("CODIS_SENTINEL_WAIT", "0");
+    }
+    cut_log(&group.servers[0], size);
+    assert_eq!(group.servers[0].start().await, "master");
+    assert_eq!(group.servers[1].start().await, "slave");
+    let log = group.servers[1].log();
+    assert!(log.contains("compared the two"), "{log}");
+    group.sentinels.iter_mut().for_each(Sentinel::run);
+    until_both_have_both_keys(&group).await;
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::applies::Abilities;
-use codis_core::identity::{INFO_FIELD, ServerId, Shown};
+use codis_core::identity::{INFO_FIELD, ServerId, Shown, WRITTEN_PREFIX, find_in_path};
 
 use crate::rules::sets::Report;
 
@@ -57,6 +57,10 @@ pub struct Info {
     pub data: Data,
     /// `aof_current_size`; `None` without an append-only file, or during its rewrite.
     pub aof_bytes: Option<u64>,
+    /// `server_time_usec`, as the time since 1970.
+    pub clock: Option<Duration>,
+    /// When the files that it has loaded were last written, by that clock.
+    pub loaded_files: Option<Duration>,
     /// A rewrite of its append-only file runs or is scheduled. After a full sync, its disk has the
     /// old data until then.
     pub rewrites_aof: bool,
@@ -219,10 +223,15 @@ impl Info {
 
     /// Returns the defaults, and the parts that have parsers of their own.
     fn with_parts(text: &str, fields: &[(&str, &str)]) -> Self {
+        let field = |name: &str| fields.iter().find(|it| it.0 == name).map(|it| it.1);
+        let clock = field("server_time_usec").and_then(|it| it.parse().ok());
+        let written = field(INFO_FIELD).and_then(|it| find_in_path(it, WRITTEN_PREFIX));
         Self {
             priority: PRIORITY_DEFAULT,
             announced: true,
-            abilities: Abilities::read(|name| fields.iter().find(|it| it.0 == name).map(|it| it.1)),
+            clock: clock.map(Duration::from_micros),
+            loaded_files: written.map(Duration::from_millis),
+            abilities: Abilities::read(field),
             lacks_backlog: text.contains("repl_backlog_active:0"),
             data: Data::parse(text, fields),
             trouble: Trouble::parse(fields),

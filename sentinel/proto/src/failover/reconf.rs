@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::time::Time;
-use codis_core::topology;
 
 use crate::core::Core;
 use crate::detection::link::Purpose;
@@ -315,7 +314,7 @@ impl Master {
         let link = core.link(self.server.node.link);
         let is_known = link.is_some_and(|it| it.is_up() && !it.waits_for(self.server.info_command));
         let restart = self.restarts.open();
-        replica.follows == Some(topology::parking())
+        replica.is_parked()
             && is_known
             && self.server.info.as_ref().is_some_and(|it| !it.1.loading)
             && restart.is_none_or(|it| core.age(it.seen()) > MOVED_AFTER)
@@ -354,7 +353,8 @@ impl Master {
             && replica.server.node.was_up_for(core, timeout)
             && self.may_overwrite(core, replica.follows_since)
             && self.looks_sane(core, 2 * core.timing.info_period);
-        if astray && due && !ordered && self.failover().is_none() {
+        let is_awaited = replica.is_parked() && self.may_have_surplus(replica);
+        if astray && due && !ordered && !is_awaited && self.failover().is_none() {
             self.order_to_follow(core, addr, Some("+fix-slave-config"));
         }
     }

@@ -129,6 +129,7 @@ impl Master {
             Some(Claim::Table(epoch, revision, _)) => {
                 let seen = &mut self.witness.leased_version;
                 *seen = revision.version().max(*seen);
+                self.witness.leased_at = Some(core.now);
                 self.grant(core, holder, epoch, Some(revision))
             }
         };

@@ -80,6 +80,10 @@ impl Master {
             }
             return;
         }
+        // The member is not behind a master that has acknowledged nothing since its restart.
+        if self.awaits_load() {
+            return;
+        }
         let master = &self.server.node.addr;
         if *who == Who::Master && info.role == Role::Master && !info.loading {
             self.samples.sample(core, master, info, &mut self.replicas);

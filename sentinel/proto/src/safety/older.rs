@@ -23,6 +23,8 @@ use crate::view::WitnessView;
 pub(crate) struct Witness {
     /// The highest version of the records in a request for a lease.
     pub(crate) leased_version: u64,
+    /// The time of the last such request.
+    pub(crate) leased_at: Option<Time>,
     /// The last sign of two masters: its time, our config epoch, and our master.
     overruled: Option<(Time, Epoch, Addr)>,
 }
@@ -61,6 +63,7 @@ impl Master {
                 version: self.settings.product_version,
             },
             leased_version: self.witness.leased_version,
+            leased_ago: self.witness.leased_at.map(|at| now.since(at)),
             overruled: overruled.map(|(at, _, master)| (now.since(*at), master.clone())),
         }
     }
@@ -121,13 +124,21 @@ impl Master {
             return;
         }
         let is_same = before.data.history == info.data.history;
-        if (before.role == Role::Replica && !self.expects_switch(core))
-            || (before.is_detached && is_same)
-        {
+        let raised = self.replicas.get(addr).and_then(|it| it.server.raised);
+        let was_replica = before.role == Role::Replica || raised.is_some();
+        if (was_replica && !self.expects_switch(core)) || (before.is_detached && is_same) {
             Arc::make_mut(info).is_detached = true;
         }
-        let had_keys = before.data.keys > Some(before.data.expires);
-        let is_flushed = had_keys && info.data.keys == Some(0) && !self.expects_election(core);
+        let has_keys = |it: &Info| it.data.keys > Some(it.data.expires);
+        // Keys may have arrived after its last report. Only a master that still runs can show that.
+        let master = self.server.info.as_ref();
+        let may_have_had_keys = has_keys(before)
+            || master
+                .zip(raised)
+                .is_some_and(|((at, it), raised)| *at > raised && has_keys(it))
+            || (before.role == Role::Replica && !core.link_is_up(self.server.node.link));
+        let is_flushed =
+            may_have_had_keys && info.data.keys == Some(0) && !self.expects_election(core);
         if is_flushed || (before.is_flushed && is_same) {
             Arc::make_mut(info).is_flushed = true;
         }

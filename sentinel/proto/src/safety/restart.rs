@@ -90,10 +90,15 @@ impl Master {
         }
     }
 
-    /// Handles the master's first INFO since we started. If the master has just started too, as
-    /// after a power cut, it is compared with the replicas that were stored as in sync.
+    /// Handles the master's first INFO since we started. If the master has restarted too, as after
+    /// a power cut, it is compared with the replicas that were stored as in sync.
     pub(crate) fn note_first_run(&mut self, core: &Core, info: &Info) {
-        let is_new = info.loading || info.uptime.is_some_and(|span| span <= JUST_STARTED);
+        let is_new = info.loading
+            || info.uptime.is_some_and(|span| span <= JUST_STARTED)
+            || self
+                .in_sync
+                .set()
+                .is_some_and(|it| it.master != info.run_id);
         let has_witness = self.replicas.values().any(|it| it.lag.is_in_sync());
         if self.policy().measures_lag() && self.config.era() == 0 && is_new && has_witness {
             self.restarts.begin_without_history(core.now);
@@ -104,6 +109,10 @@ impl Master {
     /// has a new history; its stored lag then shows that its data is this group's.
     fn surplus(&self, restart: &Restart, master: &Data, replica: &Replica) -> Option<String> {
         let info = replica.info()?;
+        // The extra keys of an old disk may have been deleted or migrated since.
+        if replica.server.aof.is_older_than(&self.server.aof) && !restart.has_emptied(master) {
+            return None;
+        }
         if self.has_better_aof(replica) && !follows_present_run(master, &info.data) {
             return Some("has its whole append-only file, the master has not".to_owned());
         }
@@ -115,6 +124,30 @@ impl Master {
             restart.histories()
         };
         missing(master, &info.data, histories)
+    }
+
+    /// Returns true if a parked member is loading the files that the master must be compared with.
+    fn is_loading_member(&self, replica: &Replica) -> bool {
+        self.in_sync.set().is_some()
+            && !self.in_sync.excludes(replica)
+            && replica.is_parked()
+            && replica.server.node.s_down.is_none()
+            && replica.info().is_some_and(|it| it.loading)
+    }
+
+    /// Returns true if the comparison of a restarted master waits for such a member.
+    pub(crate) fn awaits_load(&self) -> bool {
+        let mut replicas = self.replicas.values();
+        self.restarts.open().is_some() && replicas.any(|it| self.is_loading_member(it))
+    }
+
+    /// Returns true if a sync could destroy what a restarted master lacks.
+    pub(crate) fn may_have_surplus(&self, replica: &Replica) -> bool {
+        let both = self.restarts.open().zip(self.server.info.as_ref());
+        both.is_some_and(|(restart, (_, master))| {
+            self.is_loading_member(replica)
+                || self.surplus(restart, &master.data, replica).is_some()
+        })
     }
 
     /// Compares a restarted master with its replicas, and updates the verdict.
@@ -136,7 +169,9 @@ impl Master {
                 self.accept(core, text);
             }
         }
-        self.restarts.close_if_accepted(core.now);
+        if !self.awaits_load() && !self.must_yield(core) {
+            self.restarts.close_if_accepted(core.now);
+        }
     }
 
     fn report_lost_data(&mut self, core: &mut Core, what: &str) {
@@ -235,34 +270,41 @@ impl Master {
         }
         if self.policy().measures_lag() {
             gone = gone.or_else(|| restart.shrinkage(&master, self.replicas.is_empty()));
-            gone = gone.or_else(|| self.aof_shrinkage());
+            gone = gone.or_else(|| self.aof_loss());
         }
         for addr in &open {
             self.ask_info_unless_in_flight(core, &Who::Replica(addr.clone()));
         }
         match (lacks, gone) {
             (Some(what), _) => Finding::Lacks(what),
-            (None, _) if !open.is_empty() || self.must_yield(core) => Finding::Open,
+            (None, _) if !open.is_empty() || self.awaits_load() || self.must_yield(core) => {
+                Finding::Open
+            }
             (None, Some(what)) => Finding::Gone(what),
             (None, None) => Finding::Whole,
         }
     }
 
-    /// Describes what the append-only file of a restarted master with an in-sync set has lost.
-    fn aof_shrinkage(&self) -> Option<String> {
-        let lost = self
-            .server
-            .aof
-            .lost()
-            .filter(|_| self.in_sync.set().is_some())?;
-        (lost > 0).then(|| format!("its append-only file is {lost} bytes shorter"))
+    /// Describes what the append-only files of a restarted master have lost. Without an in-sync
+    /// set, the loss of the last second is expected.
+    fn aof_loss(&self) -> Option<String> {
+        let aof = &self.server.aof;
+        if let Some(setback) = aof.setback() {
+            let seconds = setback.as_secs();
+            return Some(format!(
+                "its files are at least {seconds} s older than before"
+            ));
+        }
+        let bytes = aof.shrinkage().filter(|_| self.in_sync.set().is_some())?;
+        Some(format!("its append-only file is {bytes} bytes shorter"))
     }
 
-    /// Returns true if a member has restarted with its whole file, and the master has not.
+    /// Returns true if the master's files have lost writes, and a replica that was in sync has not.
     fn has_better_aof(&self, replica: &Replica) -> bool {
-        self.aof_shrinkage().is_some()
-            && replica.server.aof.lost() == Some(0)
-            && !self.in_sync.excludes(replica)
+        let (own, aof) = (&self.server.aof, &replica.server.aof);
+        let is_newer = own.is_older_than(aof) && replica.lag.is_in_sync();
+        let is_longer = self.in_sync.set().is_some() && own.has_lost_writes() && aof.is_whole();
+        (is_newer || is_longer) && !self.in_sync.excludes(replica)
     }
 
     /// Returns true if a member has restarted from a file with all acknowledged writes, and has
@@ -277,7 +319,7 @@ impl Master {
             && self.in_sync.set().is_some()
             && !self.in_sync.excludes(replica)
             && replica.info().is_some_and(|it| it.aof_bytes.is_some())
-            && replica.server.aof.lost().is_none_or(|bytes| bytes == 0)
+            && !replica.server.aof.has_lost_writes()
             && has_more
     }
 
@@ -295,7 +337,7 @@ impl Master {
         let has_outlived = |it: &Restart| it.has_outlived(&replica.server.node.addr);
         let is_outlived = self.restarts.open().is_some_and(has_outlived)
             && replica.info().is_some_and(|it| it.master_link_down_ms < 0)
-            && self.server.aof.lost().is_none_or(|bytes| bytes == 0);
+            && !self.server.aof.has_lost_writes();
         match replica.lag.bytes() {
             _ if !self.policy().measures_lag() => was_linked,
             0 if !self.in_sync.excludes(replica) && !is_outlived => {

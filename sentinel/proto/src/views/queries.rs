@@ -247,12 +247,14 @@ impl Master {
         {
             flags.push("replica_has_acks");
         }
-        if !core.link_is_up(node.link) {
-            let has_set = self.in_sync.set().is_some();
-            flags.extend(has_set.then_some(codis_core::topology::COMPARES_MEMBERS));
-            if self.votes.is_abstaining() || (!has_set && self.settings.wanted_min().is_some()) {
-                flags.push(codis_core::topology::SET_UNKNOWN);
-            }
+        let (is_away, has_set) = (!core.link_is_up(node.link), self.in_sync.set().is_some());
+        // A master may have opened without the sentinels, before its member has restarted.
+        if has_set && (is_away || self.must_yield(core)) {
+            flags.push(codis_core::topology::COMPARES_MEMBERS);
+        }
+        let lacks_set = !has_set && self.settings.wanted_min().is_some();
+        if is_away && (self.votes.is_abstaining() || lacks_set) {
+            flags.push(codis_core::topology::SET_UNKNOWN);
         }
         flags
     }

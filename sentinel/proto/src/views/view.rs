@@ -127,6 +127,8 @@ pub struct WitnessView {
     pub stamp: codis_core::stamp::Stamp,
     /// The highest version of the records in a request for a lease, since the sentinel started.
     pub leased_version: u64,
+    /// The age of the last such request.
+    pub leased_ago: Option<Duration>,
     /// The age of the last sign of two masters, and the master that it had then.
     pub overruled: Option<(Duration, Addr)>,
 }

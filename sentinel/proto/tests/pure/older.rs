@@ -41,11 +41,18 @@ fn a_member_that_was_detached_leaves_the_set() {
 
 #[test]
 fn a_member_that_was_flushed_just_before_the_crash_is_not_promoted() {
-    let mut world = group(2);
-    detach(&mut world, 0);
-    world.kill(1);
-    world.run(ms(20_000));
-    assert!(world.count("+odown") > 0 && world.all_say(&server(1)));
+    // The keys may also have arrived after the last poll.
+    for was_empty in [false, true] {
+        let mut world = group(2);
+        if was_empty {
+            world.servers.values_mut().for_each(|it| it.data.keys = 0);
+            world.run(ms(3000));
+        }
+        detach(&mut world, 0);
+        world.kill(1);
+        world.run(ms(20_000));
+        assert!(world.count("+odown") > 0 && world.all_say(&server(1)));
+    }
 }
 
 #[test]
@@ -104,4 +111,23 @@ fn a_later_term_with_older_records_gets_no_lease() {
             "{version}"
         );
     }
+}
+
+#[test]
+fn a_member_that_was_flushed_before_a_poll_saw_its_keys_is_not_promoted() {
+    let mut world = World::with(3, 2, 9, |settings| {
+        (settings.write_ack_sync, settings.lease) = (true, ms(500));
+    });
+    world.servers.values_mut().for_each(|it| it.data.keys = 0);
+    world.settle();
+    world.until(ms(5000), "a member", |it| {
+        let set = it.sentinels[0].machine.in_sync_set(NAME);
+        set.is_some_and(|it| !it.members.is_empty())
+    });
+    world.servers.get_mut(&server(1)).unwrap().data.keys = 100;
+    detach(&mut world, 0);
+    world.run(ms(3000));
+    world.kill(1);
+    world.run(ms(20_000));
+    assert!(world.all_say(&server(1)), "{}", world.log());
 }

@@ -1,5 +1,7 @@
 //! All servers of a group with an in-sync set restart together.
 
+use codis_core::topology::{COMPARES_MEMBERS, parking};
+
 use crate::server::Server;
 use crate::world::{NAME, World, ms, server};
 
@@ -119,4 +121,104 @@ fn the_set_keeps_a_restarted_member_until_it_is_compared_with_the_restarted_mast
         edit(&mut world, 2).frozen = false;
         world.until(ms(5000), "a failover", |it| it.all_say(&server(2)));
     }
+}
+
+/// The report of a file of `bytes`, in a run that has loaded files from the second `loaded`.
+fn dated(bytes: u64, now: u64, loaded: u64) -> String {
+    format!(
+        "aof_current_size:{bytes}\r\nserver_time_usec:{now}000000\r\n\
+         config_file:/data/written-{loaded}000/../redis.conf\r\n"
+    )
+}
+
+/// Both servers write until the second 100, and crash. A rewrite has made their files small.
+fn crash_both_after_writes(world: &mut World) {
+    for (bytes, now) in [(900, 100), (1000, 101)] {
+        (1..=2).for_each(|n| edit(world, n).trouble = dated(bytes, now, 1));
+        world.run(ms(2500));
+    }
+    (1..=2).for_each(|n| world.kill(n));
+    world.run(ms(200));
+}
+
+#[test]
+fn a_member_with_an_old_disk_does_not_replace_the_master_whatever_its_keys() {
+    for (loaded, master) in [(50, 1), (101, 2)] {
+        let mut world = group(false, 5);
+        crash_both_after_writes(&mut world);
+        boot(&mut world, 2, 500, &dated(8000, 102, loaded));
+        boot(&mut world, 1, 100, &dated(1000, 102, 101));
+        world.run(ms(8000));
+        assert!(world.all_say(&server(master)), "{}", world.log());
+    }
+}
+
+#[test]
+fn a_master_with_an_old_disk_yields_to_a_member_with_fewer_keys() {
+    let mut world = group(false, 6);
+    crash_both_after_writes(&mut world);
+    boot(&mut world, 2, 100, &dated(1000, 102, 101));
+    boot(&mut world, 1, 500, &dated(8000, 102, 50));
+    world.until(ms(8000), "a failover", |it| it.all_say(&server(2)));
+}
+
+#[test]
+fn a_master_with_an_old_disk_is_reported_if_no_replica_can_replace_it() {
+    for (loaded, is_reported) in [(50, true), (100, false)] {
+        let mut world = group(false, 7);
+        crash_both_after_writes(&mut world);
+        boot(&mut world, 2, 100, &dated(8000, 102, loaded));
+        boot(&mut world, 1, 100, &dated(8000, 102, loaded));
+        world.run(ms(8000));
+        let log = world.log();
+        assert_eq!(log.contains("50 s older"), is_reported, "{log}");
+        assert!(world.all_say(&server(1)), "{log}");
+    }
+}
+
+/// The servers have started without the sentinels, so the replica is parked.
+#[test]
+fn late_sentinels_compare_the_master_with_a_member_however_long_that_loads() {
+    for (loads_for, keys, master) in [(0, 101, 2), (30_000, 101, 2), (30_000, 100, 1)] {
+        let mut world = group(false, 8);
+        (0..3).for_each(|n| world.crash(n));
+        (1..=2).for_each(|n| world.kill(n));
+        world.run(ms(1000));
+        boot(&mut world, 1, 100, "");
+        edit(&mut world, 1).trouble = "uptime_in_seconds:60\r\n".into();
+        boot(&mut world, 2, 7, "loading:1\r\n");
+        edit(&mut world, 2).master = Some(parking());
+        (0..3).for_each(|n| world.restart(n, 80 + n as u64));
+        world.run(ms(loads_for));
+        let replica = edit(&mut world, 2);
+        (replica.data.keys, replica.trouble) = (keys, String::new());
+        world.run(ms(15_000));
+        let log = world.log();
+        assert!(world.all_say(&server(master)), "{log}");
+        assert_eq!(
+            edit(&mut world, 3 - master).master,
+            Some(server(master)),
+            "{log}"
+        );
+    }
+}
+
+#[test]
+fn a_member_that_starts_after_late_sentinels_is_parked_and_compared() {
+    let mut world = group(false, 9);
+    (0..3).for_each(|n| world.crash(n));
+    (1..=2).for_each(|n| world.kill(n));
+    world.run(ms(1000));
+    boot(&mut world, 1, 100, "");
+    edit(&mut world, 1).trouble = "uptime_in_seconds:60\r\n".into();
+    (0..3).for_each(|n| world.restart(n, 90 + n as u64));
+    world.run(ms(20_000));
+    let record = world.sentinels[0]
+        .machine
+        .topology(world.now, NAME)
+        .unwrap();
+    assert!(record.flags.iter().any(|it| it == COMPARES_MEMBERS));
+    boot(&mut world, 2, 101, "");
+    edit(&mut world, 2).master = Some(parking());
+    world.until(ms(15_000), "a failover", |it| it.all_say(&server(2)));
 }

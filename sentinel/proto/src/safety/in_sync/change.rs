@@ -99,7 +99,7 @@ impl Master {
     pub(crate) fn change_set_if_due(&mut self, core: &mut Core) -> Option<Time> {
         let can_win = self.peers.reachable_voters(core) >= self.votes_needed();
         let is_master = self.server.node.s_down.is_none() && !self.has_missed_failover();
-        if !(can_win && is_master && self.should_change(core)) {
+        if !(can_win && is_master && !self.awaits_load() && self.should_change(core)) {
             self.in_sync.cancel_change();
             return None;
         }
@@ -200,14 +200,16 @@ impl Master {
         None
     }
 
-    /// Returns true if a live replica has sent no INFO since the master's restart was noticed.
+    /// Returns true if a live replica has not reported its data since the master's restart was
+    /// noticed.
     fn awaits_comparison(&self, core: &Core) -> bool {
         let seen = self.restarts.open().map(|it| it.seen());
         let mut servers = self.replicas.values().map(|it| &it.server);
-        servers.any(|server| {
-            let is_live = server.node.s_down.is_none() && !server.node.is_lost(core);
-            is_live && server.info.as_ref().map(|(at, _)| *at) < seen
-        })
+        self.awaits_load()
+            || servers.any(|server| {
+                let is_live = server.node.s_down.is_none() && !server.node.is_lost(core);
+                is_live && server.info.as_ref().map(|(at, _)| *at) < seen
+            })
     }
 
     fn next_set(&self, core: &Core, master: &Info, joined: &[Addr]) -> Option<InSyncSet> {

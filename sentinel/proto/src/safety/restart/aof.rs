@@ -1,18 +1,30 @@
-//! Compares the size of a server's append-only file before and after its restart.
+//! Compares a server's append-only files before and after its restart.
 //!
-//! Such a file has no replication offset, and key counts do not show changed values. A file that
-//! has become shorter is the only sign that the last writes are gone.
+//! Such files have no replication offset, and key counts do not show changed values. Files that
+//! have become shorter or older are the only sign that the last writes are gone. The size shows the
+//! smallest loss, and the time also holds across rewrites.
+
+use std::time::Duration;
 
 use crate::info::{Info, Role};
 
-/// The append-only file of one server.
+/// The precision of the modification times of files.
+const TIME_SLACK: Duration = Duration::from_secs(1);
+
+/// The append-only files of one server.
 #[derive(Debug, Default)]
 pub(crate) struct Aof {
     /// The run that has reported `bytes`.
     run_id: String,
     bytes: Option<u64>,
+    /// The server's clock in that report.
+    clock: Option<Duration>,
+    /// The files were written at this time or later, by the server's clock.
+    written_at: Option<Duration>,
     /// The bytes that it lost in the last restart; `None` if that is unknown.
     lost: Option<u64>,
+    /// How much older the files became in the last restart. A sync resets it.
+    setback: Duration,
     /// No rewrite was due at some time since its last possible full sync.
     has_stream: bool,
 }
@@ -21,18 +33,29 @@ impl Aof {
     /// Records an INFO reply of the server.
     pub(crate) fn note(&mut self, info: &Info) {
         let may_sync = info.loading || (info.role == Role::Replica && !info.master_link_up);
-        let had_stream = self.has_stream && self.run_id == info.run_id;
-        self.has_stream = !may_sync && (had_stream || !info.rewrites_aof);
+        let is_same_run = self.run_id == info.run_id;
+        self.has_stream = !may_sync && ((self.has_stream && is_same_run) || !info.rewrites_aof);
         if info.loading {
-            self.lost = self.lost.filter(|_| self.run_id == info.run_id);
+            if !is_same_run {
+                (self.lost, self.setback) = (None, Duration::ZERO);
+                self.written_at = self.written_at.max(info.loaded_files);
+            }
             return;
         }
-        if self.run_id != info.run_id {
+        let sizes = self.bytes.zip(info.aof_bytes);
+        if !is_same_run {
             self.run_id.clone_from(&info.run_id);
-            let sizes = self.bytes.zip(info.aof_bytes);
             self.lost = sizes.map(|(before, now)| before.saturating_sub(now));
+            let times = self.written_at.zip(info.loaded_files);
+            self.setback = times.map_or(Duration::ZERO, |(before, now)| before.saturating_sub(now));
+            self.written_at = info.loaded_files;
+        } else if sizes.is_some_and(|(before, now)| before != now) {
+            self.written_at = self.clock;
         }
-        self.bytes = info.aof_bytes;
+        if info.master_link_up {
+            self.setback = Duration::ZERO;
+        }
+        (self.bytes, self.clock) = (info.aof_bytes, info.clock);
     }
 
     /// Returns true if a rewrite in progress is routine, and not that after a full sync.
@@ -40,8 +63,28 @@ impl Aof {
         self.has_stream
     }
 
-    /// Returns the bytes that it lost in the last restart; `None` if that is unknown.
-    pub(crate) const fn lost(&self) -> Option<u64> {
-        self.lost
+    /// Returns the bytes that it is known to have lost in the last restart.
+    pub(crate) fn shrinkage(&self) -> Option<u64> {
+        self.lost.filter(|bytes| *bytes > 0)
+    }
+
+    /// Returns how far the last restart is known to have set the files back.
+    pub(crate) fn setback(&self) -> Option<Duration> {
+        Some(self.setback).filter(|it| *it > TIME_SLACK)
+    }
+
+    /// Returns true if the last restart is known to have lost writes.
+    pub(crate) fn has_lost_writes(&self) -> bool {
+        self.shrinkage().is_some() || self.setback().is_some()
+    }
+
+    /// Returns true if the last restart is known to have kept all writes that were seen.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.lost.is_some() && !self.has_lost_writes()
+    }
+
+    /// Returns true if these files were set back further than the `other` ones.
+    pub(crate) fn is_older_than(&self, other: &Self) -> bool {
+        self.setback > other.setback.saturating_add(TIME_SLACK)
     }
 }
