@@ -79,10 +79,11 @@ impl Copies {
         let group = cluster.find_server(server).map_or(0, |(it, _)| it.id);
         Err(format!(
             "{STOPPED}: server-[{server}] has {found} keys of slot-[{slot}] that no client can \
-             reach: delete them, and the migration starts. Only if they are the slot's data, as \
-             after an assignment without a migration, serve them instead of the owner's keys: \
-             run `codis-admin slots cancel {slot}` and then \
-             `codis-admin slots assign {slot} --to {group} --confirm`"
+             reach. If they are outdated, delete them with \
+             `codis-admin slots discard {slot} --from {group} --confirm`, and the migration \
+             starts. If they are the slot's data, as after an assignment without a migration, \
+             serve them instead of the owner's keys: run `codis-admin slots cancel {slot}` and \
+             then `codis-admin slots assign {slot} --to {group} --confirm`"
         ))
     }
 

@@ -45,27 +45,32 @@ pub async fn has_slot(peer: &mut Peer, pins: &Pins, slot: u16) -> Result<bool, p
     Ok(false)
 }
 
-/// Returns the number of keys in each slot that has any. A key may be counted twice.
+/// Returns the number of keys in each slot that has any. It omits the `skipped` databases, and
+/// reads about `limit` keys of each other one. A key may be counted twice.
 ///
 /// # Errors
 /// The server refuses, or does not answer.
 pub async fn count_by_slot(
     peer: &mut Peer,
     pins: &Pins,
+    skipped: &[u16],
+    limit: u64,
 ) -> Result<BTreeMap<u16, u64>, peer::Error> {
     let mut counts = BTreeMap::new();
     for (db, keys) in read(peer).await? {
         let number = u16::try_from(db).unwrap_or(u16::MAX);
         let () = peer.call(redis::cmd("SELECT").arg(db)).await?;
-        let mut cursor = Some(0_u64).filter(|_| keys > 0);
+        let mut cursor = Some(0_u64).filter(|_| keys > 0 && !skipped.contains(&number));
+        let mut seen = 0;
         while let Some(at) = cursor {
             let mut scan = redis::cmd("SCAN");
             scan.arg(at).arg("COUNT").arg(SCAN_COUNT);
             let (next, keys): (u64, Vec<Vec<u8>>) = peer.call(&scan).await?;
             for key in &keys {
                 *counts.entry(pins.slot_of(number, key).get()).or_default() += 1;
+                seen += 1;
             }
-            cursor = Some(next).filter(|it| *it != 0);
+            cursor = Some(next).filter(|it| *it != 0 && seen < limit);
         }
     }
     Ok(counts)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use codis_core::model::Proxy;
-use codis_runtime::peer::Error;
+use codis_runtime::peer::{Error, Peer};
 use codis_topom::Refusal;
 use futures_util::future::{join, join_all};
 
@@ -120,12 +120,17 @@ async fn problem_of(
              backend_number_databases of all proxies"
         )));
     }
-    let slots = unless_refused::<redis::Value>(peer.call(&redis::cmd("SLOTSINFO")).await)?;
-    Ok(slots.map(|_| {
+    Ok(is_codis_server(&mut peer).await?.then(|| {
         "is codis-server 3.2, which does not support pinned databases: replace it with Redis or \
          Valkey"
             .to_owned()
     }))
+}
+
+/// Returns true if the server has the slot commands of codis-server 3.2.
+pub(crate) async fn is_codis_server(peer: &mut Peer) -> Result<bool, Error> {
+    let slots = peer.call::<redis::Value>(&redis::cmd("SLOTSINFO")).await;
+    Ok(unless_refused(slots)?.is_some())
 }
 
 /// Turns an error reply into `None`, unless it reports a missing right or a passing state.

@@ -1,14 +1,14 @@
 //! `records/recover` and `records/keep`: collects what the running product knows.
 //! [`codis_topom::recover`] decides what follows from it.
 
+mod masters;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::api::{ProxyStats, Recovery, RecoveryRequest};
 use codis_core::paths::monitored_group;
-use codis_core::pins::Pins;
-use codis_core::server_settings::{NOTE_SETTING, read_note};
 use codis_core::stamp::{ProductId, Stamp};
 use codis_runtime::{host, peer, sentinels};
 use codis_topom::Cluster;
@@ -21,10 +21,12 @@ use crate::failure::Failure;
 use crate::polls::names::addr_of;
 use crate::sentinels::resolve_ip;
 use crate::state::Audit;
-use crate::{identities, keyspace, witnesses};
+use crate::witnesses;
 
 /// How long a sentinel or a server may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// After this time, a stopped dashboard or proxy no longer seems to run.
+const STOPPED_AFTER: Duration = Duration::from_millis(3200);
 /// The most processes that are asked.
 const WITNESSES_MAX: usize = 1000;
 
@@ -48,7 +50,19 @@ pub async fn recover(
     request: RecoveryRequest,
 ) -> Result<Recovery, Failure> {
     let cluster = context.state.cluster();
-    let (mut evidence, witnesses) = gather(context, &cluster, request.from.as_deref()).await?;
+    let from = request.from.as_deref();
+    let (mut evidence, witnesses) = gather_unowned(context, &cluster, from).await?;
+    let (own, found) = (cluster.stamp().id, evidence.stamps().find_map(|it| it.id));
+    if let Some(proxy) = evidence
+        .own_proxy
+        .as_ref()
+        .filter(|_| found.is_some() && found != own)
+    {
+        return Err(Failure::new(format!(
+            "proxy {proxy} serves clients by these records, so they are not lost; use another \
+             product_name for one of the two products, or stop that proxy first"
+        )));
+    }
     let is_empty = cluster.groups().all(|it| it.servers.is_empty());
     let conflicts = evidence
         .stamps()
@@ -77,7 +91,7 @@ pub async fn recover(
         )));
     }
     evidence.owners = request.owners;
-    let unknown = read_masters(context, &cluster, &masters, &mut evidence).await?;
+    let unknown = masters::read(context, &cluster, &masters, &mut evidence).await?;
     let facts = (context.settings.write_ack(), host::now_rfc3339());
     let (_, mut report) = recover::plan(&cluster, &evidence, (facts.0, &facts.1));
     if request.confirm && report.questions.is_empty() {
@@ -102,7 +116,7 @@ pub async fn keep(
     request: RecoveryRequest,
 ) -> Result<Recovery, Failure> {
     let cluster = context.state.cluster();
-    let (evidence, witnesses) = gather(context, &cluster, request.from.as_deref()).await?;
+    let (evidence, witnesses) = gather_unowned(context, &cluster, request.from.as_deref()).await?;
     if request.confirm {
         let decide = move |it: &Cluster| Ok(vec![recover::keep(it, &evidence)]);
         context.state.recover(audit, decide).await?;
@@ -112,6 +126,24 @@ pub async fn keep(
         is_stored: request.confirm,
         ..Recovery::default()
     })
+}
+
+/// Like [`gather`], but fails if what it finds may belong to another running dashboard.
+async fn gather_unowned(
+    context: &Context,
+    cluster: &Cluster,
+    from: Option<&str>,
+) -> Result<(Evidence, Vec<String>), Failure> {
+    let first = gather(context, cluster, from).await?;
+    if first.0.other_user().is_none() {
+        return Ok(first);
+    }
+    tokio::time::sleep(STOPPED_AFTER).await;
+    let second = gather(context, cluster, from).await?;
+    second
+        .0
+        .other_user()
+        .map_or(Ok(second), |it| Err(Failure::new(it)))
 }
 
 /// Asks the processes on record, the one that objects, the one at `from`, and all that they know.
@@ -142,10 +174,7 @@ async fn gather(
                 Ok(Answer::Proxy(found, is_led)) => {
                     let is_listed = cluster.proxy(&found.record.token).is_ok();
                     if is_led && !is_listed && found.stamp.id != cluster.stamp().id {
-                        return Err(Failure::new(format!(
-                            "another dashboard manages proxy {addr}, so its records are not lost; \
-                             use another product_name, or stop that dashboard first"
-                        )));
+                        evidence.led_proxy = Some(addr.clone());
                     }
                     note("proxy", found.stamp);
                     next.extend(of_kind(found.peers.iter().flatten(), Kind::Proxy));
@@ -166,8 +195,11 @@ async fn gather(
             }
         }
     }
-    evidence.retain(id);
     let own = cluster.stamp();
+    let mut proxies = evidence.proxies.iter();
+    let own_proxy = proxies.find(|it| own.id.is_some() && it.stamp.id == own.id);
+    evidence.own_proxy = own_proxy.map(|it| it.record.admin_addr.clone());
+    evidence.retain(id);
     let shown = ProductId::format_optional(own.id);
     lines.insert(0, format!("records: id {shown}, version {}", own.version));
     Ok((evidence, lines))
@@ -294,59 +326,4 @@ async fn names(cluster: &Cluster, evidence: &Evidence) -> BTreeMap<String, Strin
         .into_iter()
         .flatten()
         .collect()
-}
-
-/// Adds the masters' settings to the evidence, and their keys if an owner depends on them. Returns
-/// what could not be read.
-async fn read_masters(
-    context: &Context,
-    cluster: &Cluster,
-    masters: &BTreeMap<u32, String>,
-    evidence: &mut Evidence,
-) -> Result<Vec<String>, Failure> {
-    let needs_keys = recover::needs_keys(evidence);
-    let pins = evidence.newest_proxy().map(|it| Pins::of_slots(&it.slots));
-    let knows_pins = pins.is_some() || !cluster.pins().is_empty();
-    let pins = &pins.unwrap_or_else(|| cluster.pins().clone());
-    let read = async |master: &String| {
-        let login = context.settings.server_login();
-        // The ids on record may be outdated too.
-        let mut peer = peer::Peer::connect_unchecked(master, &login, ANSWER_MAX).await?;
-        let note = identities::setting(&mut peer, NOTE_SETTING).await?;
-        let databases = keyspace::read(&mut peer).await?;
-        let keys = match needs_keys {
-            true => keyspace::count_by_slot(&mut peer, pins).await?,
-            false => BTreeMap::new(),
-        };
-        Ok::<_, peer::Error>((note, databases, keys))
-    };
-    let mut unknown = Vec::new();
-    for (group, outcome) in masters
-        .keys()
-        .zip(join_all(masters.values().map(read)).await)
-    {
-        match outcome {
-            Ok((_, databases, _))
-                if needs_keys && !knows_pins && databases.keys().any(|db| *db > 0) =>
-            {
-                return Err(Failure::new(format!(
-                    "group {group} has keys in other databases than 0, and only a proxy knows \
-                     which are pinned: start one that has its ha_cache, or restore any dump first"
-                )));
-            }
-            Ok((note, _, keys)) => {
-                evidence
-                    .settings
-                    .extend(note.map(|it| (*group, read_note(&it))));
-                evidence.keys.insert(*group, keys);
-            }
-            Err(error) if needs_keys => {
-                return Err(Failure::new(format!(
-                    "cannot count the keys of group {group} ({error}): start its master"
-                )));
-            }
-            Err(error) => unknown.push(format!("the server settings of group {group} ({error})")),
-        }
-    }
-    Ok(unknown)
 }

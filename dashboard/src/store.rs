@@ -26,8 +26,8 @@ pub struct Store {
     coordinator: codis_coordinator::Shared,
     product: String,
     fence: Option<Fence>,
-    /// The record of the stamp, as it was last read or written. A commit that raises the version
-    /// requires it, so one that arrives late cannot lower the version.
+    /// The record of the stamp, as it was last read or written. Each commit requires it. So one
+    /// that arrives late cannot lower the version, and none changes records that have gone back.
     stamp: Arc<Mutex<Option<Vec<u8>>>>,
 }
 
@@ -85,6 +85,16 @@ impl Store {
             || Ok(ProductRecord::default()),
             |it| decode(&path, kind, &it),
         )
+    }
+
+    /// Reads the version of the records that the coordinator has now.
+    ///
+    /// # Errors
+    /// The record cannot be read or decoded.
+    pub(crate) async fn version(&self) -> Result<u64, Error> {
+        let path = paths::ha_product(&self.product);
+        let record: Option<ProductRecord> = self.read(&path, "ha product").await?;
+        Ok(record.map_or(0, |it| it.stamp.version))
     }
 
     /// Reads all records. A leader first finishes an edit that its predecessor left incomplete.
@@ -172,7 +182,7 @@ impl Store {
         let new = stamps
             .filter(|it| matches!(it, Change::PutProduct(_)))
             .find_map(value);
-        let old = self.stamp().clone().filter(|_| new.is_some());
+        let old = self.stamp().clone();
         let (path, edit) = (
             paths::ha_product(&self.product),
             paths::ha_edit(&self.product),

@@ -29,6 +29,8 @@ const CONFIRM_MAX: Duration = Duration::from_secs(3);
 const CONFIRM_EVERY: Duration = Duration::from_millis(50);
 /// How often the masters of the proxies are compared with the records.
 const ADOPT_EVERY: Duration = Duration::from_secs(1);
+/// How often the version in the coordinator is compared with that in memory.
+const COMPARE_EVERY: Duration = Duration::from_secs(2);
 
 /// Reads what a proxy knows about the records. The flag is false for one of an earlier version,
 /// which shows at most a version.
@@ -62,7 +64,9 @@ pub async fn examine_proxy(context: &Context, addr: &str) -> Result<(), String> 
     let conflict = cluster.stamp().conflict(known.stamp);
     let is_listed = cluster.proxies().any(|it| it.admin_addr == addr);
     if conflict == Some(Conflict::Foreign) && known.is_led && !is_listed {
-        return Err("it serves another product with this name; use another product_name".into());
+        let text = "it serves another product with this name; use another product_name, or run \
+                    codis-admin records recover if the dashboard of that product has just stopped";
+        return Err(text.to_owned());
     }
     if let Some(conflict) = conflict {
         testify(context, witness, (known.stamp, None)).await;
@@ -161,7 +165,7 @@ pub fn unconfirmed(context: &Context, cluster: &Cluster) -> BTreeMap<u32, Unconf
     cluster.groups().filter_map(|it| check(it.id)).collect()
 }
 
-/// Returns the masters that proxies hold at a higher epoch than the records, by group.
+/// Returns the masters that proxies hold instead of those on record, by group.
 fn proxy_claims(context: &Context, cluster: &Cluster) -> BTreeMap<u32, Vec<Word>> {
     let mut claims: BTreeMap<u32, Vec<Word>> = BTreeMap::new();
     for proxy in cluster.proxies() {
@@ -169,7 +173,7 @@ fn proxy_claims(context: &Context, cluster: &Cluster) -> BTreeMap<u32, Vec<Word>
             .polls
             .proxy_masters(&proxy.token)
             .unwrap_or_default();
-        for claim in adopt::held_by_proxy(cluster, &held, |it| context.polls.on_record(it)) {
+        for claim in adopt::others_at_proxy(cluster, &held, |it| context.polls.on_record(it)) {
             claims.entry(claim.group).or_default().push(Word {
                 witness: format!("proxy {}", proxy.admin_addr),
                 other: Some(claim.master),
@@ -207,13 +211,29 @@ pub async fn adopt_from_proxies(context: Arc<Context>) {
     loop {
         tokio::time::sleep(ADOPT_EVERY).await;
         let cluster = context.state.cluster();
-        if cluster.has_sentinels() && !proxy_claims(&context, &cluster).is_empty() {
+        let is_newer = |(group, words): (&u32, &Vec<Word>)| {
+            words.iter().any(|it| it.epoch > cluster.epoch(*group))
+        };
+        if cluster.has_sentinels() && proxy_claims(&context, &cluster).iter().any(is_newer) {
             let adopted = context
                 .state
                 .run(Audit::own("adopt"), Task::AdoptFromProxies);
             if let Err(error) = adopted.await {
                 tracing::warn!(%error, "cannot adopt the master that a proxy reports");
             }
+        }
+    }
+}
+
+/// Reloads the records if the coordinator goes back in time, until the term ends.
+pub(crate) async fn watch_store(context: Arc<Context>) {
+    loop {
+        tokio::time::sleep(COMPARE_EVERY).await;
+        let own = context.state.cluster().stamp().version;
+        if context.store.version().await.is_ok_and(|it| it < own)
+            && let Err(error) = context.state.reload().await
+        {
+            tracing::warn!(%error, "the records have gone back in time, and cannot be reloaded");
         }
     }
 }

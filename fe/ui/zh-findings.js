@@ -65,7 +65,8 @@ export const FINDINGS = {
   "A sentinel has lost votes. The demoted server has its files in set-aside.": "某个 sentinel 丢失了投票记录。被降级实例的文件保存在 set-aside 目录中。",
   "The records are older than those that {witness} has seen.": "当前记录比 {witness} 见过的记录更旧。",
   "The records are lost, or are not those of {witness}.": "记录已丢失，或与 {witness} 的记录不属于同一产品。",
-  "The dashboard changes nothing. Running proxies serve, and failovers work.": "Dashboard 不会做任何变更。运行中的 proxy 继续服务，故障转移仍然有效。",
+  "The dashboard changes nothing, and failovers work. Requests fail at a proxy without the newest slot table, and for a slot that was changing its owner.":
+    "Dashboard 不会做任何变更，故障转移仍然有效。没有最新 slot 表的 proxy 上的请求会失败，正在更换归属的 slot 的请求也会失败。",
   "Compare the records with the running product, then repeat that with --confirm.": "请将记录与运行中的产品比较，然后加上 --confirm 再执行一次。",
   "Change no role until a majority of the sentinels confirms which server is master.": "在多数 sentinel 确认哪个实例是 master 之前，请勿更改任何角色。",
   "Sentinel {addr} has the id of sentinel {first}.": "Sentinel {addr} 与 sentinel {first} 的 id 相同。",
@@ -212,7 +213,8 @@ export const FINDINGS = {
   "The sentinels disagree about the master of group {gid}.": "各 sentinel 对 group {gid} 的 master 意见不一致。",
   "There is no group yet.": "还没有 group。",
   "No key can be stored.": "无法存储任何 key。",
-  "Create a group, add servers to it, and assign the slots.": "请创建 group、添加实例并分配 slot。",
+  "Create a group, add servers to it, and assign the slots. If the product has had groups, its records are lost: run records recover --from with a proxy or sentinel instead.":
+    "请创建 group、添加实例并分配 slot。如果该集群曾经有 group，则其记录已丢失：请改为运行 records recover --from 并指定一个 proxy 或 sentinel。",
   "{count} of 1024 slots have no group.": "1024 个 slot 中有 {count} 个不属于任何 group。",
   "Requests for their keys fail.": "对这些 slot 中 key 的请求会失败。",
   "Assign them to groups.": "请将它们分配给 group。",

@@ -224,6 +224,7 @@ export const ZH = {
   "Migrated slot {a} to group {b}": "将 slot {a} 迁移到 group {b}",
   "Migrated slots {a} to {b} to group {c}": "将 slot {a} 至 {b} 迁移到 group {c}",
   "Migrated {c} slots from group {a} to group {b}": "将 {c} 个 slot 从 group {a} 迁移到 group {b}",
+  "Deleted the keys of slots {a} to {b} in group {c}": "删除了 group {c} 中 slot {a} 至 {b} 的 key",
   "Cancelled the migration of slots {a} to {b}": "取消了 slot {a} 至 {b} 的迁移",
   "Resumed migration": "恢复了迁移",
   "Paused migration": "暂停了迁移",

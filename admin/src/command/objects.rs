@@ -218,6 +218,17 @@ pub enum SlotsCommand {
         #[arg(long)]
         confirm: bool,
     },
+    /// Delete the keys that a group still has of slots that other groups serve
+    Discard {
+        /// A slot or a range, such as 0-127
+        slots: Slots,
+        /// The group with the outdated keys
+        #[arg(long, value_name = "GROUP")]
+        from: u32,
+        /// Accept that these keys are deleted
+        #[arg(long, required = true)]
+        confirm: bool,
+    },
     /// Removes this slot from the queue, unless its migration has started.
     #[command(skip)]
     Dequeue(u32),

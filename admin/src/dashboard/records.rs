@@ -61,7 +61,7 @@ async fn call(
     );
     let put = async |addr: &str| client.put_json(addr, &path, request).await;
     let answer = dashboard.call_with_retry(put, had_no_effect).await;
-    with_advice(answer).context("the records are unchanged")
+    with_advice(answer).context("cannot repair the records")
 }
 
 fn describe(report: &Recovery) -> String {
@@ -70,6 +70,7 @@ fn describe(report: &Recovery) -> String {
         ("Asked", &report.witnesses),
         ("Changes", &report.changes),
         ("Not recovered", &report.unknown),
+        ("Keys that no client can reach", &report.leftovers),
         ("Keys in several groups", &report.questions),
     ] {
         if !lines.is_empty() {

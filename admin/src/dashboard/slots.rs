@@ -58,6 +58,10 @@ pub async fn run(
             Slots::One(slot) => put(dashboard, "cancel", &[slot]).await,
             Slots::Range(first, last) => put(dashboard, "cancel-range", &[first, last]).await,
         },
+        SlotsCommand::Discard { slots, from, .. } => {
+            let (first, last) = slots.bounds();
+            put(dashboard, "discard", &[first, last, from]).await
+        }
         SlotsCommand::Dequeue(slot) => put(dashboard, "remove", &[slot]).await,
         SlotsCommand::Pause => put(dashboard, "disabled", &[1]).await,
         SlotsCommand::Resume => put(dashboard, "disabled", &[0]).await,

@@ -28,6 +28,10 @@ pub fn routes() -> Router<App> {
             "/slots/action/cancel-range/{xauth}/{beg}/{end}",
             put(cancel_range),
         )
+        .route(
+            "/slots/action/discard/{xauth}/{beg}/{end}/{gid}",
+            put(discard),
+        )
         .route("/slots/action/interval/{xauth}/{value}", put(interval))
         .route("/slots/action/disabled/{xauth}/{value}", put(disabled))
         .route("/slots/rebalance/{xauth}/{confirm}", put(rebalance))
@@ -69,6 +73,14 @@ async fn cancel(call: Call) -> Reply {
 async fn cancel_range(call: Call) -> Reply {
     let (beg, end) = (call.integer("beg")?, call.integer("end")?);
     call.edit(move |cluster| edit::cancel_range(cluster, beg, end))
+        .await
+}
+
+/// Responds once the keys are on record as outdated; the mover then deletes them.
+async fn discard(call: Call) -> Reply {
+    let (beg, end) = (call.integer("beg")?, call.integer("end")?);
+    let gid = call.integer("gid")?;
+    call.edit(move |cluster| edit::discard_keys(cluster, gid, beg, end))
         .await
 }
 

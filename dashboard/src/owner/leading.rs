@@ -314,7 +314,7 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     tasks.spawn(names::resolve_all(context.clone()));
     tasks.spawn(pollers::watch(context.clone()));
     tasks.spawn(sentinels::listen_all(context.clone()));
-    let changing: [BoxFuture<'static, ()>; 9] = [
+    let changing: [BoxFuture<'static, ()>; 10] = [
         Box::pin(crate::identities::manage(context.clone())),
         Box::pin(crate::hosts::evacuate(context.clone())),
         Box::pin(crate::hosts::rank_replicas(context.clone())),
@@ -323,6 +323,7 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
         Box::pin(crate::replication::manage(context.clone())),
         Box::pin(crate::replaced::remove_proxies(context.clone())),
         Box::pin(crate::witnesses::adopt_from_proxies(context.clone())),
+        Box::pin(crate::witnesses::watch_store(context.clone())),
         Box::pin(write_ack::manage(context.clone())),
     ];
     for task in changing {

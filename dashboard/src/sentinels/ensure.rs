@@ -12,6 +12,7 @@ use redis::Value;
 use super::command::command;
 use super::epoch;
 use super::wanted::{add_polled, wanted};
+use super::withheld;
 use crate::config::Settings;
 use crate::context::Context;
 use crate::failure::Failure;
@@ -83,15 +84,14 @@ impl SentinelSync {
         witnesses::testify_sentinel(context, &self.addr, &seen).await;
         witnesses::check_sentinel(context, &self.addr, &seen).map_err(Error::Refused)?;
         let newer;
-        let mut cluster = cluster;
+        let (mut cluster, mut held) = (cluster, BTreeMap::new());
         if wanted.iter().any(|one| !seen.contains_key(&one.name)) {
-            let adopted = context.state.run(audit.clone(), Task::AdoptFromProxies);
-            let refused = |failure: Failure| Error::Refused(failure.to_string());
-            adopted.await.map_err(refused)?;
+            held = adopt_first(context, audit, &seen).await?;
             newer = context.state.cluster();
             cluster = &newer;
             wanted = self::wanted(context, cluster).await?;
             add_polled(context, cluster, &mut wanted);
+            wanted.retain(|it| !held.contains_key(&it.name));
         }
         let recorded = stamps::recorded_masters(&wanted, &seen);
         if record_masters(context, audit, &mut peer, &recorded).await? {
@@ -127,7 +127,9 @@ impl SentinelSync {
             witnesses::testify_sentinel(context, &self.addr, &seen).await;
         }
         self.report_leasing(context, &seen).await;
-        Ok(())
+        held.into_values()
+            .next()
+            .map_or(Ok(()), |why| Err(Error::Refused(why)))
     }
 
     /// Reports to the dashboard's machine whether the sentinel can fence slot tables.
@@ -146,6 +148,24 @@ impl SentinelSync {
 async fn connect(addr: &str, settings: &Settings) -> Result<Peer, Error> {
     let limit = settings.sentinel_client_timeout.duration();
     sentinels::connect(addr, &settings.sentinel_login(), limit).await
+}
+
+/// Adopts the failovers that only proxies know, before a sentinel gets new monitors. Returns the
+/// monitors that must wait for a silent proxy, each with the reason.
+async fn adopt_first(
+    context: &Context,
+    audit: &Audit,
+    seen: &BTreeMap<String, Fields>,
+) -> Result<BTreeMap<String, String>, Error> {
+    // A proxy that answers later than this may have missed the adoption.
+    let silent = withheld::silent_proxy(context, &context.state.cluster());
+    let adopted = context.state.run(audit.clone(), Task::AdoptFromProxies);
+    let refused = |failure: Failure| Error::Refused(failure.to_string());
+    adopted.await.map_err(refused)?;
+    Ok(match silent {
+        Some(proxy) => withheld::monitors(context, seen, &proxy).await,
+        None => BTreeMap::new(),
+    })
 }
 
 /// Returns the sentinel's monitors of this product.

@@ -57,7 +57,7 @@ impl Batch {
         serde_json::from_slice(text)
     }
 
-    /// Makes all writes or none, if one of its records still has the value in `condition`. A batch
+    /// Makes all writes or none, if a record still has the value in `condition`. A batch
     /// that exceeds one commit is first stored at `edit`.
     pub async fn store(
         &self,
@@ -68,12 +68,14 @@ impl Batch {
     ) -> Result<(), codis_coordinator::Error> {
         let mut writes: Vec<Write<'_>> = self.writes.iter().map(Planned::write).collect();
         if commits(&writes).len() == 1 {
-            for write in &mut writes {
-                if let Some(held) = condition.filter(|it| it.path == write.path) {
-                    write.expected = Expected::Value(held.value);
+            let mut guards = guards.to_vec();
+            if let Some(held) = condition {
+                match writes.iter_mut().find(|it| it.path == held.path) {
+                    Some(write) => write.expected = Expected::Value(held.value),
+                    None => guards.push(held),
                 }
             }
-            return coordinator.commit(&writes, guards).await;
+            return coordinator.commit(&writes, &guards).await;
         }
         let text = json::encode(self);
         let whole = Write {

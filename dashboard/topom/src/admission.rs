@@ -134,7 +134,8 @@ impl Finding {
                  it there first"
             ),
             Self::Bound { product, group } => format!(
-                "its disk belongs to group-[{group}] of product [{product}]: remove it there first"
+                "its disk belongs to group-[{group}] of product [{product}]: remove it there \
+                 first, or run codis-admin records recover if those records are lost"
             ),
             Self::ProductsUnknown { why } => {
                 format!("cannot check whether another product has it ({why}): try again")

@@ -206,6 +206,17 @@ pub fn held_by_proxy(
     held: &ProxySentinels,
     on_record: impl Fn(&str) -> Option<String>,
 ) -> Vec<Mastership> {
+    let mut claims = others_at_proxy(cluster, held, on_record);
+    claims.retain(|it| it.outranks(cluster.epoch(it.group)));
+    claims
+}
+
+/// Returns the masters that a proxy holds instead of those on record, at any epoch.
+pub fn others_at_proxy(
+    cluster: &Cluster,
+    held: &ProxySentinels,
+    on_record: impl Fn(&str) -> Option<String>,
+) -> Vec<Mastership> {
     let claim = |(group, epoch): (&String, &Epoch)| {
         let said = Mastership {
             group: group.parse().ok()?,
@@ -215,8 +226,7 @@ pub fn held_by_proxy(
             source: "proxy".to_owned(),
         };
         let claim = claim_for(cluster, &said, |_| None).ok()?;
-        let is_other = claim.master != cluster.master(claim.group);
-        (is_other && claim.outranks(cluster.epoch(claim.group))).then_some(claim)
+        (claim.master != cluster.master(claim.group)).then_some(claim)
     };
     held.epochs.iter().filter_map(claim).collect()
 }

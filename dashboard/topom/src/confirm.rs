@@ -21,8 +21,8 @@ pub struct Word {
 /// Why the master on record is not confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unconfirmed {
-    /// A process names another master at a higher epoch.
-    #[error("{witness} names the master {master}, which is newer than the one on record")]
+    /// A process names another master at a higher epoch, or a proxy at the same one.
+    #[error("{witness} names the master {master}, which may be newer than the one on record")]
     Newer {
         /// The process.
         witness: String,
@@ -50,10 +50,14 @@ pub fn master(
     sentinels: &[Option<Word>],
     proxies: &[Word],
 ) -> Result<(), Unconfirmed> {
-    for word in sentinels.iter().flatten().chain(proxies) {
-        if let Some(master) = word.other.clone()
-            && word.epoch > cluster.epoch(group)
-        {
+    let epoch = cluster.epoch(group);
+    let newer = sentinels.iter().flatten().filter(|it| it.epoch > epoch);
+    // Sentinels that have lost their state may have used the epoch of a failover again.
+    let rivals = proxies
+        .iter()
+        .filter(|it| it.epoch >= epoch && it.epoch > Epoch::ZERO);
+    for word in newer.chain(rivals) {
+        if let Some(master) = word.other.clone() {
             let witness = word.witness.clone();
             return Err(Unconfirmed::Newer { witness, master });
         }
@@ -66,4 +70,21 @@ pub fn master(
         all if all > 0 && confirming <= all / 2 => Err(Unconfirmed::NoMajority { confirming, all }),
         _ => Ok(()),
     }
+}
+
+/// What a server says about its replication.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// It has the master role, and keys.
+    pub serves: bool,
+    /// Its replication id.
+    pub history: String,
+    /// The id that this one continues.
+    pub history_before: String,
+}
+
+/// Returns true if `other` may have replaced the master on record in a failover that the records
+/// lack. `master` is `None` if it does not answer.
+pub fn may_have_succeeded(master: Option<&Standing>, other: &Standing) -> bool {
+    other.serves && master.is_none_or(|it| it.history_before != other.history)
 }

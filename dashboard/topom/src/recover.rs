@@ -6,12 +6,14 @@
 mod groups;
 mod slots;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::api::{Recovery, Slot};
 use codis_core::model::{Proxy, Sentinel};
+use codis_core::pins::Pins;
 use codis_core::records::{Fence, LeavingSentinels, ServerSettings};
 use codis_core::server_settings::Values;
+use codis_core::slot::SlotId;
 use codis_core::stamp::{ProductId, ProductRecord, Stamp};
 use codis_core::write_ack::WriteAck;
 
@@ -20,6 +22,10 @@ use crate::{Change, Cluster, edit};
 
 /// How far [`keep`] raises the version, so that it also passes that of a witness that is down.
 const KEEP_JUMP: u64 = 100_000;
+/// A sentinel's field for the age of the last request for a lease.
+const LEASED_TIME: &str = "leased-time";
+/// A running proxy renews its leases more often than this.
+const RUNNING_MILLIS: u64 = 2500;
 
 /// What a proxy knows.
 #[derive(Clone, Debug, Default)]
@@ -62,14 +68,22 @@ pub struct Evidence {
     pub proxies: Vec<ProxyEvidence>,
     /// The sentinels that answer.
     pub sentinels: Vec<SentinelEvidence>,
+    /// A proxy of other records that another dashboard calls.
+    pub led_proxy: Option<String>,
+    /// A proxy that has the id of these records.
+    pub own_proxy: Option<String>,
     /// The host names in records and slot tables, by the address that each resolves to.
     pub names: BTreeMap<String, String>,
     /// The settings of the product that each group's master has.
     pub settings: BTreeMap<u32, Values>,
-    /// The number of keys by group and slot, if they were counted.
+    /// The number of keys by group and slot. Unless [`needs_keys`], it may be that of a sample.
     pub keys: BTreeMap<u32, BTreeMap<u16, u64>>,
     /// The owners that the operator has chosen, by slot.
     pub owners: BTreeMap<u16, u32>,
+    /// The groups whose master is not codis-server 3.2, so that their slots migrate as copies.
+    pub copying: BTreeSet<u32>,
+    /// The pins that follow from where the keys are.
+    pub pins: Pins,
 }
 
 impl Evidence {
@@ -91,6 +105,63 @@ impl Evidence {
         let has_table = |it: &&ProxyEvidence| it.slots.iter().any(|it| !it.backend_addr.is_empty());
         let filled = self.proxies.iter().filter(has_table);
         filled.max_by_key(|it| (it.stamp.version, it.behind.is_empty()))
+    }
+
+    /// Pins each of these databases to a slot of its group, of which no other group has keys.
+    pub fn pin(&mut self, databases: &BTreeMap<u16, u32>) {
+        let mut pins = Vec::new();
+        for (&db, &group) in databases {
+            let has_keys = |group: &u32, slot: &SlotId| {
+                let keys = self.keys.get(group);
+                keys.is_some_and(|it| it.contains_key(&slot.get()))
+            };
+            let is_free = |slot: &SlotId| match self.owners.get(&slot.get()) {
+                Some(owner) => *owner == group,
+                None => self
+                    .keys
+                    .keys()
+                    .all(|it| *it == group || !has_keys(it, slot)),
+            };
+            let free = SlotId::all().filter(is_free);
+            if let Some(slot) = free.min_by_key(|it| !has_keys(&group, it)) {
+                self.owners.insert(slot.get(), group);
+                pins.push((db, slot));
+            }
+        }
+        self.pins = Pins::from_iter(pins);
+    }
+
+    /// Returns why a recovery could take the witnesses away from a running product.
+    pub fn other_user(&self) -> Option<String> {
+        if let Some(addr) = &self.led_proxy {
+            return Some(format!(
+                "another dashboard manages proxy {addr}, so its records are not lost; use another \
+                 product_name, or stop that dashboard first"
+            ));
+        }
+        let monitors = self.sentinels.iter().flat_map(|it| it.monitors.values());
+        let mut ages = monitors.filter_map(|it| it.get(LEASED_TIME)?.parse().ok());
+        let is_used = ages.any(|millis: u64| millis < RUNNING_MILLIS);
+        (is_used && self.newest_proxy().is_none()).then(|| {
+            "a proxy that is not known here uses these sentinels, and has their slot table; name \
+             its admin address with --from, or stop it first"
+                .to_owned()
+        })
+    }
+
+    /// Returns true if no other proxy can have served clients by a newer table than this one. It
+    /// would have answered, or needed leases from one of the sentinels that have.
+    fn excludes_newer_table(&self, proxy: &ProxyEvidence) -> bool {
+        let answers = |addr: &String| self.proxies.iter().any(|it| it.record.admin_addr == *addr);
+        let leasing = self.sentinels.iter().filter(|it| {
+            let mut monitors = it.monitors.values();
+            proxy.sentinels.contains(&it.addr) && monitors.any(|it| it.contains_key(LEASED_TIME))
+        });
+        proxy
+            .peers
+            .as_ref()
+            .is_some_and(|it| it.iter().all(answers))
+            || leasing.count() > proxy.sentinels.len() / 2
     }
 
     fn newest_sentinel(&self) -> Option<&SentinelEvidence> {
@@ -118,6 +189,19 @@ pub fn masters(cluster: &Cluster, evidence: &Evidence) -> BTreeMap<u32, String> 
     groups.filter_map(master).collect()
 }
 
+/// Returns the databases that only one of several groups has keys of, each with that group. Such a
+/// database was probably pinned, and a pin keeps all its keys reachable in any case. `databases`
+/// has the number of keys by group and database.
+pub fn unsharded(databases: &BTreeMap<u32, BTreeMap<u32, u64>>) -> BTreeMap<u16, u32> {
+    let mut found = BTreeMap::new();
+    for (group, own) in databases.iter().filter(|_| databases.len() > 1) {
+        let is_alone = |db: &&u32| databases.values().filter(|it| it.contains_key(db)).count() == 1;
+        let alone = own.keys().filter(|db| **db > 0).filter(is_alone);
+        found.extend(alone.filter_map(|db| Some((u16::try_from(*db).ok()?, *group))));
+    }
+    found
+}
+
 /// Returns true if the owner of some slot depends on where its keys are.
 pub fn needs_keys(evidence: &Evidence) -> bool {
     let mut unsettled = slots::unsettled(evidence).into_iter();
@@ -141,9 +225,9 @@ pub fn plan(
     changes.extend(settings(cluster, evidence, &mut report));
     let stamp = above(cluster, evidence, 1);
     changes.push(Change::PutProduct(ProductRecord { stamp, digest: 0 }));
-    report.unknown.push(
-        "later changes of data centres, drained hosts, pauses and acknowledged findings".to_owned(),
-    );
+    let text = "data centres, empty groups, drained hosts, pauses, the interval of migrations and \
+                acknowledged findings: they stay as the records have them";
+    report.unknown.push(text.to_owned());
     (changes, report)
 }
 
@@ -257,22 +341,28 @@ fn guards(
     (fence != *cluster.fence()).then_some(Change::PutFence(fence))
 }
 
-/// Returns the settings that the masters have. One that all have is stored for all groups.
+/// Returns the settings that the masters have. If all have a setting, its most common value is
+/// stored for all groups.
 fn settings(cluster: &Cluster, evidence: &Evidence, report: &mut Recovery) -> Option<Change> {
     let (stored, found) = (cluster.server_settings(), &evidence.settings);
     if found.iter().all(|(id, it)| stored.of_group(*id) == *it) {
         return None;
     }
     let mut all = found.values().next().cloned().unwrap_or_default();
-    all.retain(|name, value| found.values().all(|it| it.get(name) == Some(value)));
+    all.retain(|name, _| found.values().all(|it| it.contains_key(name)));
+    for (name, value) in &mut all {
+        let values = Vec::from_iter(found.values().filter_map(|it| it.get(name)));
+        let count = |one: &&&String| values.iter().filter(|it| it == one).count();
+        value.clone_from(values.iter().rev().max_by_key(count)?);
+    }
     let mut groups = stored.groups.clone();
     for (id, values) in found {
         let mut own = values.clone();
-        own.retain(|name, _| !all.contains_key(name));
+        own.retain(|name, value| all.get(name) != Some(value));
         groups.insert(*id, own);
     }
     groups.retain(|_, it| !it.is_empty());
-    let text = "server settings: as the masters have them (codis-admin server list)";
+    let text = "server settings: as the masters have them (codis-admin server settings)";
     report.changes.push(text.to_owned());
     Some(Change::PutServerSettings(ServerSettings { all, groups }))
 }

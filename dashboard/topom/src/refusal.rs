@@ -75,6 +75,8 @@ pub enum Refusal {
          a few seconds"
     )]
     SlotOutdated { slot: u16, group: u32 },
+    #[error("no other group serves slot-[{slot}], so group-[{group}] may have its only keys")]
+    SlotNotElsewhere { slot: u16, group: u32 },
     #[error("not all slots are online")]
     NotAllOnline,
     #[error("server-[{0}] has no maxmemory: set it, or rebalance by slots")]

@@ -53,6 +53,7 @@ export function describe({ what, order, to }) {
     "slots/action/create-range": (v) => t("Migrated slots {a} to {b} to group {c}", v),
     "slots/action/create-some": (v) => t("Migrated {c} slots from group {a} to group {b}", v),
     "slots/action/cancel-range": (v) => t("Cancelled the migration of slots {a} to {b}", v),
+    "slots/action/discard": (v) => t("Deleted the keys of slots {a} to {b} in group {c}", v),
     "slots/action/disabled": ({ a }) => (a === "0" ? t("Resumed migration") : t("Paused migration")),
     "db/pin": (v) => t("Pinned database {a}", v),
     "db/unpin": (v) => t("Unpinned database {a}", v),

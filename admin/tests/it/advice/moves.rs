@@ -15,6 +15,7 @@ async fn advice_about_keys_and_memory_of_a_move_works() {
         .await;
     let (board, target, data) = (&product.board, &product.groups[1], product.data());
     unreachable_keys(board, &target[0], data).await;
+    outdated_keys(board, &target[0], data).await;
     full_target(board, &target[0], data).await;
 }
 
@@ -24,12 +25,28 @@ async fn unreachable_keys(board: &Dashboard, target: &Redis, data: &str) {
     let start = format!("codis-admin --slot-action --create --sid={slot} --gid=2 --wait");
     let error = refused(board, &start, "that no client can reach");
     board.finding("migration-fails").await;
-    for command in commands(&error, "codis-admin ") {
+    for command in &commands(&error, "codis-admin ")[1..] {
         run(board, command, &[]);
     }
     until_served_by(board, slot, 2).await;
     let found = redis_call(data, &["EXISTS", "stray"]).await.unwrap();
     assert_eq!(found, Value::Int(1));
+}
+
+async fn outdated_keys(board: &Dashboard, target: &Redis, data: &str) {
+    target.call(&["SET", "{twin}old", "v"]).await.unwrap();
+    redis_call(data, &["SET", "{twin}new", "v"]).await.unwrap();
+    let slot = SlotId::of_key(b"twin").get();
+    let at_owner = format!("codis-admin slots discard {slot} --from 1 --confirm");
+    refused(board, &at_owner, "may have its only keys");
+    let start = format!("codis-admin slots move {slot} --to 2 --wait");
+    let error = refused(board, &start, "that no client can reach");
+    run(board, commands(&error, "codis-admin ")[0], &[]);
+    until_served_by(board, slot, 2).await;
+    for (key, count) in [("{twin}old", 0), ("{twin}new", 1)] {
+        let found = redis_call(data, &["EXISTS", key]).await.unwrap();
+        assert_eq!(found, Value::Int(count), "{key}");
+    }
 }
 
 async fn full_target(board: &Dashboard, target: &Redis, data: &str) {

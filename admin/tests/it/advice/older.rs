@@ -7,7 +7,7 @@ use codis_core::model::ActionState;
 use codis_core::resp::Value;
 
 use super::operator::{refused, run, until_writes};
-use super::records::copy_dir;
+use super::records::{copy_dir, registered};
 
 async fn is_master(server: &Redis) -> bool {
     server.info("role").await.is_some_and(|it| it == "master")
@@ -195,4 +195,58 @@ async fn a_voter_with_an_old_disk_causes_a_reported_loss() {
     product.groups[0][1].process.signal(Signal::CONT);
     product.sentinels[2].process.signal(Signal::CONT);
     product.board.finding("data-lost").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wiped_sentinels_wait_for_the_proxy_that_knows_of_a_failover() {
+    let mut product = Product::groups(&[1]).start().await;
+    let mut proxy = registered(&mut product, true).await;
+    until_writes(&proxy.data, "before").await;
+    let (old, new) = (&product.groups[0][0], &product.groups[0][1]);
+    for sentinel in &product.sentinels {
+        until_knows_set(sentinel, new).await;
+    }
+    product.board.process.stop();
+    old.process.signal(Signal::STOP);
+    until("the replica is promoted", async || is_master(new).await).await;
+    until_writes(&proxy.data, "after").await;
+    let routes = product.bed.path("routes");
+    until("the proxy has stored the failover", async || {
+        let text = String::from_utf8_lossy(&std::fs::read(&routes).unwrap()).into_owned();
+        text.contains(&format!("\"addr\": \"{}\"", new.addr))
+    })
+    .await;
+    proxy.process.kill();
+    let mut sentinels = Vec::new();
+    product
+        .sentinels
+        .iter_mut()
+        .for_each(|it| it.process.kill());
+    old.process.signal(Signal::CONT);
+    for port in product.sentinels.iter().map(Redis::port) {
+        std::fs::remove_dir_all(product.bed.path(&format!("sentinel-{port}"))).unwrap();
+        let spec = product
+            .bed
+            .sentinel_spec(&neighbour("codis-sentinel"), port);
+        sentinels.push(Redis::up(&spec).await);
+    }
+    product.board.process.restart().unwrap();
+    product.board.online().await;
+    let board = &product.board;
+    board.finding("sentinel-differs").await;
+    refused(board, "codis-admin sentinel resync", "start that proxy");
+    proxy.process.restart().unwrap();
+    proxy.ready().await;
+    until_writes(&proxy.data, "later").await;
+    run(
+        board,
+        &format!("codis-admin group replicate {}", old.addr),
+        &[],
+    );
+    until("the old master is a member", async || {
+        members(&product).await.contains(&old.addr)
+    })
+    .await;
+    let found = Client::connect(&proxy.data).run(&["EXISTS", "before", "after"]);
+    assert_eq!(found, Value::Integer(2));
 }

@@ -5,13 +5,15 @@ use std::process::Command;
 
 use codis_bed::plain::Client;
 use codis_bed::process::Signal;
-use codis_bed::product::{Bed, Dashboard, PRODUCT, Product, Proxy, call, free_port, until};
+use codis_bed::product::{
+    Bed, Dashboard, PRODUCT, Product, Proxy, Redis, call, free_port, neighbour, until,
+};
 use codis_core::model::ActionState;
 use codis_core::paths;
 use codis_core::resp::Value;
 
 use super::load::Load;
-use super::operator::{attempt, follow_finding, refused, run, shown};
+use super::operator::{attempt, follow_finding, refused, run, shown, until_writes};
 
 const KEYS: usize = 400;
 
@@ -82,7 +84,7 @@ async fn until_recovered(board: &Dashboard) {
 }
 
 /// Starts a proxy that registers itself, with a cache if `is_cached`.
-async fn registered(product: &mut Product, is_cached: bool) -> Proxy {
+pub async fn registered(product: &mut Product, is_cached: bool) -> Proxy {
     let lines = product.bed.proxy_settings.clone();
     if is_cached {
         let cache = product.bed.path("routes");
@@ -193,7 +195,17 @@ async fn without_a_proxy_the_keys_decide_and_a_split_slot_is_a_question() {
         .proxies(1)
         .slots(&[(0..=511, 1), (512..=1023, 2)]);
     let mut product = builder.start().await;
+    run(&product.board, "codis-admin db pin 3 --group 2", &[]);
     write_keys(product.data());
+    let pinned = |data: &str, words: &[&str]| {
+        let mut client = Client::connect(data);
+        client.run(&["SELECT", "3"]);
+        client.run(words)
+    };
+    pinned(
+        product.data(),
+        &["MSET", "a", "v", "b", "v", "c", "v", "d", "v"],
+    );
     // The slot of this key is 861.
     for master in product.masters::<2>() {
         master.call(&["SET", "k", "v"]).await.unwrap();
@@ -213,13 +225,95 @@ async fn without_a_proxy_the_keys_decide_and_a_split_slot_is_a_question() {
         !asked.status.success() && text.contains("slot 861: 1 keys in group 1"),
         "{asked:?}"
     );
-    run(board, &format!("{recover} --owner 861=2"), &[]);
+    let printed = shown(board, &format!("{recover} --owner 861=2"), &[]);
+    assert!(
+        printed.contains("database 3: pinned to group 2"),
+        "{printed}"
+    );
     let proxy = product.bed.online_proxy(board).await;
     assert_keys(&mut Client::connect(&proxy.data));
-    assert_eq!(
-        product.groups[0][0].call(&["EXISTS", "k"]).await,
-        Ok(redis::Value::Int(1))
+    let found = pinned(&proxy.data, &["EXISTS", "a", "b", "c", "d"]);
+    assert_eq!(found, Value::Integer(4));
+    let leftover = async || product.groups[0][0].call(&["EXISTS", "k"]).await;
+    assert_eq!(leftover().await, Ok(redis::Value::Int(1)));
+    let discard = "codis-admin slots discard 861-861 --from 1 --confirm";
+    assert!(printed.contains(discard), "{printed}");
+    run(board, discard, &[]);
+    until("the leftover is deleted", async || {
+        leftover().await == Ok(redis::Value::Int(0))
+    })
+    .await;
+    assert_keys(&mut Client::connect(&proxy.data));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_dashboard_notices_that_its_coordinator_went_back() {
+    let builder = Product::groups(&[0, 0]).proxies(1).without_sentinels();
+    let product = builder.start().await;
+    let (board, path) = (&product.board, product.bed.path("store/data/codis3"));
+    let path = path.join(PRODUCT).join("ha/product");
+    let old = std::fs::read(&path).unwrap();
+    board.give(861..=861, 2).await;
+    std::fs::write(&path, old).unwrap();
+    refused(
+        board,
+        "codis-admin slots move 7 --to 2",
+        "slots/action/create",
     );
+    board.finding("records-outdated").await;
+    run(board, "codis-admin records recover --confirm", &[]);
+
+    // Also without a command.
+    let old = std::fs::read(&path).unwrap();
+    board.give(862..=862, 2).await;
+    std::fs::write(&path, old).unwrap();
+    board.finding("records-outdated").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dump_that_no_process_contradicts_needs_no_recovery() {
+    let mut product = Product::groups(&[1, 1]).proxies(1).start().await;
+    write_keys(product.data());
+    let promote = format!("codis-admin group promote 1 {}", product.groups[0][1].addr);
+    run(&product.board, &promote, &[]);
+    let store = product.bed.path("store");
+    let place = format!("--filesystem={} --product={PRODUCT}", store.display());
+    let dump = shown(
+        &product.board,
+        &format!("codis-admin --config-dump {place}"),
+        &[],
+    );
+    let file = product.bed.path("dump");
+    std::fs::write(&file, dump).unwrap();
+    run(&product.board, "codis-admin server set maxmemory 1gb", &[]);
+
+    product.board.process.kill();
+    product.proxies[0].process.kill();
+    product
+        .sentinels
+        .iter_mut()
+        .for_each(|it| it.process.kill());
+    std::fs::remove_dir_all(&store).unwrap();
+    let mut sentinels = Vec::new();
+    for port in product.sentinels.iter().map(Redis::port) {
+        std::fs::remove_dir_all(product.bed.path(&format!("sentinel-{port}"))).unwrap();
+        let spec = product
+            .bed
+            .sentinel_spec(&neighbour("codis-sentinel"), port);
+        sentinels.push(Redis::up(&spec).await);
+    }
+    let restore = format!(
+        "codis-admin --config-restore={} {place} --confirm",
+        file.display()
+    );
+    run(&product.board, &restore, &[]);
+    product.board.process.restart().unwrap();
+    product.board.online().await;
+    let proxy = registered(&mut product, false).await;
+    until_writes(&proxy.data, "later").await;
+    assert_keys(&mut Client::connect(&proxy.data));
+    let findings = product.board.status().await.findings;
+    assert!(findings.iter().all(|it| it.code != "records-outdated"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -269,6 +363,13 @@ async fn another_product_with_the_same_name_is_refused() {
         (
             format!("records recover --from {proxy} --confirm"),
             "another dashboard manages",
+        ),
+        (
+            format!(
+                "records recover --from {} --confirm",
+                product.sentinels[0].addr
+            ),
+            "uses these sentinels",
         ),
         (
             format!("group add-server 2 {master}"),

@@ -212,6 +212,8 @@ impl<'a> Calls<'a> {
         // The keys of the server that hangs are not known.
         self.put("slots/rebalance/X/0?by=keys", "", End::Refused)
             .await;
+        self.put("slots/action/discard/X/320/321/5", "", End::Well)
+            .await;
     }
 
     async fn sentinels(&mut self) {

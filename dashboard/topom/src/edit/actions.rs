@@ -163,7 +163,7 @@ pub(crate) fn has_copies(cluster: &Cluster, group: u32, slot: u16) -> bool {
 }
 
 /// Validates the target group: it must exist and have a server.
-fn target(cluster: &Cluster, gid: i64) -> Result<u32, Refusal> {
+pub(super) fn target(cluster: &Cluster, gid: i64) -> Result<u32, Refusal> {
     let group = cluster.group(group_id(gid)?)?;
     if group.servers.is_empty() {
         Err(Refusal::GroupEmpty(group.id))
@@ -177,7 +177,7 @@ fn slot(cluster: &Cluster, sid: i64) -> Result<&SlotMapping, Refusal> {
     cluster.slot(id)
 }
 
-fn range(beg: i64, end: i64) -> Result<RangeInclusive<u16>, Refusal> {
+pub(super) fn range(beg: i64, end: i64) -> Result<RangeInclusive<u16>, Refusal> {
     let slot = |sid: i64| {
         u16::try_from(sid)
             .ok()

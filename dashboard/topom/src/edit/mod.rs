@@ -26,7 +26,7 @@ pub use sentinels::{add_sentinel, mark_sentinels, remove_sentinel, sentinel_left
 pub use servers::{
     add_server, check_add_server, remove_server, replica_groups, replica_groups_all,
 };
-pub use slots::{assign_doubted_slots, assign_slots, offline_slots};
+pub use slots::{assign_doubted_slots, assign_slots, discard_keys, offline_slots};
 pub use syncs::{create_sync, remove_sync};
 
 pub(crate) use actions::without_cancel;

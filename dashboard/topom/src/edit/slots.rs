@@ -1,11 +1,11 @@
-//! Edits that assign slots to groups without a migration.
+//! Edits that decide which group has the keys of a slot, without a migration.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::model::{ActionState, Group, SlotMapping};
 
 use super::Edit;
-use super::actions::has_copies;
+use super::actions::{has_copies, range, target};
 use crate::{Change, Cluster, Refusal};
 
 /// Assigns slots to groups, regardless of their keys. A migrating slot is refused, because its keys
@@ -72,6 +72,27 @@ pub fn offline_slots(cluster: &Cluster, wanted: &[SlotMapping]) -> Edit {
         idle(cluster, held)?;
     }
     Ok(wanted.iter().map(|slot| assigned(slot.id, 0)).collect())
+}
+
+/// Declares a group's keys of these slots outdated, so that they are swept. Each slot must be
+/// served by another group.
+pub fn discard_keys(cluster: &Cluster, gid: i64, beg: i64, end: i64) -> Edit {
+    let group = target(cluster, gid)?;
+    let mut actions = cluster.slot_actions().clone();
+    for slot in range(beg, end)? {
+        let held = cluster.slot(slot)?;
+        if held.group_id == group || held.group_id == 0 {
+            return Err(Refusal::SlotNotElsewhere { slot, group });
+        }
+        if !matches!(
+            held.action.state,
+            ActionState::Nothing | ActionState::Pending
+        ) {
+            return Err(Refusal::SlotBusy(slot));
+        }
+        actions.note_copy(group, slot);
+    }
+    Ok(vec![Change::PutSlotActions(actions)])
 }
 
 fn assigned(id: u16, group_id: u32) -> Change {

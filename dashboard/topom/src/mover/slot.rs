@@ -290,7 +290,9 @@ impl Move {
     /// the slot does not inherit them.
     pub fn follow_action(&mut self, record: &SlotMapping) {
         let last = std::mem::replace(&mut self.action, record.action.index);
-        if last != 0 && last != self.action && self.failures > 0 {
+        // A start that was being checked fails after its action has ended.
+        let has_ended = last != 0 || self.failed_to_start;
+        if has_ended && last != self.action && self.failures > 0 {
             self.failures = 0;
             self.error.clear();
             if matches!(self.state, State::Waiting { .. }) {

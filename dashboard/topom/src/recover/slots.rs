@@ -17,6 +17,23 @@ const fn holders(slot: &Slot) -> (u32, u32) {
     (slot.backend_addr_group_id, slot.migrate_from_group_id)
 }
 
+/// Returns true if a slot is held for the end of a copy, and no client can have used that copy.
+fn is_unused_copy(evidence: &Evidence, slot: &Slot) -> bool {
+    let (target, source) = holders(slot);
+    let newest = evidence.newest_proxy();
+    (slot.locked && source != 0)
+        && (evidence.copying.contains(&source) || evidence.copying.contains(&target))
+        && newest.is_some_and(|it| evidence.excludes_newer_table(it))
+}
+
+/// Returns the [`holders`] of a slot after an unused copy is abandoned.
+fn settled(evidence: &Evidence, slot: &Slot) -> (u32, u32) {
+    match holders(slot) {
+        (_, source) if is_unused_copy(evidence, slot) => (source, 0),
+        holders => holders,
+    }
+}
+
 /// Returns the slots whose owner no proxy is certain to know.
 pub(super) fn unsettled(evidence: &Evidence) -> BTreeSet<u16> {
     let newest = evidence.newest_proxy();
@@ -24,12 +41,14 @@ pub(super) fn unsettled(evidence: &Evidence) -> BTreeSet<u16> {
         return SlotId::all().map(SlotId::get).collect();
     };
     let mut unsettled = BTreeSet::from_iter(newest.behind.iter().copied());
-    let is_held = |it: &&Slot| it.locked && !it.migrate_from.is_empty();
+    let is_held =
+        |it: &&Slot| it.locked && !it.migrate_from.is_empty() && !is_unused_copy(evidence, it);
     unsettled.extend(newest.slots.iter().filter(is_held).map(|it| it.id));
     let equals = evidence.proxies.iter();
     for other in equals.filter(|it| it.stamp.version == newest.stamp.version) {
-        let differs =
-            |(one, other): &(&Slot, &Slot)| holders(other).0 != 0 && holders(one) != holders(other);
+        let differs = |(one, other): &(&Slot, &Slot)| {
+            holders(other).0 != 0 && settled(evidence, one) != settled(evidence, other)
+        };
         let pairs = newest.slots.iter().zip(&other.slots);
         unsettled.extend(pairs.filter(differs).map(|it| it.0.id));
     }
@@ -50,7 +69,9 @@ pub(super) fn changes(
         let known = routed.map_or(arrivals::holders(old), holders);
         let (owner, source) = match evidence.owners.get(&old.id) {
             Some(owner) => (*owner, 0),
-            None if !unsettled.contains(&old.id) => known,
+            None if !unsettled.contains(&old.id) => {
+                routed.map_or(known, |it| settled(evidence, it))
+            }
             None => by_keys(evidence, old.id, known).unwrap_or_else(|question| {
                 questions.push(question);
                 known
@@ -66,6 +87,12 @@ pub(super) fn changes(
     if table.is_none() {
         fill_gaps(&mut slots, report);
     }
+    if unsettled.len() == slots.len() {
+        let text = "the newest slot table: each slot gets the only group that has keys of it, even \
+                    if a migration has left them there";
+        report.unknown.push(text.to_owned());
+    }
+    report.leftovers = leftovers(evidence, &slots);
     describe(cluster, &slots, report);
     let differs = |it: &SlotMapping| cluster.slot(it.id).is_ok_and(|old| old != it);
     let mut changes = Vec::from_iter(slots.into_iter().filter(differs).map(Change::PutSlot));
@@ -82,6 +109,15 @@ pub(super) fn changes(
             changes.push(Change::PutPins(pins));
         }
         changes.extend(arrivals_of(&table.slots).filter(|_| unsettled.is_empty()));
+    } else if cluster.pins().is_empty() {
+        for (db, slot) in evidence.pins.iter() {
+            let group = evidence.owners.get(&slot.get()).unwrap_or(&0);
+            let text = format!("database {db}: pinned to group {group}, which has all its keys");
+            report.changes.push(text);
+        }
+        changes.push(Change::PutPins(evidence.pins.clone()));
+        let text = "the pins of empty databases: pin them again before clients use them";
+        report.unknown.push(text.to_owned());
     }
     changes
 }
@@ -100,12 +136,38 @@ fn by_keys(evidence: &Evidence, slot: u16, known: (u32, u32)) -> Result<(u32, u3
         ref several => {
             let places = several.iter();
             let places = places.map(|(group, keys)| format!("{keys} keys in group {group}"));
-            Err(format!(
-                "slot {slot}: {}",
-                Vec::from_iter(places).join(", ")
-            ))
+            let places = Vec::from_iter(places).join(", ");
+            Err(match known.1 {
+                0 => format!("slot {slot}: {places}"),
+                source => format!(
+                    "slot {slot}: {places}; it was leaving group {source}, which has all its keys \
+                     unless a silent proxy has served it since, or the servers are \
+                     codis-server 3.2"
+                ),
+            })
         }
     }
+}
+
+/// Describes the keys that groups have of slots which other groups serve.
+fn leftovers(evidence: &Evidence, slots: &[SlotMapping]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (group, keys) in &evidence.keys {
+        let is_foreign = |it: &SlotMapping| {
+            ![0, *group].contains(&it.group_id) && it.action.state == ActionState::Nothing
+        };
+        for run in slots.split(|it| !is_foreign(it)) {
+            let found = Vec::from_iter(run.iter().filter_map(|it| keys.get_key_value(&it.id)));
+            if let (Some((first, _)), Some((last, _))) = (found.first(), found.last()) {
+                let count: u64 = found.iter().map(|it| it.1).sum();
+                lines.push(format!(
+                    "at least {count} in group {group}; if they are outdated, run codis-admin \
+                     slots discard {first}-{last} --from {group} --confirm"
+                ));
+            }
+        }
+    }
+    lines
 }
 
 fn mapping(id: u16, (owner, source): (u32, u32)) -> SlotMapping {
@@ -157,9 +219,7 @@ fn describe(cluster: &Cluster, slots: &[SlotMapping], report: &mut Recovery) {
             report.changes.push(text);
         }
     }
-    let text = "queued migrations, and the outdated keys that a migration has left at a group; a \
-                later migration to that group reports them";
-    report.unknown.push(text.to_owned());
+    report.unknown.push("queued migrations".to_owned());
 }
 
 /// Returns the record that keeps the cursors of `SCAN` valid. A proxy of Codis 3.2 shows none.

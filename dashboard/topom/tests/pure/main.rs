@@ -8,6 +8,7 @@ mod dashboard;
 mod edits;
 mod forms;
 mod pins;
+mod recovery;
 mod shared_forms;
 
 use codis_core::model::{Group, GroupServer, SlotMapping};

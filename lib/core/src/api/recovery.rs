@@ -44,6 +44,8 @@ pub struct Recovery {
     pub questions: Vec<String>,
     /// What no running process knows.
     pub unknown: Vec<String>,
+    /// Keys that no client can reach, with the commands that delete them.
+    pub leftovers: Vec<String>,
     /// The changes are stored.
     pub is_stored: bool,
 }

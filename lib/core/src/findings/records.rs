@@ -13,7 +13,10 @@ pub(super) fn outdated(objection: &Objection) -> Symptom {
     };
     Symptom::new(Severity::Critical, Code::RecordsOutdated, "")
         .summary(summary)
-        .effect("The dashboard changes nothing. Running proxies serve, and failovers work.")
+        .effect(
+            "The dashboard changes nothing, and failovers work. Requests fail at a proxy without \
+             the newest slot table, and for a slot that was changing its owner.",
+        )
         .advice("Compare the records with the running product, then repeat that with --confirm.")
         .admin("records recover")
 }

@@ -18,7 +18,11 @@ fn owners(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             Symptom::new(Warning, Code::NoGroup, "")
                 .summary("There is no group yet.")
                 .effect("No key can be stored.")
-                .advice("Create a group, add servers to it, and assign the slots.")
+                .advice(
+                    "Create a group, add servers to it, and assign the slots. If the product has \
+                     had groups, its records are lost: run records recover --from with a proxy or \
+                     sentinel instead.",
+                )
                 .admin("group create 1"),
         );
     }

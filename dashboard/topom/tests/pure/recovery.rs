@@ -1,0 +1,92 @@
+//! What `records recover` concludes from the running product.
+
+use std::collections::BTreeMap;
+
+use codis_core::api::Recovery;
+use codis_core::model::ActionState;
+use codis_core::stamp::Stamp;
+use codis_core::write_ack::WriteAck;
+use codis_topom::recover::{self, Evidence, ProxyEvidence};
+use codis_topom::{Cluster, form};
+
+use crate::cluster;
+
+/// One proxy, whose table is that of the records except that slot 3 is held on its way to group 2.
+fn held(peers: &[&str]) -> Evidence {
+    let cluster = cluster();
+    let mut slots = form::all(&cluster, 0, None);
+    let slot = &mut slots[3];
+    slot.migrate_from = std::mem::replace(&mut slot.backend_addr, cluster.master(2).to_owned());
+    (slot.locked, slot.migrate_from_group_id) = (true, 1);
+    slot.backend_addr_group_id = 2;
+    let proxy = ProxyEvidence {
+        stamp: Stamp {
+            id: None,
+            version: 5,
+        },
+        slots,
+        peers: Some(peers.iter().map(|it| (*it).to_owned()).collect()),
+        ..ProxyEvidence::default()
+    };
+    Evidence {
+        proxies: vec![proxy],
+        keys: [(1, [(3, 8)].into()), (2, [(3, 7)].into())].into(),
+        copying: [1, 2].into(),
+        ..Evidence::default()
+    }
+}
+
+fn recovered(evidence: &Evidence) -> (Cluster, Recovery) {
+    let mut cluster = cluster();
+    let (changes, report) = recover::plan(&cluster, evidence, (WriteAck::Replicas(0), ""));
+    changes.iter().for_each(|it| cluster.apply(it));
+    (cluster, report)
+}
+
+#[test]
+fn a_held_copy_that_no_proxy_has_used_is_abandoned() {
+    let evidence = held(&[]);
+    assert!(!recover::needs_keys(&evidence));
+    let (cluster, report) = recovered(&evidence);
+    let slot = cluster.slot(3).unwrap();
+    assert_eq!(
+        (slot.group_id, slot.action.state),
+        (1, ActionState::Nothing)
+    );
+    assert!(report.questions.is_empty());
+    assert!(report.leftovers[0].ends_with("slots discard 3-3 --from 2 --confirm"));
+}
+
+#[test]
+fn a_held_slot_is_a_question_if_a_proxy_is_silent_or_its_keys_may_be_split() {
+    let mut split = held(&[]);
+    split.copying.clear();
+    for evidence in [held(&["10.0.0.9:11080"]), split] {
+        assert!(recover::needs_keys(&evidence));
+        let questions = recovered(&evidence).1.questions;
+        assert!(
+            questions[0].contains("it was leaving group 1"),
+            "{questions:?}"
+        );
+    }
+}
+
+#[test]
+fn a_value_that_most_masters_have_is_stored_for_all_groups() {
+    let mut evidence = held(&[]);
+    for (group, value) in [(1, "2gb"), (2, "1gb"), (3, "1gb")] {
+        let values = [("maxmemory".to_owned(), value.to_owned())];
+        evidence.settings.insert(group, values.into());
+    }
+    let settings = recovered(&evidence).0.server_settings().clone();
+    assert_eq!(settings.all["maxmemory"], "1gb");
+    assert_eq!(Vec::from_iter(settings.groups.into_keys()), [1]);
+}
+
+#[test]
+fn only_a_database_in_one_of_several_groups_is_taken_for_pinned() {
+    let of = |databases: &[u32]| BTreeMap::from_iter(databases.iter().map(|db| (*db, 1)));
+    let two = [(1, of(&[0, 1, 2])), (2, of(&[1, 3]))].into();
+    assert_eq!(recover::unsharded(&two), [(2, 1), (3, 2)].into());
+    assert!(recover::unsharded(&[(1, of(&[0, 2]))].into()).is_empty());
+}
