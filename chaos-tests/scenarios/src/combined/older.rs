@@ -132,6 +132,7 @@ pub fn old_disks(seed: u64) -> Script {
         steps.push(watch(secs(if round == 4 { 6 } else { 1 })));
     }
     steps.extend([
+        watch(secs(2)),
         Step::Expect(Condition::SlotsIdle, secs(60)),
         watch(secs(1)),
         Step::Act(Action::CheckMarkers),

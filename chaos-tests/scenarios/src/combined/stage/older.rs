@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use codis_cluster::layout::{Member, Role};
 use codis_cluster::query;
+use codis_core::addr::Addr;
 use codis_core::api::Finding;
 use codis_core::findings::Code;
+use codis_core::slot::SlotId;
 use codis_core::topology::Topology;
 use redis::Value;
 
@@ -42,6 +44,8 @@ struct Reading {
     /// The groups in whose moving slot a marker is missing.
     missing: BTreeSet<u32>,
     has_error: bool,
+    /// A slot is held for a change of its owner.
+    is_held: bool,
 }
 
 fn has_member(record: &Topology) -> bool {
@@ -51,6 +55,14 @@ fn has_member(record: &Topology) -> bool {
 fn is_outdated(findings: &[Finding]) -> bool {
     let mut all = findings.iter().flat_map(Finding::with_consequences);
     all.any(|it| it.code == Code::RecordsOutdated.as_str())
+}
+
+/// Returns the advised command for keys that an old disk or a recovery has left at a group.
+fn discard_advice(findings: &[Finding]) -> Option<&str> {
+    let all = findings.iter().flat_map(Finding::with_consequences);
+    let mut quoted = all.flat_map(|it| it.detail.split('`'));
+    let command = quoted.find(|it| it.starts_with("codis-admin slots discard "))?;
+    command.strip_prefix("codis-admin ")
 }
 
 /// Replaces the directory `to` with a copy of `from`.
@@ -200,7 +212,13 @@ impl Stage<'_> {
                     let broken = (!missing.is_empty()).then(|| text.to_owned());
                     self.facts.broken.extend(broken);
                 }
-                _ => {}
+                Some(findings) => {
+                    if let Some(line) = discard_advice(&findings) {
+                        let printed = self.operator.run(line).await;
+                        self.facts.note(format!("{line} {}", printed.notes));
+                    }
+                }
+                None => {}
             }
             self.pause(POLL).await?;
             if self.cluster.leader().await.is_none() {
@@ -244,7 +262,9 @@ impl Stage<'_> {
             if !reading.missing.iter().all(is_excused) {
                 break "P3: acknowledged keys read as missing";
             }
-            if !reading.has_error && began.elapsed() >= span {
+            // Only the recovery ends a hold that outdated records do not know.
+            let is_served = !reading.has_error && (!reading.is_held || !span.is_zero());
+            if is_served && began.elapsed() >= span {
                 return Ok(());
             }
             if began.elapsed() >= READ_MAX {
@@ -270,6 +290,16 @@ impl Stage<'_> {
         Ok(())
     }
 
+    /// Returns true if a proxy holds the slot of `key` for a migration.
+    async fn is_moving(proxy: &Addr, key: &str) -> bool {
+        let slot = SlotId::of_key(key.as_bytes()).get().to_string();
+        let route = query::ask(proxy, &["SLOTSMAPPING", &slot]).await;
+        let Ok(Value::Array(route)) = route else {
+            return false;
+        };
+        matches!(route.get(2), Some(Value::SimpleString(source)) if !source.is_empty())
+    }
+
     async fn read_markers(&self) -> Reading {
         let mut reading = Reading::default();
         for proxy in proxy_addrs(self.cluster.layout()) {
@@ -279,6 +309,9 @@ impl Stage<'_> {
                 match query::ask(&proxy, &words).await {
                     Ok(Value::Int(count)) if count == keys.len() as i64 => {}
                     Ok(Value::Int(_)) => reading.missing.extend([*group]),
+                    Err(_) if Self::is_moving(&proxy, &keys[0]).await => {
+                        reading.is_held = true;
+                    }
                     _ => reading.has_error = true,
                 }
             }
