@@ -264,7 +264,9 @@ impl Master {
                 }
                 Some(_) => {}
             }
-            let before = had_more(&master, replica, restart);
+            // Outside the set, it may have missed deletions that the master's file has.
+            let is_unproven = self.in_sync.excludes(replica) && self.server.aof.is_whole();
+            let before = had_more(&master, replica, restart).filter(|_| !is_unproven);
             let synced = |what| format!("{addr} {what}, and has since synced with it");
             gone = gone.or(before.map(synced));
         }

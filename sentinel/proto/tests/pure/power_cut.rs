@@ -222,3 +222,21 @@ fn a_member_that_starts_after_late_sentinels_is_parked_and_compared() {
     edit(&mut world, 2).master = Some(parking());
     world.until(ms(15_000), "a failover", |it| it.all_say(&server(2)));
 }
+
+#[test]
+fn the_former_keys_of_a_replica_outside_the_set_prove_no_loss_of_a_whole_file() {
+    for (file, is_reported) in [(WHOLE_FILE, false), ("", true)] {
+        let mut world = group(false, 10);
+        edit(&mut world, 2).priority = 0;
+        world.until(ms(5000), "an empty set", |it| !has_member(it));
+        let keys = edit(&mut world, 2).data.keys;
+        world.kill(1);
+        world.run(ms(300));
+        boot(&mut world, 1, keys - 1, file);
+        let data = edit(&mut world, 1).data.clone();
+        edit(&mut world, 2).data = data;
+        world.run(ms(4000));
+        let log = world.log();
+        assert_eq!(log.contains("has since synced"), is_reported, "{log}");
+    }
+}
