@@ -7,7 +7,7 @@ use codis_core::model::ActionState;
 use codis_core::resp::Value;
 
 use super::operator::{refused, run, until_writes};
-use super::records::{copy_dir, registered};
+use super::records::{copy_dir, empty_sentinels, registered};
 
 async fn is_master(server: &Redis) -> bool {
     server.info("role").await.is_some_and(|it| it == "master")
@@ -217,19 +217,12 @@ async fn wiped_sentinels_wait_for_the_proxy_that_knows_of_a_failover() {
     })
     .await;
     proxy.process.kill();
-    let mut sentinels = Vec::new();
     product
         .sentinels
         .iter_mut()
         .for_each(|it| it.process.kill());
     old.process.signal(Signal::CONT);
-    for port in product.sentinels.iter().map(Redis::port) {
-        std::fs::remove_dir_all(product.bed.path(&format!("sentinel-{port}"))).unwrap();
-        let spec = product
-            .bed
-            .sentinel_spec(&neighbour("codis-sentinel"), port);
-        sentinels.push(Redis::up(&spec).await);
-    }
+    let _sentinels = empty_sentinels(&product).await;
     product.board.process.restart().unwrap();
     product.board.online().await;
     let board = &product.board;

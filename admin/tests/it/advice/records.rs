@@ -83,6 +83,17 @@ async fn until_recovered(board: &Dashboard) {
     .await;
 }
 
+/// Starts sentinels without state at the addresses of the stopped ones.
+pub async fn empty_sentinels(product: &Product) -> Vec<Redis> {
+    let (bed, mut sentinels) = (&product.bed, Vec::new());
+    for port in product.sentinels.iter().map(Redis::port) {
+        std::fs::remove_dir_all(bed.path(&format!("sentinel-{port}"))).unwrap();
+        let spec = bed.sentinel_spec(&neighbour("codis-sentinel"), port);
+        sentinels.push(Redis::up(&spec).await);
+    }
+    sentinels
+}
+
 /// Starts a proxy that registers itself, with a cache if `is_cached`.
 pub async fn registered(product: &mut Product, is_cached: bool) -> Proxy {
     let lines = product.bed.proxy_settings.clone();
@@ -294,14 +305,7 @@ async fn a_dump_that_no_process_contradicts_needs_no_recovery() {
         .iter_mut()
         .for_each(|it| it.process.kill());
     std::fs::remove_dir_all(&store).unwrap();
-    let mut sentinels = Vec::new();
-    for port in product.sentinels.iter().map(Redis::port) {
-        std::fs::remove_dir_all(product.bed.path(&format!("sentinel-{port}"))).unwrap();
-        let spec = product
-            .bed
-            .sentinel_spec(&neighbour("codis-sentinel"), port);
-        sentinels.push(Redis::up(&spec).await);
-    }
+    let _sentinels = empty_sentinels(&product).await;
     let restore = format!(
         "codis-admin --config-restore={} {place} --confirm",
         file.display()

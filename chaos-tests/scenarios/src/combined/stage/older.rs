@@ -8,10 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use codis_cluster::layout::{Member, Role};
 use codis_cluster::query;
-use codis_core::addr::Addr;
 use codis_core::api::Finding;
 use codis_core::findings::Code;
-use codis_core::slot::SlotId;
 use codis_core::topology::Topology;
 use redis::Value;
 
@@ -44,8 +42,6 @@ struct Reading {
     /// The groups in whose moving slot a marker is missing.
     missing: BTreeSet<u32>,
     has_error: bool,
-    /// A slot is held for a change of its owner.
-    is_held: bool,
 }
 
 fn has_member(record: &Topology) -> bool {
@@ -262,9 +258,7 @@ impl Stage<'_> {
             if !reading.missing.iter().all(is_excused) {
                 break "P3: acknowledged keys read as missing";
             }
-            // Only the recovery ends a hold that outdated records do not know.
-            let is_served = !reading.has_error && (!reading.is_held || !span.is_zero());
-            if is_served && began.elapsed() >= span {
+            if !reading.has_error && began.elapsed() >= span {
                 return Ok(());
             }
             if began.elapsed() >= READ_MAX {
@@ -290,16 +284,6 @@ impl Stage<'_> {
         Ok(())
     }
 
-    /// Returns true if a proxy holds the slot of `key` for a migration.
-    async fn is_moving(proxy: &Addr, key: &str) -> bool {
-        let slot = SlotId::of_key(key.as_bytes()).get().to_string();
-        let route = query::ask(proxy, &["SLOTSMAPPING", &slot]).await;
-        let Ok(Value::Array(route)) = route else {
-            return false;
-        };
-        matches!(route.get(2), Some(Value::SimpleString(source)) if !source.is_empty())
-    }
-
     async fn read_markers(&self) -> Reading {
         let mut reading = Reading::default();
         for proxy in proxy_addrs(self.cluster.layout()) {
@@ -309,9 +293,6 @@ impl Stage<'_> {
                 match query::ask(&proxy, &words).await {
                     Ok(Value::Int(count)) if count == keys.len() as i64 => {}
                     Ok(Value::Int(_)) => reading.missing.extend([*group]),
-                    Err(_) if Self::is_moving(&proxy, &keys[0]).await => {
-                        reading.is_held = true;
-                    }
                     _ => reading.has_error = true,
                 }
             }
