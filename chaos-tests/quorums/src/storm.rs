@@ -15,6 +15,7 @@ use codis_cluster::table::table;
 use codis_cluster::usage;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::Serialize;
+use tokio::time::sleep;
 
 use super::breed::{Breed, Breeds};
 use super::lab::{Lab, Member, Spec};
@@ -116,7 +117,8 @@ pub async fn run(
 
 async fn blow(lab: &mut Lab, plan: &Plan, progress: &Progress) -> anyhow::Result<Results> {
     let memory_before = memory(&lab.sentinels, "VmRSS")?;
-    let mut watch = Watch::start(&lab.sentinels).await?;
+    // A subscriber of the flood could fall behind, and be disconnected like the deaf ones.
+    let mut watch = Watch::of_events(&lab.sentinels, "+switch-master").await?;
     let blowing = Arc::new(Blowing::default());
     let mut tasks = tokio::task::JoinSet::new();
     progress.step(format!("opening {} connections", plan.connections));
@@ -134,15 +136,15 @@ async fn blow(lab: &mut Lab, plan: &Plan, progress: &Progress) -> anyhow::Result
         }
     }
     progress.step("running the load");
-    listen(&mut watch, BEFORE).await?;
+    sleep(BEFORE).await;
     let begin = Instant::now();
     lab.servers[0].process.kill();
     progress.step("master killed, waiting for the failover");
     let (switches, write) = failover(&mut watch, begin).await?;
-    listen(&mut watch, AFTER).await?;
+    sleep(AFTER).await;
     while blowing.events.load(Ordering::Relaxed) < flood::EVENTS_MIN && begin.elapsed() < SWITCH_MAX
     {
-        listen(&mut watch, AFTER).await?;
+        sleep(AFTER).await;
     }
     blowing.stop.store(true, Ordering::Relaxed);
     while tasks.join_next().await.is_some() {}
@@ -162,16 +164,6 @@ async fn blow(lab: &mut Lab, plan: &Plan, progress: &Progress) -> anyhow::Result
         switch_ms: switches.into_iter().map(millis).collect(),
         write_ms: millis(write),
     })
-}
-
-/// Drains the sentinels' messages for a while, so that the watcher is not disconnected too.
-async fn listen(watch: &mut Watch, span: Duration) -> anyhow::Result<()> {
-    let until = tokio::time::Instant::now() + span;
-    while tokio::time::timeout_at(until, watch.next(SWITCH_MAX))
-        .await
-        .is_ok()
-    {}
-    Ok(())
 }
 
 /// Returns when each sentinel announced the new master, and when that master accepted a write.

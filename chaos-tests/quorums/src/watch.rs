@@ -52,12 +52,20 @@ impl Watch {
     /// # Errors
     /// A sentinel cannot be subscribed to.
     pub async fn start(sentinels: &[Member]) -> anyhow::Result<Self> {
+        Self::of_events(sentinels, "*").await
+    }
+
+    /// Like [`Self::start`], for the events that match `pattern`.
+    ///
+    /// # Errors
+    /// A sentinel cannot be subscribed to.
+    pub async fn of_events(sentinels: &[Member], pattern: &str) -> anyhow::Result<Self> {
         let (sender, messages) = mpsc::channel(KEPT_MAX);
         for (from, sentinel) in sentinels.iter().enumerate() {
             let client = query::client(&sentinel.addr)?;
             let subscribed = client.get_async_pubsub().await;
             let mut subscription = subscribed.with_context(|| sentinel.addr.to_string())?;
-            subscription.psubscribe("*").await?;
+            subscription.psubscribe(pattern).await?;
             let sender = sender.clone();
             tokio::spawn(async move {
                 let mut stream = subscription.into_on_message();
