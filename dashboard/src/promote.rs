@@ -9,11 +9,14 @@ pub use inspect::Inspected;
 use std::sync::Arc;
 use std::time::Duration;
 
+use codis_core::mastership::Mastership;
 use codis_core::model::ActionState;
-use codis_topom::Refusal;
+use codis_core::paths::monitor_name;
+use codis_runtime::host;
 use codis_topom::dashboard::Task;
 use codis_topom::inquiry::Silent;
 use codis_topom::promote::Promotion;
+use codis_topom::{Cluster, Refusal, adopt};
 use tokio::time::Instant;
 
 use crate::context::Context;
@@ -43,7 +46,9 @@ pub async fn promote(
     let lease = context.lease.clone();
     let begun = Instant::now();
     let work = lease.spawn(async move {
-        let outcome = if through_sentinels {
+        let outcome = if silent == Silent::IsDead && is_withheld(&context, group, &candidate) {
+            record(&context, audit, group, candidate).await
+        } else if through_sentinels {
             through(&context, &audit, group, &candidate, silent).await
         } else {
             alone(&context, &audit, (group, candidate), silent).await
@@ -63,6 +68,43 @@ pub async fn promote(
     work.await
         .unwrap_or_else(|_| Some(cut_short()))
         .unwrap_or_else(cut_short)
+}
+
+/// Returns true if the candidate is a master already, and the sentinels do not monitor its group.
+fn is_withheld(context: &Context, group: u32, candidate: &str) -> bool {
+    let (cluster, polls) = (context.state.cluster(), &context.polls);
+    let name = monitor_name(&context.settings.product_name, group);
+    let all = &cluster.sentinel().servers;
+    let polled = Vec::from_iter(all.iter().filter_map(|it| polls.sentinel(it)));
+    cluster.fence().leases
+        && polled.len() > all.len() / 2
+        && !polled.iter().any(|it| it.sentinel.contains_key(&name))
+        && cluster.master(group) != candidate
+        && polls
+            .server(candidate)
+            .is_some_and(|it| it.get("role").is_some_and(|it| it == "master"))
+}
+
+/// Records a failover that the sentinels have forgotten.
+async fn record(
+    context: &Context,
+    audit: Audit,
+    group: u32,
+    master: String,
+) -> Result<(), Failure> {
+    let at = host::now_rfc3339();
+    let decide = move |cluster: &Cluster| {
+        let claim = Mastership {
+            group,
+            epoch: cluster.epoch(group).next(),
+            master,
+            run_id: String::new(),
+            source: "dashboard".to_owned(),
+        };
+        adopt::adopt(cluster, &claim, &at)
+    };
+    context.state.edit(audit, decide).await?;
+    Ok(())
 }
 
 /// Promotes the candidate through the sentinels.

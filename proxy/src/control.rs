@@ -372,9 +372,11 @@ impl Control {
         let (servers, unfollowed) = (watching.servers().to_vec(), watching.seen().unfollowed());
         drop(watching);
         let (leases, unreached) = (self.leases.words(), self.leases.unreached_members());
+        let leased = self.leases.leased();
         let routes = self.route_state();
         let mut out = ProxySentinels {
             leases,
+            leased,
             switched: routes.is_switched(),
             unfollowed,
             unreached,

@@ -366,13 +366,14 @@ async fn check_followers(server: &Starting<'_>) -> Option<Decision> {
 }
 
 /// Returns why a master that may lack its last writes must not open: a replica has followed its
-/// previous run, and has not restarted since.
+/// previous run and has not restarted since, or that is unknown.
 async fn check_linked(server: &Starting<'_>) -> Option<String> {
+    let replicas = match followers::find(server.endpoint.local(), server.tls).await {
+        Ok(replicas) => replicas,
+        Err(why) => return Some(why),
+    };
     let mut linked = Vec::new();
-    for addr in followers::find(server.endpoint.local(), server.tls)
-        .await
-        .ok()?
-    {
+    for addr in replicas {
         let ask = async {
             let mut peer = Peer::connect_as(&addr.to_string(), server.login, ANSWER_MAX).await?;
             peer.info().await

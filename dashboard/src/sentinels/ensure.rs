@@ -151,21 +151,18 @@ async fn connect(addr: &str, settings: &Settings) -> Result<Peer, Error> {
 }
 
 /// Adopts the failovers that only proxies know, before a sentinel gets new monitors. Returns the
-/// monitors that must wait for a silent proxy, each with the reason.
+/// monitors that must wait, each with the reason.
 async fn adopt_first(
     context: &Context,
     audit: &Audit,
     seen: &BTreeMap<String, Fields>,
 ) -> Result<BTreeMap<String, String>, Error> {
     // A proxy that answers later than this may have missed the adoption.
-    let silent = withheld::silent_proxy(context, &context.state.cluster());
+    let proxies = withheld::proxies(context);
     let adopted = context.state.run(audit.clone(), Task::AdoptFromProxies);
     let refused = |failure: Failure| Error::Refused(failure.to_string());
     adopted.await.map_err(refused)?;
-    Ok(match silent {
-        Some(proxy) => withheld::monitors(context, seen, &proxy).await,
-        None => BTreeMap::new(),
-    })
+    Ok(withheld::monitors(context, seen, &proxies).await)
 }
 
 /// Returns the sentinel's monitors of this product.

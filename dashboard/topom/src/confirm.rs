@@ -3,6 +3,7 @@
 //! A command that replaces a server's data relies on that master. The records alone do not suffice,
 //! because the dashboard may have missed a failover.
 
+use codis_core::api::ProxySentinels;
 use codis_core::epoch::Epoch;
 
 use crate::Cluster;
@@ -83,8 +84,83 @@ pub struct Standing {
     pub history_before: String,
 }
 
+/// A server that may have replaced the master on record, in a failover that the records lack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rival {
+    /// The server at this place of its group is a master with keys.
+    Serves(usize),
+    /// The one at this place does not answer.
+    Silent(usize),
+}
+
 /// Returns true if `other` may have replaced the master on record in a failover that the records
 /// lack. `master` is `None` if it does not answer.
 pub fn may_have_succeeded(master: Option<&Standing>, other: &Standing) -> bool {
     other.serves && master.is_none_or(|it| it.history_before != other.history)
+}
+
+/// Returns the rival of a group's master. `servers` is in the order of the group, and has `None`
+/// for each server that does not answer. Silence counts only while no sentinel monitors the group.
+pub fn rival(servers: &[Option<Standing>], is_monitored: bool) -> Option<Rival> {
+    let master = servers.first()?.as_ref();
+    let others = || servers.iter().enumerate().skip(1);
+    let serves =
+        |it: &Option<Standing>| it.as_ref().is_some_and(|it| may_have_succeeded(master, it));
+    let serving = others().find(|it| serves(it.1));
+    let silent = others().find(|it| it.1.is_none() && !is_monitored);
+    serving
+        .map(|it| Rival::Serves(it.0))
+        .or(silent.map(|it| Rival::Silent(it.0)))
+}
+
+/// Returns true if the proxies would know of each master that has acknowledged a write of `group`.
+/// `proxies` has `None` for each proxy on record that does not answer.
+///
+/// A proxy that has had no lease may have restarted since such a write.
+pub fn proxies_remember(proxies: &[Option<ProxySentinels>], group: u32) -> bool {
+    let remembers = |it: &Option<ProxySentinels>| {
+        it.as_ref()
+            .is_some_and(|it| it.leased.contains(&group) && !it.masters.is_empty())
+    };
+    !proxies.is_empty() && proxies.iter().all(remembers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn server(serves: bool, history: &str, before: &str) -> Option<Standing> {
+        Some(Standing {
+            serves,
+            history: history.to_owned(),
+            history_before: before.to_owned(),
+        })
+    }
+
+    #[test]
+    fn only_a_replica_or_the_predecessor_is_no_rival() {
+        let master = || server(true, "b", "a");
+        assert_eq!(rival(&[master(), server(false, "b", "")], false), None);
+        assert_eq!(rival(&[master(), server(true, "a", "")], false), None);
+        let successor = [master(), None, server(true, "c", "b")];
+        assert_eq!(rival(&successor, true), Some(Rival::Serves(2)));
+        assert_eq!(rival(&[None, master()], true), Some(Rival::Serves(1)));
+        assert_eq!(rival(&[master(), None], false), Some(Rival::Silent(1)));
+        assert_eq!(rival(&[master(), None], true), None);
+    }
+
+    #[test]
+    fn the_proxies_remember_only_if_each_has_had_a_lease() {
+        let proxy = |leased: &[u32]| {
+            Some(ProxySentinels {
+                masters: [("1".to_owned(), "a:1".to_owned())].into(),
+                leased: leased.to_vec(),
+                ..ProxySentinels::default()
+            })
+        };
+        assert!(proxies_remember(&[proxy(&[1]), proxy(&[1, 2])], 1));
+        assert!(!proxies_remember(&[proxy(&[1]), proxy(&[2])], 1));
+        assert!(!proxies_remember(&[proxy(&[1]), None], 1));
+        assert!(!proxies_remember(&[], 1));
+    }
 }

@@ -61,6 +61,8 @@ struct State {
     servers: BTreeMap<u32, Vec<String>>,
     /// Groups whose requests are parked for an election.
     stopped: BTreeSet<u32>,
+    /// Groups that have had a lease.
+    leased: BTreeSet<u32>,
 }
 
 fn unix_ms() -> u128 {
@@ -69,13 +71,17 @@ fn unix_ms() -> u128 {
 }
 
 impl State {
-    fn show(&self) {
+    fn show(&mut self) {
         for (group, lease) in &self.shown {
             lease.set_outdated(self.leases.is_outdated(*group));
             if let Some(set) = self.leases.set(*group) {
                 lease.set_in_sync(set);
             }
-            lease.set(self.leases.write_permit(*group));
+            let permit = self.leases.write_permit(*group);
+            if matches!(permit, WritePermit::Until(until) if until > Time::ZERO) {
+                self.leased.insert(*group);
+            }
+            lease.set(permit);
         }
     }
 
@@ -299,6 +305,11 @@ impl LeaseManager {
         let now = self.origin.elapsed().as_micros() as u64;
         let shown = self.state().shown.clone().into_iter();
         shown.filter_map(move |(group, it)| (it.state(now) == Lease::Held).then_some(group))
+    }
+
+    /// Returns the groups that have had a lease. This process knows each master that it has used.
+    pub fn leased(&self) -> Vec<u32> {
+        self.state().leased.iter().copied().collect()
     }
 
     /// Returns the lease state of each group: `held`, `lost`, `stale` (lost because the slot table

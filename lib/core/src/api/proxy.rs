@@ -224,6 +224,9 @@ pub struct ProxySentinels {
     /// needs none. Absent while no group needs a lease.
     #[serde(skip_serializing_if = "is_zero")]
     pub leases: BTreeMap<String, String>,
+    /// Extension: the groups for which this process has held a lease at some time.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub leased: Vec<u32>,
     /// Extension: the sentinels that cannot be followed, and why.
     #[serde(skip_serializing_if = "is_zero")]
     pub unfollowed: BTreeMap<String, String>,
