@@ -17,6 +17,7 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::time::sleep;
 
 use crate::data::DataFiles;
+use crate::identity::Identity;
 use crate::local::Local;
 use crate::operator::Operator;
 use crate::start::{block_on, stop_wait, tls_options};
@@ -76,6 +77,9 @@ pub(crate) fn run(server: &str, state_dir: &Path) -> anyhow::Result<Infallible> 
         }
         if stopper::is_deferred() {
             stopper::await_signal(pid);
+            if let Ok(Some(identity)) = Identity::find(state_dir) {
+                identity.set_running(false);
+            }
             if let Err(error) = stop(pid, settings.as_ref(), &log) {
                 tracing::error!("cannot stop the server, so send it SIGINT: {error:#}");
             }

@@ -8,7 +8,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, bail};
 use codis_core::identity::{
-    Binding, ID_PREFIX, NO_PASSWORD, REPLACES_PREFIX, REPLICATION_RIGHTS, ServerId, WRITTEN_PREFIX,
+    Binding, CRASHED, ID_PREFIX, NO_PASSWORD, REPLACES_PREFIX, REPLICATION_RIGHTS, ServerId,
+    WRITTEN_PREFIX,
 };
 use codis_runtime::config::read_text;
 use codis_runtime::{host, identity};
@@ -18,6 +19,17 @@ use crate::operator::Operator;
 /// The file with the host's addresses at the last start. It also keeps backups from dropping the
 /// directory.
 const ADDRESSES: &str = "addresses";
+/// The file that exists from a start until the next stop.
+const RUNNING: &str = "running";
+
+/// What a start knows of the previous run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LastRun {
+    /// The time of the last write to the data files.
+    pub(crate) written_at: Option<SystemTime>,
+    /// It had `appendfsync always`.
+    pub(crate) has_synced: bool,
+}
 
 /// The identity in a state directory.
 #[derive(Debug)]
@@ -67,12 +79,12 @@ impl Identity {
     }
 
     /// Records this start. Returns a path to `file` in the state directory that shows the ids,
-    /// and when the data files were last written.
+    /// and how the previous run ended.
     pub(crate) fn record(
         &self,
         file: &Path,
         replaces: Option<ServerId>,
-        written_at: Option<SystemTime>,
+        last: LastRun,
     ) -> anyhow::Result<PathBuf> {
         let lines: Vec<String> = host::addresses()
             .iter()
@@ -91,16 +103,39 @@ impl Identity {
             create(&dir_of(id))?;
         }
         let mut path = self.dir.clone();
-        match self.mark_written(written_at) {
-            Ok(None) => {}
-            Ok(Some(name)) => path.extend([name.as_str(), ".."]),
-            Err(error) => tracing::warn!("cannot write to {}: {error}", self.dir.display()),
+        for marked in [self.mark_written(last.written_at), self.mark_crashed(last)] {
+            match marked {
+                Ok(None) => {}
+                Ok(Some(name)) => path.extend([name.as_str(), ".."]),
+                Err(error) => tracing::warn!("cannot write to {}: {error}", self.dir.display()),
+            }
         }
         if let Some(id) = replaces.or(earlier.first().copied()) {
             path.extend([&format!("{REPLACES_PREFIX}{id}"), ".."]);
         }
         let file = path.join("..").join(file.file_name().unwrap_or_default());
         Ok(std::path::absolute(file)?)
+    }
+
+    /// Records that the server runs, or that it has been asked to stop.
+    pub(crate) fn set_running(&self, is_running: bool) {
+        let file = self.dir.join(RUNNING);
+        let changed = match is_running {
+            true => File::create(file).and_then(|_| File::open(&self.dir)?.sync_all()),
+            false if file.exists() => fs::remove_file(file),
+            false => Ok(()),
+        };
+        if let Err(error) = changed {
+            tracing::warn!("cannot write to {}: {error}", self.dir.display());
+        }
+    }
+
+    /// Returns the name of a directory that shows a crash, if the files may lack the last writes.
+    fn mark_crashed(&self, last: LastRun) -> io::Result<Option<String>> {
+        if last.has_synced || last.written_at.is_none() || !self.dir.join(RUNNING).exists() {
+            return Ok(None);
+        }
+        fs::create_dir_all(self.dir.join(CRASHED)).map(|()| Some(CRASHED.to_owned()))
     }
 
     /// Replaces the directory whose name has the time of the last write. Returns that name.

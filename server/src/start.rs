@@ -24,7 +24,7 @@ use crate::args::{Arguments, HELP, Invocation, parse};
 use crate::ask::{Question, Settlement, Starting, probe, settle_as};
 use crate::data::DataFiles;
 use crate::decide::Role;
-use crate::identity::{Identity, binding_lines};
+use crate::identity::{Identity, LastRun, binding_lines};
 use crate::local::Local;
 use crate::locate::Disk;
 use crate::operator::{Operator, WILDCARDS};
@@ -133,7 +133,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let permit = dir.join(START_EMPTY);
     let mut files = DataFiles::of_form(&operator, &dir, state.is_appending(&operator))?;
     warn_of_settings(&state, &operator, &dir);
-    let written_at = files.written_at();
+    let last = last_run(&state, &files);
     let is_outdated = repair(arguments, &operator, &dir, &files)?;
     let before = state.before(&operator)?;
     let (identity, login) = (Identity::open(&dir)?, state.login(&operator));
@@ -174,7 +174,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
         }
     };
     check_start(&operator, &files, &settled.role, &permit)?;
-    let file = identity.record(&state.file(), settled.replaces, written_at)?;
+    let file = identity.record(&state.file(), settled.replaces, last)?;
     let memory = memory::measure(Path::new("/"), std::process::id()).map(|it| it.0);
     let product = product::lines(state.product_settings(), &operator, &program, memory);
     state.write(&(settings(&state, &operator, &dir, &settled) + &product))?;
@@ -182,8 +182,22 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     // The server would rewrite the file as world-readable, and it may contain passwords.
     umask(umask(Mode::empty()) | Mode::RWXO);
     stopper::defer_signal(&operator)?;
+    // Otherwise no process would record the stop.
+    identity.set_running(stopper::is_deferred());
     companion::spawn(&dir, lock, data_lock)?;
     execute(&program, &file)
+}
+
+fn last_run(state: &State, files: &DataFiles) -> LastRun {
+    let settings = state.last_settings();
+    let has = |name: &str, value: &str| {
+        let found = settings.as_ref().and_then(|it| it.value(&[name]));
+        found.is_some_and(|it| it.eq_ignore_ascii_case(value))
+    };
+    LastRun {
+        written_at: files.written_at(),
+        has_synced: has("appendonly", "yes") && has("appendfsync", "always"),
+    }
 }
 
 /// Removes what a crash has left. Returns true if the files are from before the last full sync.

@@ -18,6 +18,9 @@ pub const REPLACES_PREFIX: &str = "replaces-";
 /// The start of the name of a directory in it, which has the time of the last write to the data
 /// files before this start. The time is in milliseconds since 1970, by the server's clock.
 pub const WRITTEN_PREFIX: &str = "written-";
+/// The name of a directory in it, which shows that the previous run ended without a stop, and had
+/// not synced each write to the disk.
+pub const CRASHED: &str = "crashed";
 /// The field of `INFO server` whose path has these directories.
 pub const INFO_FIELD: &str = "config_file";
 /// The start of the text of a [`Mismatch`].

@@ -2,12 +2,15 @@
 
 use codis_bed::plain::Client;
 use codis_bed::process::Signal;
-use codis_bed::product::{Product, Redis, neighbour, until};
+use codis_bed::product::{Product, Proxy, Redis, neighbour, until};
+use codis_core::api::Severity;
 use codis_core::model::ActionState;
 use codis_core::resp::Value;
 
-use super::operator::{refused, run, until_writes};
+use super::operator::{commands, refused, run, until_writes};
 use super::records::{copy_dir, empty_sentinels, registered};
+
+const RESYNC: &str = "codis-admin sentinel resync";
 
 async fn is_master(server: &Redis) -> bool {
     server.info("role").await.is_some_and(|it| it == "master")
@@ -197,10 +200,11 @@ async fn a_voter_with_an_old_disk_causes_a_reported_loss() {
     product.board.finding("data-lost").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn wiped_sentinels_wait_for_the_proxy_that_knows_of_a_failover() {
+/// Returns a product whose new sentinels and records lack a failover, the proxy that has used it,
+/// and those sentinels. The proxy has stopped.
+async fn forgotten_failover(is_cached: bool) -> (Product, Proxy, Vec<Redis>) {
     let mut product = Product::groups(&[1]).start().await;
-    let mut proxy = registered(&mut product, true).await;
+    let mut proxy = registered(&mut product, is_cached).await;
     until_writes(&proxy.data, "before").await;
     let (old, new) = (&product.groups[0][0], &product.groups[0][1]);
     for sentinel in &product.sentinels {
@@ -212,8 +216,8 @@ async fn wiped_sentinels_wait_for_the_proxy_that_knows_of_a_failover() {
     until_writes(&proxy.data, "after").await;
     let routes = product.bed.path("routes");
     until("the proxy has stored the failover", async || {
-        let text = String::from_utf8_lossy(&std::fs::read(&routes).unwrap()).into_owned();
-        text.contains(&format!("\"addr\": \"{}\"", new.addr))
+        let text = || String::from_utf8_lossy(&std::fs::read(&routes).unwrap()).into_owned();
+        !is_cached || text().contains(&format!("\"addr\": \"{}\"", new.addr))
     })
     .await;
     proxy.process.kill();
@@ -222,24 +226,111 @@ async fn wiped_sentinels_wait_for_the_proxy_that_knows_of_a_failover() {
         .iter_mut()
         .for_each(|it| it.process.kill());
     old.process.signal(Signal::CONT);
-    let _sentinels = empty_sentinels(&product).await;
+    let sentinels = empty_sentinels(&product).await;
     product.board.process.restart().unwrap();
     product.board.online().await;
-    let board = &product.board;
-    board.finding("sentinel-differs").await;
-    refused(board, "codis-admin sentinel resync", "start that proxy");
-    proxy.process.restart().unwrap();
-    proxy.ready().await;
+    product.board.finding("sentinel-differs").await;
+    (product, proxy, sentinels)
+}
+
+/// Makes the old master a replica, and checks that no write is lost.
+async fn check_failover_is_kept(product: &Product, proxy: &Proxy) {
+    let old = &product.groups[0][0].addr;
     until_writes(&proxy.data, "later").await;
     run(
-        board,
-        &format!("codis-admin group replicate {}", old.addr),
+        &product.board,
+        &format!("codis-admin group replicate {old}"),
         &[],
     );
     until("the old master is a member", async || {
-        members(&product).await.contains(&old.addr)
+        members(product).await.contains(old)
     })
     .await;
     let found = Client::connect(&proxy.data).run(&["EXISTS", "before", "after"]);
     assert_eq!(found, Value::Integer(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wiped_sentinels_wait_for_the_proxy_that_knows_of_a_failover() {
+    let (product, mut proxy, _sentinels) = forgotten_failover(true).await;
+    refused(&product.board, RESYNC, "start the proxies");
+    proxy.process.restart().unwrap();
+    proxy.ready().await;
+    check_failover_is_kept(&product, &proxy).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_operator_decides_about_a_failover_that_only_the_new_master_shows() {
+    let (product, mut proxy, _sentinels) = forgotten_failover(false).await;
+    let (board, new) = (&product.board, &product.groups[0][1]);
+    new.process.signal(Signal::STOP);
+    proxy.process.restart().unwrap();
+    until("the proxy answers", async || {
+        let polls = board.stats().await.proxy.stats;
+        polls
+            .values()
+            .any(|it| it.stats.is_some() && it.age_ms.is_none())
+    })
+    .await;
+    refused(board, RESYNC, "does not answer and may have replaced");
+    new.process.signal(Signal::CONT);
+    let mut message = String::new();
+    until("the server answers", async || {
+        message = refused(board, RESYNC, "may have replaced");
+        message.contains("compare the keys")
+    })
+    .await;
+    run(
+        board,
+        commands(&message, "codis-admin group promote")[0],
+        &[],
+    );
+    check_failover_is_kept(&product, &proxy).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_master_that_restarts_from_its_files_after_a_crash_is_reported() {
+    let mut product = Product::groups(&[0]).proxies(1).start().await;
+    let is_reported = async |product: &Product| {
+        let findings = product.board.status().await.findings;
+        let mut all = findings.iter().flat_map(|it| it.with_consequences());
+        all.any(|it| it.code == "writes-in-doubt")
+    };
+    for command in [
+        &["CONFIG", "SET", "appendonly", "yes"][..],
+        &["CONFIG", "REWRITE"],
+    ] {
+        product.groups[0][0].call(command).await.unwrap();
+    }
+    until_writes(product.data(), "key").await;
+    until("the files are complete", async || {
+        let size = product.groups[0][0].info("aof_current_size").await;
+        let is_writing = product.groups[0][0].info("aof_rewrite_in_progress").await;
+        size.is_some_and(|it| it != "0") && is_writing.is_some_and(|it| it == "0")
+    })
+    .await;
+    let servers = product.groups[0].iter_mut();
+    for process in servers.chain(&mut product.sentinels) {
+        process.process.kill();
+        process.process.restart().unwrap();
+    }
+    let finding = product.board.finding("writes-in-doubt").await;
+    assert_eq!(finding.severity, Severity::Info);
+    until_writes(product.data(), "later").await;
+
+    product.groups[0][0].process.stop();
+    product.groups[0][0].process.restart().unwrap();
+    until_writes(product.data(), "last").await;
+    let run_id = product.groups[0][0].info("run_id").await;
+    until("the new run is polled", async || {
+        let polls = product.board.stats().await.group.stats;
+        polls
+            .values()
+            .any(|it| it.stats.get("run_id") == run_id.as_ref())
+    })
+    .await;
+    until("a stop is not reported", async || {
+        !is_reported(&product).await
+    })
+    .await;
 }

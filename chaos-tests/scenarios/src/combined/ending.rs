@@ -14,6 +14,8 @@ use super::verdict::Facts;
 pub enum Ending {
     /// No finding, without any command.
     Clean,
+    /// A master has restarted from its own files, which needs no command either.
+    WritesInDoubt,
     /// No finding, after the drill undid its forced removal of a sentinel.
     SentinelAdded,
     /// A loss is reported in a group that may have lost its last copy.
@@ -29,6 +31,7 @@ impl Ending {
     pub const fn text(self) -> &'static str {
         match self {
             Self::Clean => "clean",
+            Self::WritesInDoubt => "writes-in-doubt",
             Self::SentinelAdded => "clean after sentinel add",
             Self::LossReported => "data-lost",
             Self::CopyInDoubt => "copy-in-doubt",
@@ -44,6 +47,7 @@ impl Ending {
             (false, false) => Self::Clean,
         };
         let is_hit = |group: &u32| may_have_lost_data(facts, *group);
+        let has_restarted = |group| !facts.syncs_each_write && facts.disturbed.contains(group);
         let is_target_hit = facts.owners.values().flat_map(|it| &it[1..]).any(is_hit);
         for finding in findings.iter().flat_map(Finding::with_consequences) {
             let is = |code: Code| finding.code == code.as_str();
@@ -51,6 +55,8 @@ impl Ending {
                 ending = ending.max(Self::LossReported);
             } else if is(Code::CopyInDoubt) && is_target_hit {
                 ending = ending.max(Self::CopyInDoubt);
+            } else if is(Code::WritesInDoubt) && finding.groups.iter().all(has_restarted) {
+                ending = ending.max(Self::WritesInDoubt);
             } else {
                 return None;
             }

@@ -125,6 +125,8 @@ pub struct Facts {
     pub single_copy: BTreeSet<u32>,
     /// Groups with a reported loss.
     pub reported: BTreeSet<u32>,
+    /// Groups in which the final status has a loss, or says that one is possible.
+    pub doubted: BTreeSet<u32>,
     /// Groups in which a server kept its old files.
     pub set_aside: BTreeSet<u32>,
     /// Groups in which the script promoted with `--force`.
@@ -157,6 +159,7 @@ impl Facts {
             disturbed: BTreeSet::new(),
             single_copy: BTreeSet::new(),
             reported: BTreeSet::new(),
+            doubted: BTreeSet::new(),
             set_aside: BTreeSet::new(),
             forced: BTreeSet::new(),
             removed_proxies: Vec::new(),
@@ -225,7 +228,10 @@ impl Facts {
             return Err("P3: writes that were on both disks before the faults were lost");
         }
         if destroyed >= 2 || (destroyed == 1 && any(&self.single_copy)) {
-            return Ok(Outcome::AllCopiesDestroyed);
+            return match any(&self.doubted) || any(&self.forced) || self.has_followed_advice {
+                true => Ok(Outcome::AllCopiesDestroyed),
+                false => Err("P5: the loss of every copy was not reported"),
+            };
         }
         if any(&self.forced) || self.has_followed_advice {
             return Ok(Outcome::LossAccepted);

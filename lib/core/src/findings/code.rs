@@ -86,6 +86,7 @@ codes! {
     BrokenInvariant "broken-invariant",
     RecordsOutdated "records-outdated",
     SentinelClone "sentinel-clone",
+    WritesInDoubt "writes-in-doubt",
 }
 
 impl Code {

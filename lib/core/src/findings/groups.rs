@@ -5,8 +5,9 @@ use super::symptom::{group_name, quoted};
 use super::{Code, LOSS_SHOWN_FOR, Symptom, copies, masters, replicas};
 use crate::api::Blocked;
 use crate::api::Problem;
-use crate::api::Severity::{Critical, Warning};
+use crate::api::Severity::{self, Critical, Warning};
 use crate::findings::Info;
+use crate::identity::{CRASHED, INFO_FIELD};
 use crate::model::{ActionState, Group};
 
 /// Reasons in `blocked` that other checks report.
@@ -31,6 +32,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
         if has_slots {
             copies::check(seen, group, &mut found);
             no_failover(seen, group, &mut found);
+            found.extend(writes_in_doubt(seen, group));
             out.extend(found);
         } else {
             out.extend(found.into_iter().map(Symptom::without_clients));
@@ -128,6 +130,29 @@ fn no_failover(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
         let symptom = replicas::caused_by(symptom, &blocked.server);
         out.push(symptom.caused_by(Code::SingleCopy, &group_name(gid)));
     }
+}
+
+/// Reports a master that serves what its own files had after a crash. No process can tell whether
+/// they lack the last writes.
+fn writes_in_doubt(seen: &Observed<'_>, group: &Group) -> Option<Symptom> {
+    let (gid, addr) = (group.id, &group.servers.first()?.addr);
+    let info = seen.stats.server_poll(addr).up()?;
+    let uptime = info.number("uptime_in_seconds");
+    let is_in_doubt = info.text(INFO_FIELD).contains(&format!("/{CRASHED}/../"))
+        && info.text("role") == "master"
+        && info.number("total_net_repl_input_bytes") == 0
+        && uptime < LOSS_SHOWN_FOR.as_secs();
+    let symptom = || {
+        Symptom::of_group(Severity::Info, Code::WritesInDoubt, gid)
+            .summary(format!(
+                "The master of group {gid} has restarted from its own files after a crash."
+            ))
+            .effect("Writes that had not reached its disk are gone, if there were any.")
+            .advice("Check the last keys before the crash. appendfsync always prevents this loss.")
+            .began(seen.facts.now.saturating_sub_unsigned(uptime))
+            .caused_by(Code::DataLost, &group_name(gid))
+    };
+    is_in_doubt.then(symptom)
 }
 
 fn losses(seen: &Observed<'_>, out: &mut Vec<Symptom>) {

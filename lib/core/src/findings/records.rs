@@ -25,6 +25,7 @@ pub(super) fn outdated(objection: &Objection) -> Symptom {
 pub(super) fn keep_reliable(symptoms: &mut Vec<Symptom>) {
     let reliable = [
         Code::DataLost,
+        Code::WritesInDoubt,
         Code::RequestsFail,
         Code::NoQuorum,
         Code::CertificateExpires,

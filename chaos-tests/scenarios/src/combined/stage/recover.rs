@@ -8,7 +8,8 @@ use codis_cluster::Cluster;
 use codis_cluster::control::Control;
 use codis_cluster::layout::{Group, Member, Role};
 use codis_cluster::query;
-use codis_core::api::Problem;
+use codis_core::api::{Finding, Problem};
+use codis_core::findings::Code;
 use codis_core::write_ack::WriteAck;
 use codis_peers::load::{checker, deliveries, read_list_in};
 
@@ -76,6 +77,9 @@ impl Stage<'_> {
         {
             self.facts.reported = reported_losses(self.cluster.control()).await;
             self.facts.set_aside = groups_set_aside(self.cluster).await;
+        }
+        if !gaps.is_empty() {
+            self.facts.doubted = doubted(&self.operator.findings().await.unwrap_or_default());
         }
         let failovers = self.failovers.map(|it| it.seen).unwrap_or_default();
         self.facts.judge_objects(&records, &failovers);
@@ -237,4 +241,12 @@ async fn reported_losses(control: &Control) -> BTreeSet<u32> {
         }
         tokio::time::sleep(POLL).await;
     }
+}
+
+/// Returns the groups in which these findings report a loss, or a possible one.
+fn doubted(findings: &[Finding]) -> BTreeSet<u32> {
+    let codes = [Code::DataLost, Code::WritesInDoubt, Code::CopyInDoubt].map(Code::as_str);
+    let all = findings.iter().flat_map(Finding::with_consequences);
+    let reports = all.filter(|it| codes.contains(&it.code.as_str()));
+    reports.flat_map(|it| it.groups.clone()).collect()
 }

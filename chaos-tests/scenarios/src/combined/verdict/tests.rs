@@ -103,6 +103,8 @@ fn a_power_cut_excuses_the_last_moments_only_if_it_hit_both_hosts() {
     case.facts.damages = vec![cut(1, case.at(12)), cut(2, case.at(20))];
     case.breaks("P3");
     case.facts.damages.push(cut(2, case.at(12)));
+    case.breaks("P5");
+    case.facts.doubted.insert(1);
     assert_eq!(case.verdict().outcome, Outcome::AllCopiesDestroyed);
 }
 
