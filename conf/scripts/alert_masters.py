@@ -9,19 +9,18 @@ The stored master of a group is *assumed* until a comparison has seen it change.
 correct only an assumed master, so a repeated event does not report its failover again.
 """
 
-from __future__ import annotations
-
-from typing import Any
+# The annotations are those of Python 3.6, which Red Hat 7 and 8 have.
+from typing import Any, Dict, List, Optional, Set, Tuple
 
 from alert_local import join
 
 
-def is_switch(args: list[str]) -> bool:
+def is_switch(args: List[str]) -> bool:
     """Returns true if an event announces another master."""
     return len(args) == 7 or args[0] == "+switch-master"
 
 
-def parse(args: list[str]) -> tuple[str, str, str | None] | None:
+def parse(args: List[str]) -> Optional[Tuple[str, str, Optional[str]]]:
     """Returns the group that an event names, its master, and the successor if it is a switch."""
     if len(args) == 7:
         return args[0], join(args[3], args[4]), join(args[5], args[6])
@@ -39,28 +38,28 @@ class Named:
     """The masters that the events of one group name."""
 
     def __init__(self) -> None:
-        self.masters: set[str] = set()
-        self.replaced: set[str] = set()
-        self.promoted: set[str] = set()
+        self.masters: Set[str] = set()
+        self.replaced: Set[str] = set()
+        self.promoted: Set[str] = set()
 
-    def add(self, master: str, successor: str | None) -> None:
+    def add(self, master: str, successor: Optional[str]) -> None:
         """Adds the addresses of one event."""
         self.masters.add(master)
         if successor:
             self.replaced.add(master)
             self.promoted.add(successor)
 
-    def earliest(self, present: str | None) -> str | None:
+    def earliest(self, present: Optional[str]) -> Optional[str]:
         """Returns the earliest master other than the present one, as far as switches show it."""
         return min((at for at in self.masters if at != present), default=None,
                    key=lambda at: (at in self.promoted, at not in self.replaced, at))
 
-    def has_returned(self, present: str | None) -> bool:
+    def has_returned(self, present: Optional[str]) -> bool:
         """Returns true if the present master was replaced and then promoted again."""
         return present in self.replaced and present in self.promoted
 
 
-def update(state: dict[str, Any], events: list[list[str]], present: dict[str, str]) -> None:
+def update(state: Dict[str, Any], events: List[List[str]], present: Dict[str, str]) -> None:
     """Stores the master to compare with for each group.
 
     `present` has the masters that the sentinel showed after these events, and is empty if the

@@ -28,7 +28,9 @@ fn run_with_mode(settings: &[u8], args: &[&str], mode: u32) -> (Output, TempDir)
     std::fs::write(&path, settings).unwrap();
     let private = std::fs::Permissions::from_mode(mode);
     std::fs::set_permissions(&path, private).unwrap();
-    let mut command = Command::new(hook());
+    // The oldest Python that a supported host has.
+    let mut command = Command::new(codis_bed::process::fetched("peers/python-3.6/server"));
+    command.arg("-IS").arg(hook());
     command.args(args).env("CODIS_ALERTS_CONF", &path);
     let output = command.current_dir(dir.path()).output().unwrap();
     (output, dir)
