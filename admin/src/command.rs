@@ -59,6 +59,9 @@ pub struct Request {
 #[derive(Args, Debug, Default)]
 #[command(next_help_heading = "Common options")]
 pub struct Common {
+    /// The command line has the flags of Codis 3.2, which warn of harm instead of refusing it.
+    #[arg(skip)]
+    pub has_old_flags: bool,
     /// Admin addresses of the dashboards, separated by commas [default: CODIS_DASHBOARD]
     #[arg(long, global = true, value_name = "ADDR")]
     pub dashboard: Option<String>,

@@ -51,11 +51,14 @@ const NEW_TERM_POLL: Duration = Duration::from_millis(100);
 ///
 /// Calls go to the dashboard that answered last. A change is retried on another one only if it
 /// certainly had no effect; a read is also retried if its response was lost.
+#[derive(Clone)]
 pub struct Dashboard {
     client: VerboseClient,
     addrs: Vec<String>,
     current: Cell<usize>,
     xauth: String,
+    /// A change that would harm the product needs `--force`. Otherwise it causes a warning.
+    is_checked: bool,
 }
 
 /// Runs one command on a dashboard.
@@ -73,7 +76,10 @@ pub async fn run(
     if let Cmd::Apply(command) = command {
         return Box::pin(apply::run(client, addrs, command, as_json)).await;
     }
-    let connected = Dashboard::connect(client, addrs).await;
+    let connected = Dashboard::connect(client, addrs).await.map(|it| Dashboard {
+        is_checked: !common.has_old_flags,
+        ..it
+    });
     match command {
         Cmd::Apply(_) => unreachable!("it connects by itself, since it may wait for a dashboard"),
         Cmd::Status => status::run(connected, common.watch.is_none(), as_json).await,
@@ -166,6 +172,7 @@ impl Dashboard {
                         addrs,
                         current,
                         xauth,
+                        is_checked: false,
                     });
                 }
                 // All dashboards have the same password, so the others would refuse it too.
@@ -256,6 +263,25 @@ impl Dashboard {
         self.put_with_note(call, parameters, None).await
     }
 
+    /// Returns the query that makes the dashboard refuse a harmful change.
+    const fn check(&self, force: bool) -> Option<&'static str> {
+        match self.is_checked && !force {
+            true => Some("check=1"),
+            false => None,
+        }
+    }
+
+    /// Sends a change that the dashboard judges first.
+    async fn put_judged(
+        &self,
+        call: &str,
+        parameters: &[&str],
+        force: bool,
+    ) -> anyhow::Result<Answer> {
+        self.put_with_query(call, parameters, self.check(force))
+            .await
+    }
+
     /// Sends a change, with an optional note for other operators.
     async fn put_with_note(
         &self,
@@ -263,7 +289,18 @@ impl Dashboard {
         parameters: &[&str],
         note: Option<&str>,
     ) -> anyhow::Result<Answer> {
-        let query = note.map(|note| format!("?note={}", percent_encoded(note)));
+        let query = note.map(|note| format!("note={}", percent_encoded(note)));
+        self.put_with_query(call, parameters, query.as_deref())
+            .await
+    }
+
+    async fn put_with_query(
+        &self,
+        call: &str,
+        parameters: &[&str],
+        query: Option<&str>,
+    ) -> anyhow::Result<Answer> {
+        let query = query.map(|it| format!("?{it}"));
         let path = self.path(call, parameters) + &query.unwrap_or_default();
         let _: Value = with_advice(self.put_path(&path).await).with_context(|| {
             let parameters = parameters.join(" ");

@@ -245,7 +245,10 @@ async fn loglevel(authorized: Authorized) -> Reply {
 /// Confirms a change. Warnings go into headers, because the tools of Codis 3.2 compare the body
 /// with `"OK"`.
 fn warned(warnings: Vec<String>) -> Response {
-    let mut response = ok();
+    with_warnings(ok(), warnings)
+}
+
+fn with_warnings(mut response: Response, warnings: Vec<String>) -> Response {
     for value in warnings.into_iter().filter_map(|it| it.try_into().ok()) {
         response
             .headers_mut()
@@ -261,6 +264,19 @@ fn done(outcome: Result<(), Failure>) -> Reply {
 }
 
 impl Call {
+    /// Like [`Self::edit`], for a change that [`Self::judge`] must see first.
+    async fn edit_judged(
+        self,
+        change: impl FnOnce(&mut codis_topom::judge::Product),
+        decide: impl Fn(&codis_topom::Cluster) -> codis_topom::edit::Edit + Send + 'static,
+    ) -> Reply {
+        // No flag overrides a refusal, so that comes first.
+        decide(&self.context.state.cluster())?;
+        let warnings = self.judge(change)?;
+        self.edit(decide).await?;
+        Ok(warned(warnings))
+    }
+
     /// Applies a change that depends only on the records.
     async fn edit(
         self,

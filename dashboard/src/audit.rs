@@ -167,7 +167,10 @@ impl AuditLog {
                 let cluster = Arc::make_mut(&mut cluster);
                 changes.iter().for_each(|change| cluster.apply(change));
             }
-            self.changed(&edit.audit, told, took, edit.error.as_deref());
+            let is_news = self.is_news(&edit.audit, edit.error.as_deref());
+            if is_news {
+                self.changed(&edit.audit, told, took, edit.error.as_deref());
+            }
             counters.edit_seconds.observe(took.as_secs_f64());
             let Some(error) = &edit.error else {
                 counters.edits.inc();
@@ -176,8 +179,20 @@ impl AuditLog {
             counters.edits_failed.inc();
             let (who, what) = (&edit.audit.who, &edit.audit.what);
             let cause = recorded.failure.as_ref().map(|failure| &failure.cause);
-            tracing::error!(%who, what, cause, "{error}");
+            if is_news {
+                tracing::error!(%who, what, cause, "{error}");
+            }
         }
+    }
+
+    /// Returns false for an edit that the dashboard retries by itself, and that has just failed in
+    /// the same way.
+    fn is_news(&self, audit: &Audit, failure: Option<&str>) -> bool {
+        let outcome = failure.map_or(Outcome::Done, |it| Outcome::Failed(it.to_owned()));
+        let (to, order) = ("coordinator".to_owned(), String::new());
+        let key = (audit.what.clone(), Ordered { to, order });
+        held(&self.inner.calls).contains_key(&(audit.who.clone(), audit.what.clone()))
+            || held(&self.inner.repeats).is_news(Instant::now(), key, &outcome)
     }
 
     /// Tracks a request until [`Call::end`].

@@ -11,6 +11,7 @@ use codis_runtime::peer::Error;
 use codis_topom::edit::{self, Lent};
 use codis_topom::hosts::{self, Hosts, Others};
 use codis_topom::inquiry::{ServerState, Silent};
+use codis_topom::judge::{self, Product};
 use codis_topom::{Cluster, Refusal};
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
@@ -55,7 +56,9 @@ impl Polled {
 
     /// Returns what still keeps a drained host in use.
     fn remaining(&self, host: &str) -> Vec<String> {
-        let groups = self.0.groups.iter().filter(|it| it.slots > 0);
+        let product = Product::observed(&self.0, &self.1);
+        let groups = self.0.groups.iter();
+        let groups = groups.filter(|it| product.groups[&it.id].is_used);
         let masters = groups.filter_map(|it| Some((it.id, it.servers.first()?)));
         let masters = masters.filter(|it| host_of(&it.1.addr) == host);
         let masters = masters.map(|(id, it)| format!("{} is the master of group {id}", it.addr));
@@ -76,6 +79,21 @@ impl Polled {
         let unsaved = unsaved.map(|it| format!("{it} is still writing its append-only file"));
         masters.chain(ready).chain(unsaved).collect()
     }
+}
+
+/// Returns what a change would break, as of the last polls.
+pub(crate) fn harms(context: &Context, change: impl FnOnce(&mut Product)) -> Vec<String> {
+    let (polled, cluster) = (Polled::read(context), context.state.cluster());
+    let hosts = polled.hosts(&cluster);
+    let mut before = hosts.product(&Others::default(), None);
+    hosts
+        .evacuations()
+        .iter()
+        .for_each(|it| before.promote(&it.to));
+    let mut after = before.clone();
+    change(&mut after);
+    let harms = judge::harms(&before, &after);
+    harms.iter().map(ToString::to_string).collect()
 }
 
 /// Checks and records a drain, and waits for its effects. Returns warnings.
@@ -160,6 +178,13 @@ pub fn check_promotion(context: &Context, (group, server): &(u32, String)) -> Re
         )));
     }
     Ok(())
+}
+
+/// Returns why a promotion would lose keys. A newer version is no reason: upgrades need that.
+pub fn harms_of_promotion(context: &Context, (group, server): &(u32, String)) -> Vec<String> {
+    let (Polled(_, stats), cluster) = (Polled::read(context), context.state.cluster());
+    let [old, new] = [cluster.master(*group), server].map(|it| judge::Server::polled(it, &stats));
+    Vec::from_iter(judge::of_successor(&old, &new))
 }
 
 /// Returns the switchovers that would spread the masters evenly.

@@ -46,7 +46,8 @@ pub async fn promote(
     let lease = context.lease.clone();
     let begun = Instant::now();
     let work = lease.spawn(async move {
-        let outcome = if silent == Silent::IsDead && is_withheld(&context, group, &candidate) {
+        let may_record = silent == Silent::IsDead && is_withheld(&context, group, &candidate);
+        let outcome = if may_record && is_master(&context, &candidate).await {
             record(&context, audit, group, candidate).await
         } else if through_sentinels {
             through(&context, &audit, group, &candidate, silent).await
@@ -70,7 +71,7 @@ pub async fn promote(
         .unwrap_or_else(cut_short)
 }
 
-/// Returns true if the candidate is a master already, and the sentinels do not monitor its group.
+/// Returns true if the sentinels do not monitor the candidate's group.
 fn is_withheld(context: &Context, group: u32, candidate: &str) -> bool {
     let (cluster, polls) = (context.state.cluster(), &context.polls);
     let name = monitor_name(&context.settings.product_name, group);
@@ -80,9 +81,18 @@ fn is_withheld(context: &Context, group: u32, candidate: &str) -> bool {
         && polled.len() > all.len() / 2
         && !polled.iter().any(|it| it.sentinel.contains_key(&name))
         && cluster.master(group) != candidate
-        && polls
-            .server(candidate)
-            .is_some_and(|it| it.get("role").is_some_and(|it| it == "master"))
+}
+
+/// Asks the server, because its last poll may have failed.
+async fn is_master(context: &Context, addr: &str) -> bool {
+    let info = async {
+        context
+            .connect(addr, crate::servers::ANSWER_MAX)
+            .await?
+            .info()
+            .await
+    };
+    (info.await).is_ok_and(|it| it.get("role").is_some_and(|it| it == "master"))
 }
 
 /// Records a failover that the sentinels have forgotten.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use codis_core::api::SyncProgress;
+use codis_core::api::{SyncProgress, Usage};
 use codis_core::buffers::Report;
 use codis_core::server_settings::NOTE_SETTING;
 use codis_core::time::Time;
@@ -32,6 +32,11 @@ pub fn progress(context: &Context) -> BTreeMap<String, SyncProgress> {
     advance(context).progress()
 }
 
+/// Returns the disk space and the memory of the servers, by address.
+pub(crate) fn usage(context: &Context) -> Vec<(String, Usage)> {
+    machine(context).usage()
+}
+
 fn machine(context: &Context) -> MutexGuard<'_, Replication> {
     context
         .replication
@@ -57,6 +62,7 @@ fn advance(context: &Context) -> MutexGuard<'_, Replication> {
         stored: cluster.server_settings().of_group(group.id),
     });
     context.polls.report_to(&mut machine);
+    machine.set_tracked_keys(context.polls.tracked_keys());
     machine.advance(now(context), groups.collect());
     machine
 }

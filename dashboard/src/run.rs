@@ -53,9 +53,7 @@ pub async fn run(
     }
     let registry = Metrics::new("dashboard");
     let counters = Counters::register(&registry);
-    let audit_bytes_max = settings.audit_log_max_bytes.bytes().unsigned_abs();
-    let audit = AuditLog::open(&settings.audit_log, audit_bytes_max)?;
-    audit.register(&registry);
+    let audit = open_audit_log(&settings, &registry)?;
     let app = App::new(
         model.clone(),
         shutdown.clone(),
@@ -125,4 +123,17 @@ fn model(
         pwd: host::working_dir(),
         sys: host::sys(),
     })
+}
+
+/// Opens the audit log, and watches its disk together with the other resources.
+fn open_audit_log(
+    settings: &crate::config::Settings,
+    registry: &Metrics,
+) -> anyhow::Result<AuditLog> {
+    let bytes_max = settings.audit_log_max_bytes.bytes().unsigned_abs();
+    let audit = AuditLog::open(&settings.audit_log, bytes_max)?;
+    audit.register(registry);
+    let written = Some(&settings.audit_log).filter(|it| !it.is_empty());
+    codis_runtime::usage::watch(Vec::from_iter(written.map(Into::into)));
+    Ok(audit)
 }

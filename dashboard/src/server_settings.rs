@@ -1,6 +1,6 @@
 //! Applies the settings of the product to its servers. [`codis_topom::server_settings`] decides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +10,8 @@ use codis_core::server_settings::{
 };
 use codis_runtime::peer::{Error, Peer};
 use codis_topom::Cluster;
+use codis_topom::inquiry::ServerState;
+use codis_topom::judge::Promise;
 use codis_topom::server_settings::{self as rules, MAXMEMORY, Order, POLICY, SKIPS_FSYNC, Server};
 use futures_util::future::join_all;
 use redis::{Value, cmd};
@@ -18,8 +20,8 @@ use tokio::time::{Instant, sleep};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::identities::setting;
-use crate::orders;
 use crate::state::Audit;
+use crate::{orders, servers};
 
 /// How often the records and the polls are checked for a reason to read a group's settings.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -30,6 +32,34 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// The servers of a group, master first, with their answers.
 type Group = Vec<(String, Result<(Peer, Server), Error>)>;
 
+/// Why a server does not have the settings of the product, or has not saved them.
+enum Unapplied {
+    /// It does not answer, or the value is in force.
+    Later(String),
+    /// It runs with another value.
+    Refused(String),
+}
+
+impl Unapplied {
+    async fn of(addr: &str, error: &Error) -> Self {
+        let is_running = match error {
+            Error::Refused(_) | Error::WrongPassword { .. } => true,
+            // At `maxclients` it closes each new connection.
+            Error::Broken { .. } => servers::knock(addr).await == ServerState::Listens,
+            Error::TimedOut { .. } => false,
+        };
+        match is_running {
+            true => Self::Refused(format!(
+                "the change is stored, but is not in force at {addr}: {error}; it gets the change \
+                 when it accepts the dashboard again"
+            )),
+            false => Self::Later(format!(
+                "{addr} gets the change when it answers again: {error}"
+            )),
+        }
+    }
+}
+
 /// Keeps the servers' settings current until the term ends.
 pub async fn manage(context: Arc<Context>) {
     let (mut last, mut read_at) = (BTreeMap::new(), Instant::now());
@@ -39,6 +69,7 @@ pub async fn manage(context: Arc<Context>) {
         let cluster = context.state.cluster();
         let is_time = read_at.elapsed() >= READ_EVERY;
         let (mut due, mut known) = (Vec::new(), std::mem::take(&mut last));
+        let differences = context.polls.setting_differences();
         for group in cluster.groups() {
             let wanted = cluster.server_settings().of_group(group.id);
             let servers = group.servers.iter().map(|it| &it.addr);
@@ -51,7 +82,8 @@ pub async fn manage(context: Arc<Context>) {
                     .as_ref()
                     .is_some_and(|(old, _): &(Values, _)| !old.is_empty());
             let has_changed = before.as_ref() != Some(&seen);
-            if (has_changed && may_have_note) || (!is_empty && (has_changed || is_time)) {
+            let is_watched = !is_empty || differences.iter().any(|it| it.group == group.id);
+            if (has_changed && may_have_note) || (is_watched && (has_changed || is_time)) {
                 due.push(group.id);
             }
             last.insert(group.id, seen);
@@ -95,29 +127,35 @@ async fn set_one(
 ) -> Result<Vec<String>, Failure> {
     let _turn = context.configuring.acquire().await;
     let (groups, mut warnings) = groups_in(&context.state.cluster(), group, name)?;
-    if !is_forced {
-        check_hazards(context, &groups, (name, &value), "--force accepts that").await?;
-    }
+    let advice = (!is_forced).then_some("--force accepts that");
+    check_hazards(context, &groups, (name, &value), advice).await?;
     let store = move |it: &Cluster| rules::store(it, group, name, Some(&value));
     context.state.edit(audit.clone(), store).await?;
     warnings.extend(apply_all(context, &audit, &groups, Order { name, is_forced }).await?);
     Ok(warnings)
 }
 
+/// Refuses a harmful value. Without `advice` it is forced, and only a lockout is refused.
 async fn check_hazards(
     context: &Context,
     groups: &[u32],
     (name, value): (&str, &str),
-    advice: &str,
+    advice: Option<&str>,
 ) -> Result<(), Failure> {
     let wanted = Values::from([(name.to_owned(), value.to_owned())]);
     let answers = join_all(groups.iter().map(|it| read_group(context, *it, &wanted))).await;
-    for (id, servers) in groups.iter().zip(&answers).filter(|it| !it.1.is_empty()) {
-        if let Some(why) = rules::hazard(name, value, master(servers)) {
-            return Err(Failure::new(format!(
-                "nothing was changed, because group {id} could evict keys or refuse writes: {why}; \
-                 {advice}"
-            )));
+    for (id, servers) in groups.iter().zip(&answers) {
+        let servers = servers.iter();
+        let servers = servers.map(|(addr, it)| (addr.as_str(), it.as_ref().ok().map(|it| &it.1)));
+        for harm in rules::harms(name, value, &Vec::from_iter(servers)) {
+            let why = match (harm.promise, advice) {
+                (Promise::Control, _) => format!("{harm}; choose a higher value"),
+                (_, Some(advice)) => {
+                    format!("group {id} could evict keys or refuse writes: {harm}; {advice}")
+                }
+                (_, None) => continue,
+            };
+            return Err(Failure::new(format!("nothing was changed, because {why}")));
         }
     }
     Ok(())
@@ -155,7 +193,7 @@ async fn unset_one(
         let advice = format!(
             "to accept that, first run codis-admin server set {name} {value} --group {id} --force"
         );
-        check_hazards(context, &groups, (name, value), &advice).await?;
+        check_hazards(context, &groups, (name, value), Some(&advice)).await?;
     }
     let store = move |it: &Cluster| rules::store(it, group, name, None);
     let view = context.state.edit(audit.clone(), store).await?;
@@ -205,9 +243,18 @@ async fn apply_all(
     order: Order<'_>,
 ) -> Result<Vec<String>, Failure> {
     let applied = join_all(groups.iter().map(|it| apply(context, audit, *it, order))).await;
-    let mut warnings = applied.concat();
+    let mut warnings = Vec::new();
+    for warning in applied.into_iter().flatten() {
+        match warning {
+            Unapplied::Later(text) => warnings.push(text),
+            Unapplied::Refused(text) => return Err(Failure::new(text)),
+        }
+    }
     let differences = context.polls.setting_differences().into_iter();
     for it in differences.filter(|it| it.name == order.name && groups.contains(&it.group)) {
+        if it.obstacle == SettingDiffers::LEFT_OVER {
+            continue;
+        }
         let (server, name) = (it.server, it.name);
         if it.actual.is_some() {
             let why = it.obstacle;
@@ -223,25 +270,25 @@ async fn apply_all(
 }
 
 /// Brings the servers of a group up to date, and records the differences. Returns warnings.
-async fn apply(context: &Context, audit: &Audit, group: u32, order: Order<'_>) -> Vec<String> {
+async fn apply(context: &Context, audit: &Audit, group: u32, order: Order<'_>) -> Vec<Unapplied> {
     let wanted = context.state.cluster().server_settings().of_group(group);
-    let servers = read_group(context, group, &wanted).await;
+    let mut servers = read_group(context, group, &wanted).await;
     let master = master(&servers).cloned();
-    let (mut warnings, mut differences) = (Vec::new(), Vec::new());
+    let (mut warnings, mut differences) =
+        (Vec::new(), left_over(group, &wanted, &mut servers).await);
     let mut values = vec![None; servers.len()];
     for ((addr, answer), values) in servers.into_iter().zip(&mut values) {
         let (mut peer, mut server) = match answer {
             Ok(answer) => answer,
             Err(error) => {
-                warnings.push(format!(
-                    "{addr} gets the change when it answers again: {error}"
-                ));
+                warnings.push(Unapplied::of(&addr, &error).await);
                 continue;
             }
         };
         let mut obstacles = BTreeMap::new();
         for (name, value, hazard) in rules::changes(&wanted, &server, master.as_ref(), order) {
             let outcome = match hazard {
+                Some(why) if name == rules::MAXCLIENTS => Err(why),
                 Some(why) => Err(format!("{why}; --force accepts that")),
                 None => configure(context, audit, &mut peer, name, value).await,
             };
@@ -253,9 +300,8 @@ async fn apply(context: &Context, audit: &Audit, group: u32, order: Order<'_>) -
         if let Some(note) = rules::note(&wanted, &server)
             && let Err(why) = save(context, audit, &mut peer, &note).await
         {
-            warnings.push(format!(
-                "{addr} has not saved its settings for a restart: {why}"
-            ));
+            let text = format!("{addr} has not saved its settings for a restart: {why}");
+            warnings.push(Unapplied::Later(text));
         }
         let other = wanted
             .iter()
@@ -275,6 +321,39 @@ async fn apply(context: &Context, audit: &Audit, group: u32, order: Order<'_>) -
     }
     context.polls.set_setting_differences(group, differences);
     warnings
+}
+
+/// Returns the values from earlier records in which a server differs from another of its group.
+async fn left_over(group: u32, wanted: &Values, servers: &mut Group) -> Vec<SettingDiffers> {
+    let mut answering = Vec::from_iter(servers.iter_mut().filter_map(|(addr, answer)| {
+        let (peer, server) = answer.as_mut().ok()?;
+        Some((&*addr, peer, rules::left_over(wanted, server)))
+    }));
+    let names: BTreeSet<String> = answering
+        .iter()
+        .flat_map(|it| it.2.keys().cloned())
+        .collect();
+    let mut differences = Vec::new();
+    for name in names {
+        let mut values = Vec::new();
+        for (addr, peer, left) in &mut answering {
+            let value = setting(peer, parameter(&name)).await.ok().flatten();
+            let value = value.and_then(|it| reported(&name, &it));
+            values.extend(value.map(|it| (*addr, left.get(&name) == Some(&it), it)));
+        }
+        for (addr, _, actual) in values.iter().filter(|it| it.1) {
+            let other = values.iter().find(|it| it.2 != *actual);
+            differences.extend(other.map(|(_, _, value)| SettingDiffers {
+                group,
+                server: (*addr).clone(),
+                name: name.clone(),
+                wanted: value.clone(),
+                actual: Some(actual.clone()),
+                obstacle: SettingDiffers::LEFT_OVER.to_owned(),
+            }));
+        }
+    }
+    differences
 }
 
 async fn configure(
@@ -341,6 +420,7 @@ async fn read(context: &Context, addr: &str, wanted: &Values) -> Result<(Peer, S
             .and_then(|it| it.parse().ok())
             .unwrap_or(0_u64)
     };
+    server.clients = number("connected_clients") + number("connected_slaves");
     server.used = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
     Ok((peer, server))
 }

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use codis_core::api::{
     Blocked, GroupSection, Overview, ProxyReport, ProxySection, SentinelSection, SentinelStats,
-    ServerStats, SlotRange, Stats, Status,
+    ServerStats, SlotRange, Stats, Status, Usage,
 };
-use codis_core::findings::Facts;
+use codis_core::findings::{Facts, Judge};
 use codis_core::model::SlotMapping;
 use codis_runtime::build;
+use codis_topom::Cluster;
 use codis_topom::blocked::{self, ObservedProduct};
 
 use crate::context::Context;
@@ -86,16 +87,25 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
                 .collect::<BTreeMap<_, _>>(),
         },
     };
+    add_findings(context, &cluster, &mut judge, &mut stats);
+    stats
+}
+
+fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: &mut Stats) {
     // An assignment ends the doubt by removing the slot's mark.
     let mut doubted = context.copying.doubted();
     doubted.retain(|slot| cluster.slot_actions().mark(*slot).is_some());
     let objection = context.lease.objection();
-    let unconfirmed = crate::witnesses::unconfirmed(context, &cluster);
+    let unconfirmed = crate::witnesses::unconfirmed(context, cluster);
+    let (store, usage) = (context.store.health().clone(), usage(context));
     let facts = Facts {
+        store_error: store.error.as_deref(),
+        store_usage: store.usage,
+        usage: &usage,
         objection: objection.as_ref(),
         unconfirmed: &Vec::from_iter(unconfirmed.into_keys()),
         product: &context.settings.product_name,
-        now,
+        now: unixtime(),
         acknowledged: Some(&cluster.maintenance().acknowledged),
         doubted_slots: doubted.len(),
         losses: &context.polls.losses(),
@@ -103,9 +113,15 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
         settings: &context.polls.setting_differences(),
         certificates: &context.polls.certificates(),
     };
-    let verdict = judge.judge(&stats, &facts);
+    let verdict = judge.judge(stats, &facts);
     (stats.findings, stats.problems) = (Some(verdict.findings), verdict.problems);
-    stats
+}
+
+/// Returns the use of limited resources by the servers and this dashboard.
+fn usage(context: &Context) -> Vec<(String, Usage)> {
+    let own = codis_runtime::usage::last().into_iter();
+    let own = own.map(|it| (context.model.admin_addr.clone(), it));
+    own.chain(replication::usage(context)).collect()
 }
 
 /// The last poll of each proxy, with the error of one that answers but does not accept slots.

@@ -5,6 +5,7 @@
 //! if its author stops before applying it, the next leader finishes it (`batch`).
 
 mod batch;
+mod health;
 mod products;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,6 +20,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use batch::Batch;
+use health::Health;
 
 /// Reads and writes the records of a product.
 #[derive(Clone, Debug)]
@@ -29,6 +31,7 @@ pub struct Store {
     /// The record of the stamp, as it was last read or written. Each commit requires it. So one
     /// that arrives late cannot lower the version, and none changes records that have gone back.
     stamp: Arc<Mutex<Option<Vec<u8>>>>,
+    health: Arc<Mutex<Health>>,
 }
 
 /// The condition of a leader's writes.
@@ -70,6 +73,7 @@ impl Store {
             product: product.to_owned(),
             fence,
             stamp: Arc::default(),
+            health: Arc::default(),
         }
     }
 
@@ -192,6 +196,7 @@ impl Store {
         let outcome = batch
             .store(&self.coordinator, &edit, &guards, condition)
             .await;
+        self.note_write(outcome.as_ref().err());
         outcome.map_err(|cause| self.failure(text, &cause))?;
         if new.is_some() {
             *self.stamp() = new;

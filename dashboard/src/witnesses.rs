@@ -214,7 +214,8 @@ pub async fn adopt_from_proxies(context: Arc<Context>) {
         let is_newer = |(group, words): (&u32, &Vec<Word>)| {
             words.iter().any(|it| it.epoch > cluster.epoch(*group))
         };
-        if cluster.has_sentinels() && proxy_claims(&context, &cluster).iter().any(is_newer) {
+        let may_store = cluster.has_sentinels() && context.store.health().error.is_none();
+        if may_store && proxy_claims(&context, &cluster).iter().any(is_newer) {
             let adopted = context
                 .state
                 .run(Audit::own("adopt"), Task::AdoptFromProxies);

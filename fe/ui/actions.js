@@ -39,6 +39,8 @@ const always = () => true;
 export const forced = (values) => Boolean(values.force);
 /** @param {Values} values @returns {Record<string, string>} */
 export const forceQuery = (values) => (values.force ? { force: "1" } : {});
+/** Makes the dashboard refuse a harmful change. @param {Values} values @returns {Record<string, string>} */
+export const checkQuery = (values) => (values.force ? {} : { check: "1" });
 /** @param {string} label @returns {Field} */
 export const force = (label) => ({ name: "force", kind: "checkbox", label });
 /** @returns {Field} */
@@ -112,7 +114,8 @@ export const addServer = ({ id, servers: [master] }) => ({
 export const removeServer = ({ id, servers }, { addr, state }) => ({
   title: t("Remove server"),
   danger: () => state === "up" && servers.length === 2,
-  steps: () => [step("group/del", [id, addr], ["group", "remove-server", id, addr])],
+  fields: [force(t("Remove it even if writes would fail, or it may have the last copy"))],
+  steps: (v) => [step("group/del", [id, addr], ["group", "remove-server", id, addr, v.force && "--force"], checkQuery(v))],
   effect: () => [t("{addr} is removed from group {id}. Its process keeps running.", { addr, id }),
     ...(servers.length === 2 ? [t("The group has no replica afterwards.")] : [])],
 });
@@ -122,7 +125,7 @@ export const promote = ({ id, slots, servers: [master] }, { addr, replication })
   title: t("Promote"),
   fields: [force(t("Promote it even if writes may be lost"))],
   danger: (v) => v.force || !["in-sync", "replicating"].includes(replication),
-  steps: (v) => [step("group/promote", [id, addr], ["group", "promote", id, addr, v.force && "--force"], forceQuery(v))],
+  steps: (v) => [step("group/promote", [id, addr], ["group", "promote", id, addr, v.force && "--force"], { ...forceQuery(v), ...checkQuery(v) })],
   effect: () => [t("{addr} becomes the master of group {id} in place of {master}.", { addr, id, master: master.addr }),
     t("Proxies hold the requests for its {slots} slots meanwhile.", { slots }),
     ...(master.state === "up" ? [] : [t("The master does not answer, so its last writes cannot be handed over.")])],
@@ -201,7 +204,7 @@ export function moveSlots(status, selected) {
       { ...slot, name: "last", label: t("Last slot"), value: selected?.[1] },
       { name: "gid", label: t("To"), value: targets.find(({ id }) => !owners.has(id))?.id, choices: targets.map(({ id }) => [id, groupName(id)]) },
     ],
-    steps: (v) => [step("slots/action/create-range", [v.first, v.last, v.gid], ["slots", "move", `${v.first}-${v.last}`, "--to", v.gid])],
+    steps: (v) => [step("slots/action/create-range", [v.first, v.last, v.gid], ["slots", "move", `${v.first}-${v.last}`, "--to", v.gid], checkQuery(v))],
     moves: (v, now) => (obstacle(v, now) ? {}
       : Object.fromEntries(Array.from({ length: v.last - v.first + 1 }, (_, i) => [v.first + i, Number(v.gid)]))),
     effect: (v, now) => [obstacle(v, now) || t("The slots migrate with their keys, and clients are served meanwhile.")],
@@ -217,7 +220,7 @@ export function rebalance() {
     fields: [{ name: "by", label: t("Balance by"), choices: [["slots", t("Slots")], ["memory", t("Memory")], ["keys", t("Keys")]] },
       { name: "pinned", kind: "checkbox", label: t("Also migrate slots that have pinned databases") }],
     plan: (v) => ({ route: "slots/rebalance", parameters: [0], query: query(v) }),
-    steps: (v) => [step("slots/rebalance", [1], ["slots", "rebalance", v.by !== "slots" && `--by=${v.by}`, Boolean(v.pinned) && "--move-pinned", "--confirm"], query(v))],
+    steps: (v) => [step("slots/rebalance", [1], ["slots", "rebalance", v.by !== "slots" && `--by=${v.by}`, Boolean(v.pinned) && "--move-pinned", "--confirm"], { ...query(v), ...checkQuery(v) })],
     effect: () => [t("The slots migrate with their keys, and clients are served meanwhile.")],
   };
 }
@@ -290,7 +293,7 @@ export const removeProxy = ({ token, admin_addr: addr, clients }) => ({
   title: t("Remove proxy"),
   fields: [force(t("Remove it even if it does not answer; safe only if it has stopped"))],
   danger: (v) => v.force || clients > 0,
-  steps: (v) => [step("proxy/remove", [token, v.force ? 1 : 0], ["proxy", "remove", addr, v.force && "--force"])],
+  steps: (v) => [step("proxy/remove", [token, v.force ? 1 : 0], ["proxy", "remove", addr, v.force && "--force"], checkQuery(v))],
   effect: () => [t("{addr} is shut down. Clients that lose their connection: {clients}.", { addr, clients })],
 });
 
@@ -307,7 +310,7 @@ export const removeSentinel = ({ addr }) => ({
   title: t("Remove sentinel"),
   fields: [force(t("Remove it even if it does not answer; safe only if it has stopped"))],
   danger: forced,
-  steps: (v) => [step("sentinels/del", [addr, v.force ? 1 : 0], ["sentinel", "remove", addr, v.force && "--force"])],
+  steps: (v) => [step("sentinels/del", [addr, v.force ? 1 : 0], ["sentinel", "remove", addr, v.force && "--force"], checkQuery(v))],
   effect: (_, status) => [t("{addr} stops monitoring this product. Sentinels left: {n}.", { addr, n: status.sentinels.length - 1 })],
 });
 

@@ -1,6 +1,6 @@
 // The dialogs for keys, clients, server settings and hosts.
 
-import { force, forced, forceQuery, note, noteFlag, step } from "./actions.js";
+import { checkQuery, force, forced, forceQuery, note, noteFlag, step } from "./actions.js";
 import * as api from "./api.js";
 import { groupName, hostOf } from "./format.js";
 import { t } from "./i18n.js";
@@ -86,7 +86,8 @@ export const balanceMasters = (product) => ({
 
 /** Returns how many slots of a group each other one gets. The smallest get them. @param {Status} status @param {Group} group */
 function takers(status, { id, slots }) {
-  const others = status.groups.filter((other) => other.id !== id && other.servers.length).map((other) => ({ ...other, gets: 0 }));
+  const isDrained = (/** @type {Group} */ { servers: [master] }) => hostOf(master.addr) in (status.drained ?? {});
+  const others = status.groups.filter((other) => other.id !== id && other.servers.length && !isDrained(other)).map((other) => ({ ...other, gets: 0 }));
   for (let left = others.length && slots; left > 0; left -= 1) {
     others.reduce((least, other) => (other.slots + other.gets < least.slots + least.gets ? other : least)).gets += 1;
   }
@@ -97,7 +98,7 @@ function takers(status, { id, slots }) {
 export const drainGroup = (status, group) => ({
   title: t("Drain group"),
   steps: () => takers(status, group).map(({ id, gets }) =>
-    step("slots/action/create-some", [group.id, id, gets], ["slots", "move", "--from", group.id, "--count", gets, "--to", id])),
+    step("slots/action/create-some", [group.id, id, gets], ["slots", "move", "--from", group.id, "--count", gets, "--to", id], checkQuery({}))),
   effect: () => [t("The slots migrate with their keys, and clients are served meanwhile."), t("Afterwards the group can be removed here.")],
 });
 

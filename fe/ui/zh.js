@@ -261,6 +261,7 @@ export const ZH = {
   "Errors since start": "启动以来的错误",
   "Monitored groups": "监控的 group",
   "Monitors": "监控详情",
+  "Remove it even if writes would fail, or it may have the last copy": "即使写入会失败或它可能持有最后一份副本，也要移除",
   "All is well": "一切正常",
   "Clients are served, and any one server, sentinel or proxy may fail.": "客户端服务正常，且可容忍任意一个实例、sentinel 或 proxy 故障。",
   "Last failovers": "最近的故障切换",

@@ -18,6 +18,7 @@ use sd_notify::NotifyState;
 use crate::control::cache;
 use crate::control::online::{Dashboard, bring_online, offer_witness, refresh_when_stale};
 use crate::control::snapshot::Snapshot;
+use crate::data::files_for_clients;
 use crate::data::shared::users;
 use crate::run::{self, Inherited, Proxy, handover};
 use crate::settings::Settings;
@@ -34,7 +35,7 @@ const ASK_AGAIN: Duration = Duration::from_secs(3);
 /// How long the process waits at exit for the last routes to be written.
 const CACHE_WRITE_MAX: Duration = Duration::from_secs(10);
 /// The approximate number of files that a proxy opens besides client connections.
-const FILES_BESIDE_CLIENTS: u64 = 256;
+const FILES_BESIDE_CLIENTS: u64 = 64;
 
 /// Proxy that forwards each Redis command to the master of its key's slot.
 #[derive(Parser, Clone, Debug, Default)]
@@ -154,6 +155,8 @@ fn start(flags: &Flags) -> anyhow::Result<()> {
     settings.tls.install(Role::Server)?;
     run::abort_when_a_worker_panics(Some(log.clone()));
     raise_file_limit(&settings);
+    let cache = Some(&settings.ha_cache).filter(|it| !it.is_empty());
+    codis_runtime::usage::watch(Vec::from_iter(cache.map(PathBuf::from)));
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let (workers, workers_max) = workers(flags, cpus);
     let options = run::Options {
@@ -370,10 +373,10 @@ fn raise_file_limit(settings: &Settings) {
         limit = getrlimit(Resource::Nofile);
     }
     let needed = (settings.proxy_max_clients as u64).saturating_add(FILES_BESIDE_CLIENTS);
-    if let Some(files) = limit.current.filter(|files| *files < needed) {
+    if let Some(files) = limit.current.filter(|it| files_for_clients(*it) < needed) {
         tracing::warn!(
             files,
-            needed,
+            clients = settings.proxy_max_clients,
             "the limit of open files is too low for proxy_max_clients: raise ulimit -n"
         );
     }

@@ -423,6 +423,8 @@ impl Control {
         stats.fenced =
             self.leases.is_fenced() && (is_cached || self.settings().ha_cache.is_empty());
         stats.pins = true;
+        stats.usage = self.usage();
+        stats.tracked_keys = Some(self.metrics.sum(|it| &it.armed_keys));
         stats.membership = Some(self.membership.borrow().digest());
         stats.write_ack = Some(self.shared.product_write_ack.load(Ordering::Relaxed));
         stats.ready = Some(self.readiness().is_ok());

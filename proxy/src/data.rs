@@ -35,6 +35,7 @@ pub mod stats;
 pub mod worker;
 
 #[doc(hidden)]
+pub(crate) use self::client::listen::files_for_clients;
 pub use self::request::raw;
 
 #[doc(hidden)]

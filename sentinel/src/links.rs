@@ -104,6 +104,8 @@ pub struct Links {
     last_connection: u64,
     /// Servers that rejected the last subscription, so that each is logged only once.
     unsubscribed: BTreeSet<Addr>,
+    /// The arguments of `INFO` for the servers whose default sections do not suffice.
+    sections: BTreeMap<LinkId, &'static [&'static str]>,
 }
 
 #[derive(Debug)]
@@ -131,6 +133,7 @@ impl Links {
             reports,
             last_connection: 0,
             unsubscribed: BTreeSet::new(),
+            sections: BTreeMap::new(),
         };
         (links, receiver)
     }
@@ -177,8 +180,10 @@ impl Links {
     /// Queues a command. If the connection cannot accept it, closes the connection and returns the
     /// input that reports this to the machine.
     pub fn send(&mut self, link: LinkId, id: CommandId, command: &Command) -> Option<Input> {
-        self.queue(link, command.channel(), |renames| {
-            command::encode(id, command, renames)
+        let sections = self.sections.get(&link).copied().unwrap_or_default();
+        self.queue(link, command.channel(), |renames| match command {
+            Command::Info => command::encode_info(id, renames, sections),
+            _ => command::encode(id, command, renames),
         })
     }
 
@@ -221,6 +226,21 @@ impl Links {
         })
     }
 
+    /// The choice outlives a connection, because a promotion ends those of its server.
+    /// Returns true if the sections are new, so that `info` lacks them.
+    fn note_sections(&mut self, link: LinkId, info: &str) -> bool {
+        let Some(sections) = codis_core::applies::detailed_sections(info) else {
+            self.sections.remove(&link);
+            return false;
+        };
+        let is_new = self.sections.insert(link, sections).is_none();
+        if is_new {
+            let is_open = |link: LinkId| self.open.contains_key(&(link, Channel::Command));
+            self.sections.retain(|link, _| is_open(*link));
+        }
+        is_new
+    }
+
     /// Converts a report to an input for the machine; `None` if its connection has been replaced or
     /// closed.
     pub fn input(&mut self, report: Report) -> Option<Input> {
@@ -233,6 +253,14 @@ impl Links {
             return None;
         }
         let (link, channel) = key;
+        let mut news = news;
+        if let News::Reply(_, Reply::Info(reply)) = &mut news {
+            // Without the sections, an expected error would count as a skipped write.
+            reply.take_if(|it| {
+                self.note_sections(link, &it.text)
+                    && !it.text.contains("unexpected_error_replies:0")
+            });
+        }
         Some(match news {
             News::Connected { local_ip } | News::Listens { local_ip, .. } => Input::Connected {
                 link,

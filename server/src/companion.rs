@@ -9,10 +9,10 @@ use std::time::Duration;
 use std::{env, thread};
 
 use anyhow::{Context as _, ensure};
-use codis_core::buffers::{Memory, Report};
+use codis_core::buffers::{MIB, Memory, Report};
 use codis_core::server_settings::NOTE_SETTING;
 use codis_runtime::peer::Peer;
-use codis_runtime::{telemetry, tls};
+use codis_runtime::{telemetry, tls, usage};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::time::sleep;
 
@@ -20,14 +20,16 @@ use crate::data::DataFiles;
 use crate::identity::Identity;
 use crate::local::Local;
 use crate::operator::Operator;
+use crate::preserver;
 use crate::start::{block_on, stop_wait, tls_options};
 use crate::state::State;
 use crate::stopper::{self, Stopper};
 use crate::tls::Directives;
-use crate::{memory, preserver};
 
 /// The first argument of the companion. The server's process id and state directory follow.
 pub(crate) const FLAG: &str = "--keep-files-of";
+/// With less free space, a disk may be too small for a sync.
+const DISK_LOW: u64 = 1024 * MIB;
 /// How often the memory is measured.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
@@ -174,17 +176,17 @@ impl Settings {
         let (mut is_needed, mut server) = (false, None);
         loop {
             sleep(MEASURE_EVERY).await;
-            let Some((memory, free)) = memory::measure(Path::new("/"), pid) else {
+            let Some((memory, free)) = usage::measure_memory(Path::new("/"), pid) else {
                 continue;
             };
-            let disk = memory::free_disk(local.dir());
-            is_needed |= memory::is_news(noted, (memory, free), disk);
-            if is_needed
-                && self
-                    .report(pid, &mut server, Report { memory, disk })
-                    .await
-                    .is_err()
-            {
+            let disk = usage::disk(local.dir());
+            let report = Report {
+                memory,
+                disk: disk.map(|it| it.free()),
+                disk_size: disk.map(|it| it.limit),
+            };
+            is_needed |= is_news(noted, (memory, free), report.disk);
+            if is_needed && self.report(pid, &mut server, report).await.is_err() {
                 sleep(MEASURE_EVERY * 2).await;
             }
         }
@@ -207,6 +209,14 @@ impl Settings {
         *server = Some(peer);
         Ok(())
     }
+}
+
+/// Returns true if the disk is nearly full, or the memory has changed enough to matter.
+fn is_news(noted: Memory, (now, free): (Memory, u64), disk: Option<u64>) -> bool {
+    let limit = |it: Memory| it.container.map(|(_, limit)| limit / MIB);
+    limit(noted) != limit(now)
+        || noted.available.abs_diff(now.available) > (free / 8).max(16 * MIB)
+        || disk.is_some_and(|it| it <= DISK_LOW)
 }
 
 fn appends(settings: &Operator) -> bool {

@@ -1,5 +1,6 @@
 //! The data files of a server: whether they hold anything, and setting them aside.
 
+mod damage;
 mod other_form;
 
 use std::fs::{self, File};

@@ -117,6 +117,15 @@ impl Identity {
         Ok(std::path::absolute(file)?)
     }
 
+    /// Returns true if the previous run ended without a stop, and before its first write.
+    pub(crate) fn has_failed_early(&self, last: LastRun) -> bool {
+        let since = last
+            .written_at
+            .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+        let marked = suffixes_in::<u128>(&self.dir, WRITTEN_PREFIX).unwrap_or_default();
+        self.dir.join(RUNNING).exists() && since.is_some_and(|it| marked == [it.as_millis()])
+    }
+
     /// Records that the server runs, or that it has been asked to stop.
     pub(crate) fn set_running(&self, is_running: bool) {
         let file = self.dir.join(RUNNING);
@@ -206,9 +215,7 @@ pub(crate) fn binding_lines(
         // The dashboard knows the passwords of the operator's users.
         "" if has_user(&settings, None) => return lines,
         _ if has_user(&settings, Some(&user)) => return lines,
-        _ if operator.value(&["requirepass"]).is_none() && !has_user(&settings, None) => {
-            "nopass".to_owned()
-        }
+        "" => Binding::password_rule(NO_PASSWORD),
         password => Binding::password_rule(password),
     };
     lines

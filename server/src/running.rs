@@ -7,6 +7,7 @@ use anyhow::{Context as _, bail, ensure};
 use codis_core::addr::Addr;
 use codis_core::identity::ServerId;
 use codis_core::topology::Topology;
+use codis_runtime::peer::Error;
 use codis_runtime::peer::{Login, Peer};
 use codis_runtime::sentinels::connect;
 use tokio::net::TcpStream;
@@ -59,7 +60,7 @@ impl Running {
     /// It is still the master.
     pub(crate) async fn hand_over(&self) -> anyhow::Result<String> {
         let switch = async || {
-            let switched = timeout(HAND_OVER_MAX, self.switch_over()).await;
+            let switched = timeout(HAND_OVER_MAX, self.switch_over_by_any()).await;
             switched.unwrap_or_else(|_| bail!("no switchover within {HAND_OVER_MAX:?}"))
         };
         let result = switch().await;
@@ -114,6 +115,16 @@ impl Running {
         let is = |name, value| info.get(name).is_some_and(|it| it == value);
         let is_first = is("aof_rewrite_in_progress", "1") && is("aof_last_rewrite_time_sec", "-1");
         (!is("master_link_status", "down")).then_some(is_first)
+    }
+
+    /// Asks another sentinel if the first one stops meanwhile.
+    async fn switch_over_by_any(&self) -> anyhow::Result<String> {
+        loop {
+            match self.switch_over().await {
+                Err(error) if error.downcast_ref().is_some_and(is_silence) => sleep(POLL).await,
+                outcome => return outcome,
+            }
+        }
     }
 
     async fn switch_over(&self) -> anyhow::Result<String> {
@@ -309,4 +320,8 @@ async fn replaced(
         Some(format!("{} is the master of {name} now", group.master)),
         false,
     ))
+}
+
+const fn is_silence(error: &Error) -> bool {
+    matches!(error, Error::Broken { .. } | Error::TimedOut { .. })
 }

@@ -14,7 +14,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_core::addr::Addr;
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
-use codis_runtime::{build, host, signals, telemetry, tls};
+use codis_runtime::{build, host, signals, telemetry, tls, usage};
 use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::runtime::Builder;
@@ -31,7 +31,7 @@ use crate::operator::{Operator, WILDCARDS};
 use crate::running::Running;
 use crate::state::State;
 use crate::tls::Directives;
-use crate::{companion, data, memory, owner, product, stopper};
+use crate::{companion, data, owner, product, stopper};
 
 const SENTINELS: &str = "CODIS_SENTINELS";
 const SENTINEL_AUTH: &str = "CODIS_SENTINEL_AUTH";
@@ -173,10 +173,12 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
             Settlement::unasked(before, disk)
         }
     };
+    if identity.has_failed_early(last) && files.are_damaged(&program) {
+        block_on(replace_damaged(&mut files, &settled.role, &login))?;
+    }
     check_start(&operator, &files, &settled.role, &permit)?;
     let file = identity.record(&state.file(), settled.replaces, last)?;
-    let memory = memory::measure(Path::new("/"), std::process::id()).map(|it| it.0);
-    let product = product::lines(state.product_settings(), &operator, &program, memory);
+    let product = product_lines(&state, &operator, &program);
     state.write(&(settings(&state, &operator, &dir, &settled) + &product))?;
     log.flush();
     // The server would rewrite the file as world-readable, and it may contain passwords.
@@ -186,6 +188,11 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     identity.set_running(stopper::is_deferred());
     companion::spawn(&dir, lock, data_lock)?;
     execute(&program, &file)
+}
+
+fn product_lines(state: &State, operator: &Operator, program: &Path) -> String {
+    let memory = usage::measure_memory(Path::new("/"), std::process::id()).map(|it| it.0);
+    product::lines(state.product_settings(), operator, program, memory)
 }
 
 fn last_run(state: &State, files: &DataFiles) -> LastRun {
@@ -346,6 +353,29 @@ async fn keep_files(files: &DataFiles, server: &Starting<'_>, role: &Role) -> an
         let set = set.display();
         tracing::warn!("{master} may lack some of this server's data: its files are kept in {set}");
     }
+    Ok(())
+}
+
+/// Sets damaged files aside if a running master has the data. Otherwise the server tries them,
+/// since it accepts some files that its checker rejects.
+async fn replace_damaged(files: &mut DataFiles, role: &Role, login: &Login) -> anyhow::Result<()> {
+    let master = match role {
+        Role::ReplicaOf(master) => probe(master, login).await,
+        Role::Master => None,
+    };
+    if master.is_none_or(|it| it.loading) {
+        tracing::error!(
+            "the data files are damaged, and no master can replace them: if the server does not \
+             start, follow \"Damaged data files\" in the runbook"
+        );
+        return Ok(());
+    }
+    let set = files
+        .set_aside()
+        .and_then(|set| files.remove().map(|()| set));
+    let set = set.context("set the damaged data files aside: move them away yourself")?;
+    let set = set.display();
+    tracing::warn!("the data files are damaged: they are kept in {set}, and the server syncs");
     Ok(())
 }
 

@@ -166,7 +166,8 @@ mod tests {
     fn both_syntaxes_become_the_same_command() {
         let read = |line: &str| {
             let line = words(&format!("codis-admin --dashboard=h:1 {line}"));
-            format!("{:?}", crate::cli::read(line, None).unwrap())
+            let text = format!("{:?}", crate::cli::read(line, None).unwrap());
+            text.replace("has_old_flags: true", "has_old_flags: false")
         };
         for (flags, sub_command) in [
             ("--create-group --gid=3", "group create 3"),

@@ -33,6 +33,7 @@ impl Invocation {
             Target::File => Command::Convert(options.required("config-convert")?),
         };
         let common = Common {
+            has_old_flags: true,
             dashboard: options.dashboards().ok().map(str::to_owned),
             admin_auth: options.optional("admin-auth"),
             output: if options.json() {
@@ -143,6 +144,7 @@ fn group(verb: &str, options: &Options) -> anyhow::Result<GroupCommand> {
         "group-del" => GroupCommand::RemoveServer {
             group: gid()?,
             server: addr()?,
+            force: false,
         },
         "replica-groups" => GroupCommand::Reads {
             allow: options.has("enable"),
@@ -175,6 +177,7 @@ fn slots(action: &str, options: &Options) -> anyhow::Result<SlotsCommand> {
             count: options.number("num-slots"),
             to: options.needed_number(target)?,
             wait,
+            force: false,
         })
     };
     Ok(match action {
@@ -189,6 +192,7 @@ fn slots(action: &str, options: &Options) -> anyhow::Result<SlotsCommand> {
             move_pinned: false,
             confirm,
             wait,
+            force: false,
         },
         "create" => move_to(Some(Slots::One(slot()?)), "gid")?,
         "create-range" => move_to(Some(options.range()?), "gid")?,

@@ -66,6 +66,9 @@ pub enum GroupCommand {
         group: u32,
         /// HOST:PORT
         server: String,
+        /// Even if writes would fail, or it may have the last copy
+        #[arg(long)]
+        force: bool,
     },
     /// Make a server a replica of its group's master, which replaces its data
     Replicate {
@@ -104,6 +107,9 @@ pub enum GroupCommand {
         /// Check and print the steps, and change nothing
         #[arg(long)]
         dry_run: bool,
+        /// Migrate the slots even to a group that cannot serve them
+        #[arg(long)]
+        force: bool,
     },
     /// Pause the automatic failover of a group
     Pause {
@@ -174,6 +180,9 @@ pub enum SlotsCommand {
         /// Wait until the slots have migrated
         #[arg(long)]
         wait: bool,
+        /// Even if that group could not serve writes
+        #[arg(long)]
+        force: bool,
     },
     /// Print a plan that balances the groups; --confirm starts it
     Rebalance {
@@ -189,6 +198,9 @@ pub enum SlotsCommand {
         /// Wait until the slots have migrated
         #[arg(long, requires = "confirm")]
         wait: bool,
+        /// Even if a target could not serve writes
+        #[arg(long)]
+        force: bool,
     },
     /// Stop migrations and roll them back
     Cancel {
@@ -270,6 +282,9 @@ pub enum DbCommand {
         /// Wait until the slot has migrated
         #[arg(long)]
         wait: bool,
+        /// Even if that group could not serve writes
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -292,7 +307,7 @@ pub enum ProxyCommand {
     Remove {
         /// Its id, admin address or token
         proxy: ProxyName,
-        /// Remove its record even if it does not answer
+        /// Remove its record even if it does not answer, or is the last proxy
         #[arg(long)]
         force: bool,
     },
@@ -320,7 +335,7 @@ pub enum SentinelCommand {
     Remove {
         /// HOST:PORT
         addr: String,
-        /// Remove it even if it does not answer; safe only if it has stopped
+        /// Even if no quorum remains, or it does not answer (safe only if it has stopped)
         #[arg(long)]
         force: bool,
     },

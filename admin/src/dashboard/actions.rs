@@ -13,13 +13,16 @@ pub async fn queue(
     dashboard: &Dashboard,
     (form, values): (&str, &[u32]),
     to: u32,
-    wait: bool,
+    (wait, force): (bool, bool),
 ) -> anyhow::Result<Answer> {
     let before = match wait {
         true => dashboard.stats().await?.slots,
         false => Vec::new(),
     };
-    let answer = put(dashboard, form, values).await?;
+    let values = Vec::from_iter(values.iter().map(ToString::to_string));
+    let (call, values) = (format!("slots/action/{form}"), values.iter());
+    let values = Vec::from_iter(values.map(String::as_str));
+    let answer = dashboard.put_judged(&call, &values, force).await?;
     if wait {
         let now = dashboard.stats().await?.slots;
         wait::until_moved(dashboard, &queued(&before, &now, to)).await?;

@@ -23,12 +23,23 @@ pub async fn run(dashboard: &Dashboard, command: &DbCommand) -> anyhow::Result<A
             change(dashboard, "pin", dbs, &query.unwrap_or_default()).await
         }
         DbCommand::Unpin { dbs } => change(dashboard, "unpin", dbs, "").await,
-        DbCommand::Move { db, to, wait } => {
+        DbCommand::Move {
+            db,
+            to,
+            wait,
+            force,
+        } => {
             let slot = dashboard.fresh_stats().await?.pins.slot(*db);
             let slot = slot.with_context(|| {
                 format!("database {db} is not pinned: its keys migrate with `slots move`")
             })?;
-            queue(dashboard, ("create", &[slot.get().into(), *to]), *to, *wait).await
+            queue(
+                dashboard,
+                ("create", &[slot.get().into(), *to]),
+                *to,
+                (*wait, *force),
+            )
+            .await
         }
     }
 }

@@ -34,13 +34,12 @@ pub async fn run(
             server,
             datacenter,
             force,
-        } => {
-            let group = group.to_string();
-            let mut parameters = vec![&*group, server];
-            parameters.extend(datacenter.as_deref());
-            put_forced(dashboard, *force, "group/add", &parameters).await
-        }
-        GroupCommand::RemoveServer { group, server } => put("group/del", group, &[server]).await,
+        } => add_server(dashboard, *group, server, datacenter.as_deref(), *force).await,
+        GroupCommand::RemoveServer {
+            group,
+            server,
+            force,
+        } => remove_server(dashboard, *group, server, *force).await,
         GroupCommand::Replicate {
             server,
             cancel: true,
@@ -72,15 +71,15 @@ pub async fn run(
             seconds,
             note,
         } => {
-            let parameters = [&*group.to_string(), &seconds.to_string()];
-            dashboard
-                .put_with_note("group/pause", &parameters, note.as_deref())
-                .await
+            let (path, note) = ([&*group.to_string(), &seconds.to_string()], note.as_deref());
+            dashboard.put_with_note("group/pause", &path, note).await
         }
         GroupCommand::Balance { dry_run } => hosts::balance(dashboard, *dry_run).await,
-        &GroupCommand::Drain { group, dry_run } => {
-            Box::pin(apply::drain(dashboard, group, dry_run, as_json)).await
-        }
+        &GroupCommand::Drain {
+            group,
+            dry_run,
+            force,
+        } => Box::pin(apply::drain(dashboard, group, dry_run, force, as_json)).await,
         GroupCommand::Resume { group } => put("group/resume", group, &[]).await,
     }
 }
@@ -107,7 +106,14 @@ async fn promote(
     force: bool,
 ) -> anyhow::Result<Answer> {
     let parameters = [&group.to_string(), server];
-    let outcome = put_forced(dashboard, force, "group/promote", &parameters).await;
+    let outcome = match force {
+        true => put_forced(dashboard, force, "group/promote", &parameters).await,
+        false => {
+            dashboard
+                .put_judged("group/promote", &parameters, force)
+                .await
+        }
+    };
     // This is the message of Codis 3.2, which does not say that the promotion has taken place.
     if let Err(error) = &outcome
         && format!("{error:#}").ends_with("resync slots failed")
@@ -136,6 +142,28 @@ async fn is_master(dashboard: &Dashboard, addr: &str) -> bool {
         let mut masters = groups.filter_map(|group| group.servers.first());
         masters.any(|master| master.addr == addr)
     })
+}
+
+async fn add_server(
+    dashboard: &Dashboard,
+    group: u32,
+    server: &str,
+    datacenter: Option<&str>,
+    force: bool,
+) -> anyhow::Result<Answer> {
+    let group = group.to_string();
+    let parameters = Vec::from_iter([&*group, server].into_iter().chain(datacenter));
+    put_forced(dashboard, force, "group/add", &parameters).await
+}
+
+async fn remove_server(
+    dashboard: &Dashboard,
+    group: u32,
+    server: &str,
+    force: bool,
+) -> anyhow::Result<Answer> {
+    let parameters = [&group.to_string(), server];
+    dashboard.put_judged("group/del", &parameters, force).await
 }
 
 /// Sends a change, with or without `--force`.

@@ -22,7 +22,7 @@ pub async fn run(
         ProxyCommand::Remove { proxy, force } => {
             for proxy in chosen(dashboard, Some(proxy), *force).await? {
                 dashboard
-                    .put("proxy/remove", &[&proxy.token, flag(*force)])
+                    .put_judged("proxy/remove", &[&proxy.token, flag(*force)], *force)
                     .await?;
             }
             Ok(Answer::Done)

@@ -15,6 +15,8 @@ pub struct Options {
     pub move_pinned: bool,
     pub confirm: bool,
     pub wait: bool,
+    /// Migrate slots even to a group that cannot serve them.
+    pub force: bool,
     pub as_json: bool,
 }
 
@@ -29,14 +31,14 @@ pub async fn run(
         bail!("--wait needs --confirm: without it no slot is migrated");
     }
     let mut path = dashboard.path("slots/rebalance", &[flag(confirm)]);
-    if let Some(by) = by {
+    if by.is_some() {
         knows_weights(dashboard).await?;
-        path.push_str("?by=");
-        path.push_str(by);
     }
-    if options.move_pinned {
-        path.push_str(if by.is_some() { "&" } else { "?" });
-        path.push_str("pinned=1");
+    let by = by.map(|it| format!("by={it}"));
+    let pinned = options.move_pinned.then_some("pinned=1");
+    let check = dashboard.check(options.force).filter(|_| confirm);
+    for (index, pair) in [by.as_deref(), pinned, check].iter().flatten().enumerate() {
+        path.extend([if index == 0 { "?" } else { "&" }, pair]);
     }
     let plan: BTreeMap<u16, u32> =
         with_advice(dashboard.put_path(&path).await).context("cannot rebalance the slots")?;

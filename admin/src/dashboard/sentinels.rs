@@ -10,7 +10,9 @@ pub async fn run(dashboard: &Dashboard, command: &SentinelCommand) -> anyhow::Re
         SentinelCommand::List => views::sentinels(dashboard).await,
         SentinelCommand::Add { addr } => dashboard.put("sentinels/add", &[addr]).await,
         SentinelCommand::Remove { addr, force } => {
-            dashboard.put("sentinels/del", &[addr, flag(*force)]).await
+            dashboard
+                .put_judged("sentinels/del", &[addr, flag(*force)], *force)
+                .await
         }
         SentinelCommand::Resync => dashboard.put("sentinels/resync-all", &[]).await,
     }

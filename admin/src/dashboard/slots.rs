@@ -31,6 +31,7 @@ pub async fn run(
             count,
             to,
             wait,
+            force,
         } => {
             let call: (_, &[u32]) = match (slots, from.zip(count)) {
                 (Some(Slots::One(slot)), _) => ("create", &[slot, to]),
@@ -38,18 +39,20 @@ pub async fn run(
                 (None, Some((from, count))) => ("create-some", &[from, to, count]),
                 (None, None) => bail!("no slots given"),
             };
-            queue(dashboard, call, to, wait).await
+            queue(dashboard, call, to, (wait, force)).await
         }
         SlotsCommand::Rebalance {
             ref by,
             move_pinned,
             confirm,
             wait,
+            force,
         } => {
             let options = rebalance::Options {
                 move_pinned,
                 confirm,
                 wait,
+                force,
                 as_json,
             };
             rebalance::run(dashboard, by.as_deref(), options).await

@@ -3,10 +3,12 @@
 //! Each test creates a situation with real daemons, takes the command from the text that an
 //! operator would read, and runs it.
 
+mod causes;
 mod clients;
 mod findings;
 mod force;
 mod groups;
+mod harms;
 mod hosts;
 mod identities;
 mod load;
@@ -18,6 +20,7 @@ mod proxies;
 mod records;
 mod refusals;
 mod relay;
+mod resources;
 mod restore;
 mod sentinels;
 mod servers;

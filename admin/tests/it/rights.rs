@@ -88,6 +88,16 @@ async fn stray(servers: &[Server; 2]) {
     assert_eq!(servers[1].run("CONFIG SET maxmemory 0"), "OK");
 }
 
+/// Makes a replica skip a write, and waits for its full sync. Returns the commands it ran.
+async fn skip(servers: &[Server; 2]) -> BTreeSet<String> {
+    assert_eq!(servers[1].run("CONFIG SET replica-read-only no"), "OK");
+    assert_eq!(servers[1].run("SET skipped v"), "OK");
+    assert_eq!(servers[0].run("RPUSH skipped v"), "1");
+    let has_copy = async || servers[1].run("TYPE skipped") == "list";
+    until("it has a new copy", has_copy).await;
+    servers[1].audit()
+}
+
 /// Kills the master of group 1, and restarts it after the failover. Returns the commands it ran.
 async fn fail_over(
     board: &Dashboard,
@@ -208,16 +218,13 @@ async fn operate(version: &str) -> BTreeSet<String> {
     until_writes(&proxy).await;
     // The dashboard reads a replica's slow log only while the set is empty.
     first[1].run("CONFIG SET replica-priority 0");
-    until("the slow log is read", async || {
-        first[1]
-            .run("INFO commandstats")
-            .contains("cmdstat_slowlog")
-    })
-    .await;
+    let is_read = async || first[1].run("INFO all").contains("cmdstat_slowlog");
+    until("the slow log is read", is_read).await;
     stray(&second).await;
 
     source.audit();
     used.extend(first.iter().chain(&second).flat_map(Server::audit));
+    used.extend(skip(&second).await);
     let shown = call(&proxy_admin, "GET", "/proxy", "").await.unwrap().body;
     let overview = board.read("/topom").await.body;
     for text in [process.log(), board.process.log(), shown, overview] {

@@ -14,6 +14,7 @@
 pub mod again;
 pub mod certs;
 pub mod condition;
+pub mod disk;
 pub mod double;
 pub mod ensemble;
 pub mod http;

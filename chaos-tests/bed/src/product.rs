@@ -44,6 +44,8 @@ pub struct Bed {
     pub settings: String,
     /// Lines for the file of each proxy that is started.
     pub proxy_settings: String,
+    /// Settings for each server of a standard product.
+    pub server_settings: Vec<(String, String)>,
     /// `CODIS_TEST_TIMERS` of each dashboard and proxy; see `codis_runtime::timers`.
     pub timers: String,
     /// What dashboards and proxies belong to.
@@ -60,6 +62,7 @@ impl Bed {
             dir: tempfile::tempdir().unwrap(),
             settings: settings.to_owned(),
             proxy_settings: String::new(),
+            server_settings: Vec::new(),
             timers: String::new(),
             product: PRODUCT.to_owned(),
         }

@@ -4,7 +4,8 @@ use axum::Router;
 use axum::http::Uri;
 use axum::routing::put;
 use codis_runtime::http::{ApiError, json};
-use codis_topom::edit;
+use codis_topom::Cluster;
+use codis_topom::edit::{self, Edit};
 
 use super::call::Call;
 use super::{App, Reply};
@@ -39,22 +40,24 @@ pub fn routes() -> Router<App> {
 
 async fn create(call: Call) -> Reply {
     let (sid, gid) = (call.integer("sid")?, call.integer("gid")?);
-    call.edit(move |cluster| edit::create_action(cluster, sid, gid))
-        .await
+    queue(call, gid, move |it| edit::create_action(it, sid, gid)).await
 }
 
 async fn create_some(call: Call) -> Reply {
     let (from, to) = (call.integer("src")?, call.integer("dst")?);
     let num = call.integer("num")?;
-    call.edit(move |cluster| edit::create_some(cluster, from, to, num))
-        .await
+    queue(call, to, move |it| edit::create_some(it, from, to, num)).await
 }
 
 async fn create_range(call: Call) -> Reply {
     let (beg, end) = (call.integer("beg")?, call.integer("end")?);
     let gid = call.integer("gid")?;
-    call.edit(move |cluster| edit::create_range(cluster, beg, end, gid))
-        .await
+    queue(call, gid, move |it| edit::create_range(it, beg, end, gid)).await
+}
+
+async fn queue(call: Call, to: i64, decide: impl Fn(&Cluster) -> Edit + Send + 'static) -> Reply {
+    let to = u32::try_from(to).unwrap_or(0);
+    call.edit_judged(|it| it.send_slots(to), decide).await
 }
 
 async fn remove(call: Call) -> Reply {
@@ -108,12 +111,15 @@ async fn rebalance(call: Call, uri: Uri) -> Reply {
             Some(_) => return Err(ApiError::new("invalid pinned, expected 0 or 1")),
         },
     };
+    let mut warnings = Vec::new();
     let plan = if confirmed {
+        let targets = rebalance::plan(&call.context, goal).await?.into_values();
+        warnings = call.judge(|it| targets.for_each(|group| it.send_slots(group)))?;
         rebalance::carry_out(&call.context, call.audit(), goal).await?
     } else {
         rebalance::plan(&call.context, goal).await?
     };
-    Ok(json(&plan))
+    Ok(super::with_warnings(json(&plan), warnings))
 }
 
 /// Parses `?by=`. The default is the number of slots, as in Codis 3.2.

@@ -8,6 +8,7 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use codis_core::audit::USER_HEADER;
+use codis_core::server_settings;
 use codis_runtime::http::{ApiError, Cause, percent_decoded};
 
 use super::App;
@@ -91,12 +92,19 @@ fn what(parts: &Parts) -> String {
     let route = route.map_or("", MatchedPath::as_str).split('/');
     // A path has as many segments as its route: no route of the API has a wildcard.
     let named = route.chain(std::iter::repeat(""));
-    let shown: Vec<String> = path
+    let mut shown: Vec<String> = path
         .split('/')
         .zip(named)
         .filter(|(_, name)| *name != "{xauth}")
         .map(|(segment, _)| percent_decoded(segment).unwrap_or_else(|| segment.to_owned()))
         .collect();
+    // A value that is refused may be a password.
+    if let [.., server, set, _, name, value] = &mut shown[..]
+        && [&*server, &*set] == ["server", "set"]
+        && server_settings::parse(name, value).is_err()
+    {
+        "***".clone_into(value);
+    }
     let shown = shown.join("/");
     let below = shown.strip_prefix("/api/topom/").unwrap_or(&shown);
     let called = shortened(below.trim_matches('/'));

@@ -8,6 +8,7 @@ use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use codis_runtime::http::ApiError;
 use codis_topom::dashboard::Trust;
+use codis_topom::judge::Product;
 
 use super::{App, audited};
 use crate::context::Context;
@@ -26,6 +27,7 @@ pub struct Authorized {
 pub struct Call {
     pub context: Arc<Context>,
     pub authorized: Authorized,
+    is_checked: bool,
 }
 
 impl Authorized {
@@ -61,6 +63,23 @@ impl Call {
         (self.integer("gid")? != 0)
             .then(|| self.group())
             .transpose()
+    }
+
+    /// Returns warnings about what a change would break. With `?check=1` that is an error instead;
+    /// the tools of Codis 3.2 do not send it.
+    pub fn judge(&self, change: impl FnOnce(&mut Product)) -> Result<Vec<String>, ApiError> {
+        self.accept(crate::hosts::harms(&self.context, change))
+    }
+
+    /// Like [`Self::judge`], for harms that are known.
+    pub fn accept(&self, harms: Vec<String>) -> Result<Vec<String>, ApiError> {
+        match self.is_checked && !harms.is_empty() {
+            false => Ok(harms),
+            true => Err(ApiError::new(format!(
+                "nothing was changed, because {}; --force accepts that",
+                harms.join("; ")
+            ))),
+        }
     }
 
     /// Returns the caller, for the audit log.
@@ -114,9 +133,11 @@ impl FromRequestParts<App> for Call {
                 return Err(ApiError::new(objection.to_string()));
             }
         }
+        let mut query = parts.uri.query().unwrap_or_default().split('&');
         Ok(Self {
             context,
             authorized,
+            is_checked: query.any(|it| it == "check=1"),
         })
     }
 }

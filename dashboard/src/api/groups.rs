@@ -7,7 +7,7 @@ use axum::extract::RawQuery;
 use axum::routing::{get, put};
 use codis_runtime::http::{ApiError, json};
 use codis_topom::inquiry::Silent;
-use codis_topom::{Refusal, edit};
+use codis_topom::{Cluster, Refusal, edit};
 
 use super::audited::is_forced;
 use super::call::Call;
@@ -75,8 +75,9 @@ async fn add(call: Call, RawQuery(query): RawQuery) -> Reply {
 
 async fn del(call: Call) -> Reply {
     let (gid, addr) = (call.group()?, call.text("addr")?.to_owned());
-    call.edit(move |cluster| edit::remove_server(cluster, gid, &addr))
-        .await
+    let removed = addr.clone();
+    let decide = move |cluster: &Cluster| edit::remove_server(cluster, gid, &addr);
+    call.edit_judged(|it| it.remove(&removed), decide).await
 }
 
 /// With `force`, the caller asserts that a master that does not answer is dead.
@@ -88,7 +89,9 @@ async fn promote(call: Call, RawQuery(query): RawQuery) -> Reply {
         true => Silent::IsDead,
         false => Silent::MayLive,
     };
-    done(promote::promote(&call.context, call.audit(), whom, silent).await)
+    let warnings = call.accept(crate::hosts::harms_of_promotion(&call.context, &whom))?;
+    done(promote::promote(&call.context, call.audit(), whom, silent).await)?;
+    Ok(super::warned(warnings))
 }
 
 async fn replica_groups(call: Call) -> Reply {

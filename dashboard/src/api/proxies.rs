@@ -33,10 +33,9 @@ async fn reinit(call: Call) -> Reply {
 async fn remove(call: Call) -> Reply {
     let force = call.flag("force")?;
     let token = call.text("token")?;
-    done(
-        call.context
-            .state
-            .remove_proxy(call.audit(), token, force)
-            .await,
-    )
+    let (state, cluster) = (&call.context.state, call.context.state.cluster());
+    let removed = cluster.proxies().find(|it| it.token == token);
+    let warnings = call.judge(|it| it.remove(removed.map_or("", |it| &it.admin_addr)))?;
+    done(state.remove_proxy(call.audit(), token, force).await)?;
+    Ok(super::warned(warnings))
 }

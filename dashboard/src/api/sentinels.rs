@@ -33,7 +33,9 @@ async fn add(call: Call) -> Reply {
 
 async fn del(call: Call) -> Reply {
     let (addr, force) = (call.text("addr")?.to_owned(), call.flag("force")?);
-    done(sentinels::remove(&call.context, call.audit(), addr, force).await)
+    let warnings = call.judge(|it| it.remove(&addr))?;
+    sentinels::remove(&call.context, call.audit(), addr, force).await?;
+    Ok(super::warned(warnings))
 }
 
 async fn resync_all(call: Call) -> Reply {

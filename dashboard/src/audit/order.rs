@@ -116,7 +116,12 @@ pub(super) struct Repeats {
 
 impl Repeats {
     /// Returns true if this outcome should be recorded.
-    fn is_news(&mut self, now: Instant, key: (String, Ordered), outcome: &Outcome) -> bool {
+    pub(super) fn is_news(
+        &mut self,
+        now: Instant,
+        key: (String, Ordered),
+        outcome: &Outcome,
+    ) -> bool {
         if *outcome == Outcome::Done {
             self.failing.remove(&key);
             return true;

@@ -313,8 +313,10 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     tasks.spawn(health::watch(context.clone()));
     tasks.spawn(names::resolve_all(context.clone()));
     tasks.spawn(pollers::watch(context.clone()));
+    tasks.spawn(context.store.clone().watch_health());
     tasks.spawn(sentinels::listen_all(context.clone()));
-    let changing: [BoxFuture<'static, ()>; 10] = [
+    let changing: [BoxFuture<'static, ()>; 11] = [
+        Box::pin(crate::resync::manage(context.clone())),
         Box::pin(crate::identities::manage(context.clone())),
         Box::pin(crate::hosts::evacuate(context.clone())),
         Box::pin(crate::hosts::rank_replicas(context.clone())),

@@ -38,6 +38,19 @@ impl Polls {
         held(&self.proxies).newest(token)?.membership
     }
 
+    /// Returns true if both servers answer, and their replies to `INFO` pass a test.
+    pub(crate) fn test_pair(&self, one: &str, other: &str, test: fn(&str, &str) -> bool) -> bool {
+        let servers = held(&self.servers);
+        let both = servers.newest(one).zip(servers.newest(other));
+        both.is_some_and(|(one, other)| test(one.text(), other.text()))
+    }
+
+    /// Returns the number of keys that the proxies listen to; `None` if one is too old to say.
+    pub(crate) fn tracked_keys(&self) -> Option<u64> {
+        let proxies = held(&self.proxies);
+        proxies.good().map(|(_, it)| it.tracked_keys).sum()
+    }
+
     /// Returns the priority of a replica at its last poll.
     pub fn priority(&self, addr: &str) -> Option<u32> {
         held(&self.servers)

@@ -10,7 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::host_of;
 use codis_core::api::{GroupStatus, Health, Stats, Status, Switchover};
-use codis_core::applies::Abilities;
+use codis_core::applies::{Abilities, Capacity};
+
+use crate::judge::{self, Process, Product};
 
 /// Added to the priority of a drained replica. A sentinel prefers lower numbers.
 const PRIORITY_OFFSET: u32 = 1_000_000_000;
@@ -79,8 +81,18 @@ impl<'a> Hosts<'a> {
     fn candidates(&self, group: &'a GroupStatus) -> impl Iterator<Item = &'a str> {
         let is_open =
             group.paused.is_none() && group.servers.iter().take(1).all(|it| is_up(&it.health));
-        self.copies(group)
-            .filter(move |it| is_open && self.field(it, "slave_priority") != Some("0"))
+        let capacity = |addr: &str| Capacity::read(|name| self.field(addr, name));
+        let master = group.servers.first().map(|it| capacity(&it.addr));
+        self.copies(group).filter(move |it| {
+            is_open
+                && self.field(it, "slave_priority") != Some("0")
+                && master.is_none_or(|master| !capacity(it).is_too_small(master))
+        })
+    }
+
+    fn would_lose_keys(&self, master: &str, successor: &str) -> bool {
+        let [old, new] = [master, successor].map(|it| judge::Server::polled(it, self.stats));
+        judge::of_successor(&old, &new).is_some()
     }
 
     fn masters_by_host(&self) -> BTreeMap<&'a str, usize> {
@@ -99,7 +111,14 @@ impl<'a> Hosts<'a> {
                 continue;
             };
             // The oldest version first, because the others can replicate it.
-            let rank = |it: &&str| (self.abilities(it).version, counts.get(host_of(it)).copied());
+            let rank = |it: &&str| {
+                let (version, count) = (self.abilities(it).version, counts.get(host_of(it)));
+                (
+                    self.would_lose_keys(&master.addr, it),
+                    version,
+                    count.copied(),
+                )
+            };
             if let Some(to) = self.candidates(group).min_by_key(rank) {
                 *counts.entry(host_of(to)).or_default() += 1;
                 moves.push(Switchover {
@@ -123,83 +142,32 @@ impl<'a> Hosts<'a> {
         addrs.map(|it| host_of(it)).collect()
     }
 
-    /// Returns what the product would lack if `host` stopped, together with the other drained ones.
-    pub fn obstacles(&self, host: &str, others: &Others) -> Vec<String> {
-        let status = self.status;
-        let sentinels = status
-            .sentinels
-            .iter()
-            .map(|it| (&it.addr, is_up(&it.health)));
-        let proxies = status
-            .proxies
-            .iter()
-            .map(|it| (&it.admin_addr, is_up(&it.health)));
-        let coordinators = others.coordinators.iter().map(|it| (&it.0, it.1));
-        let majority = others.coordinators.len() / 2 + 1;
-        let kinds: [(_, _, Vec<_>); 4] = [
-            ("sentinels", status.quorum, sentinels.collect()),
-            (
-                "members of the coordinator",
-                majority,
-                coordinators.collect(),
-            ),
-            ("proxies", 1, proxies.collect()),
-            (
-                "dashboards",
-                1,
-                others.dashboards.iter().map(|it| (it, true)).collect(),
-            ),
-        ];
-        let lacks = |(kind, needed, all): (&str, usize, Vec<(&String, bool)>)| {
-            let left = all.iter().filter(|it| it.1 && self.stays(it.0)).count();
-            (left < needed && all.iter().any(|it| host_of(it.0) == host))
-                .then(|| format!("{left} running {kind} would remain, and it takes {needed}"))
-        };
-        let moves = self.evacuations();
-        let is_affected = |it: &&GroupStatus| {
-            it.slots > 0 && it.servers.iter().any(|it| host_of(&it.addr) == host)
-        };
-        let groups = status.groups.iter().filter(is_affected);
-        let of_groups = groups.filter_map(|it| self.obstacle_in(it, &moves));
-        kinds
-            .into_iter()
-            .filter_map(lacks)
-            .chain(of_groups)
-            .collect()
+    /// Returns the product after the drained hosts have stopped, except for `running`.
+    pub fn product(&self, others: &Others, running: Option<&str>) -> Product {
+        let mut product = Product::observed(self.status, self.stats);
+        let members = others.coordinators.iter();
+        product.coordinators = members.map(|it| Process::new(&it.0, it.1)).collect();
+        let dashboards = others.dashboards.iter();
+        product.dashboards = dashboards.map(|it| Process::new(it, true)).collect();
+        for host in self.drained.iter().filter(|it| Some(**it) != running) {
+            product.stop(host);
+        }
+        product
     }
 
-    fn obstacle_in(&self, group: &'a GroupStatus, moves: &[Switchover]) -> Option<String> {
-        let (id, master) = (group.id, group.servers.first()?);
-        let master = match moves.iter().find(|it| it.group == id) {
-            Some(Switchover { from, to, .. }) => {
-                if self.abilities(from).defect(self.abilities(to)).is_some() {
-                    return Some(format!(
-                        "{to} has a newer version than {from}, so group {id} would have no copy \
-                         there until that is upgraded"
-                    ));
-                }
-                to
+    /// Returns what the product would lack if `host` stopped, together with the other drained ones.
+    pub fn obstacles(&self, host: &str, others: &Others) -> Vec<String> {
+        let (mut before, mut after) =
+            (self.product(others, Some(host)), self.product(others, None));
+        // Sentinels that are not on record raise the votes that a failover needs.
+        (before.quorum, after.quorum) = (self.status.quorum, self.status.quorum);
+        for Switchover { from, to, .. } in self.evacuations() {
+            after.promote(&to);
+            if host_of(&from) != host {
+                before.promote(&to);
             }
-            None if !is_up(&master.health) => {
-                return Some(format!("the master of group {id} does not answer"));
-            }
-            None if self.stays(&master.addr) => &master.addr,
-            None if group.paused.is_some() => {
-                return Some(format!("the failover of group {id} is paused"));
-            }
-            None => return Some(format!("group {id} has no replica in sync on another host")),
-        };
-        let follows = |it: &&str| self.abilities(it).defect(self.abilities(master)).is_none();
-        let left = self
-            .copies(group)
-            .filter(|it| it != master)
-            .filter(follows)
-            .count();
-        let write_ack = &self.stats.write_ack;
-        let min = write_ack.sets.get(&id.to_string()).map_or(0, |it| it.min);
-        let needed = usize::from(min.max(write_ack.mode.replicas()));
-        (left < needed).then(|| {
-            format!("group {id} would keep {left} replicas in sync, and its writes need {needed}")
-        })
+        }
+        let harms = judge::harms(&before, &after);
+        harms.iter().map(ToString::to_string).collect()
     }
 }

@@ -16,7 +16,8 @@ mod writes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use codis_core::api::{SyncPhase, SyncProgress};
+use codis_core::api::{Limited, SyncPhase, SyncProgress, Usage};
+use codis_core::buffers::Report;
 use codis_core::server_settings::Values;
 use codis_core::time::Time;
 
@@ -30,10 +31,11 @@ use writes::Writes;
 /// For how long after a sign of a full sync a rewrite is taken for the first one. The polls of
 /// master and replica can be this far apart.
 const FIRST_REWRITE_WITHIN: Duration = Duration::from_secs(6);
-/// How old the settings of a server may be during a sync, when an operator may change them.
+/// How old the settings of a server may be during a sync or a shortage, when an operator may change
+/// them.
 const CONFIG_AGE_IN_SYNC: Duration = Duration::from_secs(3);
-/// The same at other times.
-const CONFIG_AGE_MAX: Duration = Duration::from_secs(60);
+/// The same at other times. The companion's report is read with them.
+const CONFIG_AGE_MAX: Duration = Duration::from_secs(15);
 /// The pause after a server has refused to report or change its settings.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
 /// The same if it was busy.
@@ -72,6 +74,8 @@ pub struct Replication {
     writes: BTreeMap<u32, Writes>,
     syncs: BTreeMap<String, Sync>,
     rooms: BTreeMap<String, Room>,
+    /// The keys that all proxies listen to, if that is known.
+    tracked_keys: Option<u64>,
 }
 
 /// A server that has answered at least once.
@@ -95,6 +99,24 @@ struct Server {
     served_at: Option<Time>,
     /// Its first append-only file is incomplete.
     is_unsaved: bool,
+}
+
+impl Server {
+    fn usage(&self) -> impl Iterator<Item = Usage> + use<> {
+        let report = self.config.report.filter(|_| self.config_at.is_some());
+        let disk = report.and_then(|it| it.disk.zip(it.disk_size));
+        let disk = disk.map(|(free, size)| Usage::with_free(Limited::Disk, free, size));
+        let memory = report.map(|Report { memory, .. }| {
+            let limit = memory.container.map_or(self.reading.host_memory, |it| it.1);
+            let free = memory.available.saturating_sub(self.reading.resident);
+            Usage::with_free(Limited::Memory, free, limit)
+        });
+        disk.into_iter().chain(memory)
+    }
+
+    fn is_short(&self) -> bool {
+        self.reading.has_append_failed || self.usage().any(Usage::is_low)
+    }
 }
 
 impl Replication {
@@ -143,6 +165,18 @@ impl Replication {
                 it.synced_at = at;
             }
         }
+    }
+
+    /// Records how many keys all proxies listen to.
+    pub const fn set_tracked_keys(&mut self, count: Option<u64>) {
+        self.tracked_keys = count;
+    }
+
+    /// Returns the disk space and the memory of the servers, as their companions have reported.
+    pub fn usage(&self) -> Vec<(String, Usage)> {
+        let answering = self.servers.iter().filter(|it| it.1.silence.is_none());
+        let of_each = answering.flat_map(|(addr, it)| it.usage().map(move |it| (addr.clone(), it)));
+        of_each.collect()
     }
 
     /// Records a poll that has failed.
@@ -240,7 +274,11 @@ impl Replication {
     pub fn due(&self) -> Vec<String> {
         let mut due = Vec::new();
         for group in &self.groups {
-            let age_max = match group.servers.iter().any(|it| self.syncs.contains_key(it)) {
+            let is_urgent = |addr: &String| {
+                self.syncs.contains_key(addr)
+                    || self.servers.get(addr).is_some_and(Server::is_short)
+            };
+            let age_max = match group.servers.iter().any(is_urgent) {
                 true => CONFIG_AGE_IN_SYNC,
                 false => CONFIG_AGE_MAX,
             };

@@ -6,15 +6,22 @@
 mod tests;
 
 use codis_core::records::ServerSettings;
-use codis_core::server_settings::{NOTE_BYTES_MAX, Values, read_note, write_note};
+use codis_core::server_settings::{
+    NOTE_BYTES_MAX, Values, read_note, read_pairs, write_note, write_pairs,
+};
 
 use crate::edit::Edit;
+use crate::judge::{self, Harm, Process, Product};
 use crate::{Change, Cluster, Refusal};
 
 /// The settings that decide whether a master evicts keys.
 pub const MAXMEMORY: &str = "maxmemory";
 /// See [`MAXMEMORY`].
 pub const POLICY: &str = "maxmemory-policy";
+/// The setting that can lock the dashboard out.
+pub const MAXCLIENTS: &str = "maxclients";
+/// The start of the word in a server's note with the settings that no longer apply to it.
+const LEFT_PREFIX: &str = "codis-left:";
 /// The setting that suspends `appendfsync` during a rewrite.
 pub const SKIPS_FSYNC: &str = "no-appendfsync-on-rewrite";
 
@@ -27,6 +34,8 @@ pub struct Server {
     pub values: Values,
     /// The memory that counts towards its `maxmemory`.
     pub used: u64,
+    /// Its connections.
+    pub clients: u64,
 }
 
 /// What an operator is setting right now.
@@ -93,23 +102,36 @@ pub fn syncs_each_write(servers: &[Option<Values>]) -> Option<bool> {
 /// Returns why a value could cost a group keys or writes. That holds for its replicas too, since
 /// one of them may be promoted. `master` is `None` if it does not answer.
 pub fn hazard(name: &str, value: &str, master: Option<&Server>) -> Option<String> {
-    let is_harmless = ![MAXMEMORY, POLICY].contains(&name) || ["0", "noeviction"].contains(&value);
-    if is_harmless {
-        return None;
-    }
-    let Some(master) = master else {
-        return Some("its master does not answer, so its memory is unknown".to_owned());
+    let found = harms(name, value, &[("its master", master)]);
+    found.first().map(ToString::to_string)
+}
+
+/// Returns what a value would break in a group with these servers, of which the first is the
+/// master. `None` is one that does not answer.
+pub fn harms(name: &str, value: &str, servers: &[(&str, Option<&Server>)]) -> Vec<Harm> {
+    let judged = |(addr, server): &(&str, Option<&Server>)| {
+        let mut judged = judge::Server {
+            process: Process::new(addr, server.is_some()),
+            used: server.map_or(0, |it| it.used),
+            clients: server.map_or(0, |it| it.clients),
+            ..judge::Server::default()
+        };
+        for (name, value) in server.iter().flat_map(|it| &it.values) {
+            judged.limits.set(name, value);
+        }
+        judged
     };
-    let present = |name| master.values.get(name).map_or("", String::as_str);
-    let (used, limit) = (master.used, |text: &str| text.parse::<u64>().unwrap_or(0));
-    let exceeded = match name {
-        _ if present(name) == value => None,
-        MAXMEMORY => Some(limit(value)).filter(|limit| used > *limit),
-        // A full master is always a little above its limit.
-        _ => Some(limit(present(MAXMEMORY)))
-            .filter(|it| *it > 0 && used > it + it / 20 && present(POLICY) == "noeviction"),
+    let group = judge::Group {
+        servers: servers.iter().map(judged).collect(),
+        ..judge::Group::default()
     };
-    exceeded.map(|limit| format!("its master uses {used} bytes, above a maxmemory of {limit}"))
+    let before = Product {
+        groups: [(0, group)].into(),
+        ..Product::default()
+    };
+    let mut after = before.clone();
+    after.set(name, value);
+    judge::harms(&before, &after)
 }
 
 /// Returns the settings to send to a server, each with the hazard that forbids it, if any.
@@ -124,7 +146,12 @@ pub fn changes<'a>(
         let is_ordered = order.name == name;
         let is_set_by_hand = noted.get(name) == Some(value);
         let is_due = server.values.get(name)? != value && (is_ordered || !is_set_by_hand);
-        let hazard = hazard(name, value, master).filter(|_| !(is_ordered && order.is_forced));
+        let hazard = match name.as_str() {
+            MAXCLIENTS => harms(name, value, &[("it", Some(server))])
+                .pop()
+                .map(|it| it.to_string()),
+            _ => hazard(name, value, master).filter(|_| !(is_ordered && order.is_forced)),
+        };
         is_due.then_some((name.as_str(), value.as_str(), hazard))
     };
     wanted.iter().filter_map(change).collect()
@@ -140,5 +167,21 @@ pub fn note(wanted: &Values, server: &Server) -> Option<String> {
         Some((name.clone(), accepted.or_else(|| noted.get(name))?.clone()))
     };
     let values = wanted.iter().filter_map(kept).collect();
-    (values != noted).then(|| write_note(text, &values))
+    let left = left_over(wanted, server);
+    let is_same = values == noted && left == read_pairs(text, LEFT_PREFIX);
+    (!is_same).then(|| write_pairs(&write_note(text, &values), LEFT_PREFIX, &left))
+}
+
+/// Returns the values that a server has from an earlier record or group. Only a restart shows it
+/// those of its file again.
+pub fn left_over(wanted: &Values, server: &Server) -> Values {
+    let text = server.note.as_deref().unwrap_or_default();
+    let mut left = read_pairs(text, LEFT_PREFIX);
+    left.extend(read_note(text));
+    left.retain(|name, _| !wanted.contains_key(name));
+    let room = NOTE_BYTES_MAX.saturating_sub(write_note("", wanted).len());
+    while write_pairs("", LEFT_PREFIX, &left).len() > room {
+        left.pop_first();
+    }
+    left
 }

@@ -290,8 +290,22 @@ async fn proxies(operator: &mut Operator<'_>, bed: &Bed) {
         operator.submit(|it| !has_finding(it, finding)).await;
         operator.has_called(route).await;
     }
+    // The last proxy is removed only by force.
+    operator.open("#proxies", "Remove", &[]).await;
+    let page = &mut operator.page;
+    page.click("#dialog [type=submit]", "Remove proxy").await;
+    let is_refused = "dialog.textContent.includes('0 running proxies would remain')";
+    page.until("it is refused", is_refused).await;
+    page.eval("dialog.close()").await;
+    let flag = format!("--dashboard={}", operator.dashboard.addr);
+    let _other = bed.proxy_at(free_port(), free_port(), &[&flag]).await;
+    until("both run", async || {
+        let proxies = operator.dashboard.status().await.proxies;
+        proxies.iter().filter(|it| it.health.state == "up").count() == 2
+    })
+    .await;
     operator
-        .run("#proxies", "Remove", |it| it.proxies.is_empty())
+        .run("#proxies", "Remove", |it| it.proxies.len() == 1)
         .await;
 }
 

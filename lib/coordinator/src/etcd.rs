@@ -8,6 +8,7 @@ mod address;
 mod channel;
 mod connection;
 mod pages;
+mod quota;
 mod record;
 mod steps;
 
@@ -20,6 +21,7 @@ use etcd_client::{
 };
 
 use codis_runtime::secret::Secret;
+use codis_runtime::usage::Usage;
 
 use super::backend::User;
 use super::error::{DIRECTORY, RECORD, kind};
@@ -153,6 +155,10 @@ impl Etcd {
 
 #[async_trait]
 impl Coordinator for Etcd {
+    async fn usage(&self) -> Option<Usage> {
+        quota::usage(&self.connection).await
+    }
+
     async fn create(&self, path: &str, value: &[u8]) -> Result<(), Error> {
         let write = Write {
             path,

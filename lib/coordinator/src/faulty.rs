@@ -83,4 +83,8 @@ impl Coordinator for Faulty {
     async fn watch(&self, path: &str) -> Result<Watch, Error> {
         self.0.watch(path).await
     }
+
+    async fn usage(&self) -> Option<codis_runtime::usage::Usage> {
+        self.0.usage().await
+    }
 }

@@ -35,6 +35,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use codis_runtime::usage::{self, Usage};
 use tokio::task;
 
 use super::watch::Notifier;
@@ -80,6 +81,7 @@ pub struct FileSystem {
     operations: Arc<OperationQueue>,
     sightings: Arc<Sightings>,
     lease: Duration,
+    root: Arc<Path>,
 }
 
 impl FileSystem {
@@ -98,6 +100,7 @@ impl FileSystem {
     /// As [`FileSystem::open`].
     pub async fn open_with(root: impl AsRef<Path>, lease: Duration) -> Result<Self, Error> {
         let root = root.as_ref().to_owned();
+        let shared = Arc::from(root.as_path());
         let start = move || {
             let tree = Tree::open(&root, lease)?;
             OperationQueue::start(tree).map_err(io_error("start a thread for", &root))
@@ -106,6 +109,7 @@ impl FileSystem {
             operations: Arc::new(blocking(start).await?),
             sightings: Arc::default(),
             lease,
+            root: shared,
         })
     }
 
@@ -161,6 +165,11 @@ impl FileSystem {
 
 #[async_trait]
 impl Coordinator for FileSystem {
+    async fn usage(&self) -> Option<Usage> {
+        let root = self.root.clone();
+        blocking(move || Ok(usage::disk(&root))).await.ok()?
+    }
+
     async fn create(&self, path: &str, value: &[u8]) -> Result<(), Error> {
         self.change_one("create", path, Expected::Missing, Some(value))
             .await

@@ -46,6 +46,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use codis_runtime::usage::Usage;
 
 /// The maximum size of a value, and of all values of a commit together. ZooKeeper limits requests
 /// to 1 MiB by default, including paths and ACLs.
@@ -172,6 +173,11 @@ pub trait Coordinator: fmt::Debug + Send + Sync {
 
     /// Watches a record for changes, or a directory for added and removed children.
     async fn watch(&self, path: &str) -> Result<Watch, Error>;
+
+    /// Returns how full the store is, if it can tell.
+    async fn usage(&self) -> Option<Usage> {
+        None
+    }
 }
 
 /// Opens the store that the settings `coordinator_name`, `_addr` and `_auth` name, with sessions

@@ -14,6 +14,7 @@ mod recovery;
 mod status;
 mod sync;
 mod traffic;
+mod usage;
 
 pub use certificate::{Certificate, Validity};
 pub use clients::{
@@ -42,6 +43,7 @@ pub use status::{
 };
 pub use sync::{Resource, Shortage, SyncFailure, SyncPhase, SyncProgress};
 pub use traffic::{Point, SlowLog, SlowRequest, Traffic};
+pub use usage::{Limited, USAGE_FIELD, Usage};
 
 use serde::{Deserialize, Serialize};
 

@@ -147,6 +147,8 @@ pub struct Report {
     pub memory: Memory,
     /// The free bytes in the directory of the data.
     pub disk: Option<u64>,
+    /// The size of that disk.
+    pub disk_size: Option<u64>,
 }
 
 impl Report {
@@ -154,9 +156,12 @@ impl Report {
     pub fn find(clients: &str) -> Option<Self> {
         let read = |name: &str| {
             let (memory, disk) = name.split_once(DISK_PREFIX).unwrap_or((name, ""));
+            let (disk, size) = disk.split_once('/').unwrap_or((disk, ""));
+            let bytes = |text: &str| text.parse().ok().map(|it: u32| u64::from(it) * MIB);
             Some(Self {
                 memory: Memory::read(memory)?,
-                disk: disk.parse().ok().map(|it: u32| u64::from(it) * MIB),
+                disk: bytes(disk),
+                disk_size: bytes(size),
             })
         };
         let names = clients
@@ -169,8 +174,12 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.memory)?;
-        self.disk
-            .map_or(Ok(()), |it| write!(f, "{DISK_PREFIX}{}", it / MIB))
+        let Some(free) = self.disk else {
+            return Ok(());
+        };
+        write!(f, "{DISK_PREFIX}{}", free / MIB)?;
+        self.disk_size
+            .map_or(Ok(()), |it| write!(f, "/{}", it / MIB))
     }
 }
 
@@ -207,7 +216,7 @@ mod tests {
         fn any_note_is_read_or_ignored(word in "([0-9]{0,11},?){0,5}") {
             if let Some(memory) = Memory::read(&format!("other {MEMORY_PREFIX}{word}")) {
                 prop_assert_eq!(Memory::read(&memory.write("codis-memory:1,2")), Some(memory));
-                let report = Report { memory, disk: Some(7 * MIB) };
+                let report = Report { memory, disk: Some(7 * MIB), disk_size: Some(9 * MIB) };
                 let clients = format!("id=1 name= age=1\nid=2 name={report} age=2\n");
                 prop_assert_eq!(Report::find(&clients), Some(report));
             }

@@ -9,6 +9,7 @@
 
 mod causes;
 mod certificates;
+mod clocks;
 mod code;
 mod copies;
 mod groups;
@@ -21,6 +22,7 @@ mod proxies;
 mod records;
 mod replicas;
 mod requests;
+mod resources;
 mod sentinels;
 mod slots;
 mod symptom;
@@ -32,6 +34,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use certificates::CheckedCertificate;
+pub use clocks::CLOCK_SKEW_MAX;
 pub use code::Code;
 pub use identities::Unbound;
 pub use load::OVERLOAD;
@@ -40,7 +43,7 @@ pub use operations::SettingDiffers;
 pub use replicas::{SKIPPED_COMMANDS, SLOW_COMMAND};
 pub use sentinels::{SENTINEL_ID, votes_needed};
 
-use crate::api::{Finding, Problem, Severity, Stats, Traffic};
+use crate::api::{Finding, Problem, Severity, Stats, Traffic, Usage};
 use crate::model::{GroupServer, Promoting};
 use crate::records::Acknowledgement;
 use crate::stamp::Objection;
@@ -100,6 +103,12 @@ pub struct Facts<'a> {
     pub objection: Option<&'a Objection>,
     /// The groups whose master on record the running product does not confirm.
     pub unconfirmed: &'a [u32],
+    /// The use of limited resources that the statistics lack, by the address of the process.
+    pub usage: &'a [(String, Usage)],
+    /// How full the coordinator is.
+    pub store_usage: Option<Usage>,
+    /// Why the coordinator has refused the last write.
+    pub store_error: Option<&'a str>,
 }
 
 /// The result of [`Judge::judge`].
@@ -216,8 +225,11 @@ impl Judge {
         self.load.check(seen, &mut symptoms);
         certificates::check(seen.facts.certificates, seen.facts.now, &mut symptoms);
         symptoms.extend(self.requests.check(seen));
+        resources::check(seen, &mut symptoms);
+        symptoms.extend(clocks::check(seen));
         symptoms.extend(causes::dead_hosts(seen));
         symptoms.extend(causes::tls_failures(seen));
+        records::check_store(seen, &mut symptoms);
         if let Some(objection) = seen.facts.objection {
             records::keep_reliable(&mut symptoms);
             symptoms.push(records::outdated(objection));

@@ -58,13 +58,19 @@ pub fn scheme() -> &'static str {
 }
 
 /// Masks the first xauth (32 lower-case hexadecimal digits) in `path`, because anyone who reads it
-/// in a log could use the API.
+/// in a log could use the API. It also masks the value of a server setting, which may be a
+/// password.
 pub fn masked(path: &str) -> String {
     const XAUTH_LEN: usize = 32;
+    /// The place of `VALUE` in `/api/topom/server/set/XAUTH/GROUP/NAME/VALUE`.
+    const SETTING_VALUE: usize = 8;
     let hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     let mut found = false;
-    let segments = path.split('/').map(|segment| {
-        if !found && segment.len() == XAUTH_LEN && segment.bytes().all(hex) {
+    let is_setting = path.contains("/server/set/");
+    let segments = path.split('/').enumerate().map(|(index, segment)| {
+        if is_setting && index >= SETTING_VALUE {
+            "***"
+        } else if !found && segment.len() == XAUTH_LEN && segment.bytes().all(hex) {
             found = true;
             "***"
         } else {

@@ -24,4 +24,5 @@ pub mod signals;
 pub mod telemetry;
 pub mod timers;
 pub mod tls;
+pub mod usage;
 pub mod watchdog;

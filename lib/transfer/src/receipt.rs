@@ -18,27 +18,46 @@ pub async fn store(link: &mut Link, master: &Report) -> Result<(), Error> {
     else {
         return Ok(());
     };
-    let code = format!(
-        "#!lua name={RECEIPT_LIBRARY}\nredis.register_function{{function_name='{RECEIPT_LIBRARY}', \
-         callback=function() return '{stream} {offset}' end, flags={{'no-writes'}}}}"
-    );
-    match link.call(&["FUNCTION", "LOAD", "REPLACE", &code]).await {
-        Err(Error::Refused { .. }) => Ok(()),
-        outcome => outcome.map(drop),
+    // Another library may have the name by which earlier versions call it.
+    for suffix in ["", &format!("_{stream}")] {
+        let code = format!(
+            "#!lua name={RECEIPT_LIBRARY}\nredis.register_function{{\
+             function_name='{RECEIPT_LIBRARY}{suffix}', \
+             callback=function() return '{stream} {offset}' end, flags={{'no-writes'}}}}"
+        );
+        match link.call(&["FUNCTION", "LOAD", "REPLACE", &code]).await {
+            Err(Error::Refused { .. }) => {}
+            outcome => return outcome.map(drop),
+        }
     }
+    Ok(())
 }
 
-/// Returns the receipt of a server, if it has one and permits the call.
+/// Returns the receipt of a server, if it has one and permits the call. It runs no function, since
+/// one with that name may be a client's.
 pub async fn read(link: &mut Link) -> Result<Option<Receipt>, Error> {
-    let reply = match link.call(&["FCALL_RO", RECEIPT_LIBRARY, "0"]).await {
+    let list = [
+        "FUNCTION",
+        "LIST",
+        "LIBRARYNAME",
+        RECEIPT_LIBRARY,
+        "WITHCODE",
+    ];
+    let reply = match link.call(&list).await {
         Err(Error::Refused { .. }) => return Ok(None),
         outcome => outcome?,
     };
-    let words = reply.as_str().and_then(|it| it.split_once(' '));
-    Ok(words.and_then(|(stream, offset)| {
-        let (stream, offset) = (stream.to_owned(), offset.parse().ok()?);
-        Some(Receipt { stream, offset })
-    }))
+    let libraries = reply.as_array().unwrap_or_default().iter();
+    let mut fields = libraries.flat_map(|it| it.as_array().unwrap_or_default());
+    Ok(fields.find_map(|it| parse(it.as_str()?)))
+}
+
+fn parse(code: &str) -> Option<Receipt> {
+    let code = code.strip_prefix(&format!("#!lua name={RECEIPT_LIBRARY}\n"))?;
+    let (_, rest) = code.split_once("return '")?;
+    let (stream, offset) = rest.split_once('\'')?.0.split_once(' ')?;
+    let (stream, offset) = (stream.to_owned(), offset.parse().ok()?);
+    Some(Receipt { stream, offset })
 }
 
 /// Deletes the receipt of a master, if it has one.

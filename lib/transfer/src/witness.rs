@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
 use codis_core::addr::Addr;
+use codis_core::applies;
 use codis_core::copy::{Lag, Mark, Receipt, Report, Unconfirmed, confirm};
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
@@ -141,12 +142,12 @@ impl Witness {
         let asked = async {
             // The server may have closed an idle connection.
             if let Some(mut link) = self.links.remove(addr)
-                && let Ok(info) = link.info("default").await
+                && let Ok(info) = info(&mut link).await
             {
                 return Some((link, info));
             }
             let mut link = Link::open(addr, &self.login).await.ok()?;
-            let info = link.info("default").await.ok()?;
+            let info = info(&mut link).await.ok()?;
             Some((link, info))
         };
         let (link, info) = tokio::time::timeout(REPLICAS_MAX, asked).await.ok()??;
@@ -157,8 +158,17 @@ impl Witness {
 
 /// Reads the position of a server.
 pub async fn report(link: &mut Link) -> Result<Report, Error> {
-    let info = link.info("default").await?;
+    let info = info(link).await?;
     parse(&info).ok_or_else(|| broken(link.addr(), &"no replication offset"))
+}
+
+/// Returns the sections of `INFO` that a [`Report`] needs.
+async fn info(link: &mut Link) -> Result<String, Error> {
+    let info = link.info("default").await?;
+    match applies::detailed_sections(&info) {
+        Some(_) => link.info("all").await,
+        None => Ok(info),
+    }
 }
 
 fn parse(info: &str) -> Option<Report> {

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use codis_core::api::Problem;
+use codis_core::api::{Limited, Usage};
 use codis_core::guard::Reads;
 use codis_core::resp::encode_command;
 use codis_core::time::Time;
@@ -99,6 +100,20 @@ impl Control {
         masters
     }
 
+    /// Returns the use of each resource, with the limit at which clients are refused.
+    pub(super) fn usage(&self) -> Vec<Usage> {
+        let mut all = codis_runtime::usage::last();
+        for files in all.iter_mut().filter(|it| it.of == Limited::Files) {
+            files.limit = crate::data::files_for_clients(files.limit);
+        }
+        all.push(Usage {
+            of: Limited::Connections,
+            used: self.shared.alive.load(Ordering::Relaxed) as u64,
+            limit: self.settings().proxy_max_clients as u64,
+        });
+        all
+    }
+
     fn findings(&self) -> Vec<Finding> {
         let (now, masters, leases) = (self.uptime(), self.masters(), self.leases.words());
         let reads_need_lease = self.settings().reads() != Reads::Unleased;
@@ -113,6 +128,7 @@ impl Control {
         }
         let clients = self.shared.alive.load(Ordering::Relaxed);
         findings.extend(judge::full(clients, self.settings().proxy_max_clients));
+        findings.extend(self.usage().into_iter().find_map(judge::out_of_files));
         findings.extend(self.shared.pause.left(true).and_then(judge::paused));
         let refusals = self.shared.refusals.since(now.before(REFUSAL_SHOWN));
         for (address, refusal) in refusals {

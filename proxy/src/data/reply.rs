@@ -73,6 +73,9 @@ pub const OK: Bytes = Bytes::from_static(b"+OK\r\n");
 pub const PONG: Bytes = Bytes::from_static(b"+PONG\r\n");
 /// Sent on accept when the limit of sessions is reached.
 pub const MAX_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
+/// Sent on accept when too few descriptors are left.
+pub const NO_FILES: &[u8] =
+    b"-ERR max number of clients reached: the proxy is at its limit of open files\r\n";
 /// Sent on accept before `start`.
 pub const NOT_ONLINE: &[u8] = b"-ERR router is not online\r\n";
 /// Sent in plaintext to a client that does not start a handshake on a TLS port.
@@ -120,7 +123,8 @@ pub const SCRIPT_TOO_LARGE: Bytes =
 
 /// The reply to `FUNCTION LOAD` of a migration's receipt.
 pub(crate) const RESERVED_LIBRARY: Bytes = Bytes::from_static(
-    b"-ERR the library name codis_copy_receipt is reserved for migrations: skip this library\r\n",
+    b"-ERR the library name codis_copy_receipt is reserved for migrations: skip this library, or \
+      rename its function of that name\r\n",
 );
 
 /// Replaces a reply that does not fit the memory for replies.

@@ -74,6 +74,8 @@ pub struct Shared {
     pub alive: AtomicUsize,
     /// Clients that wait in a blocking command.
     pub blocked: AtomicUsize,
+    /// The memory of their large commands, which `session_max_buffered` limits.
+    pub(crate) blocked_bytes: AtomicUsize,
     /// The order in which they are served.
     pub(crate) lines: Lines,
     /// A server has been found to support RESP3.
@@ -210,6 +212,7 @@ impl Shared {
             tls_port: None,
             alive: AtomicUsize::new(0),
             blocked: AtomicUsize::new(0),
+            blocked_bytes: AtomicUsize::new(0),
             lines: Lines::default(),
             knows_resp3: AtomicBool::new(false),
             version: Mutex::default(),

@@ -31,6 +31,7 @@ const STATS: &str = "\
     rusage.raw.num_threads rusage.raw.vm_size rusage.raw.vm_rss backend.primary_only \
     stall_fence table_revision stamp.id stamp.version pins write_ack ready traffic.uptime_ms \
     traffic.requests traffic.errors traffic.unserved traffic.held traffic.latency membership \
+    usage tracked_keys \
     runtime.general.alloc runtime.general.sys runtime.general.lookups runtime.general.mallocs \
     runtime.general.frees runtime.heap.alloc runtime.heap.sys runtime.heap.idle \
     runtime.heap.inuse runtime.heap.objects runtime.gc.num runtime.gc.cpu_fraction \

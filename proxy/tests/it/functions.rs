@@ -66,6 +66,12 @@ fn the_receipt_of_a_migration_is_neither_loaded_nor_restored() {
     let mut client = fixture.client();
     client.send_raw(&[b"*3\r\n$8\r\nFUNCTION\r\n$7\r\nRESTORE\r\n", &dump[..]].concat());
     assert_eq!(client.read().text(), "OK");
+    let other = receipt.replacen("codis_copy_receipt", "other", 1);
+    assert!(
+        client
+            .text(&["FUNCTION", "LOAD", &other])
+            .contains("is reserved")
+    );
     let refusal = client.text(&["FUNCTION", "LOAD", "REPLACE", receipt]);
     assert!(refusal.contains("is reserved"), "{refusal}");
     for server in &servers {

@@ -1,5 +1,6 @@
 //! Users from `proxy_acl_file`.
 
+mod limits;
 mod login;
 mod reload;
 mod rules;

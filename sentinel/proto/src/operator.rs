@@ -231,6 +231,14 @@ impl Machine {
         self.enter(now);
         let id = *self.names.get(name).ok_or(OrderError::NoSuchMaster)?;
         if let Some(master) = self.masters.get_mut(&id)
+            && master.is_irreplaceable(&self.core)
+        {
+            // If it refuses writes, it has counted as up only because nothing could replace it.
+            master.selection.force(master.known(&self.core, to));
+            master.update_s_down(&mut self.core, &Who::Master);
+            master.selection.stop_forcing();
+        }
+        if let Some(master) = self.masters.get_mut(&id)
             && master.server.node.s_down.is_some()
             && master.failover().is_none()
         {

@@ -112,7 +112,7 @@ pub fn encode(id: CommandId, command: &Command, renames: &BTreeMap<String, Strin
     };
     let (commands, expect): (Vec<Words>, Expect) = match command {
         Command::Ping => (vec![vec![word("PING")]], Expect::Ping),
-        Command::Info => (vec![vec![word("INFO")]], Expect::Info),
+        Command::Info => return encode_info(id, renames, &[]),
         Command::Publish(hello) => {
             let words = vec![word("PUBLISH"), text(CHANNEL), text(&hello.to_string())];
             (vec![words], Expect::Published)
@@ -165,6 +165,17 @@ pub fn encode(id: CommandId, command: &Command, renames: &BTreeMap<String, Strin
         ),
     };
     outgoing(id, &commands, expect)
+}
+
+/// Encodes an `INFO` for these sections.
+pub(super) fn encode_info(
+    id: CommandId,
+    renames: &BTreeMap<String, String>,
+    sections: &[&str],
+) -> Outgoing {
+    let sections = sections.iter().map(|it| it.as_bytes().to_vec());
+    let words = std::iter::once(renamed(renames, "INFO")).chain(sections);
+    outgoing(id, &[words.collect()], Expect::Info)
 }
 
 /// Encodes a promotion that keeps the server's subscribers, and publishes a marker for them.

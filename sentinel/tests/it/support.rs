@@ -7,15 +7,14 @@ use std::time::{Duration, Instant};
 
 mod certs;
 mod client;
-mod disk;
 mod house;
 mod process;
 mod quorum;
 
 pub use certs::Certs;
 pub use client::Client;
+pub use codis_bed::disk::Disk;
 pub use codis_bed::process::Process;
-pub use disk::Disk;
 pub use house::House;
 pub use process::{Sentinel, Server, start};
 pub use quorum::{Kind, Quorum};

@@ -15,6 +15,7 @@ pub async fn drain(
     dashboard: &Dashboard,
     group: u32,
     is_dry_run: bool,
+    force: bool,
     as_json: bool,
 ) -> anyhow::Result<Answer> {
     let state = observe::state(&dashboard.fresh_stats().await?);
@@ -26,7 +27,10 @@ pub async fn drain(
     let mut run = Run {
         dashboard,
         wanted: &wanted,
-        permits: Permits::default(),
+        permits: Permits {
+            force,
+            ..Permits::default()
+        },
         login: Login::default(),
         waiting: Waiting::new(None),
     };

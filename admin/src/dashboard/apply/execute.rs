@@ -115,7 +115,11 @@ impl Run<'_> {
             }
             Step::ReplaceMaster { group, .. } => self.replace_master(group, state).await,
             Step::RemoveServer { group, server } => {
-                let command = GroupCommand::RemoveServer { group, server };
+                let command = GroupCommand::RemoveServer {
+                    group,
+                    server,
+                    force: self.permits.force,
+                };
                 self.group(command).await
             }
             Step::RemoveGroup { group } => self.remove_group(group, state).await,
@@ -161,13 +165,21 @@ impl Run<'_> {
             force: false,
             prints_listing: false,
         };
-        self.group(command).await
+        // The plan knows neither the clock nor the memory of a successor.
+        let mut dashboard = self.dashboard.clone();
+        dashboard.is_checked = !self.permits.force;
+        Box::pin(groups::run(&dashboard, &command, false)).await?;
+        Ok(())
     }
 
     /// Removes the servers, the master last, and then the group.
     async fn remove_group(&self, group: u32, state: &State) -> anyhow::Result<()> {
         for server in state.servers(group).iter().rev().cloned() {
-            let command = GroupCommand::RemoveServer { group, server };
+            let command = GroupCommand::RemoveServer {
+                group,
+                server,
+                force: false,
+            };
             self.group(command).await?;
         }
         self.group(GroupCommand::Remove { group }).await
@@ -191,6 +203,7 @@ impl Run<'_> {
             move_pinned: false,
             confirm: true,
             wait: false,
+            force: self.permits.force,
         };
         self.slots(command).await
     }
@@ -203,6 +216,7 @@ impl Run<'_> {
                 count: Some(count),
                 to,
                 wait: false,
+                force: self.permits.force,
             };
             self.slots(command).await?;
         }

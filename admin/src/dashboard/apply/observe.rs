@@ -35,6 +35,15 @@ pub fn state(stats: &Stats) -> State {
         pins: stats.pins.iter().map(|it| (it.0, it.1.get())).collect(),
         write_ack: stats.write_ack.mode,
         write_ack_pending: stats.write_ack.pending.clone(),
+        min_sync: stats
+            .write_ack
+            .sets
+            .values()
+            .map(|it| it.min)
+            .max()
+            .unwrap_or(0),
+        quorum: codis_topom::judge::quorum(stats),
+        drained: stats.drained.keys().cloned().collect(),
         are_migrations_paused: stats.slot_action.disabled,
         migration_error: errors.find(|it| !it.is_empty()).cloned(),
         answers: answers

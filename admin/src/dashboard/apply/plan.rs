@@ -4,6 +4,7 @@
 //! the old or the new description. The write mode comes before the first slots, so that it applies
 //! to the first write. Pins need slots and exclude migrations, so they follow both.
 
+mod harms;
 mod servers;
 #[cfg(test)]
 mod tests;
@@ -62,6 +63,7 @@ pub fn plan(wanted: &Description, state: &State, may: Permits) -> Plan {
     planner.distribute_slots();
     planner.change_pins();
     planner.plan.steps.extend(removals);
+    planner.refuse_harms();
     planner.plan
 }
 
@@ -197,7 +199,6 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Also refuses changes after which the present mode could not work.
     fn set_write_ack(&mut self) {
         let (wanted, state) = (self.wanted, self.state);
         let (from, to) = (state.write_ack, wanted.write_ack.unwrap_or(state.write_ack));
@@ -210,16 +211,6 @@ impl<'a> Planner<'a> {
         let is_asked = wanted.write_ack.is_some() || !state.sentinels.is_empty();
         if to == WriteAck::Sync && is_asked && count_after(&state.sentinels, sentinels) == 0 {
             self.refuse("write_ack = \"sync\" needs sentinels: list them in `sentinels`".into());
-        }
-        for (group, listed) in &wanted.groups {
-            let present = state.servers(*group);
-            let count = count_after(present, listed);
-            let changes = from != to || present.is_empty() || count < present.len();
-            if changes && count <= usize::from(to.replicas()) {
-                self.refuse(format!(
-                    "group {group} has too few replicas for write_ack = {to}: list more servers"
-                ));
-            }
         }
         if from != to {
             self.plan.steps.push(Step::WriteAck { from, to });

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codis_core::addr::host_of;
 use codis_core::write_ack::WriteAck;
 
 /// The state of a product, and of the processes that are to join it.
@@ -16,6 +17,12 @@ pub struct State {
     pub write_ack: WriteAck,
     /// Why that mode is not in force yet.
     pub write_ack_pending: Vec<String>,
+    /// `ha_min_sync`, if that is in force.
+    pub min_sync: u8,
+    /// The quorum of the sentinels' monitors.
+    pub quorum: usize,
+    /// The drained hosts.
+    pub drained: Vec<String>,
     pub are_migrations_paused: bool,
     /// Why a migration fails, if one does.
     pub migration_error: Option<String>,
@@ -134,6 +141,12 @@ impl State {
     pub fn slot_count(&self, group: u32) -> usize {
         let slots = self.slots.iter();
         slots.filter(|it| it.destination() == group).count()
+    }
+
+    /// Returns true if the master of a group is on a drained host.
+    pub fn is_drained(&self, group: u32) -> bool {
+        let master = self.servers(group).first();
+        master.is_some_and(|it| self.drained.iter().any(|host| host == host_of(it)))
     }
 
     /// Returns true if no slot has been assigned.

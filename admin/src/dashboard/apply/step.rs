@@ -231,9 +231,12 @@ pub fn first_owners(groups: &[u32]) -> impl Iterator<Item = u32> + '_ {
     owners.flat_map(move |(at, group)| std::iter::repeat_n(*group, end(at + 1) - end(at)))
 }
 
-/// Returns how many slots of `group` each listed group gets. The smallest ones get them.
+/// Returns how many slots of `group` each listed group gets. The smallest ones get them, and those
+/// with a drained master only if there is no other.
 pub fn shares(wanted: &Description, state: &State, group: u32) -> BTreeMap<u32, u32> {
+    let has_choice = wanted.groups.keys().any(|id| !state.is_drained(*id));
     let groups = wanted.groups.keys();
+    let groups = groups.filter(|id| !(has_choice && state.is_drained(**id)));
     let mut sizes: BTreeSet<_> = groups.map(|id| (state.slot_count(*id), *id)).collect();
     let mut shares = BTreeMap::new();
     for _ in 0..state.slot_count(group) {

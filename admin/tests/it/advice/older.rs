@@ -12,11 +12,11 @@ use super::records::{copy_dir, empty_sentinels, registered};
 
 const RESYNC: &str = "codis-admin sentinel resync";
 
-async fn is_master(server: &Redis) -> bool {
+pub async fn is_master(server: &Redis) -> bool {
     server.info("role").await.is_some_and(|it| it == "master")
 }
 
-async fn members(product: &Product) -> Vec<String> {
+pub async fn members(product: &Product) -> Vec<String> {
     let mut sets = product.board.stats().await.write_ack.sets;
     sets.remove("1").map(|it| it.members).unwrap_or_default()
 }

@@ -302,10 +302,8 @@ async fn after_a_restart_of_all_servers_the_whole_file_wins() {
     product.groups[0][1].process.kill();
     product.groups[0][0].process.kill();
     let advice = advised(&product.board, "no member of its in-sync set answers").await;
-    assert!(
-        advice[0].ends_with(&product.groups[0][1].addr),
-        "{advice:?}"
-    );
+    let removal = format!("{} --force", product.groups[0][1].addr);
+    assert!(advice[0].ends_with(&removal), "{advice:?}");
 
     let folder = product
         .bed
@@ -368,12 +366,14 @@ async fn a_proxy_that_cannot_subscribe_costs_no_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_skips_writes_is_no_member_until_it_has_a_new_copy() {
-    let mut product = in_sync(Product::groups(&[1]).without_ids()).await;
+    let product = in_sync(Product::groups(&[1]).without_ids()).await;
     // A key of another type makes the replicated command fail.
     let replica = &product.groups[0][1];
     let writable = ["CONFIG", "SET", "replica-read-only", "no"];
     replica.call(&writable).await.unwrap();
     replica.call(&["SET", "k", "v"]).await.unwrap();
+    let forbid = ["ACL", "SETUSER", "default", "-config|resetstat"];
+    replica.call(&forbid).await.unwrap();
     redis_call(product.data(), &["RPUSH", "k", "job"])
         .await
         .unwrap();
@@ -382,11 +382,11 @@ async fn a_replica_that_skips_writes_is_no_member_until_it_has_a_new_copy() {
     until_members(&product, 0).await;
     until_detail(&product, "replica-incompatible", "failed to apply: RPUSH").await;
 
-    let replica = &mut product.groups[0][1];
-    replica.call(&["CONFIG", "REWRITE"]).await.unwrap();
-    replica.process.kill();
-    std::fs::remove_file(product.bed.redis_dir(replica).join("dump.rdb")).unwrap();
-    product.bed.redis_again(replica).await;
+    // The dashboard starts the full sync as soon as it may.
+    replica
+        .call(&["ACL", "SETUSER", "default", "+config"])
+        .await
+        .unwrap();
     until_members(&product, 1).await;
     until_gone(&product.board, "has skipped").await;
     let length = product.groups[0][1].call(&["LLEN", "k"]).await.unwrap();

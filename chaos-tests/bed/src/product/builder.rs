@@ -46,6 +46,7 @@ pub struct Builder {
     proxies: usize,
     settings: String,
     proxy_settings: String,
+    server_settings: Vec<(String, String)>,
 }
 
 impl Product {
@@ -62,6 +63,7 @@ impl Product {
             proxies: 0,
             settings: String::new(),
             proxy_settings: String::new(),
+            server_settings: Vec::new(),
         }
     }
 
@@ -153,6 +155,12 @@ impl Builder {
         self
     }
 
+    /// Adds a setting to the file of each server of a standard product.
+    pub fn server_setting(mut self, name: &str, value: &str) -> Self {
+        self.server_settings.push((name.into(), value.into()));
+        self
+    }
+
     /// Returns when replicas and sentinels are in sync, and the proxies are online.
     pub async fn start(mut self) -> Product {
         if self.mode == Mode::Standard {
@@ -183,6 +191,7 @@ impl Builder {
 
     async fn complete(self, mut bed: Bed, board: Dashboard) -> Product {
         bed.proxy_settings += &self.proxy_settings;
+        bed.server_settings.clone_from(&self.server_settings);
         let mut product = Product {
             board,
             groups: Vec::new(),

@@ -29,21 +29,26 @@ fn with_default(lines: &str, key: &str, value: impl std::fmt::Display) -> String
 }
 
 impl Bed {
-    /// A master with replicas that are in sync. `codis-server-start` starts each, so it has an id.
-    pub(super) async fn identified(&self, replicas: usize, sentinels: &[Redis]) -> Vec<Redis> {
+    /// A server of the standard product. `codis-server-start` starts it, so it has an id.
+    pub fn identified_spec(&self, port: u16, sentinels: &[Redis]) -> Spec {
         let sentinels = Vec::from_iter(sentinels.iter().map(|it| it.addr.as_str())).join(",");
+        let dir = self.path(&format!("redis-{port}"));
+        let spec = Spec::server_start(neighbour("codis-server-start"), &dir, &local(port))
+            .state_dir(&dir.join("state"))
+            .env("CODIS_SENTINELS", &sentinels)
+            .in_memory()
+            .sync_at_once()
+            .set("repl-ping-replica-period", 1)
+            .set("enable-debug-command", "yes");
+        let pairs = self.server_settings.iter();
+        pairs.fold(spec, |spec, (name, value)| spec.set(name, value))
+    }
+
+    /// A master with replicas that are in sync.
+    pub(super) async fn identified(&self, replicas: usize, sentinels: &[Redis]) -> Vec<Redis> {
         let mut servers = Vec::new();
         for _ in 0..=replicas {
-            let port = free_port();
-            let dir = self.path(&format!("redis-{port}"));
-            let spec = Spec::server_start(neighbour("codis-server-start"), &dir, &local(port))
-                .state_dir(&dir.join("state"))
-                .env("CODIS_SENTINELS", &sentinels)
-                .in_memory()
-                .sync_at_once()
-                .set("repl-ping-replica-period", 1)
-                .set("enable-debug-command", "yes");
-            servers.push(Redis::up(&spec).await);
+            servers.push(Redis::up(&self.identified_spec(free_port(), sentinels)).await);
         }
         for server in &servers {
             let is_open = async || server.call(&["PING"]).await.is_ok();

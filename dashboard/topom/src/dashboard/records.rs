@@ -385,9 +385,8 @@ impl Owner {
         self.reload_at = None;
         if cluster != *self.view.cluster {
             self.view = self.view.next(Arc::new(cluster));
+            tracing::info!(revision = self.view.revision, "records reloaded");
         }
-        let revision = self.view.revision;
-        tracing::info!(revision, "records reloaded");
     }
 
     /// Fails the first waiting request; the next one tries again.

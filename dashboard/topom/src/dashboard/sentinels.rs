@@ -45,6 +45,8 @@ pub struct Sentinels {
     masters: BTreeMap<u32, String>,
     /// Masters that are being stored, and since when.
     adopting: BTreeMap<u32, (Mastership, Time)>,
+    /// The last epoch of each group that could not be stored, reported once.
+    unstored: BTreeMap<u32, u64>,
     /// Masters that a group does not have, each reported once.
     unknown: BTreeSet<(u32, String)>,
     conflicts: Conflicts,
@@ -61,6 +63,7 @@ impl Sentinels {
             on_record: cluster.sentinel().servers.clone(),
             masters: BTreeMap::new(),
             adopting: BTreeMap::new(),
+            unstored: BTreeMap::new(),
             unknown: BTreeSet::new(),
             conflicts: Conflicts::default(),
             reasons: Reasons::default(),
@@ -213,13 +216,11 @@ impl Sentinels {
         } = claim;
         let epoch = epoch.0;
         if let Err(error) = outcome {
-            return tracing::error!(
-                group,
-                epoch,
-                master,
-                %error,
-                "cannot adopt the master that the sentinels report"
-            );
+            if self.unstored.insert(group, epoch) != Some(epoch) {
+                let text = "cannot adopt the master that the sentinels report";
+                tracing::error!(group, epoch, master, %error, "{text}");
+            }
+            return;
         }
         // An epoch that only changes the in-sync set is no failover.
         let is_same = self.masters.get(&group) == Some(&master);

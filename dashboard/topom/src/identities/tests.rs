@@ -19,7 +19,8 @@ fn server(id: u64, users: &[&str]) -> Inspected {
 }
 
 fn with_user(id: u64) -> Inspected {
-    server(id, &["default on nopass", &format!("{USER} on nopass")])
+    let rule = Binding::password_rule(NO_PASSWORD);
+    server(id, &["default on nopass", &format!("{USER} on {rule}")])
 }
 
 impl Product {
@@ -72,7 +73,8 @@ impl Product {
 fn replicas_use_the_user_only_when_all_servers_have_it() {
     let mut product = Product::new([with_user(1), server(2, &["default on nopass"])]);
     assert!(product.commands("a:1").is_empty());
-    let create = format!("ACL SETUSER {USER} on resetpass nopass +ping +psync +sync +replconf");
+    let rule = Binding::password_rule(NO_PASSWORD);
+    let create = format!("ACL SETUSER {USER} on resetpass {rule} +ping +psync +sync +replconf");
     assert_eq!(product.commands("b:1"), [create]);
     product.servers.remove("b:1");
     assert!(product.commands("a:1").is_empty());

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codis_core::identity::Binding;
+use codis_core::identity::{Binding, NO_PASSWORD};
 
 const NOPASS: &str = "nopass";
 const DEFAULT: &str = "default";
@@ -44,14 +44,16 @@ impl Users {
     }
 
     /// Returns all passwords of the users that accept one of `passwords`. During a rotation, the
-    /// group's user then accepts the old and the new one.
+    /// group's user then accepts the old and the new one. An open server yields `passwords`
+    /// themselves, so that the group's user does not stay open when the server gets a password.
     pub(super) fn replication_passwords(&self, passwords: &[&str]) -> BTreeSet<String> {
         let users = passwords.iter().flat_map(|it| self.accepting(it));
-        let all: BTreeSet<String> = users.flat_map(|(_, rules)| rules).cloned().collect();
-        match all.contains(NOPASS) {
-            true => BTreeSet::from([NOPASS.to_owned()]),
-            false => all,
+        let mut all: BTreeSet<String> = users.flat_map(|(_, rules)| rules).cloned().collect();
+        if all.remove(NOPASS) {
+            let used = passwords.iter().copied().filter(|it| !it.is_empty());
+            all.extend(used.chain([NO_PASSWORD]).map(Binding::password_rule));
         }
+        all
     }
 
     /// Returns the `masteruser` for a password, if exactly one user accepts it.

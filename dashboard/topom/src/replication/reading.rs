@@ -48,6 +48,9 @@ pub struct Reading {
     pub(super) excess: u64,
     pub(super) maxmemory: u64,
     pub(super) host_memory: u64,
+    /// The names that it tracks for `CLIENT TRACKING`.
+    pub(super) tracked: u64,
+    pub(super) has_append_failed: bool,
 }
 
 impl Reading {
@@ -97,6 +100,8 @@ impl Reading {
             excess,
             maxmemory: number("maxmemory"),
             host_memory: number("total_system_memory"),
+            tracked: number("tracking_total_keys"),
+            has_append_failed: text("aof_last_write_status") == "err",
         }
     }
 

@@ -11,7 +11,7 @@ use codis_core::server_settings::{
 use super::{Group, Reading, Replication, Room, Server, Sync};
 
 /// The settings in a [`Config`].
-pub const SETTINGS: [&str; 8] = [
+pub const SETTINGS: [&str; 9] = [
     NOTE_SETTING,
     LIMIT_SETTING,
     APPENDS,
@@ -20,6 +20,7 @@ pub const SETTINGS: [&str; 8] = [
     LAZY_FLUSH,
     REWRITE,
     SAVE,
+    TRACKED,
 ];
 
 const APPENDS: &str = "appendonly";
@@ -28,6 +29,7 @@ const DELAY: &str = "repl-diskless-sync-delay";
 const LAZY_FLUSH: &str = "replica-lazy-flush";
 const REWRITE: &str = "auto-aof-rewrite-percentage";
 const SAVE: &str = "save";
+const TRACKED: &str = "tracking-table-max-keys";
 
 /// The start of the word in a server's note that has the previous values.
 const PREVIOUS_PREFIX: &str = "codis-previous:";
@@ -39,6 +41,10 @@ const DELAYS: [&str; 4] = ["31", "61", "121", "241"];
 const LARGE: u64 = 16 * MIB;
 /// The backlog that even a small server is assumed to have room for.
 const UNKNOWN_BACKLOG_MAX: u64 = 64 * MIB;
+/// The names of ended waits that a server may track, besides as many as there are live ones.
+const ABANDONED_MAX: u64 = 4096;
+/// The last digits of a limit of tracked names that the product has chosen.
+const TRACKED_MARK: u64 = 379;
 /// How long a sync may suspend rewrites, while the append-only file grows.
 const SUSPEND_MAX: Duration = Duration::from_secs(15 * 60);
 
@@ -163,7 +169,7 @@ impl Case<'_> {
         };
         let noted = read_pairs(note, PREVIOUS_PREFIX);
         let (mut during, mut after, mut changes) = (noted.clone(), Values::new(), Vec::new());
-        for name in [BACKLOG, DELAY, LAZY_FLUSH, REWRITE, SAVE] {
+        for name in [BACKLOG, DELAY, LAZY_FLUSH, REWRITE, SAVE, TRACKED] {
             let stored = self.group.stored.contains_key(name);
             let Some(present) = config.get(name).filter(|_| !stored) else {
                 continue;
@@ -203,12 +209,27 @@ impl Case<'_> {
         let has_room = present == "yes" || self.room.free >= self.data / 2;
         let value = match name {
             BACKLOG => return self.backlog(number(present), number(previous)),
+            TRACKED => return self.tracked(number(present), number(previous)),
             DELAY => self.delay().filter(|it| number(it) > number(previous)),
             LAZY_FLUSH => (is_syncing && !self.is_master && has_room).then_some("yes"),
             REWRITE => suspends.then_some("0"),
             _ => suspends.then_some(""),
         };
         value.map(str::to_owned)
+    }
+
+    /// Returns a limit that makes the server drop the names which no proxy listens to any longer.
+    /// It drops random ones, and a proxy asks again for those that it needs.
+    fn tracked(&self, present: u64, previous: u64) -> Option<String> {
+        let (total, live) = (self.server.reading.tracked, self.all.tracked_keys?);
+        let limit = match present == previous {
+            true if total > live.saturating_mul(2).saturating_add(ABANDONED_MAX) => {
+                live.next_multiple_of(1000) + TRACKED_MARK
+            }
+            false if total > present => present,
+            true | false => return None,
+        };
+        (previous == 0 || limit < previous).then(|| limit.to_string())
     }
 
     /// Returns the delay of a master whose syncs all keep failing.
@@ -281,6 +302,7 @@ fn is_ours(name: &str, value: &str) -> bool {
         DELAY => DELAYS.contains(&value),
         LAZY_FLUSH => value == "yes",
         REWRITE => value == "0",
+        TRACKED => number(value) % 1000 == TRACKED_MARK,
         _ => value.is_empty(),
     }
 }

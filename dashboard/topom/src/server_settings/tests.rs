@@ -9,6 +9,7 @@ fn values(text: &str) -> Values {
 
 fn server(noted: &str, has: &str, used: u64) -> Server {
     Server {
+        clients: 0,
         note: Some(write_note("", &values(noted))),
         values: values(has),
         used,
@@ -38,7 +39,7 @@ fn a_value_that_was_set_by_hand_stays_until_an_operator_sets_it_again() {
     assert_eq!(sent("hz=20", &server, None, order("hz", false)), "hz");
     assert_eq!(sent("hz=21", &server, None, Order::default()), "hz");
     assert_eq!(note(&values(wanted), &server), None);
-    assert_eq!(note(&Values::new(), &server).unwrap(), "");
+    assert_eq!(note(&Values::new(), &server).unwrap(), "codis-left:hz=20");
 }
 
 #[test]

@@ -59,15 +59,28 @@ pub async fn diagnose(url: &str, certificates: &Certificates) -> Option<String> 
 
 /// Opens a TLS connection. A failure of TCP has the kind `NotConnected`.
 async fn connect(certificates: &Certificates, uri: Uri) -> io::Result<Stream> {
+    let (tcp, host) = (dial(&uri).await?, uri.host().unwrap_or_default());
+    certificates.handshake(host, tcp, &[b"h2"]).await
+}
+
+/// Opens a connection for a plain HTTP request.
+pub async fn connect_http1(url: &str, certificates: Option<&Certificates>) -> Option<Stream> {
+    let uri: Uri = url.parse().ok()?;
+    let (tcp, host) = (dial(&uri).await.ok()?, uri.host()?);
+    match certificates {
+        Some(certificates) => certificates.handshake(host, tcp, &[]).await.ok(),
+        None => Some(Stream::Plain(tcp)),
+    }
+}
+
+async fn dial(uri: &Uri) -> io::Result<tokio::net::TcpStream> {
     let mut connector = HttpConnector::new();
     connector.enforce_http(false);
     connector.set_nodelay(true);
     connector.set_keepalive(Some(PROBE_PERIOD));
     let tcp = connector.call(uri.clone()).await;
     let tcp = tcp.map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error))?;
-    let host = uri.host().unwrap_or_default();
-    let handshake = certificates.handshake(host, tcp.into_inner(), &[b"h2"]);
-    handshake.await
+    Ok(tcp.into_inner())
 }
 
 struct Connector(Certificates);

@@ -70,6 +70,11 @@ impl Connection {
         format!("etcd {}", self.address.endpoints.join(","))
     }
 
+    /// Returns the servers.
+    pub const fn address(&self) -> &Address {
+        &self.address
+    }
+
     /// Runs `call`, connecting first if necessary, all within [`CALL_MAX`].
     pub async fn call<T, F: Future<Output = Result<T, Fault>>>(
         &self,

@@ -149,6 +149,27 @@ pub struct ClientFilter {
 }
 
 impl ClientFilter {
+    /// The most ids. Each proxy compares each of its clients with all of them.
+    pub const IDS_MAX: usize = 1024;
+    /// The most bytes of a text. No client has a longer name.
+    pub const TEXT_BYTES_MAX: usize = 1024;
+
+    /// Checks the limits of a filter that other proxies will get.
+    ///
+    /// # Errors
+    /// The limit that it exceeds.
+    pub fn check(&self) -> Result<(), String> {
+        let (ids, bytes) = (Self::IDS_MAX, Self::TEXT_BYTES_MAX);
+        let texts = [&self.addr, &self.host, &self.laddr, &self.name, &self.user];
+        if self.ids.len() > ids {
+            Err(format!("a filter may have {ids} ids: divide the command"))
+        } else if texts.into_iter().flatten().any(|it| it.len() > bytes) {
+            Err(format!("a value of a filter may have {bytes} bytes"))
+        } else {
+            Ok(())
+        }
+    }
+
     /// Returns true if it selects the client.
     pub fn matches(&self, client: &ClientInfo) -> bool {
         let texts = [

@@ -137,6 +137,12 @@ pub struct ProxyStats {
     /// Extension: the digest of its [`Membership`](super::Membership).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub membership: Option<u32>,
+    /// Extension: its use of limited resources.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub usage: Vec<super::Usage>,
+    /// Extension: the keys whose changes it asks the masters for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tracked_keys: Option<u64>,
     /// Runtime statistics; only with flag 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runtime: Option<Runtime>,

@@ -114,7 +114,7 @@ fn roots(symptoms: &[Symptom]) -> Vec<usize> {
 fn cause_of_errors(symptoms: &[Symptom], since: i64) -> Option<usize> {
     let hurts_clients = |it: &Symptom| {
         it.finding.severity == Severity::Critical
-            && ![Code::RequestsFail, Code::DataLost].contains(&it.code)
+            && ![Code::RequestsFail, Code::DataLost, Code::CoordinatorFails].contains(&it.code)
     };
     let has_just_died = |it: &Symptom| {
         it.code == Code::ReplicaDown && it.finding.since.abs_diff(since) <= RELATED_SECONDS

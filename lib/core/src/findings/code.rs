@@ -87,6 +87,10 @@ codes! {
     RecordsOutdated "records-outdated",
     SentinelClone "sentinel-clone",
     WritesInDoubt "writes-in-doubt",
+    DiskFull "disk-full",
+    ConnectionsFull "connections-full",
+    CoordinatorFails "coordinator-fails",
+    ClockDiffers "clock-differs",
 }
 
 impl Code {

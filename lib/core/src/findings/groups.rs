@@ -1,6 +1,6 @@
 //! The records of each group, and whether its master could be replaced.
 
-use super::observed::Observed;
+use super::observed::{Observed, host};
 use super::symptom::{group_name, quoted};
 use super::{Code, LOSS_SHOWN_FOR, Symptom, copies, masters, replicas};
 use crate::api::Blocked;
@@ -128,6 +128,7 @@ fn no_failover(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
             .detail(&blocked.text)
             .needs_new_poll();
         let symptom = replicas::caused_by(symptom, &blocked.server);
+        let symptom = symptom.caused_by(Code::DiskFull, host(&blocked.server));
         out.push(symptom.caused_by(Code::SingleCopy, &group_name(gid)));
     }
 }

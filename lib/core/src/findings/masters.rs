@@ -148,7 +148,10 @@ fn second_fault(
                  waits for them. Remove that server only if it is permanently lost."
             ))
             .redis_cli(member, "PING")
-            .last_resort(format!("group remove-server {gid} {}", quoted(member))),
+            .last_resort(format!(
+                "group remove-server {gid} {} --force",
+                quoted(member)
+            )),
         (None, Some(replica)) => symptom
             .advice(
                 "Start the master: no replica is in its in-sync set, so only it has the latest \
@@ -202,6 +205,7 @@ fn too_many_clients(gid: u32, addr: &str) -> Symptom {
         .effect("It refuses new connections, also those of proxies and sentinels.")
         .advice("Stop some of its clients, then raise the limit.")
         .problem(Problem::WRITES_FAIL, "maxclients")
+        .caused_by(Code::ConnectionsFull, addr)
 }
 
 fn refusals(gid: u32, addr: &str, info: Info<'_>, out: &mut Vec<Symptom>) {
@@ -270,6 +274,7 @@ fn memory(gid: u32, addr: &str, info: Info<'_>) -> Option<Symptom> {
                     "Master {addr} uses {percent} % of the memory of its host."
                 ))
                 .effect("The kernel may kill it.")
+                .caused_by(Code::MemoryFull, host(addr))
                 .advice("Migrate slots to other groups.")
                 .admin(format!("slots move --from {gid} --count COUNT --to GROUP")),
         ),
@@ -278,7 +283,10 @@ fn memory(gid: u32, addr: &str, info: Info<'_>) -> Option<Symptom> {
 }
 
 fn disk(gid: u32, addr: &str, info: Info<'_>) -> Option<Symptom> {
-    let fails = |severity| Symptom::new(severity, Code::SaveFails, addr).group(gid);
+    let fails = |severity| {
+        let symptom = Symptom::new(severity, Code::SaveFails, addr).group(gid);
+        symptom.caused_by(Code::DiskFull, host(addr))
+    };
     let retry = |command| {
         fails(Warning)
             .summary(format!("Master {addr} cannot save its data."))

@@ -33,6 +33,12 @@ pub struct SettingDiffers {
     pub obstacle: String,
 }
 
+impl SettingDiffers {
+    /// The obstacle if the product has no value, and `wanted` is that of another server.
+    pub const LEFT_OVER: &str =
+        "the server keeps this value from an earlier group or record until it restarts";
+}
+
 pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     for (name, drain) in &seen.stats.drained {
         let by = &drain.by;
@@ -74,7 +80,9 @@ fn differs(seen: &Observed<'_>, difference: &SettingDiffers) -> Symptom {
             .advice("Upgrade the server.");
     };
     let own = seen.stats.server_settings.groups.get(&gid);
-    let scope = match own.is_some_and(|it| it.contains_key(name)) {
+    let scope = match own.is_some_and(|it| it.contains_key(name))
+        || difference.obstacle == SettingDiffers::LEFT_OVER
+    {
         true => format!(" --group {gid}"),
         false => String::new(),
     };

@@ -115,6 +115,9 @@ fn fails(seen: &Observed<'_>, quorum: &Quorum<'_>, proxy: &Proxy, problem: Probl
         .advice("Remove the cause that the detail names.")
         .detail(&problem.text)
         .needs_new_poll();
+    if problem.reason == "proxy-full" {
+        symptom = symptom.caused_by(Code::ConnectionsFull, addr);
+    }
     let group = seen.stats.group.models.iter().find(|it| it.id == gid);
     if let Some(master) = group.and_then(|it| it.servers.first()) {
         // The text continues if the master has answered the sentinels meanwhile.

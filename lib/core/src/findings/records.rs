@@ -1,7 +1,9 @@
 //! Records that the running product contradicts, or does not confirm.
 
+use super::observed::Observed;
 use super::{Code, Symptom};
 use crate::api::Severity;
+use crate::buffers::MIB;
 use crate::stamp::{Conflict, Objection};
 
 /// Returns the finding that replaces all those which rely on the records.
@@ -21,8 +23,43 @@ pub(super) fn outdated(objection: &Objection) -> Symptom {
         .admin("records recover")
 }
 
+/// Reports a coordinator that is full or refuses writes. The records then miss failovers, so the
+/// symptoms that compare them with the product are dropped.
+pub(super) fn check_store(seen: &Observed<'_>, symptoms: &mut Vec<Symptom>) {
+    let facts = &seen.facts;
+    let free = facts.store_usage.filter(|it| it.is_low());
+    let free = free.map(|it| it.free());
+    let symptom = |severity| {
+        Symptom::new(severity, Code::CoordinatorFails, "").advice(
+            "Free space on its disk, and check its log. With etcd, compact and defragment it, \
+             then disarm its alarm.",
+        )
+    };
+    if facts.store_error.is_some() || free == Some(0) {
+        symptoms.retain(|it| {
+            let groups = &it.finding.groups;
+            let compares = [Code::ProxyBehind, Code::SentinelDiffers].contains(&it.code)
+                || groups.iter().any(|it| facts.unconfirmed.contains(it));
+            !compares || is_reliable(it) || it.code == Code::ProxyFails
+        });
+        let failed = symptom(Severity::Critical)
+            .summary("The coordinator is full, or does not accept writes.")
+            .effect("Nothing can be changed. Clients are served, and failovers work.");
+        symptoms.insert(0, failed.detail(facts.store_error.unwrap_or_default()));
+    } else if let Some(free) = free.map(|it| it / MIB) {
+        let low = symptom(Severity::Warning)
+            .summary(format!("The coordinator has {free} MiB left."))
+            .effect("When it is full, nothing can be changed.");
+        symptoms.insert(0, low);
+    }
+}
+
 /// Drops the symptoms that outdated records may cause. Their advice could do harm.
 pub(super) fn keep_reliable(symptoms: &mut Vec<Symptom>) {
+    symptoms.retain(is_reliable);
+}
+
+fn is_reliable(symptom: &Symptom) -> bool {
     let reliable = [
         Code::DataLost,
         Code::WritesInDoubt,
@@ -30,8 +67,11 @@ pub(super) fn keep_reliable(symptoms: &mut Vec<Symptom>) {
         Code::NoQuorum,
         Code::CertificateExpires,
         Code::CertificateInvalid,
+        Code::DiskFull,
+        Code::ConnectionsFull,
+        Code::CoordinatorFails,
     ];
-    symptoms.retain(|it| reliable.contains(&it.code));
+    reliable.contains(&symptom.code)
 }
 
 /// Withdraws the advice to replace a server's data, where only the records name the master.

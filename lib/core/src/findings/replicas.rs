@@ -1,10 +1,10 @@
 //! Each replica: whether it answers, and whether it replicates its master.
 
-use super::observed::{Info, Observed, Poll};
+use super::observed::{Info, Observed, Poll, host};
 use super::symptom::{group_name, quoted};
 use super::{Code, Symptom, syncs};
 use crate::api::{Severity, SyncPhase, SyncProgress};
-use crate::applies::{Abilities, Defect};
+use crate::applies::{Abilities, Capacity, Defect};
 use crate::model::{ActionState, Group, GroupServer};
 
 /// A field that the dashboard adds to a replica's `INFO`: the commands that it has skipped.
@@ -54,12 +54,36 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
                 });
                 let master = (master.addr.as_str(), master_info);
                 let found = found.or_else(|| link(replica, info, master, syncing));
+                let found = found.map(|it| it.caused_by(Code::DiskFull, host(addr)));
                 out.extend(found.map(|it| it.group(gid).needs_new_poll()));
+                out.extend(too_small(gid, addr, info, master_info));
             }
             // No replica can have a link to a master that is down.
             (Poll::Pending | Poll::Up(_), _) => {}
         }
     }
+}
+
+fn too_small(gid: u32, addr: &str, info: Info<'_>, master: Info<'_>) -> Option<Symptom> {
+    let capacity = |info: Info<'_>| Capacity::read(|name| Some(info.text(name)));
+    let (own, master) = (capacity(info), capacity(master));
+    let (limit, used) = (own.limit, own.used);
+    own.is_too_small(master).then(|| {
+        Symptom::new(Severity::Warning, Code::MemoryFull, addr)
+            .group(gid)
+            .summary(format!(
+                "Replica {addr} has a maxmemory of {limit} bytes, and {used} bytes of data."
+            ))
+            .effect(match own.evicts {
+                true => "It would evict keys as a master, so it is not promoted.",
+                false => "It would refuse writes as a master.",
+            })
+            .advice("Raise the limit for the group, or in the file of that server.")
+            .admin(format!(
+                "server set maxmemory {} --group {gid}",
+                master.limit
+            ))
+    })
 }
 
 /// Reports a replica that the in-sync set excludes, because it may skip writes.
@@ -83,7 +107,10 @@ fn incompatible(addr: &str, info: Info<'_>, master: Info<'_>) -> Option<Symptom>
             .summary(format!(
                 "Replica {addr} has skipped {count} writes. Its log names the commands."
             ))
-            .advice("Restart it with its master's modules and settings, without its data files.")
+            .advice(
+                "It gets a full sync if it has its master's modules. Otherwise restart it with \
+                 those modules and settings, without its data files.",
+            )
             .redis_cli(addr, "INFO errorstats"),
     })
 }
@@ -148,6 +175,7 @@ pub(super) fn caused_by(symptom: Symptom, addr: &str) -> Symptom {
         Code::ReplicaBehind,
         Code::ReplicaIncompatible,
         Code::ReplicaHidden,
+        Code::MemoryFull,
     ];
     let codes = codes.into_iter();
     codes.fold(symptom, |symptom, code| symptom.caused_by(code, addr))

@@ -243,7 +243,7 @@ fn each_state_of_a_master_has_its_finding_and_its_problem() {
         ),
         (
             "connected_clients:9 connected_slaves:1 maxclients:10",
-            ("critical master-refuses", "maxclients"),
+            ("critical connections-full+master-refuses", "maxclients"),
         ),
         ("loading:1", ("critical master-refuses", "loading")),
         (

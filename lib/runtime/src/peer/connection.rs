@@ -10,6 +10,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use codis_core::applies;
 use codis_core::resp::{Limits, ReplyScanner, Value, encode_command};
 use tokio::io::AsyncReadExt as _;
 
@@ -211,7 +212,11 @@ impl Connection {
             self.take_result(len)?;
             return Err(self.unexpected("INFO"));
         };
-        let info = Info::new(text);
+        let mut info = Info::new(text);
+        if let Some(sections) = applies::detailed_sections(info.text()) {
+            let len = self.poll(&[&["INFO"], sections].concat()).await?;
+            info = bulk_text(&self.input[..len]).map_or(info, Info::new);
+        }
         // Servers since 3.2 include it, and a second request would double the cost.
         if info.field("maxmemory").is_some() {
             return Ok(info);

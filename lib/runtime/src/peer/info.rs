@@ -49,6 +49,11 @@ impl Info {
             .last()
     }
 
+    /// Returns the reply.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
     /// All fields, with `maxmemory` and `master_addr`.
     pub fn fields(&self) -> Fields {
         let mut fields = fields(&self.text);

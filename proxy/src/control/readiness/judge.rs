@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use codis_core::api::Problem;
+use codis_core::api::{Limited, Usage};
 use codis_core::time::Time;
 
 use crate::data::backend::lease::NO_SET;
@@ -214,6 +215,13 @@ pub fn full(clients: usize, max: usize) -> Option<Finding> {
     let text =
         || format!("new clients are refused: raise proxy_max_clients ({max}), or add a proxy");
     (clients >= max).then(|| finding("proxy-full", 0, text(), BOTH))
+}
+
+/// Returns a finding if the proxy refuses new clients for lack of descriptors.
+pub fn out_of_files(usage: Usage) -> Option<Finding> {
+    let text = "new clients are refused: raise the limit of open files, or add a proxy";
+    let is_out = usage.of == Limited::Files && usage.free() == 0;
+    is_out.then(|| finding("proxy-full", 0, text.to_owned(), BOTH))
 }
 
 /// Returns the finding for a `CLIENT PAUSE` that has this much time left.

@@ -3,6 +3,9 @@
 //! A worker has one tracking connection to each master that it listens to. Reading a key there
 //! makes the server push one invalidation at the key's next change, also for a key that does not
 //! exist yet. Servers track names, not databases, so a notice may be spurious.
+//!
+//! A server keeps a name until that change, even after the connection has ended. So long names are
+//! not tracked, and the dashboard makes the server drop those that no proxy listens to.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -22,6 +25,7 @@ use super::plain::Plain;
 use super::pool::Backends;
 use super::rights;
 use crate::data::request::raw;
+use crate::data::session::local::Local;
 use crate::route::BackendId;
 
 /// A silent connection is probed after this time, and counts as lost after twice that time.
@@ -29,6 +33,9 @@ const SILENCE: Duration = Duration::from_secs(5);
 
 /// Requests that may wait for a connection. Further callers wait for room.
 const CALLS_MAX: usize = 1024;
+
+/// The longest name or prefix that a master is asked to track.
+pub(crate) const NAME_BYTES_MAX: usize = 512;
 
 /// Receives notices.
 pub(crate) trait Listener: Debug {
@@ -46,6 +53,7 @@ type Listeners = BTreeMap<u64, Rc<dyn Listener>>;
 /// The tracking connection to one master. It is never reopened: the next one is a new value.
 #[derive(Debug)]
 pub(super) struct Tracker {
+    local: Rc<Local>,
     calls: mpsc::Sender<Call>,
     keys: RefCell<HashMap<Bytes, Listeners>>,
     last_number: Cell<u64>,
@@ -77,6 +85,8 @@ impl Armed {
 
 impl Drop for Armed {
     fn drop(&mut self) {
+        let counters = self.tracker.local.counters();
+        counters.armed_keys.sub(self.keys.len() as u64);
         let mut all = self.tracker.keys.borrow_mut();
         for key in &self.keys {
             if let Some(listeners) = all.get_mut(key) {
@@ -94,14 +104,18 @@ impl Backends {
     /// change after this function returns. `keys` must not be empty.
     ///
     /// # Errors
-    /// The master cannot be reached, or is older than Redis 6.
+    /// The master cannot be reached or is older than Redis 6, or a name is too long.
     pub(crate) async fn arm(
         self: &Rc<Self>,
         backend: BackendId,
         keys: Vec<Bytes>,
         listener: Rc<dyn Listener>,
     ) -> Result<Armed, String> {
+        if keys.iter().any(|it| it.len() > NAME_BYTES_MAX) {
+            return Err(format!("a key has more than {NAME_BYTES_MAX} bytes"));
+        }
         let tracker = self.tracker(backend);
+        self.local.counters().armed_keys.add(keys.len() as u64);
         let number = tracker.last_number.get() + 1;
         tracker.last_number.set(number);
         let mut words = vec![&b"EXISTS"[..]];
@@ -154,6 +168,7 @@ impl Backends {
         let start = || {
             let (calls, receiver) = mpsc::channel(CALLS_MAX);
             let tracker = Rc::new(Tracker {
+                local: self.local.clone(),
                 calls,
                 keys: RefCell::default(),
                 last_number: Cell::new(0),

@@ -2,13 +2,14 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use codis_runtime::usage;
 use rustix::net::sockopt::set_tcp_nodelay;
 use tokio::io::unix::AsyncFd;
 
@@ -27,6 +28,8 @@ use crate::data::stats::tls::Reason;
 
 /// The maximum number of refused clients per worker that get time to read the error.
 const LINGERING_MAX: usize = 1024;
+/// The most open files that clients cannot take.
+const FILES_RESERVED_MAX: u64 = 1024;
 /// The delay after `accept` has failed, usually for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -112,6 +115,15 @@ impl Admission {
         first_db: u16,
     ) {
         let counters = &clients.local.counters().tls;
+        // A new descriptor has the lowest free number, so all below it are in use.
+        let number = u64::from(accepted.as_raw_fd().unsigned_abs());
+        if number >= files_for_clients(usage::files_max()) {
+            clients.local.counters().fails.add(1);
+            if !matches!(self, Self::Tls(_)) {
+                let _ = Stream::from(accepted).write(reply::NO_FILES);
+            }
+            return;
+        }
         match self {
             Self::Plain => greet(clients, accepted.into(), peer, first_db),
             Self::Tls(port) => {
@@ -212,6 +224,12 @@ impl Acceptor {
             Ok((accepted, peer))
         }
     }
+}
+
+/// Returns how many of its open files a proxy may have before it refuses clients. The others are
+/// for its connections to servers and sentinels, and for its admin port.
+pub(crate) fn files_for_clients(limit: u64) -> u64 {
+    limit - (limit / 4).min(FILES_RESERVED_MAX)
 }
 
 fn greet(clients: &Rc<Clients>, stream: Stream, peer: Option<SocketAddr>, first_db: u16) {

@@ -69,9 +69,9 @@ impl Call<'_> {
     }
 }
 
-/// Returns true if the first line of a library has the name of a migration's receipt.
+/// Returns true if a library or one of its functions may have the name of a migration's receipt.
+/// The names of functions ignore case.
 fn is_receipt(code: &[u8]) -> bool {
-    let header = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let mut words = header.split(|byte| !byte.is_ascii_alphanumeric() && *byte != b'_');
-    words.any(|word| word == RECEIPT_LIBRARY.as_bytes())
+    let mut words = code.split(|byte| !byte.is_ascii_alphanumeric() && *byte != b'_');
+    words.any(|word| word.eq_ignore_ascii_case(RECEIPT_LIBRARY.as_bytes()))
 }

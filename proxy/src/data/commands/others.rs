@@ -151,7 +151,7 @@ fn list_filter<A: Args + ?Sized>(args: &A) -> Result<ClientFilter, Bytes> {
         (2, _) => {}
         (4, b"TYPE") => filter.kind = Some(client_type(args.get(3))?),
         (4.., b"ID") => {
-            for index in 3..args.count() {
+            for index in (3..args.count()).take(ClientFilter::IDS_MAX + 1) {
                 let id = number(args.get(index));
                 let id = id.ok_or_else(|| reply::error("ERR Invalid client ID"))?;
                 filter.ids.push(id.try_into().unwrap_or(0));
@@ -159,7 +159,12 @@ fn list_filter<A: Args + ?Sized>(args: &A) -> Result<ClientFilter, Bytes> {
         }
         _ => return Err(reply::error(SYNTAX)),
     }
-    Ok(filter)
+    checked(filter)
+}
+
+fn checked(filter: ClientFilter) -> Result<ClientFilter, Bytes> {
+    let refusal = |why| reply::error(&format!("ERR {why}"));
+    filter.check().map_err(refusal).map(|()| filter)
 }
 
 /// Parses `CLIENT UNBLOCK id [TIMEOUT|ERROR]`.
@@ -199,7 +204,7 @@ fn kill_filter<A: Args + ?Sized>(args: &A) -> Result<(ClientFilter, bool), Bytes
     let (mut filter, mut skips_own) = (ClientFilter::default(), true);
     if args.count() == 3 {
         filter.addr = Some(text(args.get(2)));
-        return Ok((filter, false));
+        return Ok((checked(filter)?, false));
     }
     if !args.count().is_multiple_of(2) {
         return Err(reply::error(SYNTAX));
@@ -224,7 +229,7 @@ fn kill_filter<A: Args + ?Sized>(args: &A) -> Result<(ClientFilter, bool), Bytes
             _ => return Err(reply::error(SYNTAX)),
         }
     }
-    Ok((filter, skips_own))
+    Ok((checked(filter)?, skips_own))
 }
 
 #[cfg(test)]

@@ -88,6 +88,11 @@ impl Call<'_> {
         if cache.is_arming() {
             return Action::Wait;
         }
+        let is_login = matches!(
+            command.handling(),
+            Handling::Local(Local::Auth | Local::Hello)
+        );
+        let user = is_login.then(|| self.user_name());
         let action = self.run(command);
         if matches!(action, Action::Wait) || self.client.queue.is_some() {
             return action;
@@ -97,8 +102,8 @@ impl Call<'_> {
         }
         match command.handling() {
             Handling::Local(Local::Client(_)) => {}
-            Handling::Local(local) if self.ends_tracking(local) => {
-                if local == Local::Hello {
+            Handling::Local(local) if self.ends_tracking(local, user) => {
+                if is_login {
                     cache.flush();
                 }
                 self.client.tracking = None;
@@ -112,11 +117,16 @@ impl Call<'_> {
         action
     }
 
-    /// Returns true if a command has left the client without a way to receive invalidations.
-    fn ends_tracking(&self, local: Local) -> bool {
-        let is_redirected = || self.client.tracking_options().and_then(|it| it.redirect);
+    /// Returns true if a command has left the client without a way to receive invalidations. The
+    /// recipient of a redirection belongs to `user`, which the client had before a login.
+    fn ends_tracking(&self, local: Local, user: Option<String>) -> bool {
         let is_reset = local == Local::Reset && self.count() == 1;
-        is_reset || (self.client.protocol != Protocol::Resp3 && is_redirected().is_none())
+        let options = self.client.tracking_options();
+        is_reset
+            || match options.and_then(|it| it.redirect) {
+                Some(_) => user.is_some_and(|it| it != self.user_name()),
+                None => self.client.protocol != Protocol::Resp3,
+            }
     }
 
     fn begins_tracked_read(&mut self, mode: Mode, place: u64) -> bool {

@@ -410,15 +410,22 @@ impl Call<'_> {
     }
 
     fn answer_deferred(&mut self, bytes: &[u8], places: &[Range<usize>]) -> Bytes {
+        let (pins, env) = (self.pins, self.env);
         let call = Call {
             bytes,
             places,
             client: self.client,
-            pins: self.pins,
-            env: self.env,
+            pins,
+            env,
         };
-        match super::interpret(call).1 {
+        let again = Call {
+            client: call.client,
+            ..call
+        };
+        match super::interpret(again).1 {
             Action::Reply(reply, _) => reply,
+            // The only one that would wait for other threads.
+            _ if call.get(1).eq_ignore_ascii_case(b"LIST") => call.list_own_client(),
             _ => reply::error("ERR Command not allowed inside a transaction"),
         }
     }

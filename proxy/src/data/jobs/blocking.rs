@@ -31,9 +31,15 @@ const TOO_MANY: Bytes = Bytes::from_static(
     b"-ERR too many blocked clients: retry later, use another proxy, or raise \
       proxy_max_blocked\r\n",
 );
+const TOO_LARGE: Bytes = Bytes::from_static(
+    b"-ERR the blocked clients exceed session_max_buffered: wait for fewer or shorter keys, or \
+      raise that limit\r\n",
+);
 const UNBLOCKED: Bytes = Bytes::from_static(b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");
 /// The keys of one command. Each takes memory while it waits, and a request in each attempt.
 const KEYS_MAX: usize = 16_384;
+/// The memory of a command that only `proxy_max_blocked` limits.
+const FREE_BYTES: usize = 8 * 1024;
 /// Streams whose last entry is read at the same time.
 const TAILS_AT_ONCE: usize = 64;
 /// Runs a command with one key although the server is full. Needs Redis 7.
@@ -47,6 +53,30 @@ struct Counted(Arc<Shared>);
 impl Drop for Counted {
     fn drop(&mut self) {
         self.0.blocked.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Counts memory in [`Shared::blocked_bytes`] until it is dropped.
+#[derive(Debug)]
+struct Reserved(Arc<Shared>, usize);
+
+impl Reserved {
+    /// Returns `None` for a command of ordinary size. Fails at the limit.
+    fn new(shared: &Arc<Shared>, request: &Blocked) -> Result<Option<Self>, Failure> {
+        let Some(bytes) = request.memory().checked_sub(FREE_BYTES) else {
+            return Ok(None);
+        };
+        let (max, ordering) = (shared.buffered_max(), Ordering::Relaxed);
+        let add = |total: usize| total.checked_add(bytes).filter(|it| *it <= max);
+        let added = shared.blocked_bytes.fetch_update(ordering, ordering, add);
+        added.map_err(|_| Failure::refused(TOO_LARGE))?;
+        Ok(Some(Self(shared.clone(), bytes)))
+    }
+}
+
+impl Drop for Reserved {
+    fn drop(&mut self) {
+        self.0.blocked_bytes.fetch_sub(self.1, Ordering::Relaxed);
     }
 }
 
@@ -85,6 +115,7 @@ pub(crate) async fn run(task: Task, request: Blocked) -> Answer {
         return Ok(task.null_array());
     }
     check_size(&request)?;
+    let _reserved = Reserved::new(&task.router.local.shared, &request)?;
     let _waiting = (task.session.listen(), task.session.unblockable());
     let pins = &task.table().pins.clone();
     let mut slots: Vec<SlotId> = request

@@ -21,6 +21,7 @@ use self::caches::Caches;
 use self::feed::Feed;
 pub(crate) use self::redirect::Redirect;
 use super::Task;
+pub(crate) use crate::data::backend::notices::NAME_BYTES_MAX;
 use crate::data::backend::notices::{Armed, Listener};
 use crate::data::session::{Session, invalidation};
 use crate::route::BackendId;
@@ -114,12 +115,12 @@ impl Cache {
             backlog.read(key.clone(), place);
             match (self.master(db, &key), &*feed) {
                 (Some(master), Some(feed)) if feed.is_open(master) => {}
-                (Some(master), None) => {
+                (Some(master), None) if key.len() <= NAME_BYTES_MAX => {
                     if self.insert((master, key.clone())) {
                         new.entry(master).or_default().push(key);
                     }
                 }
-                (None, _) | (_, Some(_)) => backlog.defer(key, place),
+                (None | Some(_), _) => backlog.defer(key, place),
             }
         }
         drop((feed, backlog));

@@ -130,6 +130,8 @@ pub struct Counters {
     pub tracking_clients: Counter,
     /// The estimated memory of their keys.
     pub tracking_bytes: Counter,
+    /// The keys for whose change a blocked client or a cache waits.
+    pub armed_keys: Counter,
     /// Open exclusive connections.
     pub exclusive: Counter,
     /// Writes that replicas confirmed.
@@ -181,6 +183,7 @@ impl Default for Counters {
             cross_group_retries: Counter::default(),
             tracking_clients: Counter::default(),
             tracking_bytes: Counter::default(),
+            armed_keys: Counter::default(),
             exclusive: Counter::default(),
             ack_writes: Counter::default(),
             ack_failures: Counter::default(),

@@ -29,12 +29,18 @@ use crate::settings::WriteCheck;
 
 /// How long a restarted master may load its data while a replica could take over.
 const LOAD_MAX: Duration = Duration::from_secs(1);
+/// How long the replicas may take for the reports that S_DOWN asks for.
+const REPORTS_MAX: Duration = Duration::from_secs(1);
 
 impl Master {
     /// Updates S_DOWN of one instance. Returns when it becomes S_DOWN if nothing changes.
     pub(crate) fn update_s_down(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
         let node = self.node(who)?;
         let (silence_over, was) = (self.silence_deadline(core, node), node.s_down);
+        let misconf = self.writes.last_misconf().filter(|_| *who == Who::Master);
+        let misconf = misconf.filter(|_| self.is_irreplaceable(core));
+        let answered = misconf.map(|at| core.real(at + self.settings.down_after));
+        let silence_over = silence_over.max(answered.unwrap_or(silence_over));
         let early = sooner(self.unfit_at(core, who), self.vanished_at(core, who));
         let at = sooner(Some(silence_over), early);
         let is = at.is_some_and(|at| at <= core.now);
@@ -120,8 +126,13 @@ impl Master {
             Who::Replica(_) | Who::Peer(_) => None,
             Who::Master => {
                 let (server, settings) = (&self.server, &self.settings);
-                let wrong_role = (server.role == Role::Replica)
-                    .then(|| server.role_since + settings.down_after + 2 * core.timing.info_period);
+                // The promotion of a member loses nothing, so it need not wait for a correction.
+                let patience = match self.has_member() {
+                    true => settings.down_after,
+                    false => settings.down_after + 2 * core.timing.info_period,
+                };
+                let wrong_role =
+                    (server.role == Role::Replica).then(|| server.role_since + patience);
                 let lost_data = self
                     .restarts
                     .lost_data()
@@ -292,7 +303,21 @@ impl Master {
     /// Returns when a master that refuses writes becomes S_DOWN.
     pub(crate) fn write_unfit_at(&self, core: &Core) -> Option<Time> {
         let (link, held_until) = (self.server.node.link, self.writes_held_until());
-        self.writes.unfit_at(core, link, &self.settings, held_until)
+        let at = self.writes.unfit_at(core, link, &self.settings, held_until);
+        at.filter(|_| !self.is_irreplaceable(core))
+    }
+
+    /// Returns true if elections would promote no replica. They would only stop the leases, and so
+    /// the reads that a master with a full disk still answers.
+    pub(crate) fn is_irreplaceable(&self, core: &Core) -> bool {
+        let has_reports = |since: Time| core.age(since) >= REPORTS_MAX;
+        let is_refused = |it| self.refusal(core, it).is_some();
+        !self.settings.lease.is_zero()
+            && self.settings.unclean_after.is_zero()
+            && !self.selection.is_forcing()
+            && self.server.node.s_down.is_none_or(has_reports)
+            && self.failover().is_none()
+            && self.replicas.values().all(is_refused)
     }
 
     /// Returns true if the master is S_DOWN although it answers. It must stop accepting writes once

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::applies::Abilities;
+use codis_core::applies::{Abilities, Capacity};
 use codis_core::identity::{INFO_FIELD, ServerId, Shown, WRITTEN_PREFIX, find_in_path};
 
 use crate::rules::sets::Report;
@@ -49,6 +49,8 @@ pub struct Info {
     pub fork: Duration,
     /// Its version, and the replicated commands that it has skipped.
     pub abilities: Abilities,
+    /// Its memory and its limit.
+    pub capacity: Capacity,
     /// `replica_announced`, true when absent.
     pub announced: bool,
     /// `loading:1` or `async_loading:1`. The data fields are not valid until loading ends.
@@ -232,6 +234,7 @@ impl Info {
             clock: clock.map(Duration::from_micros),
             loaded_files: written.map(Duration::from_millis),
             abilities: Abilities::read(field),
+            capacity: Capacity::read(field),
             lacks_backlog: text.contains("repl_backlog_active:0"),
             data: Data::parse(text, fields),
             trouble: Trouble::parse(fields),

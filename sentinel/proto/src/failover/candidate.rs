@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::applies::Version;
+use codis_core::findings::CLOCK_SKEW_MAX;
+use codis_core::time::Time;
 use codis_core::topology::Refusal;
 
 use crate::core::Core;
 use crate::detection::link::Link;
 use crate::failover::unfit::{self, Unfit};
 use crate::info::{Info, Role};
-use crate::instance::Replica;
+use crate::instance::{Replica, Server};
 use crate::master::Master;
 use crate::rules::policy::Evidence;
 use crate::rules::sets;
@@ -29,6 +31,8 @@ pub(crate) struct Rank {
     is_master: bool,
     /// `None` for a member of the in-sync set, which loses nothing.
     data: Option<Standing>,
+    /// Its clock differs from the master's, so keys would expire early or late.
+    is_skewed: bool,
     priority: u32,
     /// Only of a member: the others can stay in the set if they are not older.
     version: Option<Version>,
@@ -123,6 +127,11 @@ impl Master {
             self.writes
                 .refusal_of_replica(core, self.server.node.link, info.trouble),
         );
+        let master = self.server.info.as_ref().map(|(_, it)| it.capacity);
+        if info.capacity.would_evict(master) {
+            let text = "it would evict keys, because its maxmemory is below its data";
+            reasons.push(Unfit::lossy(unfit::OTHER, text));
+        }
         if info.priority == 0 {
             reasons.push(Unfit::new(unfit::PRIORITY_ZERO, "its priority is 0"));
         }
@@ -248,6 +257,7 @@ impl Master {
         Rank {
             is_master,
             data: (!is_member).then(|| self.rank_by_data(replica)),
+            is_skewed: is_skewed(&replica.server, &self.server),
             priority,
             version: version.filter(|_| is_member),
             offset: Reverse(self.restarts.offset_of(replica.info())),
@@ -264,6 +274,15 @@ impl Master {
             Role::Replica => core.age(self.server.role_since) + core.timing.info_period,
         }
     }
+}
+
+fn is_skewed(one: &Server, other: &Server) -> bool {
+    let origin = |server: &Server| {
+        let (at, info) = server.info.as_ref()?;
+        info.clock?.checked_sub(at.since(Time::ZERO))
+    };
+    let both = origin(one).zip(origin(other));
+    both.is_some_and(|(one, other)| one.abs_diff(other) > CLOCK_SKEW_MAX)
 }
 
 fn text(span: Duration) -> String {

@@ -29,6 +29,10 @@ impl Selection {
         self.forced.as_ref() == Some(addr)
     }
 
+    pub(crate) const fn is_forcing(&self) -> bool {
+        self.forced.is_some()
+    }
+
     pub(crate) fn force(&mut self, addr: Addr) {
         self.forced = Some(addr);
     }

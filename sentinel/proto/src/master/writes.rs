@@ -237,6 +237,11 @@ impl Writes {
         None
     }
 
+    /// Returns when the master last answered PING with `-MISCONF`, in awake time.
+    pub(crate) fn last_misconf(&self) -> Option<Time> {
+        self.ping.map(|it| it.last)
+    }
+
     /// Returns the reported refusal.
     pub(crate) const fn reported(&self) -> Option<WriteRefusal> {
         self.reported

@@ -83,6 +83,9 @@ fn clients(context: &Context<'_>) -> String {
         "watching_clients clients_in_timeout_table total_watched_keys total_blocking_keys \
          total_blocking_keys_on_nokey",
     );
+    let usage = codis_runtime::usage::last();
+    let usage = Vec::from_iter(usage.iter().map(ToString::to_string));
+    fields.add(codis_core::api::USAGE_FIELD, usage.join(","));
     fields.0
 }
 

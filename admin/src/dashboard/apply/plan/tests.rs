@@ -229,11 +229,11 @@ fn a_mode_that_could_not_work_is_refused() {
     );
     assert_one(
         &refusals(&state, "write_ack = 2", "1=ab"),
-        "too few replicas",
+        "and its writes need",
     );
     let state = product("write_ack = 1", "1=ab");
-    assert_one(&refusals(&state, "", "1=a"), "group 1 has too few");
-    assert_one(&refusals(&state, "", "1=ab 2=c"), "group 2 has too few");
+    assert_one(&refusals(&state, "", "1=a"), "group 1 would keep 0");
+    assert_one(&refusals(&state, "", "1=ab 2=c"), "group 2 would keep 0");
     let state = product("write_ack = 'sync'\nsentinels = ['s:1']", "1=ab");
     assert_one(
         &refusals(&state, "sentinels = []", "1=ab"),

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use crate::data::jobs::tracking::NAME_BYTES_MAX;
+
 /// Prefixes of one client.
 const PREFIXES_MAX: usize = 256;
 
@@ -67,6 +69,11 @@ impl Options {
             (false, true, true) => Err("ERR You can't specify both OPTIN mode and OPTOUT mode"),
         }?;
         check_switch(before.map_or(mode, |it| it.mode), mode)?;
+        if prefixes.iter().any(|it| it.len() > NAME_BYTES_MAX) {
+            return Err(format!(
+                "ERR a prefix may have {NAME_BYTES_MAX} bytes: use a shorter one"
+            ));
+        }
         let existing = before.map_or(&[][..], |it| &it.prefixes);
         check_prefixes(&prefixes, existing)?;
         if is_broadcast && prefixes.is_empty() {

@@ -22,6 +22,9 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
 const PASSIVE_OPTIONS: [(&str, usize); 4] =
     [("GROUP", 3), ("COUNT", 2), ("BLOCK", 2), ("NOACK", 1)];
 
+/// The memory of a key besides its name: in its line, among the listeners, and in an attempt.
+pub(super) const KEY_BYTES: usize = 1344;
+
 /// A key that never exists.
 const ABSENT: Bytes = Bytes::from_static(b"codis:tmp:absent");
 /// An id after which no consumer has pending entries.
@@ -81,6 +84,12 @@ impl Blocked {
     /// Returns all keys, including a destination.
     pub(super) fn keys(&self) -> &[Bytes] {
         &self.args[self.keys.clone()]
+    }
+
+    /// Returns the estimated memory of the wait. Each attempt copies the arguments twice.
+    pub(super) fn memory(&self) -> usize {
+        let bytes = self.args.iter().map(|it| 3 * it.len() + size_of::<Bytes>());
+        bytes.sum::<usize>() + self.keys.len() * KEY_BYTES
     }
 
     /// Returns the keys that it waits for.

@@ -19,15 +19,15 @@ use crate::data::shared::lines::Turn;
 use crate::data::shared::pubsub::Question;
 use crate::route::BackendId;
 
-/// The period of attempts where notices do not suffice: a server is down or older than Redis 6, or
-/// the command can become ready without a write.
+/// The period of attempts where notices do not suffice: a server is down or older than Redis 6, a
+/// key is too long to track, or the command can become ready without a write.
 const POLL: Duration = Duration::from_millis(100);
 /// `XGROUP DESTROY`, `XGROUP SETID` and `SWAPDB` cause no notice.
 const POLL_SLOW: Duration = Duration::from_secs(1);
 /// The period while an earlier client is about to take from a key of higher priority.
 const POLL_DEFERRED: Duration = Duration::from_millis(5);
-/// A period grows by its length for this many keys.
-const POLL_KEYS: usize = 1024;
+/// A period grows by its length for this much memory of the command, as of 1,024 short keys.
+const POLL_BYTES: usize = 1024 * super::request::KEY_BYTES;
 /// How long a client with keys on several groups first waits for all of them to track its keys.
 const ARM_MIN: Duration = Duration::from_secs(1);
 /// The largest multiple of that after repeated timeouts.
@@ -125,7 +125,7 @@ impl Waiter {
         } else {
             (self.request.reads_group() || self.may_be_swapped()).then_some(POLL_SLOW)?
         };
-        Some(period * (1 + self.request.keys().len() / POLL_KEYS) as u32)
+        Some(period * (1 + self.request.memory() / POLL_BYTES) as u32)
     }
 
     /// Returns true if another database is pinned to the slot of the client's.

@@ -7,8 +7,9 @@ use std::process::Command;
 use tempfile::TempDir;
 
 /// A mounted file system, unmounted on drop.
+#[derive(Debug)]
 pub struct Disk {
-    _place: TempDir,
+    _place: Option<TempDir>,
     path: PathBuf,
 }
 
@@ -16,17 +17,38 @@ impl Disk {
     /// Mounts a tmpfs of 256 KiB. Panics without root, so that no test is skipped silently.
     pub fn mount() -> Self {
         let place = tempfile::tempdir().unwrap();
-        let path = place.path().to_owned();
-        let words = ["-t", "tmpfs", "-o", "size=256k", "none"];
+        let mut disk = Self::at(place.path(), "256k");
+        disk._place = Some(place);
+        disk
+    }
+
+    /// Moves the content of a directory onto a tmpfs of 16 MiB.
+    pub fn under(dir: &Path) -> Self {
+        let kept = tempfile::tempdir().unwrap();
+        let content = |dir: &Path| dir.join(".").display().to_string();
         run(
-            "mount",
-            &words,
-            &path,
-            "this test mounts a file system and must run as root",
+            "cp",
+            &["-a", &content(dir)],
+            kept.path(),
+            "the files are saved",
         );
+        let disk = Self::at(dir, "16m");
+        run(
+            "cp",
+            &["-a", &content(kept.path())],
+            dir,
+            "the files are copied",
+        );
+        disk
+    }
+
+    fn at(path: &Path, size: &str) -> Self {
+        let words = ["-t", "tmpfs", "-o", &format!("size={size}"), "none"];
+        let what = "this test mounts a file system and must run as root";
+        run("mount", &words, path, what);
         Self {
-            _place: place,
-            path,
+            _place: None,
+            path: path.to_owned(),
         }
     }
 

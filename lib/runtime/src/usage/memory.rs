@@ -1,13 +1,11 @@
-//! How much memory and disk space the host and the container leave to a server.
+//! How much memory the host and the container leave to a process.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use codis_core::buffers::{MIB, Memory};
-
-/// With less free space, a disk may be too small for a sync.
-const DISK_LOW: u64 = 1024 * MIB;
+use codis_core::api::{Limited, Usage};
+use codis_core::buffers::Memory;
 
 /// Where a version of control groups is mounted, and what it calls its figures.
 struct Version {
@@ -36,7 +34,7 @@ const VERSIONS: [Version; 2] = [
 
 /// Returns the memory of the process `pid`, which is in this process's control group, and how much
 /// of it is free. `root` is the root directory.
-pub(crate) fn measure(root: &Path, pid: u32) -> Option<(Memory, u64)> {
+pub fn measure(root: &Path, pid: u32) -> Option<(Memory, u64)> {
     let read = |path: &str| fs::read_to_string(root.join(path)).unwrap_or_default();
     let (host, status) = (read("proc/meminfo"), read(&format!("proc/{pid}/status")));
     let total = figure(&host, "MemTotal:")? << 10;
@@ -96,22 +94,21 @@ fn figure(text: &str, name: &str) -> Option<u64> {
     })
 }
 
-/// Returns the bytes that the server can still write in `dir`.
-pub(crate) fn free_disk(dir: &Path) -> Option<u64> {
-    let figures = rustix::fs::statvfs(dir).ok()?;
-    Some(figures.f_bavail.saturating_mul(figures.f_frsize))
-}
-
-/// Returns true if the disk is nearly full, or the memory has changed enough to matter.
-pub(crate) fn is_news(noted: Memory, (now, free): (Memory, u64), disk: Option<u64>) -> bool {
-    let limit = |it: Memory| it.container.map(|(_, limit)| limit / MIB);
-    limit(noted) != limit(now)
-        || noted.available.abs_diff(now.available) > (free / 8).max(16 * MIB)
-        || disk.is_some_and(|it| it < DISK_LOW)
+/// Returns the use of the memory that limits this process.
+pub(super) fn usage() -> Option<Usage> {
+    let (memory, free) = measure(Path::new("/"), std::process::id())?;
+    let host = || figure(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:");
+    let limit = memory
+        .container
+        .map(|it| it.1)
+        .or_else(|| Some(host()? << 10))?;
+    Some(Usage::with_free(Limited::Memory, free, limit))
 }
 
 #[cfg(test)]
 mod tests {
+    use codis_core::buffers::MIB;
+
     use super::*;
 
     fn measured(cgroup: &str, files: &[(&str, &str)]) -> (u64, Option<u64>) {

@@ -1,0 +1,252 @@
+//! Judges a planned change by what it would break (`docs/design/0034-planned-changes.md`).
+//!
+//! A caller describes the product as a [`Product`], makes its change in a copy, and passes both to
+//! [`harms`].
+
+mod product;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+
+use codis_core::findings::CLOCK_SKEW_MAX;
+use codis_core::write_ack::WriteAck;
+
+pub use product::{Group, Limits, Process, Product, Server, quorum};
+
+/// The connections that a server must have left for the dashboard, the sentinels and its replicas.
+const CLIENTS_SPARE: u64 = 32;
+
+/// What the product promises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Promise {
+    /// It keeps its keys.
+    Keys,
+    /// Clients can write.
+    Writes,
+    /// The sentinels and the coordinator can decide.
+    Quorum,
+    /// A dashboard can manage it.
+    Control,
+}
+
+/// A promise that a change would break. It displays as the reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Harm {
+    /// The promise.
+    pub promise: Promise,
+    /// The group, unless it concerns all.
+    pub group: Option<u32>,
+    text: String,
+}
+
+impl fmt::Display for Harm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// Returns what the change from `before` to `after` would break. A lack that exists already counts
+/// only if the change makes it worse, or stops a process of that kind.
+pub fn harms(before: &Product, after: &Product) -> Vec<Harm> {
+    let mut found = of_processes(before, after);
+    let none = Group::default();
+    for (id, group) in &after.groups {
+        let change = GroupChange {
+            id: *id,
+            groups: [before.groups.get(id).unwrap_or(&none), group],
+            write_acks: [before.write_ack, after.write_ack],
+        };
+        let all = change.of_servers().into_iter().chain(change.of_limits());
+        let all = all.chain(change.of_promotion());
+        found.extend(all.map(|(promise, text)| Harm {
+            promise,
+            group: Some(*id),
+            text,
+        }));
+    }
+    found
+}
+
+fn of_processes(before: &Product, after: &Product) -> Vec<Harm> {
+    fn kinds(it: &Product) -> [(&'static str, Promise, &[Process], usize); 4] {
+        let majority = |all: &[Process]| all.len() / 2 + 1;
+        // A product may do without sentinels, unless its writes need them.
+        let votes = match it.sentinels.is_empty() {
+            true => usize::from(it.write_ack == WriteAck::Sync),
+            false => it.quorum.max(majority(&it.sentinels)),
+        };
+        let members = majority(&it.coordinators);
+        [
+            ("sentinels", Promise::Quorum, &it.sentinels, votes),
+            (
+                "members of the coordinator",
+                Promise::Quorum,
+                &it.coordinators,
+                members,
+            ),
+            ("proxies", Promise::Writes, &it.proxies, 1),
+            ("dashboards", Promise::Control, &it.dashboards, 1),
+        ]
+    }
+    let running = |all: &[Process]| all.iter().filter(|it| it.runs()).count();
+    let stopped = |all: &[Process]| all.iter().filter(|it| it.is_stopped).count();
+    let both = kinds(before).into_iter().zip(kinds(after));
+    let harms = both.filter_map(|((_, _, old, was_needed), (kind, promise, new, needed))| {
+        let removed = old.iter().filter(|it| it.is_unpolled && !new.contains(it));
+        let lacked = was_needed.saturating_sub(running(old) + removed.count());
+        let left = running(new);
+        let is_worse = needed.saturating_sub(left) > lacked || stopped(new) > stopped(old);
+        (left < needed && is_worse).then(|| Harm {
+            promise,
+            group: None,
+            text: format!("{left} running {kind} would remain, and it takes {needed}"),
+        })
+    });
+    harms.collect()
+}
+
+/// One group, before and after.
+struct GroupChange<'a> {
+    id: u32,
+    groups: [&'a Group; 2],
+    write_acks: [WriteAck; 2],
+}
+
+impl GroupChange<'_> {
+    fn of_servers(&self) -> Option<(Promise, String)> {
+        let (id, [before, after]) = (self.id, self.groups);
+        let master = after.servers.first().filter(|_| after.is_used)?;
+        let stopped = |it: &Group| it.servers.iter().filter(|it| it.process.is_stopped).count();
+        let stops = stopped(after) > stopped(before);
+        let writes = |text| Some((Promise::Writes, text));
+        if let Some(old) = before
+            .servers
+            .first()
+            .filter(|it| it.addr() != master.addr())
+            && after.server(old.addr()).is_some()
+            && old.abilities.defect(master.abilities).is_some()
+        {
+            let (from, to) = (old.addr(), master.addr());
+            let text = format!(
+                "{to} has a newer version than {from}, so group {id} would have no copy there \
+                 until that is upgraded"
+            );
+            return Some((Promise::Keys, text));
+        }
+        if !master.process.is_up {
+            let members = before.servers.iter().skip(1).filter(|it| it.is_member);
+            let removed = members
+                .map(Server::addr)
+                .find(|it| after.server(it).is_none());
+            if let Some(addr) = removed.filter(|_| after.copies() == 0) {
+                let text = format!("{addr} may have the last copy of the writes of group {id}");
+                return Some((Promise::Keys, text));
+            } else if stops {
+                return writes(format!("the master of group {id} does not answer"));
+            }
+        }
+        if master.process.is_stopped && (stops || after.slots > before.slots) {
+            return writes(match (stops, after.is_paused) {
+                (false, _) => format!("the master of group {id} is on a drained host"),
+                (true, true) => format!("the failover of group {id} is paused"),
+                (true, false) => format!("group {id} has no replica in sync on another host"),
+            });
+        }
+        let needed = |at: usize| {
+            let needed = self.groups[at].min_sync.max(self.write_acks[at].replicas());
+            usize::from(needed)
+        };
+        let lacked = needed(0).saturating_sub(before.copies());
+        let (left, needed) = (after.copies(), needed(1));
+        let gains_slots = after.slots > before.slots || !before.is_used;
+        let is_worse = stops || needed.saturating_sub(left) > lacked || gains_slots;
+        (left < needed && is_worse).then(|| {
+            let text = format!(
+                "group {id} would keep {left} replicas in sync, and its writes need {needed}"
+            );
+            (Promise::Writes, text)
+        })
+    }
+
+    fn of_promotion(&self) -> Option<(Promise, String)> {
+        let [before, after] = self.groups;
+        let (old, new) = before.servers.first().zip(after.servers.first())?;
+        let text = of_successor(old, new).filter(|_| after.is_used && old.addr() != new.addr())?;
+        Some((Promise::Keys, text))
+    }
+
+    fn of_limits(&self) -> Vec<(Promise, String)> {
+        let [before, after] = self.groups;
+        let changed = after.servers.iter().filter_map(|new| {
+            let old = before.server(new.addr())?;
+            (old.limits != new.limits).then_some((old, new))
+        });
+        let mut found = Vec::new();
+        for (old, new) in changed {
+            let is_master = after.servers.first() == Some(new);
+            found.extend(of_clients(old, new));
+            found.extend(of_memory(old, new).filter(|_| is_master));
+        }
+        found
+    }
+}
+
+/// Returns why `new` would lose keys that the master `old` keeps.
+pub fn of_successor(old: &Server, new: &Server) -> Option<String> {
+    let (from, to) = (old.addr(), new.addr());
+    let skew = old.clock.zip(new.clock).map_or(0, |(a, b)| a.abs_diff(b));
+    if !old.process.is_up {
+        None
+    } else if new.capacity.would_evict(Some(old.capacity)) {
+        Some(format!(
+            "{to} would evict keys, because its maxmemory is below its data"
+        ))
+    } else {
+        (skew > CLOCK_SKEW_MAX.as_secs()).then(|| {
+            format!("the clocks of {from} and {to} differ by {skew} s, which changes all expiries")
+        })
+    }
+}
+
+fn of_clients(old: &Server, new: &Server) -> Option<(Promise, String)> {
+    let (addr, limit) = (new.addr(), new.limits.maxclients);
+    let is_lower = limit < old.limits.maxclients && new.process.is_up;
+    (is_lower && limit < new.clients + CLIENTS_SPARE).then(|| {
+        let clients = new.clients;
+        let text = format!(
+            "{addr} has {clients} connections, so a maxclients of {limit} would lock out the \
+             dashboard and the sentinels"
+        );
+        (Promise::Control, text)
+    })
+}
+
+/// The master's memory decides for its replicas too, since one of them may be promoted.
+fn of_memory(old: &Server, new: &Server) -> Option<(Promise, String)> {
+    let (
+        before,
+        Limits {
+            maxmemory, policy, ..
+        },
+    ) = (&old.limits, &new.limits);
+    let promise = match policy.as_str() {
+        "noeviction" => Promise::Writes,
+        _ => Promise::Keys,
+    };
+    let limit = match (before.maxmemory != *maxmemory, before.policy != *policy) {
+        (true, _) if *maxmemory > 0 => *maxmemory,
+        // A full master is always a little above its limit.
+        (false, true) if promise == Promise::Keys => maxmemory.saturating_add(maxmemory / 20),
+        _ => return None,
+    };
+    if !new.process.is_up {
+        let text = "its master does not answer, so its memory is unknown";
+        return Some((promise, text.to_owned()));
+    }
+    let used = new.used;
+    (limit > 0 && used > limit).then(|| {
+        let text = format!("its master uses {used} bytes, above a maxmemory of {maxmemory}");
+        (promise, text)
+    })
+}

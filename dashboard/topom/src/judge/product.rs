@@ -1,0 +1,271 @@
+//! The product as the judge sees it, and the changes that can be planned.
+
+use std::collections::BTreeMap;
+
+use codis_core::addr::host_of;
+use codis_core::api::{GroupStatus, Health, ServerStatus, Stats, Status};
+use codis_core::applies::{Abilities, Capacity};
+use codis_core::model::ActionState;
+use codis_core::write_ack::WriteAck;
+
+/// The processes of a product, and what its writes need.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Product {
+    /// By id.
+    pub groups: BTreeMap<u32, Group>,
+    /// All on record.
+    pub sentinels: Vec<Process>,
+    /// The quorum that they are configured with.
+    pub quorum: usize,
+    /// All on record.
+    pub proxies: Vec<Process>,
+    /// The members of the coordinator.
+    pub coordinators: Vec<Process>,
+    /// The leader and its standbys.
+    pub dashboards: Vec<Process>,
+    /// `proxy_write_ack`.
+    pub write_ack: WriteAck,
+}
+
+/// One process.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Process {
+    /// Its address.
+    pub addr: String,
+    /// It answers.
+    pub is_up: bool,
+    /// It has not been polled yet.
+    pub is_unpolled: bool,
+    /// Its host is drained, so it may stop at any time.
+    pub is_stopped: bool,
+}
+
+/// One group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Group {
+    /// The master first.
+    pub servers: Vec<Server>,
+    /// It has slots, or some are queued for it.
+    pub is_used: bool,
+    /// The number of those slots.
+    pub slots: usize,
+    /// Its failover is paused.
+    pub is_paused: bool,
+    /// `ha_min_sync`, if that is in force.
+    pub min_sync: u8,
+}
+
+/// One server.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Server {
+    /// Its process.
+    pub process: Process,
+    /// It is a replica that has the master's data now.
+    pub is_copy: bool,
+    /// It is in the in-sync set, even if it does not answer.
+    pub is_member: bool,
+    /// Its version.
+    pub abilities: Abilities,
+    /// The keys that it would keep as a master.
+    pub capacity: Capacity,
+    /// The seconds by which its clock is ahead of the dashboard's.
+    pub clock: Option<i64>,
+    /// Its settings.
+    pub limits: Limits,
+    /// The memory that counts towards its `maxmemory`.
+    pub used: u64,
+    /// Its connections.
+    pub clients: u64,
+}
+
+/// The settings of a server that can harm the product.
+#[allow(missing_docs, reason = "the names are those of the settings")]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Limits {
+    pub maxmemory: u64,
+    pub policy: String,
+    pub maxclients: u64,
+}
+
+impl Limits {
+    /// Changes a setting, if it is one of these.
+    pub fn set(&mut self, name: &str, value: &str) {
+        match name {
+            "maxmemory" => self.maxmemory = value.parse().unwrap_or(0),
+            "maxmemory-policy" => value.clone_into(&mut self.policy),
+            "maxclients" => self.maxclients = value.parse().unwrap_or(0),
+            _ => {}
+        }
+    }
+}
+
+impl Process {
+    /// Creates a process on a host that is not drained.
+    pub fn new(addr: &str, is_up: bool) -> Self {
+        Self {
+            addr: addr.to_owned(),
+            is_up,
+            ..Self::default()
+        }
+    }
+
+    pub(super) const fn runs(&self) -> bool {
+        self.is_up && !self.is_stopped
+    }
+
+    fn of(addr: &str, health: &Health) -> Self {
+        Self {
+            is_unpolled: !["up", "down"].contains(&health.state.as_str()),
+            ..Self::new(addr, health.state == "up")
+        }
+    }
+}
+
+impl Server {
+    /// Creates a replica that answers and is in sync.
+    pub fn in_sync(addr: &str) -> Self {
+        Self {
+            process: Process::new(addr, true),
+            is_copy: true,
+            is_member: true,
+            ..Self::default()
+        }
+    }
+
+    /// Reads what the last poll shows of the server itself.
+    pub fn polled(addr: &str, stats: &Stats) -> Self {
+        let poll = stats.group.stats.get(addr);
+        let field = |name: &str| Some(poll?.stats.get(name)?.as_str());
+        let micros = field("server_time_usec").and_then(|it| it.parse::<i64>().ok());
+        Self {
+            process: Process::new(addr, field("role").is_some()),
+            abilities: Abilities::read(field),
+            capacity: Capacity::read(field),
+            clock: (micros.zip(poll))
+                .map(|(it, poll)| (it / 1_000_000).saturating_sub(poll.unixtime)),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn addr(&self) -> &str {
+        &self.process.addr
+    }
+}
+
+impl Group {
+    fn observed(group: &GroupStatus, stats: &Stats) -> Self {
+        let set = stats.write_ack.sets.get(&group.id.to_string());
+        let server = |it: &ServerStatus| Server {
+            process: Process::of(&it.addr, &it.health),
+            is_copy: it.replication == set.map_or("replicating", |_| "in-sync"),
+            is_member: set.is_some_and(|set| set.members.contains(&it.addr)),
+            ..Server::polled(&it.addr, stats)
+        };
+        let actions = stats.slots.iter().map(|it| &it.action);
+        let arriving = actions.filter(|it| it.state != ActionState::Nothing);
+        let slots = group.slots + arriving.filter(|it| it.target_id == group.id).count();
+        Self {
+            servers: group.servers.iter().map(server).collect(),
+            is_used: slots > 0,
+            slots,
+            is_paused: group.paused.is_some(),
+            min_sync: set.map_or(0, |it| it.min),
+        }
+    }
+
+    pub(super) fn server(&self, addr: &str) -> Option<&Server> {
+        self.servers.iter().find(|it| it.addr() == addr)
+    }
+
+    /// Counts the replicas that can confirm a write.
+    pub(super) fn copies(&self) -> usize {
+        let Some((master, replicas)) = self.servers.split_first() else {
+            return 0;
+        };
+        let confirms = |it: &&Server| {
+            it.is_copy && it.process.runs() && it.abilities.defect(master.abilities).is_none()
+        };
+        replicas.iter().filter(confirms).count()
+    }
+}
+
+impl Product {
+    /// Reads the last polls. They show no drain, no coordinator and no dashboard.
+    pub fn observed(status: &Status, stats: &Stats) -> Self {
+        let groups = status.groups.iter();
+        let (sentinels, proxies) = (status.sentinels.iter(), status.proxies.iter());
+        Self {
+            groups: groups
+                .map(|it| (it.id, Group::observed(it, stats)))
+                .collect(),
+            sentinels: sentinels
+                .map(|it| Process::of(&it.addr, &it.health))
+                .collect(),
+            quorum: quorum(stats),
+            proxies: proxies
+                .map(|it| Process::of(&it.admin_addr, &it.health))
+                .collect(),
+            write_ack: stats.write_ack.mode,
+            ..Self::default()
+        }
+    }
+
+    /// Stops all processes of a host.
+    pub fn stop(&mut self, host: &str) {
+        let servers = self.groups.values_mut().flat_map(|it| &mut it.servers);
+        let others = [
+            &mut self.sentinels,
+            &mut self.proxies,
+            &mut self.coordinators,
+            &mut self.dashboards,
+        ];
+        let all = servers.map(|it| &mut it.process);
+        for process in all.chain(others.into_iter().flatten()) {
+            process.is_stopped |= host_of(&process.addr) == host;
+        }
+    }
+
+    /// Makes a replica the master, and that master its replica.
+    pub fn promote(&mut self, addr: &str) {
+        for servers in self.groups.values_mut().map(|it| &mut it.servers) {
+            if let Some(place) = servers.iter().position(|it| it.addr() == addr) {
+                servers[0].is_copy = true;
+                servers.swap(0, place);
+            }
+        }
+    }
+
+    /// Removes the server, sentinel or proxy with this address.
+    pub fn remove(&mut self, addr: &str) {
+        for group in self.groups.values_mut() {
+            group.servers.retain(|it| it.addr() != addr);
+        }
+        self.sentinels.retain(|it| it.addr != addr);
+        self.proxies.retain(|it| it.addr != addr);
+    }
+
+    /// Queues slots for a group.
+    pub fn send_slots(&mut self, group: u32) {
+        if let Some(group) = self.groups.get_mut(&group) {
+            (group.is_used, group.slots) = (true, group.slots + 1);
+        }
+    }
+
+    /// Changes a setting at all servers.
+    pub fn set(&mut self, name: &str, value: &str) {
+        for server in self.groups.values_mut().flat_map(|it| &mut it.servers) {
+            server.limits.set(name, value);
+        }
+    }
+}
+
+/// Returns the highest quorum of any monitor; 0 if there is none.
+pub fn quorum(stats: &Stats) -> usize {
+    let monitors = stats
+        .sentinels
+        .stats
+        .values()
+        .flat_map(|it| it.sentinel.values());
+    let quorums = monitors.filter_map(|it| it.master.get("quorum")?.parse().ok());
+    quorums.max().unwrap_or(0)
+}

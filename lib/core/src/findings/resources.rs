@@ -1,0 +1,70 @@
+//! Disk space, memory, open files and connections that are about to run out, or have.
+
+use super::observed::{Info, Observed, host};
+use super::{Code, Symptom};
+use crate::api::Severity::Warning;
+use crate::api::{Limited, USAGE_FIELD, Usage};
+use crate::buffers::MIB;
+
+pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    let stats = seen.stats;
+    let mut all: Vec<(&str, Usage)> = Vec::new();
+    all.extend(seen.facts.usage.iter().map(|it| (it.0.as_str(), it.1)));
+    for server in stats.group.models.iter().flat_map(|it| &it.servers) {
+        let info = stats.server_poll(&server.addr).up();
+        all.extend(info.map(|it| (server.addr.as_str(), connections(it))));
+    }
+    for addr in &stats.sentinels.model.servers {
+        let Some(info) = stats.sentinel_poll(addr).up().map(|it| Info(&it.stats)) else {
+            continue;
+        };
+        let usage = Usage::parse_all(info.text(USAGE_FIELD)).chain([connections(info)]);
+        all.extend(usage.map(|it| (addr.as_str(), it)));
+    }
+    for proxy in &stats.proxy.models {
+        let usage = stats
+            .proxy_poll(proxy)
+            .up()
+            .into_iter()
+            .flat_map(|it| &it.usage);
+        all.extend(usage.map(|it| (proxy.admin_addr.as_str(), *it)));
+    }
+    let low = all.into_iter().filter(|it| it.1.is_low());
+    out.extend(low.filter_map(|(addr, usage)| describe(addr, usage)));
+}
+
+fn connections(info: Info<'_>) -> Usage {
+    Usage {
+        of: Limited::Connections,
+        used: info.number("connected_clients") + info.number("connected_slaves"),
+        limit: info.number("maxclients"),
+    }
+}
+
+/// The processes of a host usually share its disk and memory, so those are one finding.
+fn describe(addr: &str, usage: Usage) -> Option<Symptom> {
+    let (Usage { used, limit, .. }, free) = (usage, usage.free() / MIB);
+    let connections = || {
+        Symptom::new(Warning, Code::ConnectionsFull, addr)
+            .effect("At the limit it refuses new connections.")
+    };
+    Some(match usage.of {
+        Limited::Disk => Symptom::new(Warning, Code::DiskFull, host(addr))
+            .summary(format!("The disk of {addr} has {free} MiB left."))
+            .effect("On a full disk a server refuses writes, and a sentinel cannot vote.")
+            .advice("Free some space on that disk, or enlarge it."),
+        Limited::Memory => Symptom::new(Warning, Code::MemoryFull, host(addr))
+            .summary(format!(
+                "The host or container of {addr} has {free} MiB of memory left."
+            ))
+            .effect("The kernel may kill it.")
+            .advice("Add memory, or move a process to another host."),
+        Limited::Files => connections()
+            .summary(format!("{addr} has {used} open files of {limit}."))
+            .advice("Close connections, or raise its limit of open files (LimitNOFILE)."),
+        Limited::Connections => connections()
+            .summary(format!("{addr} has {used} connections of {limit}."))
+            .advice("Close connections, or raise maxclients or proxy_max_clients."),
+        Limited::Other => return None,
+    })
+}
