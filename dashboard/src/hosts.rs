@@ -180,11 +180,11 @@ pub fn check_promotion(context: &Context, (group, server): &(u32, String)) -> Re
     Ok(())
 }
 
-/// Returns why a promotion would lose keys. A newer version is no reason: upgrades need that.
+/// Returns why a promotion would do harm. A newer version is no reason: upgrades need that.
 pub fn harms_of_promotion(context: &Context, (group, server): &(u32, String)) -> Vec<String> {
     let (Polled(_, stats), cluster) = (Polled::read(context), context.state.cluster());
     let [old, new] = [cluster.master(*group), server].map(|it| judge::Server::polled(it, &stats));
-    Vec::from_iter(judge::of_successor(&old, &new))
+    Vec::from_iter(judge::of_successor(&old, &new).map(|it| it.1))
 }
 
 /// Returns the switchovers that would spread the masters evenly.

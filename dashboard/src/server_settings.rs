@@ -143,7 +143,14 @@ async fn check_hazards(
     advice: Option<&str>,
 ) -> Result<(), Failure> {
     let wanted = Values::from([(name.to_owned(), value.to_owned())]);
-    let answers = join_all(groups.iter().map(|it| read_group(context, *it, &wanted))).await;
+    let mut answers = join_all(groups.iter().map(|it| read_group(context, *it, &wanted))).await;
+    let mut counted = "";
+    if name == MAXMEMORY {
+        // Writes fill the backlog, which then displaces keys.
+        let servers = answers.iter_mut().flatten().flat_map(|it| &mut it.1);
+        servers.for_each(|(_, it)| it.used += it.backlog_free);
+        counted = " (its whole repl-backlog-size counts)";
+    }
     for (id, servers) in groups.iter().zip(&answers) {
         let servers = servers.iter();
         let servers = servers.map(|(addr, it)| (addr.as_str(), it.as_ref().ok().map(|it| &it.1)));
@@ -151,7 +158,9 @@ async fn check_hazards(
             let why = match (harm.promise, advice) {
                 (Promise::Control, _) => format!("{harm}; choose a higher value"),
                 (_, Some(advice)) => {
-                    format!("group {id} could evict keys or refuse writes: {harm}; {advice}")
+                    format!(
+                        "group {id} could evict keys or refuse writes: {harm}{counted}; {advice}"
+                    )
                 }
                 (_, None) => continue,
             };
@@ -200,8 +209,12 @@ async fn unset_one(
     let is_forced = false;
     warnings.extend(apply_all(context, &audit, &groups, Order { name, is_forced }).await?);
     if !view.cluster.server_settings().all.contains_key(name) {
+        let risk = match [MAXMEMORY, POLICY].contains(&name) {
+            true => ": check it now, because a limit below the data evicts keys or stops writes",
+            false => "",
+        };
         warnings.push(format!(
-            "servers keep their {name} until a restart reads their file"
+            "servers keep their {name} until a restart reads their file{risk}"
         ));
     }
     Ok(warnings)
@@ -421,6 +434,8 @@ async fn read(context: &Context, addr: &str, wanted: &Values) -> Result<(Peer, S
             .unwrap_or(0_u64)
     };
     server.clients = number("connected_clients") + number("connected_slaves");
+    let backlog = number("repl_backlog_size") * number("repl_backlog_active");
+    server.backlog_free = backlog.saturating_sub(number("repl_backlog_histlen"));
     server.used = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
     Ok((peer, server))
 }

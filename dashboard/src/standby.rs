@@ -94,6 +94,8 @@ pub struct Standby {
     known: watch::Sender<Known>,
     proof: Proof,
     records: Mutex<Option<Records>>,
+    /// The error of the last attempt to lead, if the coordinator had no space for it.
+    no_space: watch::Sender<Option<String>>,
 }
 
 impl Standby {
@@ -108,6 +110,7 @@ impl Standby {
             settings,
             model,
             store,
+            no_space: watch::Sender::new(None),
             forwarder: Forwarder::new(DIAL_MAX),
             forwards,
             known: watch::Sender::new(known),
@@ -128,6 +131,18 @@ impl Standby {
             }
             changed
         });
+    }
+
+    /// Records why the coordinator has refused an attempt to lead, or that it has not.
+    pub(crate) fn set_store_error(&self, error: Option<&str>) {
+        let is_full = |it: &&str| it.contains("No space") || it.contains("space exceeded");
+        self.no_space
+            .send_replace(error.filter(is_full).map(str::to_owned));
+    }
+
+    /// Returns true if the last attempt to lead has failed because the coordinator is full.
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.no_space.borrow().is_some()
     }
 
     /// Replaces the records from which it answers while no leader does.
@@ -302,12 +317,16 @@ impl Standby {
         let known = self.known.borrow();
         let vacant = known.leader.is_none().then(|| known.since.elapsed());
         let since = unixtime().saturating_sub_unsigned(vacant.unwrap_or_default().as_secs());
+        let finding = match &*self.no_space.borrow() {
+            Some(error) => findings::full_coordinator(since, error),
+            None => findings::no_leader(since),
+        };
         Overview {
             version: build::version(),
             compile: build::compile(),
             config: self.settings.shown(),
             model: self.model.clone(),
-            stats: stats(cluster, since),
+            stats: stats(cluster, finding),
         }
     }
 
@@ -356,7 +375,7 @@ fn view<'a>(method: &Method, path: &'a str) -> Option<(View, Option<&'a str>)> {
 }
 
 /// Statistics without polls: a standby polls no peer.
-fn stats(cluster: &Cluster, since: i64) -> Stats {
+fn stats(cluster: &Cluster, finding: codis_core::api::Finding) -> Stats {
     let mut proxies: Vec<_> = cluster.proxies().cloned().collect();
     proxies.sort_by_key(|proxy| proxy.id);
     let fence = cluster.fence();
@@ -372,7 +391,7 @@ fn stats(cluster: &Cluster, since: i64) -> Stats {
         closed: false,
         drained: cluster.maintenance().drained.clone(),
         server_settings: cluster.server_settings().clone(),
-        findings: Some(vec![findings::no_leader(since)]),
+        findings: Some(vec![finding]),
         problems: Vec::new(),
         pins: cluster.pins().clone(),
         slots: cluster.slots().to_vec(),

@@ -83,6 +83,7 @@ export const FINDINGS = {
   "The coordinator has {free} MiB left.": "协调器只剩 {free} MiB 空间。",
   "When it is full, nothing can be changed.": "写满后将无法进行任何变更。",
   "Free space on its disk, and check its log. With etcd, compact and defragment it, then disarm its alarm.": "请释放其磁盘空间并检查日志。若使用 etcd，请先压缩并整理碎片，再解除告警。",
+  "No dashboard can lead. Slots that were changing their owner may be unavailable.": "没有 dashboard 能成为 leader。正在更换所属 group 的 slot 可能不可用。",
   "Replica {addr} has a maxmemory of {limit} bytes, and {used} bytes of data.": "Replica {addr} 的 maxmemory 为 {limit} 字节，而数据有 {used} 字节。",
   "It would evict keys as a master, so it is not promoted.": "它成为 master 后会淘汰 key，因此不会被提升。",
   "It would refuse writes as a master.": "它成为 master 后会拒绝写入。",

@@ -177,7 +177,7 @@ fn create(dir: &Path) -> anyhow::Result<()> {
     let created = fs::create_dir(dir).and_then(|()| File::open(dir.join(".."))?.sync_all());
     created.with_context(|| {
         format!(
-            "create {}: its parent must belong to the user of the server",
+            "create {}: its parent needs free space and the server's user as owner",
             dir.display()
         )
     })

@@ -61,7 +61,7 @@ fn acquire(path: &Path, held: &str, advice: &str) -> anyhow::Result<File> {
     };
     let file = file.with_context(|| {
         let path = path.display();
-        format!("open {path}: its directory must belong to the user of the server")
+        format!("open {path}: its directory needs free space and the server's user as owner")
     })?;
     let deadline = Instant::now() + RELEASE_MAX;
     // Any other error comes from a file system without locks, where only `check` protects.

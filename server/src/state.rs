@@ -294,7 +294,7 @@ impl State {
         };
         write().with_context(|| {
             let file = file.display();
-            format!("write {file}: its directory must belong to the user of the server")
+            format!("write {file}: its directory needs free space and the server's user as owner")
         })
     }
 }

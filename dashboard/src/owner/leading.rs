@@ -84,12 +84,13 @@ impl Owner {
             start_time: model.start_time.clone(),
         };
         let (coordinator, product) = (self.parts.coordinator.clone(), model.product_name.clone());
-        let last = self.last.take();
+        let (last, standby) = (self.last.take(), self.parts.standby.clone());
         Box::pin(async move {
             let fenced = lock::fence(&coordinator, &product, last.as_deref(), &record).await;
             let fenced = fenced.inspect_err(|error| {
                 tracing::warn!(term = %record.term, %error, "cannot store the new term");
             });
+            standby.set_store_error(fenced.as_ref().err().map(ToString::to_string).as_deref());
             Done::Fenced(fenced.ok())
         })
     }
@@ -253,13 +254,21 @@ impl Owner {
                 }
             }
             Attempt::Held { by, why } => {
+                self.parts.standby.set_store_error(None);
                 self.stand_by(by);
                 self.log_lock_error(&why);
                 return LockOutcome::Held;
             }
             Attempt::Failed { why } => why,
         };
-        self.log_lock_error(&why);
+        self.parts.standby.set_store_error(Some(&why));
+        if self.parts.standby.lacks_space() {
+            // Only a standby serves a status. The error names another file each time.
+            self.stand_by(None);
+            self.log_lock_error("the coordinator is full");
+        } else {
+            self.log_lock_error(&why);
+        }
         LockOutcome::Failed
     }
 

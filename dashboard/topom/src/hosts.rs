@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::host_of;
 use codis_core::api::{GroupStatus, Health, Stats, Status, Switchover};
-use codis_core::applies::{Abilities, Capacity};
+use codis_core::applies::Abilities;
 
 use crate::judge::{self, Process, Product};
 
@@ -81,16 +81,11 @@ impl<'a> Hosts<'a> {
     fn candidates(&self, group: &'a GroupStatus) -> impl Iterator<Item = &'a str> {
         let is_open =
             group.paused.is_none() && group.servers.iter().take(1).all(|it| is_up(&it.health));
-        let capacity = |addr: &str| Capacity::read(|name| self.field(addr, name));
-        let master = group.servers.first().map(|it| capacity(&it.addr));
-        self.copies(group).filter(move |it| {
-            is_open
-                && self.field(it, "slave_priority") != Some("0")
-                && master.is_none_or(|master| !capacity(it).is_too_small(master))
-        })
+        self.copies(group)
+            .filter(move |it| is_open && self.field(it, "slave_priority") != Some("0"))
     }
 
-    fn would_lose_keys(&self, master: &str, successor: &str) -> bool {
+    fn is_harmful(&self, master: &str, successor: &str) -> bool {
         let [old, new] = [master, successor].map(|it| judge::Server::polled(it, self.stats));
         judge::of_successor(&old, &new).is_some()
     }
@@ -113,11 +108,7 @@ impl<'a> Hosts<'a> {
             // The oldest version first, because the others can replicate it.
             let rank = |it: &&str| {
                 let (version, count) = (self.abilities(it).version, counts.get(host_of(it)));
-                (
-                    self.would_lose_keys(&master.addr, it),
-                    version,
-                    count.copied(),
-                )
+                (self.is_harmful(&master.addr, it), version, count.copied())
             };
             if let Some(to) = self.candidates(group).min_by_key(rank) {
                 *counts.entry(host_of(to)).or_default() += 1;

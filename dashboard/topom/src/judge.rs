@@ -172,8 +172,7 @@ impl GroupChange<'_> {
     fn of_promotion(&self) -> Option<(Promise, String)> {
         let [before, after] = self.groups;
         let (old, new) = before.servers.first().zip(after.servers.first())?;
-        let text = of_successor(old, new).filter(|_| after.is_used && old.addr() != new.addr())?;
-        Some((Promise::Keys, text))
+        of_successor(old, new).filter(|_| after.is_used && old.addr() != new.addr())
     }
 
     fn of_limits(&self) -> Vec<(Promise, String)> {
@@ -192,20 +191,26 @@ impl GroupChange<'_> {
     }
 }
 
-/// Returns why `new` would lose keys that the master `old` keeps.
-pub fn of_successor(old: &Server, new: &Server) -> Option<String> {
+/// Returns why `new` would lose keys that the master `old` keeps, or refuse its writes.
+pub fn of_successor(old: &Server, new: &Server) -> Option<(Promise, String)> {
     let (from, to) = (old.addr(), new.addr());
     let skew = old.clock.zip(new.clock).map_or(0, |(a, b)| a.abs_diff(b));
     if !old.process.is_up {
         None
-    } else if new.capacity.would_evict(Some(old.capacity)) {
-        Some(format!(
-            "{to} would evict keys, because its maxmemory is below its data"
-        ))
+    } else if new.capacity.is_too_small(old.capacity) {
+        let (promise, effect) = match new.capacity.evicts {
+            true => (Promise::Keys, "evict keys"),
+            false => (Promise::Writes, "refuse writes"),
+        };
+        let text = format!("{to} would {effect}, because its maxmemory is below its data");
+        Some((promise, text))
+    } else if skew > CLOCK_SKEW_MAX.as_secs() {
+        let text =
+            format!("the clocks of {from} and {to} differ by {skew} s, which changes all expiries");
+        Some((Promise::Keys, text))
     } else {
-        (skew > CLOCK_SKEW_MAX.as_secs()).then(|| {
-            format!("the clocks of {from} and {to} differ by {skew} s, which changes all expiries")
-        })
+        let text = format!("the disk of {to} is nearly full");
+        (new.is_disk_full && !old.is_disk_full).then_some((Promise::Writes, text))
     }
 }
 

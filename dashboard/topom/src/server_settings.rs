@@ -34,6 +34,8 @@ pub struct Server {
     pub values: Values,
     /// The memory that counts towards its `maxmemory`.
     pub used: u64,
+    /// The memory that its replication backlog has yet to take.
+    pub backlog_free: u64,
     /// Its connections.
     pub clients: u64,
 }

@@ -313,6 +313,17 @@ pub fn no_leader(since: i64) -> Finding {
     }
 }
 
+/// Returns the finding of a dashboard that cannot lead, because the coordinator is full.
+pub fn full_coordinator(since: i64, error: &str) -> Finding {
+    let symptom = records::failed_store(error)
+        .effect("No dashboard can lead. Slots that were changing their owner may be unavailable.");
+    Finding {
+        since,
+        includes: vec![no_leader(since)],
+        ..symptom.finding
+    }
+}
+
 /// Returns the finding for a client that reaches no dashboard.
 pub fn no_dashboard(since: i64, error: &str) -> Finding {
     let (summary, advice) = match is_tls_failure(error) {

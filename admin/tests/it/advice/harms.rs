@@ -109,6 +109,10 @@ async fn a_setting_that_evicts_or_locks_out_is_refused_and_a_password_is_not_log
     let product = Product::groups(&[1]).start().await;
     let (board, master) = (&product.board, &product.groups[0][0]);
     fill(&master.addr);
+    let backlog = ["CONFIG", "SET", "repl-backlog-size", "64mb"];
+    master.call(&backlog).await.unwrap();
+    let below_backlog = "codis-admin server set maxmemory 40mb";
+    refused(board, below_backlog, "repl-backlog-size");
     admin(board, "server set maxmemory-policy volatile-lru --force");
     admin(board, "server set maxmemory 2mb --force");
     refused(
@@ -172,8 +176,12 @@ async fn a_moved_server_reports_its_old_limit_and_is_not_promoted_until_it_is_ra
     let promote = format!("codis-admin group promote 1 {}", moved.addr);
     refused(board, &promote, "would evict keys");
 
-    follow_finding(board, "memory-full", &[]).await;
     master.process.signal(Signal::STOP);
+    until("the master does not answer", async || {
+        board.status().await.groups[0].servers[0].health.state == "down"
+    })
+    .await;
+    follow_finding(board, "memory-full", &[]).await;
     until("it is promoted", async || is_master(moved).await).await;
     until_writes(product.data(), "key0").await;
     assert_eq!(

@@ -126,7 +126,19 @@ async fn a_full_coordinator_is_the_only_finding_during_a_failover() {
     let bytes_max = 500 * (began.elapsed().as_secs() as usize + 1);
     assert!(log.len() - before < bytes_max, "{}", &log[before..]);
     assert_eq!(board.stats().await.problems, []);
+
+    // A dashboard that cannot take the lead reports it too.
+    product.board.process.kill();
+    disk.fill();
+    product.board.process.restart().unwrap();
+    let board = &product.board;
+    until("it names the coordinator", async || {
+        let status = admin_with(&board.addr, &["status"]).stdout;
+        String::from_utf8_lossy(&status).contains("The coordinator is full")
+    })
+    .await;
     disk.empty();
+    board.online().await;
     until_well(board).await;
     assert_eq!(board.order(1).await[0], new.addr);
 }

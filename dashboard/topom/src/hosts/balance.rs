@@ -54,7 +54,7 @@ impl<'a> Hosts<'a> {
             })
         };
         let others = self.candidates(group).filter(leads_all);
-        let others = others.filter(|it| !self.would_lose_keys(present, it));
+        let others = others.filter(|it| !self.is_harmful(present, it));
         Some(Choice {
             group: group.id,
             present,

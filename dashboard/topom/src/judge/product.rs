@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use codis_core::addr::host_of;
-use codis_core::api::{GroupStatus, Health, ServerStatus, Stats, Status};
+use codis_core::api::{Finding, GroupStatus, Health, ServerStatus, Stats, Status};
 use codis_core::applies::{Abilities, Capacity};
 use codis_core::model::ActionState;
 use codis_core::write_ack::WriteAck;
@@ -70,6 +70,8 @@ pub struct Server {
     pub capacity: Capacity,
     /// The seconds by which its clock is ahead of the dashboard's.
     pub clock: Option<i64>,
+    /// The status reports a disk of its host.
+    pub is_disk_full: bool,
     /// Its settings.
     pub limits: Limits,
     /// The memory that counts towards its `maxmemory`.
@@ -137,7 +139,10 @@ impl Server {
         let poll = stats.group.stats.get(addr);
         let field = |name: &str| Some(poll?.stats.get(name)?.as_str());
         let micros = field("server_time_usec").and_then(|it| it.parse::<i64>().ok());
+        let findings = stats.findings.iter().flatten();
+        let mut findings = findings.flat_map(Finding::with_consequences);
         Self {
+            is_disk_full: findings.any(|it| it.code == "disk-full" && it.object == host_of(addr)),
             process: Process::new(addr, field("role").is_some()),
             abilities: Abilities::read(field),
             capacity: Capacity::read(field),

@@ -48,6 +48,11 @@ const NO_EVICTION: Edit = |it| it.set("maxmemory-policy", "noeviction");
 const MASTER_DOWN: Edit = |it| first(it).servers[0].process.is_up = false;
 const REPLICA_DOWN: Edit = |it| first(it).servers[1].process.is_up = false;
 const WRONG_CLOCK: Edit = |it| first(it).servers[1].clock = Some(3600);
+const FULL_DISK: Edit = |it| first(it).servers[1].is_disk_full = true;
+const SMALL: Edit = |it| {
+    let capacity = &mut first(it).servers[1].capacity;
+    (capacity.used, capacity.limit) = (300, 100);
+};
 const SENTINEL_DOWN: Edit = |it| it.sentinels[2].is_up = false;
 
 /// The command, the state before it, its change, and the promises that it breaks.
@@ -80,6 +85,8 @@ const CASES: &[(&str, Edit, Edit, &[Promise])] = &[
         |it| it.send_slots(1), &[Writes]),
     ("promote", HEALTHY, |it| it.promote("b:1"), &[]),
     ("promote a wrong clock", WRONG_CLOCK, |it| it.promote("b:1"), &[Keys]),
+    ("promote a full disk", FULL_DISK, |it| it.promote("b:1"), &[Writes]),
+    ("promote a small one", SMALL, |it| it.promote("b:1"), &[Writes]),
     ("require one replica", HEALTHY, ONE_ACK, &[]),
     ("require two", HEALTHY, |it| it.write_ack = WriteAck::Replicas(2), &[Writes]),
     ("raise maxmemory", HEALTHY, |it| it.set("maxmemory", "300"), &[]),

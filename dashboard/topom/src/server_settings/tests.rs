@@ -9,6 +9,7 @@ fn values(text: &str) -> Values {
 
 fn server(noted: &str, has: &str, used: u64) -> Server {
     Server {
+        backlog_free: 0,
         clients: 0,
         note: Some(write_note("", &values(noted))),
         values: values(has),

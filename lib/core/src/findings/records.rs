@@ -23,18 +23,25 @@ pub(super) fn outdated(objection: &Objection) -> Symptom {
         .admin("records recover")
 }
 
+fn of_store(severity: Severity) -> Symptom {
+    Symptom::new(severity, Code::CoordinatorFails, "").advice(
+        "Free space on its disk, and check its log. With etcd, compact and defragment it, then \
+         disarm its alarm.",
+    )
+}
+
+pub(super) fn failed_store(error: &str) -> Symptom {
+    of_store(Severity::Critical)
+        .summary("The coordinator is full, or does not accept writes.")
+        .detail(error)
+}
+
 /// Reports a coordinator that is full or refuses writes. The records then miss failovers, so the
 /// symptoms that compare them with the product are dropped.
 pub(super) fn check_store(seen: &Observed<'_>, symptoms: &mut Vec<Symptom>) {
     let facts = &seen.facts;
     let free = facts.store_usage.filter(|it| it.is_low());
     let free = free.map(|it| it.free());
-    let symptom = |severity| {
-        Symptom::new(severity, Code::CoordinatorFails, "").advice(
-            "Free space on its disk, and check its log. With etcd, compact and defragment it, \
-             then disarm its alarm.",
-        )
-    };
     if facts.store_error.is_some() || free == Some(0) {
         symptoms.retain(|it| {
             let groups = &it.finding.groups;
@@ -42,12 +49,11 @@ pub(super) fn check_store(seen: &Observed<'_>, symptoms: &mut Vec<Symptom>) {
                 || groups.iter().any(|it| facts.unconfirmed.contains(it));
             !compares || is_reliable(it) || it.code == Code::ProxyFails
         });
-        let failed = symptom(Severity::Critical)
-            .summary("The coordinator is full, or does not accept writes.")
+        let failed = failed_store(facts.store_error.unwrap_or_default())
             .effect("Nothing can be changed. Clients are served, and failovers work.");
-        symptoms.insert(0, failed.detail(facts.store_error.unwrap_or_default()));
+        symptoms.insert(0, failed);
     } else if let Some(free) = free.map(|it| it / MIB) {
-        let low = symptom(Severity::Warning)
+        let low = of_store(Severity::Warning)
             .summary(format!("The coordinator has {free} MiB left."))
             .effect("When it is full, nothing can be changed.");
         symptoms.insert(0, low);

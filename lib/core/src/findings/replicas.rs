@@ -56,17 +56,21 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
                 let found = found.or_else(|| link(replica, info, master, syncing));
                 let found = found.map(|it| it.caused_by(Code::DiskFull, host(addr)));
                 out.extend(found.map(|it| it.group(gid).needs_new_poll()));
-                out.extend(too_small(gid, addr, info, master_info));
+                out.extend(too_small(gid, addr, info, Some(master_info)));
             }
-            // No replica can have a link to a master that is down.
-            (Poll::Pending | Poll::Up(_), _) => {}
+            (Poll::Up(info), None) => out.extend(too_small(gid, addr, info, None)),
+            (Poll::Pending, _) => {}
         }
     }
 }
 
-fn too_small(gid: u32, addr: &str, info: Info<'_>, master: Info<'_>) -> Option<Symptom> {
+fn too_small(gid: u32, addr: &str, info: Info<'_>, master: Option<Info<'_>>) -> Option<Symptom> {
     let capacity = |info: Info<'_>| Capacity::read(|name| Some(info.text(name)));
-    let (own, master) = (capacity(info), capacity(master));
+    let own = capacity(info);
+    // While the master is down, only eviction keeps the group from a failover.
+    let master = master
+        .map(capacity)
+        .or_else(|| own.evicts.then(Capacity::default))?;
     let (limit, used) = (own.limit, own.used);
     own.is_too_small(master).then(|| {
         Symptom::new(Severity::Warning, Code::MemoryFull, addr)

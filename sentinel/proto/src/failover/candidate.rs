@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::applies::Version;
+use codis_core::applies::{Capacity, Version};
 use codis_core::findings::CLOCK_SKEW_MAX;
 use codis_core::time::Time;
 use codis_core::topology::Refusal;
@@ -31,6 +31,8 @@ pub(crate) struct Rank {
     is_master: bool,
     /// `None` for a member of the in-sync set, which loses nothing.
     data: Option<Standing>,
+    /// It has no room for its data, so it would refuse writes.
+    is_full: bool,
     /// Its clock differs from the master's, so keys would expire early or late.
     is_skewed: bool,
     priority: u32,
@@ -257,6 +259,9 @@ impl Master {
         Rank {
             is_master,
             data: (!is_member).then(|| self.rank_by_data(replica)),
+            is_full: replica
+                .info()
+                .is_some_and(|it| it.capacity.is_too_small(Capacity::default())),
             is_skewed: is_skewed(&replica.server, &self.server),
             priority,
             version: version.filter(|_| is_member),
