@@ -112,6 +112,10 @@ impl Leading {
     /// Has each part do what it can; false when none did anything that concerns another one.
     fn round(&mut self) -> bool {
         let (now, cx) = (self.cx.now, &mut self.cx);
+        if self.witnesses.have_seen_newer(cx.records.cluster()) {
+            // The edits that have waited for this reload must be refused too.
+            self.witnesses.run(cx);
+        }
         cx.records.run(now, &mut cx.calls);
         let mut has_moved = false;
         while let Some(ended) = self.cx.records.next_ended() {

@@ -188,6 +188,11 @@ impl Witnesses {
         (self.newer, self.highest, self.is_confirmed) = (None, 0, true);
     }
 
+    /// Returns true if this dashboard has had newer records than these.
+    pub fn have_seen_newer(&self, cluster: &Cluster) -> bool {
+        cluster.stamp().version < self.highest
+    }
+
     /// Updates the verdict.
     pub fn run(&mut self, cx: &mut Context) {
         let Some(new_id) = self.new_id else {
