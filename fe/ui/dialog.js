@@ -98,7 +98,9 @@ export function ask(action, status, done) {
     alert.textContent = "";
     try {
       const warnings = [];
-      for (const step of action.steps(values)) warnings.push((await api.put(product, step)).warning);
+      const steps = action.steps(values);
+      if (steps.length === 0) throw new Error(t("Nothing would change."));
+      for (const step of steps) warnings.push((await api.put(product, step)).warning);
       if (warnings.some(Boolean)) show(t("Done, with a warning"), warnings.join("\n").trim());
       else close();
     } catch (error) {

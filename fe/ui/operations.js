@@ -85,7 +85,7 @@ export const balanceMasters = (product) => ({
 });
 
 /** Returns how many slots of a group each other one gets. The smallest get them. @param {Status} status @param {Group} group */
-function takers(status, { id, slots }) {
+export function takers(status, { id, slots }) {
   const isDrained = (/** @type {Group} */ { servers: [master] }) => hostOf(master.addr) in (status.drained ?? {});
   const others = status.groups.filter((other) => other.id !== id && other.servers.length && !isDrained(other)).map((other) => ({ ...other, gets: 0 }));
   for (let left = others.length && slots; left > 0; left -= 1) {

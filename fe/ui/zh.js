@@ -99,6 +99,7 @@ export const ZH = {
   "{title}, at most {top}": "{title}，最高 {top}",
   "Migration": "迁移",
   "Close": "关闭",
+  "Nothing would change.": "不会有任何改变。",
   "No slot would migrate.": "没有需要迁移的 slot。",
   "Slots before": "迁移前 slot 数",
   "Slots after": "迁移后 slot 数",

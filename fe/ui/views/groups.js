@@ -6,7 +6,7 @@ import { showFields } from "../dialog.js";
 import { h } from "../dom.js";
 import { bytes, count, groupName, moment, share } from "../format.js";
 import { t } from "../i18n.js";
-import { drainGroup, removeDrained } from "../operations.js";
+import { drainGroup, removeDrained, takers } from "../operations.js";
 import { badge, bar, button, empty, filter, health, healthBadge, levelName, matches, memory, mono, numeric, paged, section, sign, table, worst } from "../parts.js";
 import { href } from "../route.js";
 import { failoverList, groupOf, known } from "./failovers.js";
@@ -140,7 +140,7 @@ function oneGroup(view, group) {
     section("group", h("span", { class: "name" }, sign(group.level), groupName(group.id), marks(group)),
       [isOutOfSync && action(actions.resyncGroup(group)),
         group.servers.length === 0 ? action(actions.removeGroup(group)) : action(group.paused ? actions.resumeFailover(group) : actions.pauseFailover(group)),
-        mayLeave && group.slots > 0 && action(drainGroup(status, group)),
+        mayLeave && takers(status, group).length > 0 && action(drainGroup(status, group)),
         mayLeave && group.slots === 0 && group.keys === 0 && isHeard && action(removeDrained(group)),
         action(actions.addServer(group))],
       group.servers.length === 0 ? empty(t("No servers")) : table(
