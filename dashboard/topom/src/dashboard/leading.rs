@@ -408,7 +408,9 @@ impl Leading {
                 }
             }
             Waiter::Sweep(slot, server) => self.slots.sweeps.disconnect(cx, slot, server, over),
-            Waiter::Pins => self.pinning.handle_pushed(cx, &mut self.fences, &over),
+            Waiter::Pins | Waiter::PinsOpen => {
+                self.pinning.handle_pushed(cx, &mut self.fences, &over)
+            }
             Waiter::Promotion(group) => self.promotions.handle_pushed(cx.now, group, &over),
             Waiter::Fence { token, stalls } => {
                 let is_held = over.behind.is_empty();

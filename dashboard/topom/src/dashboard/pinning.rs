@@ -23,8 +23,10 @@ use crate::{Change, Cluster, Refusal};
 
 /// How long the masters and proxies may take for a check.
 const CHECK_MAX: Duration = Duration::from_secs(2);
-/// How long the proxies may take to hold all slots, and to release them.
+/// How long the proxies may take to hold all slots.
 const PUSH_MAX: Duration = Duration::from_secs(2);
+/// How long the answer waits until they have the new pins. Before that they refuse some requests.
+const OPEN_MAX: Duration = Duration::from_millis(1500);
 /// The pause before the end of the hold is retried after the store has failed.
 const RETRY: Duration = Duration::from_millis(200);
 /// A change of more databases holds all of them, because each slot carries the list.
@@ -110,7 +112,7 @@ impl Pinning {
         self.step(|attempt| match (&attempt.state, outcome) {
             (State::Ending { pins: None, .. }, Ok(_)) => None,
             (State::Ending { .. }, Ok(view)) => {
-                push(cx, &view);
+                push(cx, &view, (Waiter::PinsOpen, OPEN_MAX));
                 Some(State::Opening)
             }
             (State::Ending { .. }, Err(_)) if !cx.records.cluster().is_all_held() => {
@@ -130,7 +132,7 @@ impl Pinning {
             }
             (_, Ok(view)) => match attempt.change.plan(&view.cluster) {
                 Ok(pins) => {
-                    push(cx, &view);
+                    push(cx, &view, (Waiter::Pins, PUSH_MAX));
                     Some(State::Pushing(pins))
                 }
                 Err(refusal) => attempt.release(cx, &refusal.to_string()),
@@ -236,11 +238,10 @@ fn check(cx: &mut Context, change: &PinChange, databases: Vec<u16>, is_held: boo
     cx.calls.call(Purpose::Pins, CHECK_MAX, call);
 }
 
-fn push(cx: &mut Context, view: &View) {
+fn push(cx: &mut Context, view: &View, (who, max): (Waiter, Duration)) {
     cx.proxies.update(cx.now, cx.records.view());
     let slots = cx.proxies.all_slots();
-    cx.proxies
-        .wait(cx.now, Waiter::Pins, slots, view.revision, PUSH_MAX);
+    cx.proxies.wait(cx.now, who, slots, view.revision, max);
 }
 
 fn unchanged(why: &str) -> String {

@@ -24,6 +24,8 @@ pub enum Waiter {
     Sweep(u16, String),
     /// The change of pins. Each proxy must confirm, unless the slot fence covers it.
     Pins,
+    /// The end of that change.
+    PinsOpen,
     /// The promotion of a group.
     Promotion(u32),
     /// The fence of a proxy.
