@@ -9,6 +9,8 @@ pub use inspect::Inspected;
 use std::sync::Arc;
 use std::time::Duration;
 
+use codis_core::api::ProxySentinels;
+use codis_core::epoch::Epoch;
 use codis_core::mastership::Mastership;
 use codis_core::model::ActionState;
 use codis_core::paths::monitor_name;
@@ -22,6 +24,7 @@ use tokio::time::Instant;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::pollers;
+use crate::sentinels::withheld;
 use crate::state::Audit;
 
 /// How long a promotion may take, including the wait for the statistics to show it. A promotion
@@ -71,15 +74,18 @@ pub async fn promote(
         .unwrap_or_else(cut_short)
 }
 
-/// Returns true if the sentinels do not monitor the candidate's group.
+/// Returns true if no majority of the sentinels serves the candidate's group.
 fn is_withheld(context: &Context, group: u32, candidate: &str) -> bool {
-    let (cluster, polls) = (context.state.cluster(), &context.polls);
-    let name = monitor_name(&context.settings.product_name, group);
-    let all = &cluster.sentinel().servers;
-    let polled = Vec::from_iter(all.iter().filter_map(|it| polls.sentinel(it)));
+    let cluster = context.state.cluster();
+    let leases = withheld::proxies(context).into_iter();
+    let holds = |it: ProxySentinels| {
+        it.leases
+            .get(&group.to_string())
+            .is_some_and(|it| it == "held")
+    };
+    let leases = Vec::from_iter(leases.map(|it| it.map(holds)));
     cluster.fence().leases
-        && polled.len() > all.len() / 2
-        && !polled.iter().any(|it| it.sentinel.contains_key(&name))
+        && withheld::count(context, group).are_idle(&leases)
         && cluster.master(group) != candidate
 }
 
@@ -102,11 +108,31 @@ async fn record(
     group: u32,
     master: String,
 ) -> Result<(), Failure> {
-    let at = host::now_rfc3339();
+    let (at, name) = (
+        host::now_rfc3339(),
+        monitor_name(&context.settings.product_name, group),
+    );
+    let epoch = |addr: &String| {
+        let poll = context.polls.sentinel(addr)?;
+        poll.sentinel
+            .get(&name)?
+            .master
+            .get("config-epoch")?
+            .parse()
+            .ok()
+    };
+    let seen = context
+        .state
+        .cluster()
+        .sentinel()
+        .servers
+        .iter()
+        .filter_map(epoch)
+        .max();
     let decide = move |cluster: &Cluster| {
         let claim = Mastership {
             group,
-            epoch: cluster.epoch(group).next(),
+            epoch: cluster.epoch(group).max(Epoch(seen.unwrap_or(0))).next(),
             master,
             run_id: String::new(),
             source: "dashboard".to_owned(),

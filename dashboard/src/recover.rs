@@ -1,6 +1,7 @@
 //! `records/recover` and `records/keep`: collects what the running product knows.
 //! [`codis_topom::recover`] decides what follows from it.
 
+pub(crate) mod holds;
 mod masters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,9 +12,9 @@ use codis_core::api::{ProxyStats, Recovery, RecoveryRequest};
 use codis_core::paths::monitored_group;
 use codis_core::stamp::{ProductId, Stamp};
 use codis_runtime::{host, peer, sentinels};
-use codis_topom::Cluster;
 use codis_topom::recover::{self, Evidence, ProxyEvidence, SentinelEvidence};
 use codis_topom::watchlist::{self, stamps};
+use codis_topom::{Cluster, Refusal};
 use futures_util::future::join_all;
 
 use crate::context::Context;
@@ -51,7 +52,18 @@ pub async fn recover(
 ) -> Result<Recovery, Failure> {
     let cluster = context.state.cluster();
     let from = request.from.as_deref();
-    let (mut evidence, witnesses) = gather_unowned(context, &cluster, from).await?;
+    let gathered = gather_unowned(context, &cluster, from).await?;
+    recover_by(context, audit, request, &cluster, gathered).await
+}
+
+/// Like [`recover`], with the result of [`gather`] for these records.
+async fn recover_by(
+    context: &Context,
+    audit: Audit,
+    request: RecoveryRequest,
+    cluster: &Cluster,
+    (mut evidence, witnesses): (Evidence, Vec<String>),
+) -> Result<Recovery, Failure> {
     let (own, found) = (cluster.stamp().id, evidence.stamps().find_map(|it| it.id));
     if let Some(proxy) = evidence
         .own_proxy
@@ -73,8 +85,8 @@ pub async fn recover(
             ..Recovery::default()
         });
     }
-    evidence.names = names(&cluster, &evidence).await;
-    let masters = recover::masters(&cluster, &evidence);
+    evidence.names = names(cluster, &evidence).await;
+    let masters = recover::masters(cluster, &evidence);
     let is_filled = |it: &ProxyEvidence| it.stamp.version > 0;
     let is_known = evidence.newest_proxy().is_some() || evidence.proxies.iter().any(is_filled);
     if masters.is_empty() || !is_known && evidence.sentinels.iter().all(|it| it.monitors.is_empty())
@@ -91,11 +103,15 @@ pub async fn recover(
         )));
     }
     evidence.owners = request.owners;
-    let unknown = masters::read(context, &cluster, &masters, &mut evidence).await?;
+    let unknown = masters::read(context, cluster, &masters, &mut evidence).await?;
     let facts = (context.settings.write_ack(), host::now_rfc3339());
-    let (_, mut report) = recover::plan(&cluster, &evidence, (facts.0, &facts.1));
+    let (_, mut report) = recover::plan(cluster, &evidence, (facts.0, &facts.1));
     if request.confirm && report.questions.is_empty() {
-        let decide = move |it: &Cluster| Ok(recover::plan(it, &evidence, (facts.0, &facts.1)).0);
+        let stamp = cluster.stamp();
+        let decide = move |it: &Cluster| match it.stamp() == stamp {
+            true => Ok(recover::plan(it, &evidence, (facts.0, &facts.1)).0),
+            false => Err(Refusal::RecordsChanged),
+        };
         context.state.recover(audit, decide).await?;
         report.is_stored = true;
     }
@@ -262,6 +278,7 @@ async fn ask_proxy(context: &Context, addr: &str) -> Result<Answer, String> {
     let found = ProxyEvidence {
         record,
         stamp: known.stamp,
+        revision: stats.table_revision,
         slots,
         behind: known.behind,
         sentinels: stats.sentinels.servers,

@@ -8,7 +8,7 @@ mod failovers;
 mod listen;
 mod sync;
 mod wanted;
-mod withheld;
+pub(crate) mod withheld;
 
 #[expect(deprecated, reason = "a public path")]
 pub use crate::deprecated::{forget_who_left, keep_in_sync};

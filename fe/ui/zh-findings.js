@@ -91,6 +91,9 @@ export const FINDINGS = {
   "Group {gid} had two masters at once. One of them was {master}.": "Group {gid} 曾同时有两个 master，其中之一是 {master}。",
   "A sentinel has lost votes. The demoted server has its files in set-aside.": "某个 sentinel 丢失了投票记录。被降级实例的文件保存在 set-aside 目录中。",
   "The records are older than those that {witness} has seen.": "当前记录比 {witness} 见过的记录更旧。",
+  "The dashboard has recovered outdated records, because a slot was held.": "因有 slot 被挂起，dashboard 已自行恢复过期的记录。",
+  "Queued migrations are cancelled. Drains and pauses may be outdated.": "排队中的迁移已取消。排空和暂停的状态可能已过期。",
+  "Check those, and repeat the migration. The dashboard's log has the changes.": "请检查这些状态并重新迁移。变更内容见 dashboard 的日志。",
   "The records are lost, or are not those of {witness}.": "记录已丢失，或与 {witness} 的记录不属于同一产品。",
   "The dashboard changes nothing, and failovers work. Requests fail at a proxy without the newest slot table, and for a slot that was changing its owner.":
     "Dashboard 不会做任何变更，故障转移仍然有效。没有最新 slot 表的 proxy 上的请求会失败，正在更换归属的 slot 的请求也会失败。",

@@ -33,7 +33,8 @@ async fn add(call: Call) -> Reply {
 
 async fn del(call: Call) -> Reply {
     let (addr, force) = (call.text("addr")?.to_owned(), call.flag("force")?);
-    let warnings = call.judge(|it| it.remove(&addr))?;
+    let mut warnings = call.judge(|it| it.remove(&addr))?;
+    warnings.extend(sentinels::withheld::check_removal(&call.context).await?);
     sentinels::remove(&call.context, call.audit(), addr, force).await?;
     Ok(super::warned(warnings))
 }

@@ -324,6 +324,7 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     tasks.spawn(pollers::watch(context.clone()));
     tasks.spawn(context.store.clone().watch_health());
     tasks.spawn(sentinels::listen_all(context.clone()));
+    tasks.spawn(crate::recover::holds::release(context.clone()));
     let changing: [BoxFuture<'static, ()>; 11] = [
         Box::pin(crate::resync::manage(context.clone())),
         Box::pin(crate::identities::manage(context.clone())),

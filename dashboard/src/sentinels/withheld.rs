@@ -1,4 +1,5 @@
-//! Withholds a monitor that could undo a failover which the records and the sentinels lack.
+//! Withholds a monitor, or the removal of a sentinel, that could undo a failover which the records
+//! and the remaining sentinels lack.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,17 +9,18 @@ use codis_core::identity::MISMATCH;
 use codis_core::model::Group;
 use codis_core::paths::monitor_name;
 use codis_runtime::peer::{Error, Fields, Peer};
-use codis_topom::confirm::{Rival, Standing, proxies_remember, rival};
+use codis_topom::confirm::{Monitors, Rival, Standing, proxies_remember, rival};
 use futures_util::future::join_all;
 
 use crate::context::Context;
+use crate::failure::Failure;
 use crate::keyspace;
 
 /// How long a server may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// Returns the last poll of each proxy; `None` for one that does not answer.
-pub(super) fn proxies(context: &Context) -> Vec<Option<ProxySentinels>> {
+pub(crate) fn proxies(context: &Context) -> Vec<Option<ProxySentinels>> {
     let cluster = context.state.cluster();
     let all = cluster.proxies();
     all.map(|it| context.polls.proxy_masters(&it.token))
@@ -33,23 +35,84 @@ pub(super) async fn monitors(
     proxies: &[Option<ProxySentinels>],
 ) -> BTreeMap<String, String> {
     let cluster = context.state.cluster();
-    let sentinels = &cluster.sentinel().servers;
-    let polled = Vec::from_iter(sentinels.iter().filter_map(|it| context.polls.sentinel(it)));
     let check = async |group: &Group| {
         let name = monitor_name(&context.settings.product_name, group.id);
-        let knowing = polled.iter().filter(|it| it.sentinel.contains_key(&name));
-        let knowing = knowing.count();
-        let is_known = seen.contains_key(&name)
-            || knowing > sentinels.len() / 2
-            || proxies_remember(proxies, group.id);
-        if is_known || !cluster.fence().leases || !cluster.is_in_use(group.id) {
+        if seen.contains_key(&name) {
             return None;
         }
-        let servers = join_all(group.servers.iter().map(|it| standing(context, &it.addr))).await;
-        Some((name, explain(group, rival(&servers, knowing > 0)?)))
+        let is_monitored = count(context, group.id).present > 0;
+        let found = rival(&doubted(context, group, proxies).await?, is_monitored)?;
+        let why = explain(group, found);
+        Some((
+            name,
+            format!("group {} is not monitored, because {why}", group.id),
+        ))
     };
     let checked = join_all(cluster.groups().map(check)).await;
     checked.into_iter().flatten().collect()
+}
+
+/// Checks that the sentinels that remain after a removal undo no failover. Returns a warning for
+/// each group in which only a silent server could tell.
+pub(crate) async fn check_removal(context: &Context) -> Result<Vec<String>, Failure> {
+    let (cluster, proxies) = (context.state.cluster(), proxies(context));
+    let check = async |group| {
+        Some((
+            group,
+            rival(&doubted(context, group, &proxies).await?, false)?,
+        ))
+    };
+    let mut warnings = Vec::new();
+    for (group, found) in join_all(cluster.groups().map(check))
+        .await
+        .into_iter()
+        .flatten()
+    {
+        let id = group.id;
+        match found {
+            Rival::Serves(_) => {
+                return Err(Failure::new(format!(
+                    "nothing was changed, because in group {id} {}. Before a promotion, stop the \
+                     silent sentinels and proxies, and remove those proxies",
+                    explain(group, found)
+                )));
+            }
+            Rival::Silent(place) => warnings.push(format!(
+                "{} does not answer: if it was promoted in group {id}, its writes since then are \
+                 not served, and it sets its files aside when it returns",
+                group.servers[place].addr
+            )),
+        }
+    }
+    Ok(warnings)
+}
+
+/// Counts the monitors of a group in the last polls.
+pub(crate) fn count(context: &Context, group: u32) -> Monitors {
+    let name = monitor_name(&context.settings.product_name, group);
+    let mut count = Monitors::default();
+    for addr in &context.state.cluster().sentinel().servers {
+        match context.polls.sentinel(addr) {
+            Some(poll) if poll.sentinel.contains_key(&name) => count.present += 1,
+            Some(_) => count.absent += 1,
+            None => count.silent += 1,
+        }
+    }
+    count
+}
+
+/// Asks the servers of a group, unless the sentinels or the proxies would know of its failovers.
+async fn doubted(
+    context: &Context,
+    group: &Group,
+    proxies: &[Option<ProxySentinels>],
+) -> Option<Vec<Option<Standing>>> {
+    let cluster = context.state.cluster();
+    let is_known = count(context, group.id).remember() || proxies_remember(proxies, group.id);
+    if is_known || !cluster.fence().leases || !cluster.is_in_use(group.id) {
+        return None;
+    }
+    Some(join_all(group.servers.iter().map(|it| standing(context, &it.addr))).await)
 }
 
 fn explain(group: &Group, rival: Rival) -> String {
@@ -57,13 +120,13 @@ fn explain(group: &Group, rival: Rival) -> String {
     let (id, addr) = (group.id, &group.servers[place].addr);
     match rival {
         Rival::Serves(_) => format!(
-            "group {id} is not monitored, because {addr} may have replaced its master; start the \
+            "{addr} may have replaced its master; start the \
              proxies that are down, which may know. Otherwise compare the keys of both servers: \
              `codis-admin group promote {id} {addr} --force` keeps those of {addr}, and \
              `codis-admin group replicate {addr} --force` discards them"
         ),
         Rival::Silent(_) => format!(
-            "group {id} is not monitored, because {addr} does not answer and may have replaced its \
+            "{addr} does not answer and may have replaced its \
              master; start that server, or give up its keys with `codis-admin group remove-server \
              {id} {addr}`"
         ),

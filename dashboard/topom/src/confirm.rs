@@ -125,9 +125,48 @@ pub fn proxies_remember(proxies: &[Option<ProxySentinels>], group: u32) -> bool 
     !proxies.is_empty() && proxies.iter().all(remembers)
 }
 
+/// What the sentinels on record show of one group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Monitors {
+    /// Those that answer with a monitor.
+    pub present: usize,
+    /// Those that answer without one.
+    pub absent: usize,
+    /// Those that do not answer.
+    pub silent: usize,
+}
+
+impl Monitors {
+    /// Returns true if those that answer include a voter of each failover.
+    pub const fn remember(self) -> bool {
+        self.present > self.absent + self.silent
+    }
+
+    /// Returns true if no majority grants leases, so that a master can be recorded without an
+    /// election. `leases` says of each proxy whether it holds one; `None` if it does not answer.
+    pub fn are_idle(self, leases: &[Option<bool>]) -> bool {
+        let may_grant = self.present + self.silent > self.absent;
+        !self.remember() && (!may_grant || leases.iter().all(|it| *it == Some(false)))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn silent_sentinels_are_idle_only_if_each_proxy_says_so() {
+        let of = |present, absent, silent| Monitors {
+            present,
+            absent,
+            silent,
+        };
+        assert!(of(1, 2, 0).are_idle(&[None]) && of(0, 2, 1).are_idle(&[None]));
+        assert!(of(1, 0, 2).are_idle(&[Some(false)]));
+        assert!(!of(1, 1, 1).are_idle(&[Some(false), None]));
+        assert!(!of(1, 0, 2).are_idle(&[Some(true)]));
+        assert!(!of(2, 0, 1).are_idle(&[Some(false)]));
+    }
 
     fn server(serves: bool, history: &str, before: &str) -> Option<Standing> {
         Some(Standing {

@@ -15,6 +15,7 @@ use codis_core::records::{Fence, LeavingSentinels, ServerSettings};
 use codis_core::server_settings::Values;
 use codis_core::slot::SlotId;
 use codis_core::stamp::{ProductId, ProductRecord, Stamp};
+use codis_core::table::Revision;
 use codis_core::write_ack::WriteAck;
 
 use crate::watchlist::{Fields, Leasing, WRITE_ACK_SYNC};
@@ -22,6 +23,8 @@ use crate::{Change, Cluster, edit};
 
 /// How far [`keep`] raises the version, so that it also passes that of a witness that is down.
 const KEEP_JUMP: u64 = 100_000;
+/// How far the end of a held copy raises it. Records with its lost flip are then outdated.
+const RELEASE_JUMP: u64 = 1000;
 /// A sentinel's field for the age of the last request for a lease.
 const LEASED_TIME: &str = "leased-time";
 /// A running proxy renews its leases more often than this.
@@ -34,6 +37,8 @@ pub struct ProxyEvidence {
     pub record: Proxy,
     /// The newest records that it has seen.
     pub stamp: Stamp,
+    /// The revision of its table. Each hold raises it.
+    pub revision: Option<Revision>,
     /// All its slots.
     pub slots: Vec<Slot>,
     /// Those that differ from its newest layout.
@@ -149,6 +154,20 @@ impl Evidence {
         })
     }
 
+    /// Returns the revisions of the proxies if a migration holds slots there, and every proxy shows
+    /// that it has not been committed. A recovery then needs no decision by an operator.
+    pub fn abandoned_hold(&self) -> Option<BTreeMap<String, Option<Revision>>> {
+        let is_current =
+            |it: &ProxyEvidence| it.stamp.version == self.newest().version && it.behind.is_empty();
+        let answers = |addr: &String| self.proxies.iter().any(|it| it.record.admin_addr == *addr);
+        let mut slots = self.proxies.iter().flat_map(|it| &it.slots);
+        let is_certain = self.newest_proxy()?.peers.as_ref()?.iter().all(answers)
+            && self.proxies.iter().all(is_current)
+            && slots.any(slots::is_held);
+        let revision = |it: &ProxyEvidence| (it.record.admin_addr.clone(), it.revision);
+        is_certain.then(|| self.proxies.iter().map(revision).collect())
+    }
+
     /// Returns true if no other proxy can have served clients by a newer table than this one. It
     /// would have answered, or needed leases from one of the sentinels that have.
     fn excludes_newer_table(&self, proxy: &ProxyEvidence) -> bool {
@@ -223,7 +242,11 @@ pub fn plan(
     changes.extend(proxies(cluster, evidence, &mut report));
     changes.extend(guards(cluster, evidence, mode, &mut report));
     changes.extend(settings(cluster, evidence, &mut report));
-    let stamp = above(cluster, evidence, 1);
+    let step = match slots::abandons_copy(evidence) {
+        true => RELEASE_JUMP,
+        false => 1,
+    };
+    let stamp = above(cluster, evidence, step);
     changes.push(Change::PutProduct(ProductRecord { stamp, digest: 0 }));
     let text = "data centres, empty groups, drained hosts, pauses, the interval of migrations and \
                 acknowledged findings: they stay as the records have them";

@@ -123,6 +123,8 @@ pub enum Refusal {
          stop its process and then remove it (codis-admin proxy remove {0} --force)"
     )]
     ProxyNotHeld(String),
+    #[error("the records have changed meanwhile: repeat this command")]
+    RecordsChanged,
     #[error("no valid group could be found")]
     NoGroup,
 }

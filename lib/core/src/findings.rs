@@ -41,6 +41,7 @@ pub use load::OVERLOAD;
 pub(crate) use observed::{Info, Poll};
 pub use operations::SettingDiffers;
 pub use replicas::{SKIPPED_COMMANDS, SLOW_COMMAND};
+pub use resources::DISK_IS_FULL;
 pub use sentinels::{SENTINEL_ID, votes_needed};
 
 use crate::api::{Finding, Problem, Severity, Stats, Traffic, Usage};
@@ -142,6 +143,9 @@ pub struct Judge {
     since: BTreeMap<String, i64>,
     requests: Requests,
     load: load::Load,
+    full_disks: resources::FullDisks,
+    /// When the dashboard has recovered the records without an operator.
+    recovered_at: Option<i64>,
 }
 
 impl Judge {
@@ -163,6 +167,11 @@ impl Judge {
     /// Records a proxy's counters between two evaluations.
     pub fn note_traffic(&mut self, token: &str, traffic: &Traffic) {
         self.requests.note(token, traffic);
+    }
+
+    /// Records that the dashboard has recovered the records without an operator.
+    pub const fn note_recovery(&mut self, now: i64) {
+        self.recovered_at = Some(now);
     }
 
     /// Evaluates the statistics of a dashboard that does not compute findings itself.
@@ -225,7 +234,8 @@ impl Judge {
         self.load.check(seen, &mut symptoms);
         certificates::check(seen.facts.certificates, seen.facts.now, &mut symptoms);
         symptoms.extend(self.requests.check(seen));
-        resources::check(seen, &mut symptoms);
+        resources::check(seen, &mut self.full_disks, &mut symptoms);
+        symptoms.extend(records::recovered(self.recovered_at, seen.facts.now));
         symptoms.extend(clocks::check(seen));
         symptoms.extend(causes::dead_hosts(seen));
         symptoms.extend(causes::tls_failures(seen));

@@ -83,7 +83,10 @@ impl Control {
     pub(super) fn testimony(&self) -> ProxyWitness {
         let slots = self.shared.table.load().wire();
         let routes = self.route_state().fence().announced_routes().to_vec();
-        let differs = |(slot, route): &(&Slot, &Route)| Route::of(slot) != **route && !slot.locked;
+        // A held slot is behind if the layout has opened it.
+        let differs = |(slot, route): &(&Slot, &Route)| {
+            Route::of(slot) != **route && (!slot.locked || slot.is_fully_locked())
+        };
         let behind = slots.iter().zip(&routes).filter(differs);
         let (stamp, is_led) = ({ self.witness().stamp }, self.is_led());
         ProxyWitness {

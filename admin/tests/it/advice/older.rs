@@ -7,7 +7,7 @@ use codis_core::api::Severity;
 use codis_core::model::ActionState;
 use codis_core::resp::Value;
 
-use super::operator::{commands, refused, run, until_writes};
+use super::operator::{attempt, commands, refused, run, until_writes};
 use super::records::{copy_dir, empty_sentinels, registered};
 
 const RESYNC: &str = "codis-admin sentinel resync";
@@ -36,6 +36,30 @@ async fn until_knows_set(sentinel: &Redis, member: &Redis) {
     sentinel.call(&["SENTINEL", "FLUSHCONFIG"]).await.unwrap();
 }
 
+/// Replaces all sentinels but the first, as the runbook says.
+async fn replace_lost_sentinels(product: &Product) -> Vec<Redis> {
+    let (board, bed, mut added) = (&product.board, &product.bed, Vec::new());
+    for lost in &product.sentinels[1..] {
+        run(
+            board,
+            &format!("codis-admin sentinel remove {} --force", lost.addr),
+            &[],
+        );
+    }
+    // They get the old addresses, which the servers ask when they start.
+    for port in product.sentinels[1..].iter().map(Redis::port) {
+        std::fs::remove_dir_all(bed.path(&format!("sentinel-{port}"))).unwrap();
+        let new = Redis::up(&bed.sentinel_spec(&neighbour("codis-sentinel"), port)).await;
+        run(
+            board,
+            &format!("codis-admin sentinel add {}", new.addr),
+            &[],
+        );
+        added.push(new);
+    }
+    added
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn replacing_the_voters_of_a_failover_does_not_undo_it() {
     let mut product = Product::groups(&[1]).proxies(1).start().await;
@@ -54,30 +78,7 @@ async fn replacing_the_voters_of_a_failover_does_not_undo_it() {
     product.sentinels[0].process.restart().unwrap();
     product.groups[0][0].process.restart().unwrap();
 
-    let (board, mut added) = (&product.board, Vec::new());
-    for lost in &product.sentinels[1..] {
-        run(
-            board,
-            &format!("codis-admin sentinel remove {} --force", lost.addr),
-            &[],
-        );
-    }
-    // They get the old addresses, which the servers ask when they start.
-    for port in product.sentinels[1..].iter().map(Redis::port) {
-        std::fs::remove_dir_all(product.bed.path(&format!("sentinel-{port}"))).unwrap();
-        let new = Redis::up(
-            &product
-                .bed
-                .sentinel_spec(&neighbour("codis-sentinel"), port),
-        )
-        .await;
-        run(
-            board,
-            &format!("codis-admin sentinel add {}", new.addr),
-            &[],
-        );
-        added.push(new);
-    }
+    let _added = replace_lost_sentinels(&product).await;
     let old = &product.groups[0][0].addr;
     until("the old master is a member", async || {
         members(&product).await.contains(old)
@@ -85,6 +86,51 @@ async fn replacing_the_voters_of_a_failover_does_not_undo_it() {
     .await;
     until_writes(product.data(), "later").await;
     let found = Client::connect(product.data()).run(&["EXISTS", "before", "after"]);
+    assert_eq!(found, Value::Integer(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stale_sentinel_does_not_undo_a_failover_that_only_the_new_master_shows() {
+    let mut product = Product::groups(&[1]).start().await;
+    let mut proxy = registered(&mut product, false).await;
+    until_writes(&proxy.data, "before").await;
+    let [old, new] = [0, 1].map(|it| &product.groups[0][it]);
+    for sentinel in &product.sentinels {
+        until_knows_set(sentinel, new).await;
+    }
+    product.board.process.stop();
+    product.sentinels[0].process.kill();
+    old.process.signal(Signal::STOP);
+    until("the replica is promoted", async || is_master(new).await).await;
+    until_writes(&proxy.data, "after").await;
+    proxy.process.kill();
+    product.sentinels[1..]
+        .iter_mut()
+        .for_each(|it| it.process.kill());
+    old.process.signal(Signal::CONT);
+    product.sentinels[0].process.restart().unwrap();
+    product.board.process.restart().unwrap();
+    let board = &product.board;
+    board.online().await;
+
+    let remove = |it: &Redis| format!("codis-admin sentinel remove {} --force", it.addr);
+    let message = refused(board, &remove(&product.sentinels[1]), "may have replaced");
+    let promote = commands(&message, "codis-admin group promote")[0];
+    assert!(
+        !attempt(board, promote, &[]).status.success(),
+        "a proxy is silent"
+    );
+    run(
+        board,
+        &format!("codis-admin proxy remove {} --force", proxy.admin),
+        &[],
+    );
+    run(board, promote, &[]);
+    let _added = replace_lost_sentinels(&product).await;
+    proxy.process.restart().unwrap();
+    proxy.ready().await;
+    until_writes(&proxy.data, "later").await;
+    let found = Client::connect(&proxy.data).run(&["EXISTS", "before", "after"]);
     assert_eq!(found, Value::Integer(2));
 }
 

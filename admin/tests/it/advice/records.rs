@@ -51,7 +51,9 @@ fn save(product: &Product) {
 
 /// Restarts the dashboard with the records in `old`, or without any.
 async fn revert(product: &mut Product) {
-    product.board.process.stop();
+    if product.board.process.status().is_none() {
+        product.board.process.stop();
+    }
     std::fs::create_dir_all(product.bed.path("old")).unwrap();
     copy_dir(&product.bed.path("old"), &product.bed.path("store"));
     product.board.process.restart().unwrap();
@@ -161,6 +163,48 @@ async fn records_from_the_middle_of_a_migration_delete_no_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_slot_that_is_held_when_the_records_go_back_is_released() {
+    // The fence waits for the lease of the stopped proxy, which keeps the slot held.
+    let builder = Product::groups(&[0, 0]).settings("ha_lease = \"5s\"");
+    let mut product = builder.asynchronous().proxies(2).start().await;
+    save(&product);
+    run(&product.board, "codis-admin server set hz 11", &[]);
+    until("the fence covers both proxies", async || {
+        let fence = product
+            .bed
+            .record(&paths::ha_fence(PRODUCT))
+            .unwrap_or_default();
+        let proxies = product.board.stats().await.proxy.models;
+        proxies.iter().all(|it| fence.contains(&it.token))
+    })
+    .await;
+    for proxy in &product.proxies {
+        until_writes(&proxy.data, "k").await;
+    }
+    product.proxies[1].process.signal(Signal::STOP);
+    product.board.put("slots/action/create/X/861/2").await;
+    until("the slot is held", async || {
+        let slots = call(&product.proxies[0].admin, "GET", "/proxy/slots", "").await;
+        slots.unwrap().body.contains("locked")
+    })
+    .await;
+    product.board.process.kill();
+    product.proxies[1].process.signal(Signal::CONT);
+    copy_dir(&product.bed.path("store"), &product.bed.path("lost"));
+    revert(&mut product).await;
+    product.board.finding("records-recovered").await;
+    for proxy in &product.proxies {
+        until_writes(&proxy.data, "k").await;
+    }
+    assert_eq!(product.board.stats().await.slots[861].group_id, 1);
+
+    // The lost records cannot finish their migration.
+    copy_dir(&product.bed.path("lost"), &product.bed.path("old"));
+    revert(&mut product).await;
+    product.board.finding("records-outdated").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn lost_records_are_rebuilt_from_one_proxy() {
     let builder = Product::groups(&[1, 1])
         .proxies(1)
@@ -213,10 +257,8 @@ async fn without_a_proxy_the_keys_decide_and_a_split_slot_is_a_question() {
         client.run(&["SELECT", "3"]);
         client.run(words)
     };
-    pinned(
-        product.data(),
-        &["MSET", "a", "v", "b", "v", "c", "v", "d", "v"],
-    );
+    let write = ["MSET", "a", "v", "b", "v", "c", "v", "d", "v"];
+    assert_eq!(pinned(product.data(), &write), Value::ok());
     // The slot of this key is 861.
     for master in product.masters::<2>() {
         master.call(&["SET", "k", "v"]).await.unwrap();

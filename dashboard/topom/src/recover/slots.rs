@@ -8,8 +8,8 @@ use codis_core::pins::Pins;
 use codis_core::records::{Arrivals, SlotActions};
 use codis_core::slot::SlotId;
 
-use super::Evidence;
 use super::groups::Found;
+use super::{Evidence, ProxyEvidence};
 use crate::{Change, Cluster, arrivals};
 
 /// Returns the group that receives the requests of a slot, and the one that keys still come from.
@@ -17,13 +17,25 @@ const fn holders(slot: &Slot) -> (u32, u32) {
     (slot.backend_addr_group_id, slot.migrate_from_group_id)
 }
 
+/// Returns true if a migration holds the requests of a slot.
+pub(super) const fn is_held(slot: &Slot) -> bool {
+    slot.locked && holders(slot).1 != 0
+}
+
 /// Returns true if a slot is held for the end of a copy, and no client can have used that copy.
 fn is_unused_copy(evidence: &Evidence, slot: &Slot) -> bool {
     let (target, source) = holders(slot);
-    let newest = evidence.newest_proxy();
-    (slot.locked && source != 0)
+    let is_unused =
+        |it: &ProxyEvidence| !it.behind.contains(&slot.id) && evidence.excludes_newer_table(it);
+    is_held(slot)
         && (evidence.copying.contains(&source) || evidence.copying.contains(&target))
-        && newest.is_some_and(|it| evidence.excludes_newer_table(it))
+        && evidence.newest_proxy().is_some_and(is_unused)
+}
+
+/// Returns true if some slot returns to its source.
+pub(super) fn abandons_copy(evidence: &Evidence) -> bool {
+    let mut slots = evidence.proxies.iter().flat_map(|it| &it.slots);
+    slots.any(|it| is_unused_copy(evidence, it))
 }
 
 /// Returns the [`holders`] of a slot after an unused copy is abandoned.
@@ -41,9 +53,8 @@ pub(super) fn unsettled(evidence: &Evidence) -> BTreeSet<u16> {
         return SlotId::all().map(SlotId::get).collect();
     };
     let mut unsettled = BTreeSet::from_iter(newest.behind.iter().copied());
-    let is_held =
-        |it: &&Slot| it.locked && !it.migrate_from.is_empty() && !is_unused_copy(evidence, it);
-    unsettled.extend(newest.slots.iter().filter(is_held).map(|it| it.id));
+    let is_open = |it: &&Slot| is_held(it) && !is_unused_copy(evidence, it);
+    unsettled.extend(newest.slots.iter().filter(is_open).map(|it| it.id));
     let equals = evidence.proxies.iter();
     for other in equals.filter(|it| it.stamp.version == newest.stamp.version) {
         let differs = |(one, other): &(&Slot, &Slot)| {

@@ -61,7 +61,12 @@ fn a_held_copy_that_no_proxy_has_used_is_abandoned() {
 fn a_held_slot_is_a_question_if_a_proxy_is_silent_or_its_keys_may_be_split() {
     let mut split = held(&[]);
     split.copying.clear();
-    for evidence in [held(&["10.0.0.9:11080"]), split] {
+    // Its layout has the flip, which another proxy may have used.
+    let mut flipped = held(&[]);
+    flipped.proxies[0].behind.push(3);
+    assert!(flipped.abandoned_hold().is_none() && held(&[]).abandoned_hold().is_some());
+    assert!(held(&["10.0.0.9:11080"]).abandoned_hold().is_none());
+    for evidence in [held(&["10.0.0.9:11080"]), split, flipped] {
         assert!(recover::needs_keys(&evidence));
         let questions = recovered(&evidence).1.questions;
         assert!(

@@ -85,6 +85,7 @@ codes! {
     UsersNotLoaded "users-not-loaded",
     BrokenInvariant "broken-invariant",
     RecordsOutdated "records-outdated",
+    RecordsRecovered "records-recovered",
     SentinelClone "sentinel-clone",
     WritesInDoubt "writes-in-doubt",
     DiskFull "disk-full",

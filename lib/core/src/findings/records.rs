@@ -1,7 +1,7 @@
 //! Records that the running product contradicts, or does not confirm.
 
 use super::observed::Observed;
-use super::{Code, Symptom};
+use super::{Code, LOSS_SHOWN_FOR, Symptom};
 use crate::api::Severity;
 use crate::buffers::MIB;
 use crate::stamp::{Conflict, Objection};
@@ -21,6 +21,16 @@ pub(super) fn outdated(objection: &Objection) -> Symptom {
         )
         .advice("Compare the records with the running product, then repeat that with --confirm.")
         .admin("records recover")
+}
+
+/// Reports a recovery that no operator has confirmed.
+pub(super) fn recovered(at: Option<i64>, now: i64) -> Option<Symptom> {
+    let at = at.filter(|at| now.abs_diff(*at) < LOSS_SHOWN_FOR.as_secs())?;
+    let symptom = Symptom::new(Severity::Info, Code::RecordsRecovered, "")
+        .summary("The dashboard has recovered outdated records, because a slot was held.")
+        .effect("Queued migrations are cancelled. Drains and pauses may be outdated.")
+        .advice("Check those, and repeat the migration. The dashboard's log has the changes.");
+    Some(symptom.began(at))
 }
 
 fn of_store(severity: Severity) -> Symptom {

@@ -1,0 +1,77 @@
+//! Recovers the records without an operator if clients of a held slot would wait for that.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use codis_core::api::RecoveryRequest;
+use codis_core::backoff::Backoff;
+use codis_core::stamp::Conflict;
+use codis_topom::dashboard::Trust;
+use tokio::time::sleep;
+
+use super::{STOPPED_AFTER, gather, recover_by};
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::state::Audit;
+
+const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(10);
+
+/// Runs until the term ends.
+pub(crate) async fn release(context: Arc<Context>) {
+    loop {
+        let is_outdated = |it: &Trust| matches!(it, Trust::Outdated(_));
+        context.lease.until_trust(is_outdated).await;
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX, 0);
+        loop {
+            if let Err(error) = release_once(&context).await {
+                tracing::warn!(%error, "cannot release the held slots; run records recover");
+            }
+            sleep(backoff.next_delay()).await;
+            if context.lease.objection().is_none() {
+                break;
+            }
+        }
+    }
+}
+
+async fn release_once(context: &Context) -> Result<(), Failure> {
+    let cluster = context.state.cluster();
+    let is_empty = cluster.groups().all(|it| it.servers.is_empty());
+    let conflict = context.lease.objection().map(|it| it.conflict);
+    if !conflict.is_some_and(|it| it == Conflict::Newer || is_empty) {
+        return Ok(());
+    }
+    let Some(hold) = gather(context, &cluster, None).await?.0.abandoned_hold() else {
+        return Ok(());
+    };
+    // A dashboard with the newer records would end its hold meanwhile.
+    sleep(STOPPED_AFTER).await;
+    let gathered = gather(context, &cluster, None).await?;
+    if gathered.0.abandoned_hold() != Some(hold) || gathered.0.other_user().is_some() {
+        return Ok(());
+    }
+    let request = RecoveryRequest {
+        confirm: true,
+        ..RecoveryRequest::default()
+    };
+    let audit = Audit::own("records/recover");
+    let report = recover_by(context, audit, request, &cluster, gathered).await?;
+    if let Some(question) = report.questions.first() {
+        return Err(Failure::new(question.clone()));
+    } else if report.is_stored {
+        context
+            .health
+            .judge()
+            .note_recovery(crate::polls::unixtime());
+        let (changes, unknown) = (report.changes.join("; "), report.unknown.join("; "));
+        let leftovers = report.leftovers.join("; ");
+        tracing::warn!(
+            changes,
+            unknown,
+            leftovers,
+            "recovered the records to release held slots"
+        );
+    }
+    Ok(())
+}
