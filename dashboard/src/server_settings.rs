@@ -129,6 +129,7 @@ async fn set_one(
     let (groups, mut warnings) = groups_in(&context.state.cluster(), group, name)?;
     let advice = (!is_forced).then_some("--force accepts that");
     check_hazards(context, &groups, (name, &value), advice).await?;
+    warnings.extend(rules::warning(name, &value));
     let store = move |it: &Cluster| rules::store(it, group, name, Some(&value));
     context.state.edit(audit.clone(), store).await?;
     warnings.extend(apply_all(context, &audit, &groups, Order { name, is_forced }).await?);
@@ -174,8 +175,8 @@ async fn check_hazards(
 pub async fn unset(
     context: &Context,
     audit: Audit,
-    group: Option<u32>,
-    name: &str,
+    (group, name): (Option<u32>, &str),
+    is_forced: bool,
 ) -> Result<Vec<String>, Failure> {
     let (cluster, mut warnings) = (context.state.cluster(), Vec::new());
     let stored = cluster.server_settings().of_group(group.unwrap_or(0));
@@ -184,7 +185,8 @@ pub async fn unset(
         settings.retain(|it| stored.contains_key(it.name));
     }
     for setting in settings {
-        warnings.extend(unset_one(context, audit.clone(), group, setting.name).await?);
+        let what = (group, setting.name);
+        warnings.extend(unset_one(context, audit.clone(), what, is_forced).await?);
     }
     Ok(warnings)
 }
@@ -192,32 +194,45 @@ pub async fn unset(
 async fn unset_one(
     context: &Context,
     audit: Audit,
-    group: Option<u32>,
-    name: &'static str,
+    (group, name): (Option<u32>, &'static str),
+    is_forced: bool,
 ) -> Result<Vec<String>, Failure> {
     let _turn = context.configuring.acquire().await;
     let cluster = context.state.cluster();
     let (groups, mut warnings) = groups_in(&cluster, group, name)?;
-    if let Some((id, value)) = group.zip(cluster.server_settings().all.get(name)) {
-        let advice = format!(
-            "to accept that, first run codis-admin server set {name} {value} --group {id} --force"
-        );
-        check_hazards(context, &groups, (name, value), Some(&advice)).await?;
+    let advice = (!is_forced).then_some("--force accepts that");
+    match group.and(cluster.server_settings().all.get(name)) {
+        Some(value) => check_hazards(context, &groups, (name, value), advice).await?,
+        None if is_forced => {}
+        None => check_files(context, &groups, name).await?,
     }
     let store = move |it: &Cluster| rules::store(it, group, name, None);
     let view = context.state.edit(audit.clone(), store).await?;
-    let is_forced = false;
     warnings.extend(apply_all(context, &audit, &groups, Order { name, is_forced }).await?);
     if !view.cluster.server_settings().all.contains_key(name) {
-        let risk = match [MAXMEMORY, POLICY].contains(&name) {
-            true => ": check it now, because a limit below the data evicts keys or stops writes",
-            false => "",
-        };
         warnings.push(format!(
-            "servers keep their {name} until a restart reads their file{risk}"
+            "servers keep their {name} until a restart reads their file"
         ));
     }
     Ok(warnings)
+}
+
+/// Refuses to leave a setting to a file whose value is harmful.
+async fn check_files(context: &Context, groups: &[u32], name: &str) -> Result<(), Failure> {
+    let wanted = Values::from([(name.to_owned(), String::new())]);
+    for servers in join_all(groups.iter().map(|it| read_group(context, *it, &wanted))).await {
+        for (addr, answer) in &servers {
+            let server = answer.as_ref().ok().map(|it| &it.1);
+            if let Some(why) = server.and_then(|it| rules::harm_of_file(name, it, master(&servers)))
+            {
+                return Err(Failure::new(format!(
+                    "nothing was changed, because at its next start {addr} would get {why}; \
+                     change that file, then repeat this with --force"
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns the groups that a change concerns, and a warning for each that keeps its own value.

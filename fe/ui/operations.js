@@ -51,7 +51,9 @@ export const setSetting = (status, allowed, gid) => ({
 /** @param {number} gid 0 for all groups @param {string} name @returns {Action} */
 export const unsetSetting = (gid, name) => ({
   title: t("Remove setting"),
-  steps: () => [step("server/unset", [gid, name], ["server", "unset", name, groupFlag(gid)])],
+  fields: [force(t("Remove it even if keys may be evicted or writes refused"))],
+  danger: forced,
+  steps: (v) => [step("server/unset", [gid, name], ["server", "unset", name, groupFlag(gid), v.force && "--force"], forceQuery(v))],
   effect: () => [t("Unless the product has another {name}, each server uses its file at its next start.", { name })],
 });
 

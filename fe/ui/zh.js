@@ -99,6 +99,7 @@ export const ZH = {
   "{title}, at most {top}": "{title}，最高 {top}",
   "Migration": "迁移",
   "Close": "关闭",
+  "Remove it even if keys may be evicted or writes refused": "即使可能淘汰 key 或拒绝写入也移除",
   "Nothing would change.": "不会有任何改变。",
   "No slot would migrate.": "没有需要迁移的 slot。",
   "Slots before": "迁移前 slot 数",

@@ -1,22 +1,31 @@
 //! Finds replicas of a server that is not running yet, by listening on its port.
 //!
 //! A replica reconnects to its master once a second, and names its own port in the handshake. It
-//! may use TLS or not, whatever the settings of this server are.
+//! may use TLS or not, whatever the settings of this server are. The same listener shows the
+//! dashboard why a server does not start.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::buffers::MIB;
+use codis_core::findings::DISK_IS_FULL;
 use codis_runtime::peer::NOT_OPEN;
 use codis_runtime::tls::{self, Settings, Stream, Tls};
+use codis_runtime::usage;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
+use crate::ask::Starting;
+
 /// Longer than the pause between two attempts of a replica.
 const LISTEN: Duration = Duration::from_millis(1300);
+/// Longer than the pause between two polls of the dashboard.
+const ANNOUNCE: Duration = Duration::from_secs(3);
 /// More than the handshake of a replica.
 const HANDSHAKE_MAX: usize = 4096;
 
@@ -26,12 +35,36 @@ const HANDSHAKE_MAX: usize = 4096;
 /// None of the addresses can be bound, or TLS with a peer has failed, so a replica may have been
 /// missed.
 pub(crate) async fn find(local: &[Addr], tls: &Settings) -> Result<BTreeSet<Addr>, String> {
+    answer(local, tls, (NOT_OPEN.to_owned(), LISTEN)).await
+}
+
+/// If the disk of `dir` is full, answers the next polls with that reason.
+pub(crate) async fn announce_full_disk(dir: &Path, server: &Starting<'_>) {
+    if usage::disk(dir).is_none_or(|it| it.free() >= MIB) {
+        return;
+    }
+    tracing::error!("the server may not start: {DISK_IS_FULL}");
+    let text = (format!("{NOT_OPEN}: {DISK_IS_FULL}"), ANNOUNCE);
+    if let Err(error) = answer(server.endpoint.local(), server.tls, text).await {
+        tracing::warn!("the dashboard may not learn that: {error}");
+    }
+}
+
+/// Answers every request with `text` for some time. Returns the replicas among the callers.
+async fn answer(
+    local: &[Addr],
+    tls: &Settings,
+    (text, time): (String, Duration),
+) -> Result<BTreeSet<Addr>, String> {
     let tls = Tls::load(tls.clone(), true).map_err(|error| error.to_string());
-    let (tls, deadline) = (Arc::new(tls), Instant::now() + LISTEN);
+    let (tls, deadline) = (Arc::new(tls), Instant::now() + time);
+    let reply: Arc<str> = format!("-NOAUTH {text}\r\n").into();
     let (mut listening, mut failures) = (JoinSet::new(), Vec::new());
     for addr in local {
         match TcpListener::bind((addr.host(), addr.port())).await {
-            Ok(listener) => drop(listening.spawn(listen(listener, tls.clone(), deadline))),
+            Ok(listener) => {
+                listening.spawn(listen(listener, tls.clone(), reply.clone(), deadline));
+            }
             Err(error) => failures.push(format!("{addr}: {error}")),
         }
     }
@@ -48,14 +81,18 @@ type Certificate = Arc<Result<Tls, String>>;
 async fn listen(
     listener: TcpListener,
     tls: Certificate,
+    reply: Arc<str>,
     deadline: Instant,
 ) -> Vec<Result<Addr, String>> {
     let mut greeted = JoinSet::new();
     while let Ok(Ok((tcp, peer))) = timeout_at(deadline, listener.accept()).await {
-        let (tls, ip) = (tls.clone(), peer.ip().to_canonical());
+        let (tls, reply, ip) = (tls.clone(), reply.clone(), peer.ip().to_canonical());
         greeted.spawn(timeout_at(deadline, async move {
             match accept(tcp, &tls).await? {
-                Ok(stream) => Some(Ok(Addr::new(ip.to_string().as_str(), greet(stream).await?))),
+                Ok(stream) => {
+                    let port = greet(stream, &reply).await?;
+                    Some(Ok(Addr::new(ip.to_string().as_str(), port)))
+                }
                 Err(why) => Some(Err(format!("{ip} connects, and may be a replica: {why}"))),
             }
         }));
@@ -81,7 +118,7 @@ async fn accept(tcp: TcpStream, tls: &Certificate) -> Option<Result<Stream, Stri
 }
 
 /// Returns the port of the peer if it is a replica.
-async fn greet(mut stream: Stream) -> Option<u16> {
+async fn greet(mut stream: Stream, reply: &str) -> Option<u16> {
     let mut heard = Vec::new();
     while heard.len() < HANDSHAKE_MAX {
         if stream.read_buf(&mut heard).await.ok()? == 0 {
@@ -91,8 +128,7 @@ async fn greet(mut stream: Stream) -> Option<u16> {
             return Some(port);
         }
         // A replica continues its handshake after this answer to `PING`.
-        let answer = format!("-NOAUTH {NOT_OPEN}\r\n");
-        stream.write_all(answer.as_bytes()).await.ok()?;
+        stream.write_all(reply.as_bytes()).await.ok()?;
         stream.flush().await.ok()?;
     }
     None

@@ -7,7 +7,8 @@ use std::process::Command;
 use codis_core::buffers::{LIMIT_SETTING, Limit, Memory, usable};
 use codis_core::lex::quote;
 use codis_core::server_settings::{
-    NOTE_SETTING, REPLICA_LIMIT, Setting, Values, argument, parameter, parse, write_note,
+    FILE_PREFIX, FILE_SETTINGS, NOTE_SETTING, REPLICA_LIMIT, Setting, Values, argument, parameter,
+    parse, write_note, write_pairs,
 };
 
 use crate::operator::Operator;
@@ -25,6 +26,9 @@ pub(crate) fn lines(
 ) -> String {
     let own = operator.value(&[NOTE_SETTING]).unwrap_or_default();
     let note = memory.map_or_else(|| own.to_owned(), |it| it.write(own));
+    let of_file = |(name, _): (&str, _)| parse(name, operator.value(&[name])?).ok();
+    let file = FILE_SETTINGS.into_iter().filter_map(of_file).flatten();
+    let note = write_pairs(&note, FILE_PREFIX, &file.collect());
     let limit = memory.and_then(|it| first_limit(&noted, operator, it));
     let limit = limit.map(|it| line(REPLICA_LIMIT, &it.to_string()));
     let ask = || Command::new(program).arg("--version").output().ok();

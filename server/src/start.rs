@@ -31,7 +31,7 @@ use crate::operator::{Operator, WILDCARDS};
 use crate::running::Running;
 use crate::state::State;
 use crate::tls::Directives;
-use crate::{companion, data, owner, product, stopper};
+use crate::{companion, data, followers, owner, product, stopper};
 
 const SENTINELS: &str = "CODIS_SENTINELS";
 const SENTINEL_AUTH: &str = "CODIS_SENTINEL_AUTH";
@@ -122,9 +122,7 @@ pub(crate) fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyh
 fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let log = telemetry::init(telemetry::Options::default())?;
     let operator = Operator::read(&arguments.file, &arguments.lines)?;
-    let server = operator.endpoint()?;
-    let program = program()?;
-    let question = question()?;
+    let (server, program, question) = (operator.endpoint()?, program()?, question()?);
     stop_wait()?;
     let dir = state_dir(arguments.state_dir.as_deref(), &operator)?;
     crate::default_user::check_not_open(&operator, &dir)?;
@@ -156,6 +154,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
             block_on(async {
                 let last_run = (identity.has_moved(), files.age());
                 let settled = settle_as(&question, &starting, &disk, last_run).await;
+                followers::announce_full_disk(operator.data_dir(&dir), &starting).await;
                 // After the role is decided: a snapshot may be old, so a replica with data must be
                 // preferred to it.
                 files.adopt_snapshot(&operator)?;

@@ -164,6 +164,9 @@ pub enum ServerCommand {
         /// Only the value of this group
         #[arg(long, value_name = "GROUP", value_parser = clap::value_parser!(u32).range(1..))]
         group: Option<u32>,
+        /// Remove it even if the next value may evict keys or refuse writes
+        #[arg(long)]
+        force: bool,
     },
 }
 

@@ -48,10 +48,10 @@ pub async fn run(
             let parameters = [&*scope(group), &name.to_ascii_lowercase(), value.trim()];
             groups::put_forced(&dashboard?, *force, "server/set", &parameters).await
         }
-        ServerCommand::Unset { name, group } => {
+        ServerCommand::Unset { name, group, force } => {
             Setting::find_all(name)?;
             let parameters = [&*scope(group), &name.to_ascii_lowercase()];
-            dashboard?.put("server/unset", &parameters).await
+            groups::put_forced(&dashboard?, *force, "server/unset", &parameters).await
         }
     }
 }

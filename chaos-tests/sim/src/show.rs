@@ -189,6 +189,7 @@ fn show_command(f: &mut fmt::Formatter<'_>, command: &Command) -> fmt::Result {
         Command::HandOver { to, timeout } => write!(f, "FAILOVER TO {to} TIMEOUT {timeout:?}"),
         Command::AbortHandOver => f.write_str("FAILOVER ABORT"),
         Command::PauseWrites { .. } => f.write_str("CLIENT PAUSE"),
+        Command::ResetStats => f.write_str("CONFIG RESETSTAT"),
         Command::ResumeWrites => f.write_str("CLIENT UNPAUSE"),
         Command::ReconfigureSingly { follow } => write!(f, "plain SLAVEOF {follow:?}"),
         Command::OrderProbe { new_name, .. } => write!(f, "order probe {new_name}"),

@@ -40,10 +40,11 @@ async fn set(call: Call, RawQuery(query): RawQuery) -> Reply {
     ))
 }
 
-async fn unset(call: Call) -> Reply {
-    let (group, name) = (call.group_or_all()?, call.text("name")?);
+async fn unset(call: Call, RawQuery(query): RawQuery) -> Reply {
+    let what = (call.group_or_all()?, call.text("name")?);
+    let is_forced = is_forced(query.as_deref())?;
     Ok(warned(
-        server_settings::unset(&call.context, call.audit(), group, name).await?,
+        server_settings::unset(&call.context, call.audit(), what, is_forced).await?,
     ))
 }
 

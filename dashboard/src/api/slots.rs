@@ -3,7 +3,7 @@
 use axum::Router;
 use axum::routing::put;
 use codis_core::model::SlotMapping;
-use codis_runtime::http::{JsonBody, ok};
+use codis_runtime::http::JsonBody;
 use codis_topom::Cluster;
 use codis_topom::edit::{self, Edit};
 
@@ -41,11 +41,19 @@ async fn change(
     let context = &call.context;
     let ids: Vec<u16> = slots.iter().map(|slot| slot.id).collect();
     let before = context.state.cluster();
+    let warnings = call.judge(|product| {
+        for new in &slots {
+            product.assign_slot(
+                before.slot(new.id).map_or(0, |it| it.group_id),
+                new.group_id,
+            );
+        }
+    })?;
     let stored = context
         .state
         .edit(call.audit(), move |cluster| decide(cluster, &slots));
     let revision = stored.await?.revision;
     copies::spread_libraries(context, &before);
     groups::settled(context, &ids, revision).await?;
-    Ok(ok())
+    Ok(super::warned(warnings))
 }

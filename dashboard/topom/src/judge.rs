@@ -50,6 +50,11 @@ impl fmt::Display for Harm {
 /// only if the change makes it worse, or stops a process of that kind.
 pub fn harms(before: &Product, after: &Product) -> Vec<Harm> {
     let mut found = of_processes(before, after);
+    found.extend(after.has_lost_slots.then(|| Harm {
+        promise: Promise::Writes,
+        group: None,
+        text: "requests for an offline slot fail".to_owned(),
+    }));
     let none = Group::default();
     for (id, group) in &after.groups {
         let change = GroupChange {
@@ -58,7 +63,7 @@ pub fn harms(before: &Product, after: &Product) -> Vec<Harm> {
             write_acks: [before.write_ack, after.write_ack],
         };
         let all = change.of_servers().into_iter().chain(change.of_limits());
-        let all = all.chain(change.of_promotion());
+        let all = all.chain(change.of_promotion()).chain(change.of_keys());
         found.extend(all.map(|(promise, text)| Harm {
             promise,
             group: Some(*id),
@@ -167,6 +172,12 @@ impl GroupChange<'_> {
             );
             (Promise::Writes, text)
         })
+    }
+
+    fn of_keys(&self) -> Option<(Promise, String)> {
+        let (id, [_, after]) = (self.id, self.groups);
+        let text = || format!("clients no longer see the keys that group {id} has of these slots");
+        (after.is_bypassed && after.may_have_keys).then(|| (Promise::Keys, text()))
     }
 
     fn of_promotion(&self) -> Option<(Promise, String)> {

@@ -7,7 +7,8 @@ mod tests;
 
 use codis_core::records::ServerSettings;
 use codis_core::server_settings::{
-    NOTE_BYTES_MAX, Values, read_note, read_pairs, write_note, write_pairs,
+    FILE_PREFIX, FILE_SETTINGS, NOTE_BYTES_MAX, Values, read_note, read_pairs, write_note,
+    write_pairs,
 };
 
 use crate::edit::Edit;
@@ -134,6 +135,23 @@ pub fn harms(name: &str, value: &str, servers: &[(&str, Option<&Server>)]) -> Ve
     let mut after = before.clone();
     after.set(name, value);
     judge::harms(&before, &after)
+}
+
+/// Returns the risk of a value whose harm depends on the requests of clients.
+pub fn warning(name: &str, value: &str) -> Option<String> {
+    let text = "proxies are normal clients: when a reply exceeds this limit, all requests on that \
+                connection fail";
+    (name == "client-output-buffer-limit normal" && !value.starts_with("0 0 "))
+        .then(|| text.to_owned())
+}
+
+/// Returns the harmful value that a server would read from its file if `name` were not stored.
+pub fn harm_of_file(name: &str, server: &Server, master: Option<&Server>) -> Option<String> {
+    let file = read_pairs(server.note.as_deref()?, FILE_PREFIX);
+    let (_, default) = FILE_SETTINGS.into_iter().find(|it| it.0 == name)?;
+    let value = file.get(name).map_or(default, String::as_str);
+    let why = hazard(name, value, master)?;
+    Some(format!("{name} {value} from its file, and {why}"))
 }
 
 /// Returns the settings to send to a server, each with the hazard that forbids it, if any.

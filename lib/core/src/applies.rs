@@ -101,14 +101,32 @@ impl Abilities {
     }
 }
 
+/// Returns true if this master has counted errors of its clients that would later be taken for
+/// skipped writes. Its statistics must be reset when it becomes a replica.
+pub fn has_expected_errors<'a>(field: impl Fn(&str) -> Option<&'a str>) -> bool {
+    field("role") == Some("master") && field("cmdstat_info").is_some() && expected(&field).0 > 0
+}
+
 /// Returns how many of the `failed` replicated commands are not [`EXPECTED_ERRORS`].
 fn unexplained<'a>(failed: u64, field: &impl Fn(&str) -> Option<&'a str>) -> u64 {
+    if failed == 0 {
+        return 0;
+    }
+    // A former master has also counted its clients' errors, which must not hide a skipped write.
+    match expected(field) {
+        (_, errors) if errors == failed => 0,
+        (calls, _) => failed.checked_sub(calls).unwrap_or(failed),
+    }
+}
+
+/// Returns the number of calls that have failed with [`EXPECTED_ERRORS`], and of their errors.
+fn expected<'a>(field: &impl Fn(&str) -> Option<&'a str>) -> (u64, u64) {
     let counter = |name: &str, key: &str| {
         let value = field(name)?.split(',').find_map(|it| it.strip_prefix(key));
         value?.parse::<u64>().ok()
     };
     let (mut calls, mut errors) = (0_u64, 0_u64);
-    for (command, error) in EXPECTED_ERRORS.iter().filter(|_| failed > 0) {
+    for (command, error) in &EXPECTED_ERRORS {
         // Versions of the module differ in the case of their commands.
         let names = [(*command).to_owned(), command.to_ascii_uppercase()];
         let of_command = |name: &String| counter(&format!("cmdstat_{name}"), "failed_calls=");
@@ -119,11 +137,7 @@ fn unexplained<'a>(failed: u64, field: &impl Fn(&str) -> Option<&'a str>) -> u64
         calls = calls.saturating_add(own);
         errors = errors.saturating_add(if has_own_kind { count } else { own });
     }
-    // A former master has also counted its clients' errors, which must not hide a skipped write.
-    match failed == errors {
-        true => 0,
-        false => failed.checked_sub(calls).unwrap_or(failed),
-    }
+    (calls, errors)
 }
 
 /// What a server's `INFO` says about the keys that it would keep as a master.

@@ -18,6 +18,11 @@ pub const NOTE_SETTING: &str = "ignore-warnings";
 /// Redis 6.2 breaks a line of over 1,024 bytes when it rewrites its file.
 pub const NOTE_BYTES_MAX: usize = 800;
 const NOTE_PREFIX: &str = "codis-settings:";
+/// The start of the word in the note with the memory settings of the server's own file.
+pub const FILE_PREFIX: &str = "codis-file:";
+/// The settings in that word, with the defaults of Redis.
+pub const FILE_SETTINGS: [(&str, &str); 2] =
+    [("maxmemory", "0"), ("maxmemory-policy", "noeviction")];
 /// What stands for a space within a word of the note.
 const SPACE: &str = "/";
 

@@ -109,8 +109,8 @@ impl Error {
     /// Returns the error for a reply that asks for a login, or rejects one.
     fn login_refused(addr: &str, reason: String) -> Self {
         let addr = addr.to_owned();
-        if reason.contains(NOT_OPEN) {
-            let reason = NOT_OPEN.to_owned();
+        if let Some(start) = reason.find(NOT_OPEN) {
+            let reason = reason[start..].to_owned();
             return Self::Broken { addr, reason };
         }
         Self::WrongPassword { addr, reason }

@@ -178,6 +178,8 @@ pub enum Command {
     PauseWrites { timeout: Duration },
     /// `CLIENT UNPAUSE`.
     ResumeWrites,
+    /// `CONFIG RESETSTAT`.
+    ResetStats,
     /// `SCRIPT KILL`.
     ScriptKill,
     /// `SETRANGE` [`WRITE_PROBE_KEY`] `0 ""`: changes nothing, creates nothing, is not propagated,
@@ -202,6 +204,7 @@ impl Command {
             | Self::AbortHandOver
             | Self::PauseWrites { .. }
             | Self::ResumeWrites
+            | Self::ResetStats
             | Self::ReconfigureSingly { .. }
             | Self::OrderProbe { .. }
             | Self::ScriptKill => Channel::Command,

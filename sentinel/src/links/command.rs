@@ -145,6 +145,7 @@ pub fn encode(id: CommandId, command: &Command, renames: &BTreeMap<String, Strin
             (one("CLIENT", &["PAUSE", &millis, "WRITE"]), Expect::Ordered)
         }
         Command::ResumeWrites => (one("CLIENT", &["UNPAUSE"]), Expect::Ordered),
+        Command::ResetStats => (one("CONFIG", &["RESETSTAT"]), Expect::Ordered),
         Command::ReconfigureSingly { follow } => {
             (singly(follow.as_ref(), renames), Expect::ReconfiguredSingly)
         }

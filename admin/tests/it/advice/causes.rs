@@ -63,6 +63,28 @@ async fn a_full_bloom_filter_costs_no_failover_and_a_replica_without_the_module_
     master.process.signal(Signal::STOP);
     until("the member is promoted", async || is_master(member).await).await;
     until_writes(product.data(), "after").await;
+
+    // A former master has counted the errors of its clients, after a failover and a switchover.
+    master.process.signal(Signal::CONT);
+    for (former, new) in [(master, member), (member, master)] {
+        until("the former master is a member", async || {
+            former.follows(new).await && members(&product).await.contains(&former.addr)
+        })
+        .await;
+        let stats = former.call(&["INFO", "commandstats"]).await.unwrap();
+        assert!(
+            !format!("{stats:?}").to_lowercase().contains("bf.add"),
+            "{stats:?}"
+        );
+        assert!(
+            redis_call(product.data(), &["BF.ADD", "filter", "item"])
+                .await
+                .is_err()
+        );
+        if former.addr == master.addr {
+            admin(&product.board, &format!("group promote 1 {}", former.addr));
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -202,3 +202,45 @@ async fn the_user_of_a_group_is_not_open_when_its_server_gets_a_password() {
     let reply = Client::connect(&master.addr).run(&["AUTH", &user, "any"]);
     assert!(format!("{reply:?}").contains("WRONGPASS"), "{reply:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_harmful_file_keeps_its_setting_stored_and_an_assignment_warns() {
+    let product = Product::groups(&[0, 0]).server_setting("maxmemory", "4mb");
+    let product = product.proxies(1).start().await;
+    let board = &product.board;
+    admin(board, "server set maxmemory 1gb");
+    fill(product.data());
+    let unset = "codis-admin server unset maxmemory";
+    refused(board, unset, "would get maxmemory 4194304 from its file");
+    admin(board, "server unset maxmemory --force");
+
+    until("the keys are polled", async || {
+        board.status().await.groups[0].servers[0].keys > 0
+    })
+    .await;
+    for (words, warning) in [
+        (
+            &["slots", "assign", "7", "--to=2", "--confirm"][..],
+            "no longer see the keys",
+        ),
+        (
+            &["slots", "assign", "7", "--offline", "--confirm"],
+            "offline slot fail",
+        ),
+        (
+            &[
+                "server",
+                "set",
+                "client-output-buffer-limit",
+                "normal 1mb 0 0",
+            ],
+            "proxies are normal",
+        ),
+    ] {
+        let done = admin_with(&board.addr, words);
+        assert!(
+            done.status.success() && stderr(&done).contains(warning),
+            "{done:?}"
+        );
+    }
+}

@@ -272,3 +272,40 @@ async fn a_master_with_a_full_disk_can_be_replaced_by_force() {
     .await;
     assert!(is_master(new).await);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_crashes_on_a_full_disk_names_it() {
+    let product = Product::groups(&[1]).server_setting("appendonly", "yes");
+    let mut product = product.proxies(2).start().await;
+    let replica = &mut product.groups[0][1];
+    replica.process.kill();
+    let disk = Disk::under(&product.bed.path(&format!("redis-{}", replica.port())));
+    disk.fill();
+    // As systemd would.
+    let mut first = Finding::default();
+    until("the first finding names the disk", async || {
+        if replica.process.status().is_some() {
+            replica.process.restart().unwrap();
+        }
+        first = product
+            .board
+            .status()
+            .await
+            .findings
+            .into_iter()
+            .next()
+            .unwrap_or_default();
+        first.code == "disk-full"
+    })
+    .await;
+    assert!(
+        first
+            .with_consequences()
+            .any(|it| it.code == "replica-down"),
+        "{first:?}"
+    );
+    replica.process.kill();
+    disk.empty();
+    replica.process.restart().unwrap();
+    until_well(&product.board).await;
+}

@@ -120,10 +120,9 @@ async fn a_limit_below_the_use_needs_force_and_other_names_are_refused() {
     let error = refused(&board, unset, "nothing was changed");
     run(
         &board,
-        error.split("first run ").nth(1).unwrap().trim(),
+        &format!("{unset} {}", flag_after(&error, "; ")),
         &[],
     );
-    run(&board, unset, &[]);
     servers[0].process.kill();
     refused(
         &board,

@@ -73,6 +73,7 @@ impl World {
             Command::HandOver { .. }
             | Command::AbortHandOver
             | Command::PauseWrites { .. }
+            | Command::ResetStats
             | Command::ResumeWrites => Reply::Reconfigured(Err("ERR unknown command".into())),
             Command::Reconfigure { follow } => {
                 let reply = self.reconfigure(node, id, follow.as_ref());

@@ -191,6 +191,7 @@ impl World {
             | Command::HandOver { .. }
             | Command::AbortHandOver
             | Command::PauseWrites { .. }
+            | Command::ResetStats
             | Command::ResumeWrites => Reply::Reconfigured(Err("ERR unknown command".into())),
             Command::Publish(hello) => {
                 self.transmit(

@@ -25,6 +25,8 @@ pub struct Product {
     pub dashboards: Vec<Process>,
     /// `proxy_write_ack`.
     pub write_ack: WriteAck,
+    /// Slots go offline.
+    pub has_lost_slots: bool,
 }
 
 /// One process.
@@ -49,6 +51,10 @@ pub struct Group {
     pub is_used: bool,
     /// The number of those slots.
     pub slots: usize,
+    /// Its master has keys, or does not answer.
+    pub may_have_keys: bool,
+    /// It loses slots without a migration of their keys.
+    pub is_bypassed: bool,
     /// Its failover is paused.
     pub is_paused: bool,
     /// `ha_min_sync`, if that is in force.
@@ -173,6 +179,9 @@ impl Group {
             servers: group.servers.iter().map(server).collect(),
             is_used: slots > 0,
             slots,
+            may_have_keys: (group.servers.first())
+                .is_some_and(|it| it.keys > 0 || it.health.state != "up"),
+            is_bypassed: false,
             is_paused: group.paused.is_some(),
             min_sync: set.map_or(0, |it| it.min),
         }
@@ -253,6 +262,17 @@ impl Product {
     pub fn send_slots(&mut self, group: u32) {
         if let Some(group) = self.groups.get_mut(&group) {
             (group.is_used, group.slots) = (true, group.slots + 1);
+        }
+    }
+
+    /// Moves a slot without its keys. Group 0 stands for offline.
+    pub fn assign_slot(&mut self, from: u32, to: u32) {
+        if from != to {
+            self.send_slots(to);
+            self.has_lost_slots |= to == 0;
+            self.groups
+                .entry(from)
+                .and_modify(|it| it.is_bypassed = true);
         }
     }
 

@@ -32,6 +32,7 @@ fn product() -> Product {
         coordinators: on("d:4 e:4 f:4"),
         dashboards: on("d:5 e:5"),
         write_ack: WriteAck::Sync,
+        has_lost_slots: false,
     }
 }
 
@@ -58,6 +59,10 @@ const SENTINEL_DOWN: Edit = |it| it.sentinels[2].is_up = false;
 /// The command, the state before it, its change, and the promises that it breaks.
 #[rustfmt::skip]
 const CASES: &[(&str, Edit, Edit, &[Promise])] = &[
+    ("assign, no keys", HEALTHY, |it| it.assign_slot(1, 2), &[]),
+    ("assign", |it| first(it).may_have_keys = true, |it| it.assign_slot(1, 2), &[Keys]),
+    ("assign, same group", |it| first(it).may_have_keys = true, |it| it.assign_slot(1, 1), &[]),
+    ("assign --offline", HEALTHY, |it| it.assign_slot(1, 0), &[Writes]),
     ("drain a replica's host", HEALTHY, |it| it.stop("b"), &[]),
     ("drain a master's host", HEALTHY, |it| { it.promote("b:1"); it.stop("a") }, &[]),
     ("drain a master that stays", REPLICA_DOWN, |it| it.stop("a"), &[Writes]),

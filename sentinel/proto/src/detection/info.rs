@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::applies::{Abilities, Capacity};
+use codis_core::applies::{Abilities, Capacity, has_expected_errors};
 use codis_core::identity::{INFO_FIELD, ServerId, Shown, WRITTEN_PREFIX, find_in_path};
 
 use crate::rules::sets::Report;
@@ -49,6 +49,8 @@ pub struct Info {
     pub fork: Duration,
     /// Its version, and the replicated commands that it has skipped.
     pub abilities: Abilities,
+    /// See [`has_expected_errors`].
+    pub has_expected_errors: bool,
     /// Its memory and its limit.
     pub capacity: Capacity,
     /// `replica_announced`, true when absent.
@@ -234,6 +236,7 @@ impl Info {
             clock: clock.map(Duration::from_micros),
             loaded_files: written.map(Duration::from_millis),
             abilities: Abilities::read(field),
+            has_expected_errors: has_expected_errors(field),
             capacity: Capacity::read(field),
             lacks_backlog: text.contains("repl_backlog_active:0"),
             data: Data::parse(text, fields),

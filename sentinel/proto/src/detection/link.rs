@@ -47,6 +47,7 @@ pub(crate) enum Purpose {
     ReconfigureSingly,
     HandOver,
     Pause,
+    ResetStats,
     OrderProbe,
     ScriptKill,
     WriteProbe,

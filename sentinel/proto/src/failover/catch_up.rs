@@ -92,7 +92,10 @@ impl Master {
             None => offset(&self.server, since),
         };
         let missing = match (had, has) {
-            (Some(had), Some(has)) if has >= had => return Progress::Ready,
+            (Some(had), Some(has)) if has >= had => {
+                self.reset_errors(core);
+                return Progress::Ready;
+            }
             (Some(had), Some(has)) => had - has,
             _ => 0,
         };
@@ -110,6 +113,19 @@ impl Master {
         }
         self.ask_info_if_answered(core, &replica, since);
         Progress::Behind(core.now + ASK_PERIOD)
+    }
+
+    /// Resets the statistics of a paused master, so that it stays a member as a replica.
+    fn reset_errors(&self, core: &mut Core) {
+        let pause = self.selection.paused_by();
+        let info = pause.and_then(|it| self.server.info_after(it));
+        if info.is_some_and(|it| it.has_expected_errors) {
+            core.send(
+                self.server.node.link,
+                Purpose::ResetStats,
+                Command::ResetStats,
+            );
+        }
     }
 
     /// Requests INFO unless a request is in flight or was sent within `ASK_PERIOD`.

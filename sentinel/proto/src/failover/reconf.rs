@@ -112,11 +112,17 @@ impl Master {
         event: Option<&'static str>,
     ) -> bool {
         let follow = Some(self.master_to_follow(core));
+        // The counters of a member may already show a skipped write.
+        let members = self.in_sync.set().map(|it| &it.members);
+        let is_outside = members.is_some_and(|all| all.iter().all(|it| it.addr != *addr));
         let Some(replica) = self.replicas.get_mut(addr) else {
             return false;
         };
         let command = Command::Reconfigure { follow };
         let link = replica.server.node.link;
+        if is_outside && replica.info().is_some_and(|it| it.has_expected_errors) {
+            core.send(link, Purpose::ResetStats, Command::ResetStats);
+        }
         if core.send(link, Purpose::Reconfigure, command).is_none() {
             return false;
         }

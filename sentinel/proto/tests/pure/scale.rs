@@ -64,6 +64,7 @@ fn answer(command: &Command, addr: &Addr) -> Reply {
         | Command::HandOver { .. }
         | Command::AbortHandOver
         | Command::PauseWrites { .. }
+        | Command::ResetStats
         | Command::ResumeWrites
         | Command::ReconfigureSingly { .. }
         | Command::OrderProbe { .. }

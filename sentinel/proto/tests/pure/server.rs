@@ -92,6 +92,7 @@ impl Server {
             | Command::HandOver { .. }
             | Command::AbortHandOver
             | Command::PauseWrites { .. }
+            | Command::ResetStats
             | Command::ResumeWrites => Reply::Reconfigured(Ok(())),
             Command::ReconfigureSingly { .. } => Reply::Reconfigured(Ok(())),
             Command::OrderProbe { .. } => Reply::OrderProbed(OrderProbe::Taken),
@@ -147,6 +148,7 @@ impl Server {
             | Command::ReconfigureSingly { .. }
             | Command::ScriptKill
             | Command::PauseWrites { .. }
+            | Command::ResetStats
             | Command::ResumeWrites => {}
         }
         Self::pong(command)

@@ -85,6 +85,7 @@ fn product(state: &State) -> Product {
             slots,
             is_paused: false,
             min_sync: state.min_sync,
+            ..Group::default()
         };
         (*id, group)
     };

@@ -277,6 +277,7 @@ fn kind(command: &Command) -> &'static str {
         Command::HandOver { .. } => "FAILOVER",
         Command::AbortHandOver => "FAILOVER ABORT",
         Command::PauseWrites { .. } => "CLIENT PAUSE",
+        Command::ResetStats => "CONFIG RESETSTAT",
         Command::ResumeWrites => "CLIENT UNPAUSE",
         Command::ReconfigureSingly { .. } => "plain SLAVEOF",
         Command::OrderProbe { .. } => "order probe",
