@@ -3,6 +3,7 @@
 mod actions;
 mod audit;
 mod audited;
+mod backups;
 mod call;
 mod groups;
 mod guard;
@@ -178,8 +179,10 @@ pub fn router(app: App) -> Router {
         .merge(inspect::routes())
         .merge(operations::routes())
         .merge(records::routes())
+        .merge(backups::routes())
         .layer(from_fn_with_state(app.clone(), audited::audited))
         .merge(inspect::queries())
+        .merge(backups::queries())
         .merge(records::queries());
     Router::new()
         .route("/", get(async || found("/topom")))

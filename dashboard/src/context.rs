@@ -52,6 +52,8 @@ pub struct Context {
     pub promoting: Claims,
     /// The scan for big keys.
     pub(crate) scanner: crate::keys::Scanner,
+    /// The recent cuts, and the followers of backups.
+    pub(crate) backups: crate::backups::Backups,
     /// The syncs of replicas, and the buffers that they need.
     pub(crate) replication: std::sync::Mutex<codis_topom::replication::Replication>,
     /// Taken while the settings of servers are applied, so that an old value cannot arrive last.

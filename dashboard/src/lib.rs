@@ -17,6 +17,7 @@
 
 pub mod api;
 pub mod audit;
+mod backups;
 pub mod calls;
 pub mod claims;
 pub mod cli;

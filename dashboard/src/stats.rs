@@ -102,6 +102,7 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
         store_error: store.error.as_deref(),
         store_usage: store.usage,
         usage: &usage,
+        followers: &context.backups.followers(cluster),
         objection: objection.as_ref(),
         unconfirmed: &Vec::from_iter(unconfirmed.into_keys()),
         product: &context.settings.product_name,

@@ -5,6 +5,7 @@
 //! if its author stops before applying it, the next leader finishes it (`batch`).
 
 mod batch;
+mod dump;
 mod health;
 mod products;
 

@@ -94,6 +94,12 @@ export const FINDINGS = {
   "The dashboard has recovered outdated records, because a slot was held.": "因有 slot 被挂起，dashboard 已自行恢复过期的记录。",
   "Queued migrations are cancelled. Drains and pauses may be outdated.": "排队中的迁移已取消。排空和暂停的状态可能已过期。",
   "Check those, and repeat the migration. The dashboard's log has the changes.": "请检查这些状态并重新迁移。变更内容见 dashboard 的日志。",
+  "The backup in {target} is not up to date.": "{target} 中的备份不是最新的。",
+  "A restore would lack the latest writes.": "恢复时会缺少最近的写入。",
+  "Start `backup follow`, and read its log. If that target is no longer in use, forget it.": "请启动 `backup follow` 并查看其日志。如果不再使用该目标，请将其移除。",
+  "The backup in {target} has a gap of {seconds} s.": "{target} 中的备份有 {seconds} 秒的缺口。",
+  "The times within it cannot be restored.": "缺口内的时间点无法恢复。",
+  "If the follower was running, raise ha_backlog_span or speed up its target.": "如果跟随进程当时在运行，请调高 ha_backlog_span 或加快其目标存储。",
   "The records are lost, or are not those of {witness}.": "记录已丢失，或与 {witness} 的记录不属于同一产品。",
   "The dashboard changes nothing, and failovers work. Requests fail at a proxy without the newest slot table, and for a slot that was changing its owner.":
     "Dashboard 不会做任何变更，故障转移仍然有效。没有最新 slot 表的 proxy 上的请求会失败，正在更换归属的 slot 的请求也会失败。",

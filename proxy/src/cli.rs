@@ -254,6 +254,9 @@ async fn launch(
         if snapshot.online {
             proxy.control.start();
         }
+        if let Some(pid) = predecessor.pid() {
+            proxy.control.predecessor.get_or_init(|| pid);
+        }
         predecessor.dismiss().await;
     }
     proxy.serve_admin();

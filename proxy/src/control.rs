@@ -8,6 +8,7 @@
 
 pub mod admin;
 pub mod cache;
+mod cut;
 mod fill;
 pub mod fill_order;
 pub mod fill_queue;
@@ -90,6 +91,9 @@ pub enum Error {
     /// The fill comes from records that have gone back in time.
     #[error("this proxy has seen newer records; run codis-admin records recover")]
     OlderRecords,
+    /// A cut cannot be exact yet.
+    #[error("the process that it has replaced still has clients")]
+    Predecessor,
     /// Too many fills are waiting.
     #[error("too many fills are waiting: try again later")]
     Crowded,
@@ -144,6 +148,8 @@ pub struct Control {
     judge: Mutex<readiness::judge::Judge>,
     leases: leases::LeaseManager,
     witness: Mutex<witness::Witness>,
+    /// The process that this one has replaced. It serves its last clients until it exits.
+    pub(crate) predecessor: std::sync::OnceLock<i32>,
 }
 
 impl Control {
@@ -183,6 +189,7 @@ impl Control {
             fill_order: fill_order::FillOrder::default(),
             watching: Mutex::default(),
             judge: Mutex::default(),
+            predecessor: std::sync::OnceLock::new(),
             witness: Mutex::default(),
         });
         let asked = Arc::downgrade(&control);

@@ -147,6 +147,7 @@ impl Owner {
             copying: codis_transfer::Copying::default(),
             promoting: Claims::default(),
             scanner: crate::keys::Scanner::default(),
+            backups: crate::backups::Backups::default(),
             replication: Replication::new(parts.settings.ha_backlog_span.duration()).into(),
             configuring: tokio::sync::Semaphore::new(1),
         });
@@ -325,7 +326,8 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     tasks.spawn(context.store.clone().watch_health());
     tasks.spawn(sentinels::listen_all(context.clone()));
     tasks.spawn(crate::recover::holds::release(context.clone()));
-    let changing: [BoxFuture<'static, ()>; 11] = [
+    let changing: [BoxFuture<'static, ()>; 12] = [
+        Box::pin(crate::backups::keep_cutting(context.clone())),
         Box::pin(crate::resync::manage(context.clone())),
         Box::pin(crate::identities::manage(context.clone())),
         Box::pin(crate::hosts::evacuate(context.clone())),

@@ -123,6 +123,28 @@ impl Cluster {
         }
     }
 
+    /// Returns the changes that write all records.
+    pub fn to_changes(&self) -> Vec<Change> {
+        let mut all = vec![
+            Change::PutSentinel(self.sentinel.clone()),
+            Change::PutLeaving(self.leaving.clone()),
+            Change::PutLeavingProxies(self.leaving_proxies.clone()),
+            Change::PutFence(self.fence.clone()),
+            Change::PutMaintenance(self.maintenance.clone()),
+            Change::PutSlotActions(self.slot_actions.clone()),
+            Change::PutPins(self.pins.clone()),
+            Change::PutArrivals(self.arrivals.clone()),
+            Change::PutIdentities(self.identities.clone()),
+            Change::PutServerSettings(self.server_settings.clone()),
+            Change::PutProduct(self.product),
+        ];
+        all.extend(self.slots.iter().cloned().map(Change::PutSlot));
+        all.extend(self.groups.values().cloned().map(Change::PutGroup));
+        all.extend(self.proxies.values().cloned().map(Change::PutProxy));
+        all.extend(self.topologies.values().cloned().map(Change::PutTopology));
+        all
+    }
+
     /// Applies a change after it was stored.
     ///
     /// # Panics

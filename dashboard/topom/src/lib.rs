@@ -17,6 +17,7 @@ pub mod adopt;
 pub mod aliases;
 pub mod blocked;
 pub mod confirm;
+pub mod cut;
 pub mod dashboard;
 pub mod edit;
 pub mod forget;

@@ -1,5 +1,6 @@
 //! Bodies of the HTTP APIs, as Codis 3.2 sends and reads them.
 
+mod backup;
 mod certificate;
 mod clients;
 mod dashboard;
@@ -16,6 +17,7 @@ mod sync;
 mod traffic;
 mod usage;
 
+pub use backup::{Cut, CutPause, CutQuery, Cuts, CutsQuery, Follower, GroupCut, Sources, TakenCut};
 pub use certificate::{Certificate, Validity};
 pub use clients::{
     ClientFilter, ClientInfo, ClientLoad, ClientQuery, ClientRanking, GroupBy, Membership,

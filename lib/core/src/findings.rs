@@ -7,6 +7,7 @@
 //!
 //! `fe/ui/zh-findings.js` translates them by their format strings, so these use named arguments.
 
+mod backups;
 mod causes;
 mod certificates;
 mod clocks;
@@ -44,7 +45,7 @@ pub use replicas::{SKIPPED_COMMANDS, SLOW_COMMAND};
 pub use resources::DISK_IS_FULL;
 pub use sentinels::{SENTINEL_ID, votes_needed};
 
-use crate::api::{Finding, Problem, Severity, Stats, Traffic, Usage};
+use crate::api::{Finding, Follower, Problem, Severity, Stats, Traffic, Usage};
 use crate::model::{GroupServer, Promoting};
 use crate::records::Acknowledgement;
 use crate::stamp::Objection;
@@ -110,6 +111,8 @@ pub struct Facts<'a> {
     pub store_usage: Option<Usage>,
     /// Why the coordinator has refused the last write.
     pub store_error: Option<&'a str>,
+    /// The last state of each followed backup.
+    pub followers: &'a [Follower],
 }
 
 /// The result of [`Judge::judge`].
@@ -237,6 +240,7 @@ impl Judge {
         resources::check(seen, &mut self.full_disks, &mut symptoms);
         symptoms.extend(records::recovered(self.recovered_at, seen.facts.now));
         symptoms.extend(clocks::check(seen));
+        backups::check(seen.facts.followers, seen.facts.now, &mut symptoms);
         symptoms.extend(causes::dead_hosts(seen));
         symptoms.extend(causes::tls_failures(seen));
         records::check_store(seen, &mut symptoms);

@@ -7,7 +7,7 @@
 //! - `proxy-leaving`: proxies that are being removed
 //! - `product`: the [stamp](crate::stamp) of all records
 //! - `fence`: the slot fence and the acknowledgement mode
-//! - `maintenance`: pauses, drained hosts and acknowledged findings
+//! - `maintenance`: pauses, drained hosts, followed backups and acknowledged findings
 //! - `group-pins`: the pinned databases
 //! - `arrivals`: the order of slots for SCAN
 //! - `identities`: the ids of the servers
@@ -239,6 +239,9 @@ pub struct Maintenance {
     /// By host, as it is written in addresses.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub drained: BTreeMap<String, Drain>,
+    /// The targets that `backup follow` must keep up to date.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub followed: BTreeSet<String>,
 }
 
 /// The drain of a host.

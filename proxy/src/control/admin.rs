@@ -94,6 +94,7 @@ fn routes(control: Arc<Control>) -> Router {
         .route("/api/proxy/clients/kill/{xauth}", post(clients::<true>))
         .route("/api/proxy/clients/signal/{xauth}", post(signal))
         .route("/api/proxy/clients/pause/{xauth}", post(pause))
+        .route("/api/proxy/cut/{xauth}", post(cut))
         .route("/api/proxy/monitor/{xauth}", post(monitor))
         .route("/debug", any(no_profiler))
         .route("/debug/{*page}", any(no_profiler))
@@ -367,6 +368,15 @@ async fn pause(
     control.check_xauth(&xauth)?;
     control.pause(order)?;
     Ok(ok())
+}
+
+async fn cut(
+    State(control): Api,
+    Path(xauth): Path<String>,
+    JsonBody(order): JsonBody<codis_core::api::CutPause>,
+) -> Answer {
+    control.check_xauth(&xauth)?;
+    Ok(json(&control.pause_for_cut(order).await?))
 }
 
 async fn monitor(

@@ -149,6 +149,8 @@ pub struct Port {
     pub(crate) hot: HotKeys,
     /// Questions about its clients.
     pub(crate) censuses: Queue<Census>,
+    /// Questions that it answers when its present requests have been answered.
+    pub(crate) drains: Queue<tokio::sync::oneshot::Sender<()>>,
     /// Signals to single clients, which may be those of another worker.
     pub(crate) letters: Queue<Letter>,
     links: Mutex<Vec<Weak<LinkMetrics>>>,
@@ -166,6 +168,7 @@ impl Port {
             runtime: OnceLock::new(),
             hot: HotKeys::default(),
             censuses: Queue::default(),
+            drains: Queue::default(),
             letters: Queue::default(),
             links: Mutex::default(),
         }

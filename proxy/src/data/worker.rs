@@ -72,6 +72,7 @@ impl Worker {
             tokio::task::spawn_local(Hub::run(self.router.clone()));
         }
         tokio::task::spawn_local(self.clients.clone().answer_censuses());
+        tokio::task::spawn_local(self.clients.clone().answer_drains());
         tokio::task::spawn_local(self.clients.clone().deliver_letters());
         let accept = |listener| listen::accept(self.clients.clone(), listener);
         let accepting: Vec<_> = listeners

@@ -113,6 +113,12 @@ fn receive(stream: UnixStream, settings: &Settings) -> anyhow::Result<(Inherited
 }
 
 impl Predecessor {
+    /// Returns its process id.
+    pub(crate) fn pid(&self) -> Option<i32> {
+        let peer = rustix::net::sockopt::socket_peercred(self.stream.get_ref());
+        Some(peer.ok()?.pid.as_raw_nonzero().get())
+    }
+
     /// Reports that this process serves clients, and waits until the predecessor stops accepting.
     pub async fn dismiss(mut self) {
         let parting = spawn_blocking(move || {

@@ -1,4 +1,4 @@
-//! Pauses of automatic failover, drained hosts, and acknowledged findings.
+//! Pauses of automatic failover, drained hosts, followed backups, and acknowledged findings.
 
 use std::collections::BTreeSet;
 
@@ -34,6 +34,14 @@ pub fn drain_host(cluster: &Cluster, host: String, drain: Option<Drain>) -> Vec<
     changed(cluster, |record| match drain {
         Some(drain) => drop(record.drained.insert(host, drain)),
         None => drop(record.drained.remove(&host)),
+    })
+}
+
+/// Stores that a target of backups is followed, or no longer is.
+pub fn follow_backup(cluster: &Cluster, target: String, is_followed: bool) -> Vec<Change> {
+    changed(cluster, |record| match is_followed {
+        true => drop(record.followed.insert(target)),
+        false => drop(record.followed.remove(&target)),
     })
 }
 

@@ -20,7 +20,7 @@ pub use actions::{
 };
 pub use groups::{create_group, group_id, mark_out_of_sync, mark_synced, remove_group};
 pub use lent::{Lent, give_back, lend, lent};
-pub use maintenance::{acknowledge, drain_host, expire_maintenance, pause_failover};
+pub use maintenance::{acknowledge, drain_host, expire_maintenance, follow_backup, pause_failover};
 pub use proxies::{Newcomers, create_proxy, keep_proxy, leave_proxy, online_proxy, remove_proxy};
 pub use sentinels::{add_sentinel, mark_sentinels, remove_sentinel, sentinel_left};
 pub use servers::{

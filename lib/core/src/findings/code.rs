@@ -92,6 +92,8 @@ codes! {
     ConnectionsFull "connections-full",
     CoordinatorFails "coordinator-fails",
     ClockDiffers "clock-differs",
+    BackupStale "backup-stale",
+    BackupGap "backup-gap",
 }
 
 impl Code {

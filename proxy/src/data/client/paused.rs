@@ -25,6 +25,9 @@ impl Io {
         let may_write = self.pausable(client)?;
         shared.pause.left(may_write)?;
         if self.ended || self.session.is_leaving() {
+            // A backup must cause no error. It takes another cut.
+            shared.pause.end_cut(None);
+            shared.pause.left(may_write)?;
             // The client may repeat the request on another connection, so it must not run here.
             self.close(COMMAND_BAD as u16, reply::error(NOT_RUN));
             return Some(true);

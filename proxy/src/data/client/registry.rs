@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::data::routing::dispatch::Router;
 use crate::data::session::local::Local;
@@ -18,6 +18,7 @@ use crate::data::session::{Receipt, Session};
 const QUIET_MIN: Duration = Duration::from_millis(500);
 /// A client counts as unblocked after this time, although it still waits for a server's reply.
 const UNBLOCK_MAX: Duration = Duration::from_secs(1);
+const DRAIN_POLL: Duration = Duration::from_millis(1);
 
 /// The sessions of one worker.
 #[derive(Debug)]
@@ -73,6 +74,22 @@ impl Clients {
                     .inspect(|it| it.kill());
             }
             let _ = census.answer.send(clients);
+        }
+    }
+
+    /// Reports when the requests that are in flight at each question have been answered.
+    pub async fn answer_drains(self: Rc<Self>) {
+        let Some(mut drains) = self.local.port.drains.take_receiver() else {
+            return;
+        };
+        while let Some(answer) = drains.recv().await {
+            let last = |it: &Rc<Session>| Some((it.clone(), it.last_unanswered()?));
+            let mut busy = Vec::from_iter(self.sessions.borrow().values().filter_map(last));
+            while !busy.is_empty() && !answer.is_closed() {
+                sleep(DRAIN_POLL).await;
+                busy.retain(|(session, last)| !session.has_answered(*last));
+            }
+            let _ = answer.send(());
         }
     }
 

@@ -64,6 +64,22 @@ impl Session {
         Unblockable(self.clone())
     }
 
+    /// Returns the place of the last request, if any request waits for its reply.
+    pub(crate) fn last_unanswered(&self) -> Option<u64> {
+        let state = self.state.borrow();
+        let ring = &state.busy.as_ref()?.ring;
+        Some(ring.head() + (ring.len() as u64).checked_sub(1)?)
+    }
+
+    /// Returns true if the requests up to this place have been answered. A blocking command, which
+    /// is always the last one, need not be.
+    pub(crate) fn has_answered(&self, place: u64) -> bool {
+        let is_blocked = !matches!(*self.blocking.borrow(), Blocking::No);
+        let state = self.state.borrow();
+        let ring = state.busy.as_ref().map(|it| &it.ring);
+        self.is_closed() || ring.is_none_or(|it| it.head() > place || it.len() <= is_blocked.into())
+    }
+
     pub(crate) fn is_unblocked(&self) -> bool {
         matches!(*self.blocking.borrow(), Blocking::Unblocked { .. })
     }

@@ -1,4 +1,4 @@
-//! The state of `CLIENT PAUSE` in one proxy.
+//! The state of `CLIENT PAUSE` in one proxy, and of the pause for the cut of a backup.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -26,11 +26,17 @@ pub(crate) enum PauseOrder {
 struct Ends {
     reads: Option<Instant>,
     writes: Option<Instant>,
+    /// The name and the end of the pause for a cut. Neither pause ends the other.
+    cut: Option<(u64, Instant)>,
 }
 
 impl Ends {
     fn of(self, may_write: bool) -> Option<Instant> {
-        let end = if may_write { self.writes } else { self.reads };
+        let end = if may_write {
+            self.writes.max(self.cut.map(|it| it.1))
+        } else {
+            self.reads
+        };
         end.filter(|end| *end > Instant::now())
     }
 }
@@ -58,10 +64,28 @@ impl Pause {
                     ends.writes = ends.writes.max(ends.reads);
                 }
                 PauseOrder::Writes(millis) => ends.writes = ends.writes.max(after(millis)),
-                PauseOrder::Resume => *ends = Ends::default(),
+                PauseOrder::Resume => (ends.reads, ends.writes) = (None, None),
             }
             self.may_last.store(true, Ordering::Relaxed);
         });
+    }
+
+    /// Pauses writes for a cut. It replaces an earlier such pause.
+    pub fn begin_cut(&self, id: u64, end: Instant) {
+        self.ends.send_modify(|ends| {
+            ends.cut = Some((id, end));
+            self.may_last.store(true, Ordering::Relaxed);
+        });
+    }
+
+    /// Ends the pause for the cut with this name, or for any. Returns true if it has lasted.
+    pub fn end_cut(&self, id: Option<u64>) -> bool {
+        let mut ended = None;
+        self.ends.send_if_modified(|ends| {
+            ended = ends.cut.take_if(|it| id.is_none_or(|id| id == it.0));
+            ended.is_some()
+        });
+        ended.is_some_and(|(_, end)| end > Instant::now())
     }
 
     /// Returns how much longer a request must wait.
@@ -102,5 +126,17 @@ mod tests {
         assert!(pause.left(true) > Some(PAUSE_MAX / 2) && pause.may_last());
         pause.apply(PauseOrder::Resume);
         assert_eq!((holds(), pause.may_last()), ([false, false], false));
+    }
+
+    #[test]
+    fn a_cut_and_an_operator_end_only_their_own_pauses() {
+        let (pause, end) = (Pause::default(), Instant::now() + PAUSE_MAX);
+        pause.begin_cut(1, end);
+        pause.apply(PauseOrder::Resume);
+        assert!(!pause.end_cut(Some(2)) && pause.left(true).is_some());
+        pause.apply(PauseOrder::Writes(600_000));
+        assert!(pause.end_cut(Some(1)) && pause.left(true).is_some());
+        pause.begin_cut(3, Instant::now());
+        assert!(!pause.end_cut(Some(3)));
     }
 }

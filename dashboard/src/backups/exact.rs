@@ -1,0 +1,148 @@
+//! Takes a cut that shows one instant, while the proxies pause writes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use codis_core::api::{CutPause, CutQuery, TakenCut};
+use codis_core::model::Proxy;
+use codis_runtime::http::ClientError;
+use futures_util::future::join_all;
+use tokio::time::{Instant, timeout};
+
+use super::positions::{self, Reading};
+use crate::context::Context;
+use crate::failure::Failure;
+
+/// The longest pause.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// How long a process may take to answer outside the pause.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// What a proxy has answered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Answer {
+    /// Whether its pause lasts.
+    Lasts(bool),
+    /// It refuses connections, so it has no clients.
+    Absent,
+    Failed(String),
+}
+
+/// Takes a cut. Writes are paused only if that can make it exact.
+pub(crate) async fn cut(context: &Context, query: CutQuery) -> Result<TakenCut, Failure> {
+    let pause = Duration::from_millis(query.pause_ms).min(PAUSE_MAX);
+    let proxies = Vec::from_iter(context.state.cluster().proxies().cloned());
+    let id = codis_runtime::identity::random().map_err(|it| Failure::new(it.to_string()))?;
+    // This also opens the connections.
+    let before = ask_all(context, &proxies, CutPause::End(id), ANSWER_MAX).await;
+    let mut reading = positions::read(context, ANSWER_MAX).await?;
+    let mut doubt = (failure(&before).or_else(|| substitute(&reading)))
+        .or_else(|| pause.is_zero().then(|| "writes were not paused".to_owned()));
+    let mut paused_us = None;
+    if doubt.is_none() {
+        let began = Instant::now();
+        let exact = paused(context, &proxies, id, pause).await;
+        paused_us = u64::try_from(began.elapsed().as_micros()).ok();
+        match exact {
+            Ok(exact) => (doubt, reading) = (check(context, &exact, &proxies).await, exact),
+            Err(why) => doubt = Some(why),
+        }
+    }
+    Ok(TakenCut {
+        doubt: doubt.unwrap_or_default(),
+        paused_us,
+        records: context.store.dump(&reading.cluster),
+        cut: reading.cut,
+    })
+}
+
+/// Takes a cut within a pause that each running proxy confirms.
+async fn paused(
+    context: &Context,
+    proxies: &[Proxy],
+    id: u64,
+    pause: Duration,
+) -> Result<Reading, String> {
+    let (end, millis) = (Instant::now() + pause, pause.as_millis() as u64);
+    let begun = ask_all(context, proxies, CutPause::Begin { id, millis }, pause).await;
+    let late = begun
+        .iter()
+        .find(|it| ![Answer::Lasts(true), Answer::Absent].contains(it.1));
+    let reading = match late {
+        Some((addr, _)) => Err(format!(
+            "proxy {addr} has not finished its requests in time"
+        )),
+        None => {
+            let left = end.saturating_duration_since(Instant::now());
+            positions::read(context, left)
+                .await
+                .map_err(|it| it.to_string())
+        }
+    };
+    let ended = ask_all(context, proxies, CutPause::End(id), ANSWER_MAX).await;
+    let reading = reading?;
+    match ended.iter().find(|(addr, it)| begun.get(*addr) != Some(it)) {
+        Some((addr, _)) => Err(format!("the pause of proxy {addr} has not lasted")),
+        None => Ok(reading),
+    }
+}
+
+/// Returns why a cut within a pause is not exact.
+async fn check(context: &Context, reading: &Reading, paused: &[Proxy]) -> Option<String> {
+    if !context.state.cluster().proxies().eq(paused) {
+        return Some("a proxy has started meanwhile".to_owned());
+    }
+    let others = reading.cut.groups.iter().flat_map(|(id, it)| {
+        let servers = reading
+            .cluster
+            .group(*id)
+            .into_iter()
+            .flat_map(|it| &it.servers);
+        servers.skip(1).map(|server| (&server.addr, &it.history))
+    });
+    let succeeds = async |(addr, history): (&String, &String)| {
+        let report = positions::report(context, addr, ANSWER_MAX).await?;
+        let is_successor = report.is_master && report.previous?.0 == *history;
+        is_successor.then(|| format!("{addr} may have replaced its master"))
+    };
+    let asked = Vec::from_iter(others.map(succeeds));
+    let successor = join_all(asked).await.into_iter().flatten().next();
+    substitute(reading).or(successor)
+}
+
+fn substitute(reading: &Reading) -> Option<String> {
+    let group = reading.substituted?;
+    Some(format!("the master of group {group} does not answer"))
+}
+
+fn failure(answers: &BTreeMap<String, Answer>) -> Option<String> {
+    answers.iter().find_map(|(addr, answer)| match answer {
+        Answer::Failed(why) => Some(format!("proxy {addr} {why}")),
+        Answer::Lasts(_) | Answer::Absent => None,
+    })
+}
+
+/// Returns the answers by admin address.
+async fn ask_all(
+    context: &Context,
+    proxies: &[Proxy],
+    order: CutPause,
+    limit: Duration,
+) -> BTreeMap<String, Answer> {
+    let ask = async |proxy: &Proxy| {
+        let answer = match timeout(limit, context.proxies.query(proxy, "cut", &order)).await {
+            Ok(Ok(lasts)) => Answer::Lasts(lasts),
+            Ok(Err(error)) if error.is_refused() => Answer::Absent,
+            Ok(Err(ClientError::Status { code: 404, .. })) => {
+                Answer::Failed("is too old to pause writes".to_owned())
+            }
+            Ok(Err(ClientError::Remote(why))) => Answer::Failed(format!("refuses: {why}")),
+            Ok(Err(_)) | Err(_) => Answer::Failed("does not answer".to_owned()),
+        };
+        (proxy.admin_addr.clone(), answer)
+    };
+    join_all(proxies.iter().map(ask))
+        .await
+        .into_iter()
+        .collect()
+}
