@@ -1,6 +1,7 @@
 //! All commands of codis-admin. Sub-commands parse into these types, and the flags of Codis 3.2 are
 //! translated into them. The doc comments are the `--help` texts.
 
+mod backup;
 mod objects;
 mod operations;
 mod values;
@@ -9,6 +10,7 @@ use clap::{Arg, Args, Subcommand, ValueEnum};
 use codis_coordinator::Named;
 use codis_runtime::tls;
 
+pub use backup::{BackupCommand, Keep, Restoring, Writing};
 pub use objects::{
     DbCommand, GroupCommand, ImportCommand, ProxyCommand, SentinelCommand, SlotsCommand, Source,
 };
@@ -129,7 +131,7 @@ pub enum Command {
         /// The shell
         shell: clap_complete::Shell,
     },
-    /// List the flags in the style of Codis 3.2; backups and calls to one proxy need them
+    /// List the flags in the style of Codis 3.2; dumps of records and calls to one proxy need them
     Flags,
     /// A call to the admin port of one proxy.
     #[command(skip)]
@@ -221,6 +223,9 @@ pub enum DashboardCommand {
     /// Import the data of other servers into the product, or compare it
     #[command(subcommand, after_help = objects::IMPORT_EXAMPLES)]
     Import(ImportCommand),
+    /// Save, list and restore backups
+    #[command(subcommand, alias = "backups", after_help = backup::BACKUP_HELP)]
+    Backup(BackupCommand),
     /// Repair records that are outdated or lost
     #[command(subcommand)]
     Records(RecordsCommand),

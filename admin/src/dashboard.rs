@@ -3,6 +3,7 @@
 mod actions;
 mod addresses;
 mod apply;
+mod backup;
 mod clients;
 mod databases;
 mod failovers;
@@ -71,7 +72,12 @@ pub async fn run(
     common: &Common,
 ) -> anyhow::Result<Answer> {
     use DashboardCommand as Cmd;
-    let addrs = addresses::parse(common.dashboard.as_deref().unwrap_or_default())?;
+    let addrs = addresses::parse(common.dashboard.as_deref().unwrap_or_default());
+    if let Cmd::Backup(command) = command {
+        let connect = async || Dashboard::connect(client, addrs?).await;
+        return Box::pin(backup::run(connect, command)).await;
+    }
+    let addrs = addrs?;
     let as_json = common.output == Format::Json;
     if let Cmd::Apply(command) = command {
         return Box::pin(apply::run(client, addrs, command, as_json)).await;
@@ -81,7 +87,7 @@ pub async fn run(
         ..it
     });
     match command {
-        Cmd::Apply(_) => unreachable!("it connects by itself, since it may wait for a dashboard"),
+        Cmd::Apply(_) | Cmd::Backup(_) => unreachable!("they connect by themselves"),
         Cmd::Status => status::run(connected, common.watch.is_none(), as_json).await,
         Cmd::Ack {
             finding,

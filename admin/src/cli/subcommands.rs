@@ -4,7 +4,7 @@ use clap::{Arg, ArgAction, CommandFactory as _, FromArgMatches as _};
 
 use super::{Refusal, grammar};
 use crate::actions::ACTIONS;
-use crate::command::{Command, Request};
+use crate::command::{Command, DashboardCommand, Request};
 
 /// Words that print a part of the overview when they stand alone.
 const PARTS: [&str; 3] = ["group", "proxy", "slots"];
@@ -71,7 +71,11 @@ pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<Request, R
     if common.watch.is_some() && !request.command.can_be_watched() {
         return refuse("--watch works only with status, failovers, audit, slowlog and list");
     }
-    if common.dashboard.is_none() && matches!(request.command, Command::Dashboard(_)) {
+    let needs_dashboard = match &request.command {
+        Command::Dashboard(DashboardCommand::Backup(command)) => command.needs_dashboard(),
+        other => matches!(other, Command::Dashboard(_)),
+    };
+    if common.dashboard.is_none() && needs_dashboard {
         return refuse("no dashboard given: add --dashboard=ADDR, or set CODIS_DASHBOARD");
     }
     Ok(request)

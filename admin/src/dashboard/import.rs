@@ -9,13 +9,13 @@
 
 mod claim;
 mod confirm;
-mod files;
-mod masters;
-mod members;
+pub(super) mod files;
+pub(super) mod masters;
+pub(super) mod members;
 mod pause;
-mod preflight;
-mod running;
-mod sources;
+pub(super) mod preflight;
+pub(super) mod running;
+pub(super) mod sources;
 mod unfinished;
 
 use std::io::IsTerminal as _;
@@ -82,7 +82,7 @@ pub async fn run(
 }
 
 /// Catches the signals that would end the process. Ignored ones stay ignored, as under `nohup`.
-fn stop_signals() -> std::io::Result<Signals> {
+pub(super) fn stop_signals() -> std::io::Result<Signals> {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = mask.and_then(|it| u64::from_str_radix(it.trim(), 16).ok());
@@ -174,7 +174,7 @@ async fn open(source: &command::Source) -> anyhow::Result<(Vec<Source>, Login)> 
 )]
 struct Incomplete;
 
-fn is_permanent(error: &anyhow::Error) -> bool {
+pub(super) fn is_permanent(error: &anyhow::Error) -> bool {
     let is_obstacle = |error: &Error| error.obstacle().is_some();
     let is_denied = |error: &peer::Error| is_obstacle(&Error::of_peer("", error.clone()));
     error.is::<Incomplete>()
@@ -364,7 +364,11 @@ async fn product_keys(masters: &Masters, login: &Login) -> anyhow::Result<usize>
 }
 
 /// Checks the masters until they change.
-async fn watch(dashboard: &Dashboard, masters: &Masters, mut each: impl FnMut()) -> anyhow::Error {
+pub(super) async fn watch(
+    dashboard: &Dashboard,
+    masters: &Masters,
+    mut each: impl FnMut(),
+) -> anyhow::Error {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         each();

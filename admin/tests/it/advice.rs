@@ -15,7 +15,7 @@ mod load;
 mod monitors;
 mod moves;
 mod older;
-mod operator;
+pub mod operator;
 mod proxies;
 mod records;
 mod refusals;

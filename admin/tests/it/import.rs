@@ -7,7 +7,7 @@ mod moves;
 mod pinned;
 mod safety;
 mod slips;
-mod versions;
+pub mod versions;
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -4,6 +4,7 @@
 
 mod advice;
 mod apply;
+mod backup;
 mod calls;
 mod conditions;
 mod dumps;

@@ -165,6 +165,33 @@ async fn import(bed: &Bed, board: &Dashboard, proxy: &str, version: &str) -> Ser
     source
 }
 
+/// Saves the product as a replica's user, and restores a key as that of imports.
+fn back_up(bed: &Bed, board: &Dashboard, proxy: &str, version: &str) {
+    let backup = |user: &str, words: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_codis-admin"));
+        command.arg("backup").args(words).arg(bed.path("backups"));
+        if let Some(program) = (version != DEBIAN).then(|| peer(version)).flatten() {
+            command.env("PATH", program.parent().unwrap());
+        }
+        command
+            .env("CODIS_DASHBOARD", &board.addr)
+            .env("CODIS_PRODUCT_AUTH_USER", user);
+        stdout(
+            &command
+                .env("CODIS_PRODUCT_AUTH_PASS", format!("secret-{user}"))
+                .output()
+                .unwrap(),
+        );
+    };
+    backup("codis-replica", &["create"]);
+    assert_eq!(run(&mut Client::connect(proxy), "DEL imported-stream"), "1");
+    backup("codis-import", &["restore", "--missing", "--confirm"]);
+    assert_eq!(
+        run(&mut Client::connect(proxy), "XLEN imported-stream"),
+        "1"
+    );
+}
+
 /// Runs all operations of a product. Returns the commands that its servers have run.
 async fn operate(version: &str) -> BTreeSet<String> {
     let bed = bed();
@@ -192,6 +219,7 @@ async fn operate(version: &str) -> BTreeSet<String> {
     clients::run_all(&proxy, version, [&first[0], &second[0]]).await;
     migrate(&board, &proxy, &first[0]).await;
     let source = import(&bed, &board, &proxy, version).await;
+    back_up(&bed, &board, &proxy, version);
 
     hand_over(&board, &sentinels[0], &mut second).await;
     admin(&board, "write-ack 1");

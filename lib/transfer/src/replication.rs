@@ -67,7 +67,7 @@ pub struct Position {
 
 impl Position {
     /// The current end of the stream.
-    pub async fn of(link: &mut Link) -> Result<Self, Error> {
+    pub(crate) async fn of(link: &mut Link) -> Result<Self, Error> {
         let info = link.info("replication").await?;
         let id = match field(&info, "master_replid") {
             Some(id) => id.to_owned(),
@@ -82,7 +82,7 @@ impl Position {
     }
 
     /// Parses the position of a snapshot from the reply to its `PSYNC`.
-    pub fn of_snapshot(answer: &str) -> Option<Self> {
+    pub(crate) fn of_snapshot(answer: &str) -> Option<Self> {
         let (id, offset) = answer.strip_prefix("FULLRESYNC ")?.split_once(' ')?;
         Some(Self {
             id: id.to_owned(),
@@ -115,7 +115,7 @@ pub struct ReplicationStream {
 
 impl ReplicationStream {
     /// Follows the replication stream of a server from its current end.
-    pub async fn follow(addr: &str, login: &Login) -> Result<Self, Error> {
+    pub(crate) async fn follow(addr: &str, login: &Login) -> Result<Self, Error> {
         let mut link = Link::open(addr, login).await?;
         begin(&mut link, login).await?;
         let position = Position::of(&mut link).await?;
@@ -123,8 +123,24 @@ impl ReplicationStream {
     }
 
     /// Follows it from a position that the server still has in its backlog.
-    pub async fn follow_from(addr: &str, login: &Login, position: Position) -> Result<Self, Error> {
+    pub(crate) async fn follow_from(
+        addr: &str,
+        login: &Login,
+        position: Position,
+    ) -> Result<Self, Error> {
         Self::psync(Link::open(addr, login).await?, position).await
+    }
+
+    /// Follows it from a position in the backlog. The position takes the server's replication
+    /// id, which differs after a promotion.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or cannot continue that position.
+    pub async fn resume(addr: &str, login: &Login, position: Position) -> Result<Self, Error> {
+        let mut link = Link::open(addr, login).await?;
+        link.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])
+            .await?;
+        Self::psync(link, position).await
     }
 
     async fn psync(link: Link, position: Position) -> Result<Self, Error> {
@@ -145,7 +161,10 @@ impl ReplicationStream {
         sent.map_err(|error| broken(&this.addr, &error))?;
         let answer = tokio::time::timeout(ANSWER_MAX, this.line()).await;
         let answer = answer.map_err(|_| timed_out(&this.addr))??;
-        if answer.starts_with("+CONTINUE") {
+        if let Some(rest) = answer.strip_prefix("+CONTINUE") {
+            if let Some(id) = rest.strip_prefix(' ') {
+                id.clone_into(&mut this.position.id);
+            }
             return Ok(this);
         }
         Err(match answer.strip_prefix('-') {
@@ -177,7 +196,7 @@ impl ReplicationStream {
     ///
     /// # Errors
     /// The master refuses to publish, or the message does not arrive.
-    pub async fn find_database(&mut self, master: &mut Link) -> Result<(), Error> {
+    pub(crate) async fn find_database(&mut self, master: &mut Link) -> Result<(), Error> {
         master.call(&["PUBLISH", CHANNEL, ""]).await?;
         let found = tokio::time::timeout(ANSWER_MAX, self.read_message()).await;
         found.map_err(|_| timed_out(&self.addr))?
@@ -199,7 +218,7 @@ impl ReplicationStream {
     }
 
     /// Whether a complete command has arrived.
-    pub fn is_ready(&mut self) -> Result<bool, Error> {
+    pub(crate) fn is_ready(&mut self) -> Result<bool, Error> {
         if self.next.is_none() {
             let found = self.scanner.scan(&self.input);
             self.next = found.map_err(|error| broken(&self.addr, &error))?;
@@ -208,7 +227,7 @@ impl ReplicationStream {
     }
 
     /// The next command, if it has arrived.
-    pub fn take(&mut self) -> Result<Option<Entry>, Error> {
+    pub(crate) fn take(&mut self) -> Result<Option<Entry>, Error> {
         if !self.is_ready()? {
             return Ok(None);
         }
@@ -222,6 +241,14 @@ impl ReplicationStream {
         }))
     }
 
+    /// Passes all bytes that have arrived to `sink`, whether or not they end with a command.
+    pub fn take_bytes<T>(&mut self, sink: impl FnOnce(&[u8]) -> T) -> T {
+        let taken = sink(&self.input);
+        self.position.offset += self.input.len() as u64;
+        self.input.clear();
+        taken
+    }
+
     /// Waits for more input. Cancel-safe.
     pub async fn fill(&mut self) -> Result<(), Error> {
         let read = self.stream.read_buf(&mut self.input).await;
@@ -229,7 +256,7 @@ impl ReplicationStream {
     }
 
     /// Takes input that has arrived.
-    pub fn try_fill(&mut self) -> Result<(), Error> {
+    pub(crate) fn try_fill(&mut self) -> Result<(), Error> {
         match self.stream.try_read_buf(&mut self.input) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
             read => self.check(read),
@@ -245,6 +272,14 @@ impl ReplicationStream {
             Ok(_) => Ok(()),
             Err(error) => Err(broken(&self.addr, &error)),
         }
+    }
+
+    /// Like [`Self::keep_alive`], but with the real offset. `WAIT` at a master would count that.
+    pub async fn acknowledge(&mut self) -> Result<(), Error> {
+        let (mut command, offset) = (Vec::new(), self.position.offset.to_string());
+        codis_core::resp::encode_command(&mut command, &["REPLCONF", "ACK", &offset]);
+        let sent = self.stream.send(&command).await;
+        sent.map_err(|error| broken(&self.addr, &error))
     }
 
     /// Keeps the connection alive. Call it every few seconds.

@@ -3,6 +3,7 @@
 //! A child process of the server writes it, so the thread that serves clients reads no key. The
 //! price is a fork, and the memory of the pages that change while the child runs.
 
+pub mod download;
 mod input;
 mod lzf;
 pub mod rdb;
@@ -77,13 +78,7 @@ impl Snapshot {
             }
         }
         let date = (date(&mut link).await?, Instant::now());
-        link.call(&["REPLCONF", "capa", "eof"]).await?;
-        link.call(&["REPLCONF", "rdb-only", "1"]).await?;
-        // Without it Valkey writes an older format, which has no TTLs of fields. Redis refuses it.
-        match link.call(&["REPLCONF", "version", "9.0.0"]).await {
-            Ok(_) | Err(Error::Refused { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        ask_for_snapshot_only(&mut link).await?;
         let answer = link.call(&["PSYNC", "?", "-1"]).await?;
         let position = answer.as_str().and_then(Position::of_snapshot);
         let position = position.ok_or_else(|| broken(addr, &"the reply to PSYNC has no offset"))?;
@@ -140,6 +135,19 @@ impl Drop for Snapshot {
     fn drop(&mut self) {
         let _closed = self.stream.shutdown(Shutdown::Both);
     }
+}
+
+/// Prepares a `PSYNC` that is answered with a snapshot alone. Old servers send their stream too.
+async fn ask_for_snapshot_only(link: &mut Link) -> Result<(), Error> {
+    link.call(&["REPLCONF", "capa", "eof"]).await?;
+    // Without a version Valkey writes an older format, which has no TTLs of fields.
+    for [name, value] in [["rdb-only", "1"], ["version", "9.0.0"]] {
+        match link.call(&["REPLCONF", name, value]).await {
+            Ok(_) | Err(Error::Refused { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
 }
 
 async fn setting(link: &mut Link, name: &str) -> Result<Option<String>, Error> {

@@ -6,19 +6,22 @@
 
 mod input;
 
+use std::fs::Permissions;
 use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
+use codis_runtime::identity;
 use codis_runtime::peer::Login;
 use codis_runtime::tls::{self, Dialer};
 use tempfile::TempDir;
 
 use super::sources;
-use input::Format;
+pub use input::{APPEND_ONLY, Format};
 
 /// How long loading a file may take.
 const LOAD_MAX: Duration = Duration::from_secs(3600);
@@ -33,6 +36,7 @@ const QUOTED_LINES: usize = 3;
 #[derive(Debug)]
 pub struct Loaded {
     pub addr: String,
+    pub login: Login,
     process: Child,
     folder: Arc<TempDir>,
 }
@@ -63,8 +67,28 @@ impl Loaded {
 /// Loads a snapshot or an append-only file, and returns when the server has all of it.
 pub async fn load(path: &Path) -> anyhow::Result<Loaded> {
     let name = path.display();
-    let folder = tempfile::tempdir().context("create a temporary folder; see TMPDIR")?;
+    let folder = private_folder(&std::env::temp_dir(), ".tmp")?;
     let format = input::stage(path, folder.path()).with_context(|| format!("read {name}"))?;
+    serve(folder, format, &name.to_string()).await
+}
+
+/// Creates a temporary folder that other users cannot read.
+pub fn private_folder(parent: &Path, prefix: &str) -> anyhow::Result<TempDir> {
+    let mut builder = tempfile::Builder::new();
+    let folder = builder
+        .prefix(prefix)
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir_in(parent);
+    folder.with_context(|| {
+        format!(
+            "create a temporary folder in {}; see TMPDIR",
+            parent.display()
+        )
+    })
+}
+
+/// Like [`load`], for a file that is in the folder of the server already.
+pub async fn serve(folder: TempDir, format: Format, name: &str) -> anyhow::Result<Loaded> {
     let (folder, mut failures) = (Arc::new(folder), Vec::new());
     for program in PROGRAMS {
         let mut loaded = match start(program, folder.clone(), format) {
@@ -103,7 +127,7 @@ pub async fn load(path: &Path) -> anyhow::Result<Loaded> {
 /// Waits until the server has loaded its file. Returns its exit status if it ends instead.
 async fn wait(loaded: &mut Loaded) -> anyhow::Result<Option<ExitStatus>> {
     let deadline = Instant::now() + LOAD_MAX;
-    while !is_loaded(&loaded.addr).await {
+    while !is_loaded(loaded).await {
         if let Some(status) = loaded.process.try_wait()? {
             return Ok(Some(status));
         }
@@ -121,7 +145,14 @@ fn start(program: &str, folder: Arc<TempDir>, format: Format) -> io::Result<Load
         Format::Snapshot => "no",
         Format::AppendOnly => "yes",
     };
+    // Other users of this host can reach the port, and read the command line.
+    let password = format!("{:016x}{:016x}", identity::random()?, identity::random()?);
+    std::fs::write(
+        folder.path().join("conf"),
+        format!("requirepass {password}\n"),
+    )?;
     let process = Command::new(program)
+        .arg("./conf")
         .args(["--bind", "127.0.0.1", "--port", &port.to_string()])
         .args(["--save", "", "--databases", DATABASES, "--logfile", "log"])
         .args(["--appendonly", is_appended, "--appendfsync", "no"])
@@ -136,12 +167,13 @@ fn start(program: &str, folder: Arc<TempDir>, format: Format) -> io::Result<Load
     tls::set_dialer(&addr, Dialer::default());
     Ok(Loaded {
         addr,
+        login: Login::with_password(&password),
         process,
         folder,
     })
 }
 
-async fn is_loaded(addr: &str) -> bool {
-    let info = sources::info(addr, &Login::default()).await;
+async fn is_loaded(loaded: &Loaded) -> bool {
+    let info = sources::info(&loaded.addr, &loaded.login).await;
     info.is_ok_and(|info| info.get("loading").is_some_and(|it| it == "0"))
 }

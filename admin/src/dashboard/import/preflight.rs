@@ -102,12 +102,41 @@ pub async fn run(
         report.refuse(source.watched_by(sentinels.unwrap_or_default()));
     }
     let is_readable = report.obstacles.is_empty();
+    survey_targets(&mut report, (sources, last_db), product, masters).await?;
+    if is_readable {
+        report.obstacles.extend(collisions(sources).await?);
+    }
+    Ok(report)
+}
+
+/// Returns why the product cannot take the keys of temporary servers.
+pub async fn targets(
+    sources: &[Source],
+    product: &Login,
+    masters: &Masters,
+) -> anyhow::Result<Vec<String>> {
+    let (mut report, mut last_db) = (Report::default(), 0);
+    for source in sources {
+        let survey = Survey::of_source(&source.addr, &source.login).await?;
+        last_db = last_db.max(survey.keys.keys().last().copied().unwrap_or(0));
+    }
+    survey_targets(&mut report, (sources, last_db), product, masters).await?;
+    Ok(report.obstacles)
+}
+
+async fn survey_targets(
+    report: &mut Report,
+    (sources, last_db): (&[Source], u32),
+    product: &Login,
+    masters: &Masters,
+) -> anyhow::Result<()> {
+    let is_readable = report.obstacles.is_empty();
     for addr in masters.addrs() {
         let survey = Survey::of_target(addr, product).await?;
         let (mut needed, mut note) = (0, String::new());
         let slots = masters.slots_of(addr);
         if is_readable && survey.memory.free().is_some() {
-            for source in &*sources {
+            for source in sources {
                 needed += needed_memory(source.server(), (addr, product), &slots).await?;
             }
             note = format!("; receives about {} KiB", needed >> 10);
@@ -116,10 +145,7 @@ pub async fn run(
         report.refuse(survey.obstacles_as_target(last_db, needed));
         report.refuse(survey.state_obstacle());
     }
-    if is_readable {
-        report.obstacles.extend(collisions(sources).await?);
-    }
-    Ok(report)
+    Ok(())
 }
 
 /// Describes the keys that several sources have, if there are any.

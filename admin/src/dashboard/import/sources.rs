@@ -71,9 +71,12 @@ impl Source {
     }
 
     async fn of_file(path: &str) -> anyhow::Result<Self> {
-        let loaded = files::load(Path::new(path)).await?;
-        let mut source = Self::new(loaded.addr.clone(), Login::default()).await?;
-        (source.name, source.loaded) = (path.to_owned(), Some(loaded));
+        Self::of_loaded(path, files::load(Path::new(path)).await?).await
+    }
+
+    pub async fn of_loaded(name: &str, loaded: Loaded) -> anyhow::Result<Self> {
+        let mut source = Self::new(loaded.addr.clone(), loaded.login.clone()).await?;
+        (source.name, source.loaded) = (name.to_owned(), Some(loaded));
         Ok(source)
     }
 

@@ -1,7 +1,7 @@
 //! Imports and migrations between servers of different versions, compared key by key.
 
-mod data;
-mod state;
+pub mod data;
+pub mod state;
 
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,7 +28,7 @@ const MOVE_ALL: [&str; 6] = [
     "--wait",
 ];
 
-fn start(version: &str) -> Server {
+pub fn start(version: &str) -> Server {
     if version == DEBIAN {
         return Server::start(&[]);
     }

@@ -54,6 +54,11 @@ async fn source_and_product_each_have_their_own_transport() {
         }
         let report = admin.done(&format!("import run {sources} --cut-over"));
         assert_eq!(report.matches("1 of 1 keys").count(), 3, "{report}");
+
+        let folder = secure.bed.path("backups");
+        admin.done(&format!("backup create {}", folder.display()));
+        let report = admin.done(&format!("backup restore {} --confirm", folder.display()));
+        assert!(report.contains("restored 3 keys"), "{report}");
     }
 }
 

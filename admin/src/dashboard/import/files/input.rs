@@ -11,7 +11,7 @@ use flate2::read::MultiGzDecoder;
 
 /// The names under which a server looks for its files.
 const SNAPSHOT: &str = "dump.rdb";
-const APPEND_ONLY: &str = "appendonly.aof";
+pub const APPEND_ONLY: &str = "appendonly.aof";
 /// The first RDB version that can begin an append-only file.
 const PREAMBLE_VERSION: u32 = 8;
 /// A snapshot ends with this byte and its checksum.

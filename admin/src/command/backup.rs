@@ -1,0 +1,235 @@
+//! The sub-commands for backups.
+
+use std::str::FromStr;
+
+use clap::{Args, Subcommand};
+use codis_core::units::ByteSize;
+use jiff::civil::{DateTime, Time};
+use jiff::{Timestamp, Zoned};
+
+use super::values::seconds;
+
+pub const BACKUP_HELP: &str = "\
+TARGET is a folder or s3://BUCKET/PREFIX. S3 uses AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
+AWS_REGION and AWS_ENDPOINT. The password of the servers is in CODIS_PRODUCT_AUTH or
+CODIS_PRODUCT_AUTH_FILE. For an ACL user, set CODIS_PRODUCT_AUTH_USER and CODIS_PRODUCT_AUTH_PASS.
+
+Examples:
+  codis-admin backup create /var/backups/codis/demo
+  codis-admin backup follow s3://backups/demo
+  codis-admin backup restore s3://backups/demo --time 14:04:30 --missing --confirm
+  codis-admin backup prune s3://backups/demo --keep 7d --confirm";
+
+/// A command for backups.
+#[derive(Debug, Subcommand)]
+pub enum BackupCommand {
+    /// Save the records and all keys as of one instant
+    Create(Writing),
+    /// Save all writes until it is stopped, so that any second can be restored
+    Follow {
+        #[allow(missing_docs, reason = "a comment would replace the help")]
+        #[command(flatten)]
+        writing: Writing,
+        /// Begin a new backup with new snapshots this often
+        #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = period)]
+        base_every: u64,
+    },
+    /// List the backups, and the times that can be restored
+    List {
+        /// A folder, or s3://BUCKET/PREFIX
+        target: String,
+    },
+    /// Check the files of the backups, and load them into a temporary server
+    Verify {
+        /// A folder, or s3://BUCKET/PREFIX
+        target: String,
+        /// Only this backup
+        #[arg(long)]
+        id: Option<String>,
+    },
+    /// Copy the keys of a backup into the product; other keys stay
+    Restore(Restoring),
+    /// Delete old backups
+    Prune {
+        /// A folder, or s3://BUCKET/PREFIX
+        target: String,
+        /// A time such as 7d or 12h, or a number of backups
+        #[arg(long)]
+        keep: Keep,
+        /// Delete them [default: only list them]
+        #[arg(long)]
+        confirm: bool,
+    },
+    /// End the findings about a target that is no longer followed; its files stay
+    Forget {
+        /// The target, as the status names it
+        target: String,
+    },
+}
+
+/// The arguments of the commands that write backups.
+#[derive(Args, Debug)]
+pub struct Writing {
+    /// A folder, or s3://BUCKET/PREFIX
+    pub target: String,
+    /// Accept a target whose backups are of a lost product with the same name
+    #[arg(long)]
+    pub adopt: bool,
+    /// The local disk space for writes that are not in the target yet
+    #[arg(long, value_name = "SIZE", default_value = "2gb")]
+    pub spool_max: ByteSize,
+}
+
+/// The arguments of `backup restore`.
+#[derive(Args, Debug)]
+pub struct Restoring {
+    /// A folder, or s3://BUCKET/PREFIX
+    pub target: String,
+    /// The backup, as of its start [default: the newest time]
+    #[arg(long, conflicts_with = "time")]
+    pub id: Option<String>,
+    /// The local 14:04:30 or '2026-03-01 14:04:30', 2026-03-01T14:04:30Z, or seconds since 1970
+    #[arg(long, value_parser = |text: &str| time(text, &Zoned::now()))]
+    pub time: Option<Timestamp>,
+    /// Only this database
+    #[arg(long, value_name = "N")]
+    pub db: Option<u16>,
+    /// Only the keys that match this pattern, as in SCAN
+    #[arg(long = "match", value_name = "PATTERN")]
+    pub pattern: Option<String>,
+    /// Only the keys that the product lacks
+    #[arg(long)]
+    pub missing: bool,
+    /// Write the keys [default: only count them]
+    #[arg(long)]
+    pub confirm: bool,
+}
+
+/// Which backups `prune` keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    /// This many of the newest.
+    Count(usize),
+    /// Those that reach into this many last seconds.
+    Seconds(u64),
+}
+
+impl FromStr for Keep {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.parse() {
+            Ok(0) => Err("at least one backup is kept"),
+            Ok(count) => Ok(Self::Count(count)),
+            Err(_) => period(text).map(Self::Seconds),
+        }
+    }
+}
+
+impl BackupCommand {
+    /// Returns true if it calls the dashboard.
+    pub const fn needs_dashboard(&self) -> bool {
+        !matches!(
+            self,
+            Self::List { .. } | Self::Verify { .. } | Self::Prune { .. }
+        )
+    }
+}
+
+/// Parses a duration that may have days, into seconds.
+fn period(text: &str) -> Result<u64, &'static str> {
+    let total = match text.split_once('d') {
+        None => seconds(text).ok(),
+        Some((days, rest)) => {
+            let rest = if rest.is_empty() {
+                Some(0)
+            } else {
+                seconds(rest).ok()
+            };
+            days.parse::<u16>()
+                .ok()
+                .zip(rest)
+                .map(|(days, rest)| rest.saturating_add(u64::from(days) * 86_400))
+        }
+    };
+    total
+        .filter(|it| (1..=u64::from(u32::MAX)).contains(it))
+        .ok_or("expected a duration such as 30m, 12h or 7d")
+}
+
+/// Parses a time. One without a date is the last such time before `now`.
+fn time(text: &str, now: &Zoned) -> Result<Timestamp, String> {
+    let invalid = "expected 14:04:30, '2026-03-01 14:04:30' or 2026-03-01T14:04:30Z";
+    let text = text.trim();
+    // Shorter numbers would be dates or times of day.
+    if let Some(seconds) = text
+        .trim_start_matches('@')
+        .parse::<f64>()
+        .ok()
+        .filter(|it| *it >= 1e9)
+    {
+        return Timestamp::from_millisecond((seconds * 1000.0) as i64)
+            .map_err(|_| invalid.to_owned());
+    } else if let Ok(time) = text.parse() {
+        return Ok(time);
+    }
+    let of_day = |time: Time| {
+        let date = if time > now.time() {
+            now.date().yesterday().ok()?
+        } else {
+            now.date()
+        };
+        Some(date.to_datetime(time))
+    };
+    let local = text
+        .parse::<DateTime>()
+        .ok()
+        .or_else(|| of_day(text.parse().ok()?));
+    let local = now
+        .time_zone()
+        .to_ambiguous_timestamp(local.ok_or(invalid)?);
+    local
+        .unambiguous()
+        .map_err(|_| "the clocks change at that time: add the offset, such as +02:00".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn now() -> Zoned {
+        let zone = jiff::tz::TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        "2026-03-01T13:00:00Z"
+            .parse::<Timestamp>()
+            .unwrap()
+            .to_zoned(zone)
+    }
+
+    #[test]
+    fn a_time_without_a_zone_is_local_and_in_the_past() {
+        for (text, expected) in [
+            ("13:05", "2026-03-01T12:05:00Z"),
+            ("14:05:30", "2026-02-28T13:05:30Z"),
+            ("2026-02-01 14:05:30", "2026-02-01T13:05:30Z"),
+            ("2026-02-01T14:05:30+02:00", "2026-02-01T12:05:30Z"),
+            ("1772366400.5", "2026-03-01T12:00:00.5Z"),
+        ] {
+            assert_eq!(time(text, &now()).unwrap().to_string(), expected);
+        }
+        assert!(
+            time("2025-10-26 02:30", &now())
+                .unwrap_err()
+                .contains("offset")
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn any_text_is_parsed_or_refused(text in "[0-9dhms:. TZe@+-]{0,24}", days in 1..999_u64) {
+            drop((time(&text, &now()), text.parse::<Keep>()));
+            prop_assert_eq!(format!("{days}d1h").parse(), Ok(Keep::Seconds(days * 86_400 + 3600)));
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! A local folder for files on their way to or from a target.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufReader, Write};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use anyhow::Context as _;
+use ring::digest::{Context, SHA256};
+use tempfile::{NamedTempFile, TempDir, TempPath};
+
+use super::index::Part;
+use super::target::Target;
+use crate::dashboard::import::files::private_folder;
+
+/// The names of spools, and those of the timer of version 0.3.
+const PREFIXES: [&str; 2] = [".incomplete.codis-", ".incomplete.timer-"];
+/// The file systems that may be slow: NFS, CIFS, SMB2, FUSE and Ceph.
+const REMOTE: [u32; 5] = [0x6969, 0xff53_4d42, 0xfe53_4d42, 0x6573_5546, 0x00c3_6400];
+
+/// The folder is deleted with this value, or by the next command if this process is killed.
+pub struct Spool {
+    folder: TempDir,
+    _lock: File,
+    /// The bytes of streams in it, and their limit.
+    used: Arc<AtomicU64>,
+    limit: u64,
+}
+
+impl Spool {
+    /// Creates one in the directory for temporary files.
+    pub fn temporary(limit: u64) -> anyhow::Result<Self> {
+        // `/tmp` is often in memory.
+        let chosen = std::env::var_os("TMPDIR").filter(|it| !it.is_empty());
+        Self::new(
+            &chosen.map_or_else(|| "/var/tmp".into(), PathBuf::from),
+            limit,
+        )
+    }
+
+    /// Creates one for writing to a target. In a local folder, the files then need no copy.
+    pub fn near(target: &Target, limit: u64) -> anyhow::Result<Self> {
+        let Some(folder) = target.folder() else {
+            return Self::temporary(limit);
+        };
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(folder);
+        created.with_context(|| format!("create {target}"))?;
+        match REMOTE.contains(&(rustix::fs::statfs(folder)?.f_type as u32)) {
+            true => Self::temporary(limit),
+            false => Self::new(folder, limit),
+        }
+    }
+
+    fn new(parent: &Path, limit: u64) -> anyhow::Result<Self> {
+        remove_abandoned(parent);
+        loop {
+            let folder = private_folder(parent, PREFIXES[0])?;
+            // Another command may take it for abandoned until it is locked.
+            let lock = File::open(folder.path()).and_then(|it| it.lock().map(|()| it));
+            if folder.path().exists() {
+                let _lock = lock.with_context(|| format!("lock {}", folder.path().display()))?;
+                return Ok(Self {
+                    folder,
+                    _lock,
+                    used: Arc::default(),
+                    limit,
+                });
+            }
+        }
+    }
+
+    pub fn path(&self) -> &Path {
+        self.folder.path()
+    }
+
+    pub fn file(&self) -> io::Result<(File, TempPath)> {
+        Ok(NamedTempFile::new_in(self.path())?.into_parts())
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.used.load(Ordering::Relaxed) >= self.limit
+    }
+
+    pub fn charge(&self) -> Charge {
+        Charge(self.used.clone(), 0)
+    }
+}
+
+/// Deletes the spools of processes that were killed.
+pub fn remove_abandoned(parent: &Path) {
+    for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+        let is_spool = PREFIXES
+            .iter()
+            .any(|it| entry.file_name().to_string_lossy().starts_with(it));
+        if is_spool
+            && entry.file_type().is_ok_and(|it| it.is_dir())
+            && let Ok(lock) = File::open(entry.path())
+            && lock.try_lock().is_ok()
+        {
+            // It may belong to another user.
+            let _ = fs::remove_dir_all(entry.path());
+        }
+    }
+}
+
+/// Counts bytes against the limit of a spool until it is dropped.
+pub struct Charge(Arc<AtomicU64>, u64);
+
+impl Charge {
+    pub fn add(&mut self, bytes: u64) {
+        self.0.fetch_add(bytes, Ordering::Relaxed);
+        self.1 += bytes;
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Ordering::Relaxed);
+    }
+}
+
+/// A complete file in the spool.
+pub struct Piece {
+    pub path: TempPath,
+    pub part: Part,
+    /// Its size and its checksum, if they were computed while it was written.
+    pub digest: Option<Digest>,
+    pub charge: Charge,
+}
+
+/// The size and the SHA-256 of a file.
+pub type Digest = (u64, String);
+
+/// Computes the [`Digest`] of what it writes.
+pub struct Hashing<W> {
+    pub inner: W,
+    context: Context,
+    bytes: u64,
+}
+
+impl<W> Hashing<W> {
+    pub fn new(inner: W) -> Self {
+        Self {
+            inner,
+            context: Context::new(&SHA256),
+            bytes: 0,
+        }
+    }
+
+    pub fn finish(self) -> Digest {
+        let hash = self.context.finish();
+        (
+            self.bytes,
+            hash.as_ref().iter().map(|it| format!("{it:02x}")).collect(),
+        )
+    }
+}
+
+impl<W: Write> Write for Hashing<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let len = self.inner.write(bytes)?;
+        self.context.update(&bytes[..len]);
+        self.bytes += len as u64;
+        Ok(len)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.inner.flush()
+    }
+}
+
+pub fn digest_of_file(path: &Path) -> io::Result<Digest> {
+    let mut hashing = Hashing::new(io::sink());
+    io::copy(
+        &mut BufReader::with_capacity(1 << 20, File::open(path)?),
+        &mut hashing,
+    )?;
+    Ok(hashing.finish())
+}
+
+pub fn digest_of(bytes: &[u8]) -> Digest {
+    let mut hashing = Hashing::new(io::sink());
+    let _infallible = hashing.write_all(bytes);
+    hashing.finish()
+}
