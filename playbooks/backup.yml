@@ -7,7 +7,20 @@
 - name: Back up
   hosts: dashboards[0]
   roles: [codis]
+  vars:
+    backup_taken: "{{ backup_created.stdout | from_json }}"
   tasks:
+    - name: Check that codis-admin takes backups
+      codis_run: {cmd: codis-admin backup --help, reads_only: true}
+      register: backup_help
+      failed_when: false
+
+    - name: Refuse an older codis-admin
+      ansible.builtin.assert:
+        that: backup_help.rc | default(1) == 0
+        fail_msg: The installed codis-admin has no `backup`. Use the playbooks of its version, or run upgrade.yml first.
+        quiet: true
+
     - name: Check that the dashboard answers
       codis_groups: {require: nothing, seconds: 10, env: "{{ codis_environment }}"}
 
@@ -38,26 +51,28 @@
           ansible.builtin.tempfile: {state: directory, path: "{{ backup_temporary }}"}
           register: backup_remote
 
-        - name: Take the snapshots while slot migrations are suspended
-          codis_backup:
-            folder: "{{ backup_remote.path }}"
-            product: "{{ codis_product }}"
-            coordinator: --{{ codis_coordinator }}={{ codis_coordinator_addresses }}
+        - name: Take the backup
+          codis_run:
+            cmd: codis-admin backup create {{ backup_remote.path | quote }} --output=json
             env: "{{ codis_environment }}"
-          register: backup_taken
+          register: backup_created
 
-        - name: Fetch the snapshots
+        - name: List its files
+          ansible.builtin.find: {paths: "{{ backup_remote.path }}/{{ backup_taken.id }}"}
+          register: backup_files
+
+        - name: Fetch the files
           ansible.builtin.fetch:
-            src: "{{ backup_remote.path }}/{{ item }}"
+            src: "{{ item }}"
             dest: "{{ backup_incomplete.path }}/"
             flat: true
-          loop: "{{ backup_taken.files }}"
+          loop: "{{ backup_files.files | map(attribute='path') | list }}"
 
         - name: Verify the checksums, and rename the backup
           ansible.builtin.shell:
             cmd: >-
               sha256sum --check --quiet SHA256SUMS && sync -- * &&
-              mv --no-target-directory "$PWD" ../{{ backup_taken.name }} && sync ..
+              mv --no-target-directory "$PWD" ../{{ backup_taken.id }} && sync ..
             chdir: "{{ backup_incomplete.path }}"
           changed_when: true
           delegate_to: localhost
@@ -65,7 +80,7 @@
 
         - name: Show the location of the backup
           ansible.builtin.debug:
-            msg: {backup: "{{ codis_backup_folder }}/{{ backup_taken.name }}", sources: "{{ backup_taken.sources }}"}
+            msg: {backup: "{{ codis_backup_folder }}/{{ backup_taken.id }}", notes: "{{ backup_created.stderr_lines }}"}
       always:
         - name: Delete an incomplete backup
           ansible.builtin.file: {path: "{{ backup_incomplete.path }}", state: absent}

@@ -427,6 +427,18 @@ groups:
             Replace the certificate or CA file on {{ $labels.node }}; the process loads it without a restart.
             If the alert continues, the log of the process says why it rejects the new file.
 
+      - alert: CodisBackupBehind
+        # Only with `codis-admin backup follow`.
+        expr: |
+          max by (product, code, object) (codis_dashboard_finding{code=~"backup-stale|backup-gap"})
+        for: 1m
+        labels: {severity: warn}
+        annotations:
+          summary: 'The backup of {{ $labels.product }} in {{ $labels.object }} is stale, or has a gap.'
+          description: >-
+            Some recent times cannot be restored. `codis-admin status` shows the cause, and the follower's log
+            has the details.
+
       - alert: CodisBackupOld
         # Only with the backup timer of the playbooks. The time is 0 until the first backup is complete.
         expr: |

@@ -95,3 +95,21 @@ apply:
   wait: 1h
   resources:
     requests: {cpu: 10m, memory: 32Mi}
+
+# Backups in S3 (docs/reference/backups.md).
+backup:
+  # s3://BUCKET/PREFIX. Empty: no backups.
+  target: ""
+  # A secret with the variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and optionally
+  # AWS_ENDPOINT.
+  existingSecret: ""
+  # When a job takes a backup of one instant, and deletes old ones.
+  schedule: "0 3 * * *"
+  keep: 7d
+  # Also save all writes, so that any second can be restored.
+  follow: false
+  # Accept a target that has the backups of a lost release with the same name.
+  adopt: false
+  # The pods spool a snapshot of each group on their node's disk.
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}

@@ -1,16 +1,13 @@
 #!/usr/bin/python3
-"""Finds a backup on this host and verifies its checksums."""
+"""Finds the files of a backup on a host that may have no codis-admin, and verifies their checksums."""
 
 from __future__ import annotations
 
-import json
 import time
 from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.codis import DATED
-from ansible.module_utils.codis_snapshots import NAME_FORMAT
 
 DOCUMENTATION = r"""
 module: codis_backup_find
@@ -22,44 +19,38 @@ options:
   what: {description: What is to be restored., type: str, choices: [records, data], default: data}
 """
 
+NAME_FORMAT = "%Y-%m-%dT%H%M%SZ"
+DATED = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]T[0-9][0-9][0-9][0-9][0-9][0-9]Z"
 # How far the clock of the host that named a backup may be ahead of this one.
 CLOCK_SKEW_SECONDS = 300
 
 
-def needed_files(folder: Path, what: str, is_dated: bool) -> list[str]:
-    if what == "records":
-        return ["records.json"]
-    if is_dated:
-        slots = json.loads((folder / "slots.json").read_text())
-        # The records have the pins, which decide the slots of keys.
-        records = ["records.json"] if "records.json" in (folder / "SHA256SUMS").read_text() else []
-        return ["slots.json", *records, *sorted({f"group-{group}.rdb" for groups in slots for group in groups})]
-    names = {file.name for file in folder.glob("group-*.rdb")}
-    if (folder / "records.json").exists():
-        groups = json.loads((folder / "records.json").read_text()).get("group") or []
-        names |= {f"group-{group['id']}.rdb" for group in groups if group.get("servers")}
-    return sorted(names)
-
-
 def find(module: Any) -> None:
-    path = Path(module.params["path"]).resolve()
-    folder = max(path.glob(DATED), default=path)
+    path, is_data = Path(module.params["path"]).resolve(), module.params["what"] == "data"
+    dated = [it for it in path.glob(DATED) if (it / "manifest.json").exists() or (it / "slots.json").exists()]
+    folder = max(dated, default=path)
     if folder != path and folder.name > time.strftime(NAME_FORMAT, time.gmtime(time.time() + CLOCK_SKEW_SECONDS)):
         raise ValueError(f"{folder.name} is dated in the future, so the newest is unknown: name one in backup_folder")
-    is_dated = folder.match(DATED) or (folder / "slots.json").exists() or (folder / "SHA256SUMS").exists()
-    names = needed_files(folder, module.params["what"], is_dated)
-    if not names:
+    if is_data and (folder / "segments").exists():
+        raise ValueError(f"a follower has written {folder.name}: restore it with `codis-admin backup restore`")
+    sums = {}
+    if (folder / "SHA256SUMS").exists():
+        sums = {line[66:]: line[:64] for line in (folder / "SHA256SUMS").read_text().splitlines()}
+        names = [*sums, "SHA256SUMS"]
+    elif folder.match(DATED) or (folder / "slots.json").exists():
+        raise ValueError("SHA256SUMS not found")
+    else:
+        module.warn(f"{folder} has no checksums")
+        names = [file.name for pattern in ("group-*.rdb", "records.json") for file in folder.glob(pattern)]
+    if not is_data:
+        names = ["records.json"]
+    elif not any(name.endswith(".rdb") for name in names):
         raise ValueError("it has no file group-N.rdb")
     if missing := [name for name in names if not (folder / name).is_file()]:
         raise ValueError(f"{', '.join(missing)} not found")
-    if is_dated:
-        lines = (folder / "SHA256SUMS").read_text().splitlines()
-        sums = {line[66:]: line[:64] for line in lines}
-        if damaged := [name for name in names if module.sha256(str(folder / name)) != sums.get(name)]:
-            raise ValueError(f"wrong checksum of {', '.join(damaged)} in {folder}: name another backup in backup_folder")
-    else:
-        module.warn(f"{folder} has no checksums")
-    module.exit_json(changed=False, folder=str(folder), files=names, chosen=len(list(path.glob(DATED))) > 1)
+    if damaged := [name for name in names if name in sums and module.sha256(str(folder / name)) != sums[name]]:
+        raise ValueError(f"wrong checksum of {', '.join(damaged)} in {folder}: name another backup in backup_folder")
+    module.exit_json(changed=False, folder=str(folder), files=names, chosen=len(dated) > 1)
 
 
 def main() -> None:

@@ -22,8 +22,6 @@ SLOTS = 1024
 STALL_SECONDS = 30
 # A replica that is further behind its master is catching up.
 BEHIND_BYTES = 16 << 20
-# The names of backups.
-DATED = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]T[0-9][0-9][0-9][0-9][0-9][0-9]Z"
 SECRET_ENVIRONMENT = {"type": "dict", "default": {}, "no_log": True}
 SECRET = {"type": "str", "default": "", "no_log": True}
 # Exists on the hosts of a product that uses TLS or is being converted.
@@ -312,12 +310,6 @@ def product_file(groups: dict[Any, list[str]], pin: bool = False, **keys: Any) -
 def slot_of(key: bytes) -> int:
     tag, closed, _ = key.partition(b"{")[2].partition(b"}")
     return binascii.crc32(tag if closed else key) % SLOTS
-
-
-def pins_in(records: dict[str, Any]) -> dict[int, int]:
-    """Returns the slot of each pinned database in a dump of the records."""
-    pins = records.get("ha", {}).get("group-pins", {}).get("databases", {})
-    return {int(db): slot for db, slot in pins.items()}
 
 
 def read_info(server: Redis) -> dict[str, str]:

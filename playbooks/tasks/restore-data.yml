@@ -23,28 +23,24 @@
       diff: false
       loop: "{{ restore_source.files }}"
 
-    - name: Check that each snapshot loads, and drop the leftovers of slot migrations
-      codis_backup_load: {folder: "{{ restore_folder.path }}"}
-      register: restore_loaded
+    - name: Copy the keys to the groups that have their slots, and compare them
+      codis_run:
+        cmd: codis-admin backup restore {{ restore_folder.path | quote }} --confirm --output=json
+        env: "{{ codis_environment | combine({'TMPDIR': backup_temporary}) }}"
+      register: restore_done
 
     # After a total loss the timer may have saved the new, empty product.
     - name: Check that the newest backup has keys
       ansible.builtin.assert:
-        that: restore_loaded.counts.values() | sum > 0
-        fail_msg: Nothing was changed. The newest backup, {{ restore_source.folder | basename }}, has no keys.
+        that: (restore_done.stdout | from_json)['keys'] > 0
+        fail_msg: No key was restored. The newest backup, {{ restore_source.folder | basename }}, has no keys.
           Name an older one with -e backup_folder=PATH.
         quiet: true
       when: restore_source.chosen | bool
 
-    - name: Copy the keys to the groups that have their slots, and compare them
-      codis_run:
-        cmd: codis-admin --import --cut-over --from={{ (restore_folder.path ~ '/' ~ item) | quote }}
-        env: "{{ codis_environment }}"
-      loop: "{{ restore_loaded.counts | list }}"
-
     - name: Show the number of restored keys
       ansible.builtin.debug:
-        var: restore_loaded.counts
+        var: restore_done.stderr_lines
   always:
     - name: Delete the temporary folder
       ansible.builtin.file: {path: "{{ restore_folder.path }}", state: absent}

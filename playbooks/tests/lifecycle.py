@@ -205,16 +205,16 @@ def backup_during_rebalance():
 
 
 def kill_backup():
-    """a killed backup resumes migrations, and leaves the complete backups"""
+    """a killed backup leaves only the complete backups"""
     before = timer_backups()
     # The servers then wait before they send a snapshot.
     servers = [line["server"] for line in admin("--group-status") if line["group"] == 1]
     for server in servers:
         product.redis(server, "config set repl-diskless-sync-delay 30")
     ssh("codis03", "systemctl start --no-block codis-backup")
-    wait_until("migrations are suspended", lambda: admin("stats")["slot_action"]["disabled"])
+    wait_until("the backup has begun", lambda: timer_backups() != before)
     ssh("codis03", "systemctl kill --kill-who=main --signal=KILL codis-backup")
-    wait_until("migrations are resumed", lambda: not admin("stats")["slot_action"]["disabled"])
+    wait_until("its files are gone", lambda: timer_backups() == before)
     for server in servers:
         product.redis(server, "config set repl-diskless-sync-delay 0")
     expect("backups", before, timer_backups())

@@ -97,7 +97,7 @@ def backup_during_moves():
     client = Connection(PROXIES[0])
     for number in range(KEYS):
         client.call("SET", f"key:{number}", number)
-    # The same key in both groups, as a suspended migration leaves it.
+    # The same key in both groups, as an unfinished migration leaves it.
     client.call("SET", "{leftover}", "current")
     for master in product.masters():
         product.redis(master, "setnx '{leftover}' stale")
@@ -213,7 +213,7 @@ def backup_without_host():
     for folder in after:
         subprocess.run(["sha256sum", "--check", "--quiet", "SHA256SUMS"], cwd=folder, check=True)
     ssh("codis01", "systemctl stop codis-server@6380")
-    refused("no server of group 2", "backup.yml")
+    refused("group 2: no server sends a snapshot", "backup.yml")
     expect("backups", after, set(BACKUPS.iterdir()))
     expect("suspended migrations", False, admin("stats")["slot_action"]["disabled"])
 

@@ -1,4 +1,4 @@
-"""Backups, waits and changes of `appendonly` on real servers. `without_hosts.py` runs these tests."""
+"""Waits and changes of `appendonly` on real servers. `without_hosts.py` runs these tests."""
 
 import json
 import os
@@ -20,7 +20,7 @@ from local import PLAYBOOKS, ROOT, load_module, run
 
 PEERS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "peers"
 DEBIAN = Path(shutil.which("redis-server"))
-SNAPSHOTS, SHARED = load_module("codis_snapshots", "module_utils")
+SHARED = load_module("codis_persistence")[1]
 
 
 def programs() -> list[Path]:
@@ -71,70 +71,11 @@ class Server:
         with closing(SHARED.Redis(self.address)) as connection:
             return connection.call(*words)
 
-    def back_up(self, mark: str = " ") -> Path:
-        path = Path(self.test.enterContext(tempfile.TemporaryDirectory())) / "group-1.rdb"
-        SNAPSHOTS["save_group"]([{"server": self.address, "mark": mark, "group": 1}], "", path)
-        return path
-
     def break_saves(self) -> None:
         (self.folder / "dump.rdb").mkdir()
         self.call("CONFIG", "SET", "save", "3600 1")
         self.call("BGSAVE")
         until(lambda: b"rdb_last_bgsave_status:err" in self.call("INFO", "persistence"))
-
-
-class Backups(unittest.TestCase):
-    def setUp(self) -> None:
-        self.module, self.shared = load_module("codis_backup_load")
-
-    def test_each_version_is_saved_and_loaded_with_ttls_of_fields(self) -> None:
-        for program in programs():
-            with self.subTest(program.parent.name):
-                server = Server(self, program=program)
-                server.call("SET", "foreign", "1")
-                server.call("HSET", "hash", "field", "1")
-                if has_ttls := program.parent.name in ("redis-8", "valkey-9"):
-                    server.call("HEXPIRE", "hash", "9000", "FIELDS", "1", "field")
-                file = server.back_up()
-                # The plays install Debian's server beside any other.
-                (file.parent / "valkey-server").symlink_to(program)
-                with mock.patch.dict(os.environ, PATH=f"{DEBIAN.parent}:{file.parent}"):
-                    self.assertEqual(self.module["load"](file, {SHARED.slot_of(b"hash")}, {}), 1)
-                with self.module["serve"](program if has_ttls else DEBIAN, file) as loaded:
-                    self.assertEqual(loaded.call("KEYS", "*"), [b"hash"])
-                    if has_ttls:
-                        self.assertGreater(loaded.call("HTTL", "hash", "FIELDS", "1", "field")[0], 0)
-
-    def test_a_snapshot_of_a_newer_server_is_refused_with_advice(self) -> None:
-        file = Path(self.enterContext(tempfile.TemporaryDirectory())) / "group-1.rdb"
-        file.write_bytes(b"REDIS0099\xff" + bytes(8))
-        with self.assertRaisesRegex(self.shared.CodisError, "format version 99.* first in PATH"):
-            self.module["load"](file, None, {})
-
-    def test_a_full_server_that_cannot_save_is_saved_unless_it_needs_its_disk(self) -> None:
-        server = Server(self)
-        server.call("SET", "key", "1")
-        server.call("CONFIG", "SET", "maxmemory", "1")
-        server.break_saves()
-        server.call("CONFIG", "SET", "repl-diskless-sync", "no")
-        with self.assertRaisesRegex(SHARED.CodisError, "cannot save to its disk.*repl-diskless-sync yes"):
-            server.back_up()
-        server.call("CONFIG", "SET", "repl-diskless-sync", "yes")
-        self.assertEqual(self.module["load"](server.back_up(), None, {}), 1)
-
-    def test_a_stale_or_busy_server_is_refused_with_its_state(self) -> None:
-        stale, busy = Server(self), Server(self, "lua-time-limit 1\n")
-        silent = self.enterContext(socket.create_server(("127.0.0.1", 0)))
-        stale.call("REPLICAOF", "127.0.0.1", str(silent.getsockname()[1]))
-        for mark, cause in ((" ", "NOMASTERLINK"), ("X", "out of sync")):
-            with self.assertRaisesRegex(SHARED.CodisError, cause):
-                stale.back_up(mark)
-        client = self.enterContext(closing(SHARED.Redis(busy.address)))
-        client.send("EVAL", "while true do end", "0")
-        until(lambda: SNAPSHOTS["condition"](busy.address, ""))
-        for mark in " E":
-            with self.assertRaisesRegex(SHARED.CodisError, "BUSY"):
-                busy.back_up(mark)
 
 
 class Persistence(unittest.TestCase):

@@ -20,10 +20,10 @@ from unittest import mock
 import yaml
 from awkward_text import AwkwardText
 from local import PLAYBOOKS, ROOT, load_module, run
-from real_servers import Backups, Persistence, Waits
+from real_servers import Persistence, Waits
 
 # unittest finds the imported tests too.
-__all__ = ["AwkwardText", "Backups", "Persistence", "Waits"]
+__all__ = ["AwkwardText", "Persistence", "Waits"]
 
 FILTERS = runpy.run_path(str(PLAYBOOKS / "filter_plugins/codis.py"))
 AWKWARD = 'a "b\\n #$c \N{KEY}'
@@ -276,14 +276,16 @@ class Timer(unittest.TestCase):
 
     def setUp(self):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        self.settings = {"folder": self.folder, "age_seconds_max": 1, "keep": 1, "env": {}, "product": "", "coordinator": ""}
+        self.settings = {"folder": self.folder, "age_seconds_max": 1, "keep": 1, "env": {"CODIS_DASHBOARD": "127.0.0.1:1"}}
+        programs = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "debug"
+        self.enterContext(mock.patch.dict(os.environ, PATH=str(programs)))
         for name in self.NAMES:
             self.add(name)
 
     def add(self, name):
         (self.folder / name).mkdir()
-        (self.folder / name / "slots.json").touch()
-        (self.folder / name / "SHA256SUMS").write_text(f"{hashlib.sha256().hexdigest()}  slots.json\n")
+        (self.folder / name / "slots.json").write_text("[]")
+        (self.folder / name / "SHA256SUMS").write_text(f"{hashlib.sha256(b'[]').hexdigest()}  slots.json\n")
 
     def names(self):
         return tuple(sorted(path.name for path in self.folder.iterdir()))
@@ -291,31 +293,8 @@ class Timer(unittest.TestCase):
     def newest(self):
         return self.timer.metrics(self.settings).splitlines()[2].split()[1]
 
-    def test_the_backup_just_taken_stays_whatever_its_date_and_the_limit(self):
-        self.timer.prune(self.folder / self.NAMES[0], 0)
-        self.assertEqual(self.names(), self.NAMES[:1])
-
-    def test_a_backup_without_its_files_does_not_count_and_other_folders_stay(self):
-        (self.folder / self.NAMES[1] / "slots.json").unlink()
-        (self.folder / "mine").mkdir()
-        self.timer.prune(self.folder / self.NAMES[2], 2)
-        self.assertEqual(self.names(), (*self.NAMES, "mine"))
-
-    def test_empty_backups_do_not_push_out_the_last_one_with_data(self):
-        for name in self.NAMES[:2]:
-            (self.folder / name / "group-1.rdb").write_bytes(b"keys")
-        self.timer.prune(self.folder / self.NAMES[2], 1)
-        self.assertEqual(self.names(), self.NAMES[1:])
-
-    def test_damaged_backups_and_wrong_dates_do_not_push_out_good_ones(self):
-        self.add("2999-01-01T000000Z")
-        (self.folder / self.NAMES[1] / "slots.json").write_text("damaged")
-        self.timer.prune(self.folder / self.NAMES[2], 2)
-        self.assertEqual(self.names(), self.NAMES)
-
     def test_a_failed_backup_deletes_nothing_and_leaves_nothing(self):
-        failure = mock.Mock(side_effect=OSError("no space"))
-        with mock.patch.multiple(self.timer, take=failure, exclusive=mock.MagicMock()), self.assertRaises(OSError):
+        with self.assertRaisesRegex(self.timer.CodisError, "no dashboard answers"):
             self.timer.take_backup(self.settings)
         self.assertEqual(self.names(), self.NAMES)
 
@@ -325,27 +304,6 @@ class Timer(unittest.TestCase):
         self.assertEqual(self.newest(), "1577923200")
         self.settings["folder"] = self.folder / "none"
         self.assertEqual(self.newest(), "0")
-
-
-class Restore(unittest.TestCase):
-    def test_keys_of_a_pinned_database_belong_to_its_slot(self):
-        module, shared = load_module("codis_backup_load")
-        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        path = folder / "socket"
-        command = ["redis-server", "--port", "0", "--unixsocket", path, "--dir", folder, "--dbfilename", "group-1.rdb"]
-        with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
-            try:
-                next(line for line in process.stdout if b"ready to accept" in line.lower())
-                with closing(shared.Redis(str(path))) as server:
-                    for db in "012":
-                        server.call("SELECT", db)
-                        server.call("MSET", "a", "1", "b", "1", "c", "1")
-                    server.call("SAVE")
-            finally:
-                process.kill()
-        pins = shared.pins_in({"ha": {"group-pins": {"databases": {"1": 7, "2": 8}}}})
-        # The key `a` of database 0, all of database 1, and nothing of database 2.
-        self.assertEqual(module["load"](folder / "group-1.rdb", {7, shared.slot_of(b"a")}, pins), 4)
 
 
 class Source(unittest.TestCase):

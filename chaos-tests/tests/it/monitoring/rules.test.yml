@@ -321,6 +321,19 @@ tests:
           - {labels: 'ALERTS{alertname="CodisBackupOld", alertstate="firing", severity="warn", product="old", node="n6"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisBackupOld", alertstate="firing", severity="warn", product="never", node="n6"}', value: 1}
 
+  - name: a stale backup and a gap are warnings, but not the restart of a follower
+    interval: 15s
+    input_series:
+      - {series: 'codis_dashboard_finding{product="p", code="backup-stale", severity="warning", object="s3://a"}', values: '1x20'}
+      - {series: 'codis_dashboard_finding{product="p", code="backup-gap", severity="warning", object="s3://b"}', values: '1x20'}
+      - {series: 'codis_dashboard_finding{product="p", code="backup-stale", severity="warning", object="s3://c"}', values: '1x1 stale'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="CodisBackupBehind", alertstate="firing", severity="warn", product="p", code="backup-stale", object="s3://a"}', value: 1}
+          - {labels: 'ALERTS{alertname="CodisBackupBehind", alertstate="firing", severity="warn", product="p", code="backup-gap", object="s3://b"}', value: 1}
+
   - name: a critical finding fires once across an acknowledgement and a new leader, but not a warning or a short one
     interval: 15s
     input_series:

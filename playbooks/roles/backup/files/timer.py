@@ -1,140 +1,48 @@
-"""Backups of the timer. The role `backup` installs this file beside those of `module_utils`.
+"""Backups of the timer. The role `backup` installs this file beside `module_utils/codis.py`.
 
 python3 -m codis_backup.timer take      takes a backup, and then deletes the oldest ones
-python3 -m codis_backup.timer clean     cleans up after a backup that was killed
 python3 -m codis_backup.timer serve     serves the time of the newest backup to Prometheus
 """
 
 from __future__ import annotations
 
 import base64
-import calendar
 import hmac
 import json
-import os
-import shutil
 import socket
 import ssl
 import sys
-import tempfile
 import time
-from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from .codis import DATED, TLS_FOLDER, Admin, CodisError, tls_stage
-from .codis_snapshots import (
-    NAME_FORMAT,
-    checksum,
-    exclusive,
-    exit_on_signals,
-    resume,
-    take,
-)
+from .codis import TLS_FOLDER, Admin, CodisError, tls_stage
 
 SETTINGS = Path("/etc/codis/backup.json")
 METRICS_PORT = 9356
 TLS_HANDSHAKE = b"\x16"
-# Distinct from the prefix of backup.yml, which may write to the same shared folder.
-INCOMPLETE = ".incomplete.timer-"
 
 
 def read_settings() -> dict[str, Any]:
     return dict(json.loads(SETTINGS.read_text(encoding="utf-8")))
 
 
-def checksums(backup: Path) -> dict[str, str]:
-    return {line[66:]: line[:64] for line in (backup / "SHA256SUMS").read_text().splitlines()}
-
-
-def complete_backups(folder: Path) -> dict[Path, int]:
-    """Returns the backups that have all their files, with their times, the oldest first."""
-    found = {}
-    for backup in sorted(folder.glob(DATED)):
-        with suppress(OSError, ValueError):
-            names = checksums(backup)
-            if names and all((backup / name).is_file() for name in names):
-                found[backup] = calendar.timegm(time.strptime(backup.name, NAME_FORMAT))
-    return found
-
-
-def sync(*paths: Path) -> None:
-    for path in paths:
-        descriptor = os.open(path, os.O_RDONLY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
-
-
-def damaged_files(backup: Path) -> list[str]:
-    return [name for name, digest in checksums(backup).items() if checksum(backup / name) != digest]
-
-
-def publish(incomplete: Path, backup: Path) -> None:
-    sync(*incomplete.iterdir(), incomplete)
-    if damaged := damaged_files(incomplete):
-        raise CodisError(f"wrong checksum of {', '.join(damaged)}: check the disk of {backup.parent}")
-    incomplete.rename(backup)
-    sync(backup.parent)
-
-
-def data_size(backup: Path) -> int:
-    return sum(file.stat().st_size for file in backup.glob("*.rdb"))
-
-
-def prune(taken: Path, keep: int) -> None:
-    """Keeps the backup just taken, which a wrong clock may have dated before the others, and the newest intact others."""
-    others = {backup: date for backup, date in complete_backups(taken.parent).items() if backup != taken}
-    kept, surplus = [taken], []
-    # A date in the future is wrong, so such a backup counts as the oldest.
-    for backup in sorted(others, key=lambda it: (others[it] <= time.time(), others[it]), reverse=True):
-        if len(kept) < keep and not damaged_files(backup):
-            kept.append(backup)
-        elif len(kept) >= keep:
-            surplus.append(backup)
-        else:
-            print(f"warning: {backup} is damaged, and does not count")
-    # After a loss, backups of what is left must not push out the last one that has the data.
-    limit = 2 * max(map(data_size, kept))
-    if larger := next((backup for backup in surplus if data_size(backup) > limit), None):
-        surplus.remove(larger)
-        print(f"warning: kept {larger}, which has more than twice the data of newer backups: delete it if none was lost")
-    for backup in surplus:
-        # An interrupted deletion must not leave a part of a backup under its name.
-        shutil.rmtree(backup.rename(backup.with_name(INCOMPLETE + backup.name)))
-        print(f"deleted {backup}")
-
-
-def delete_incomplete(folder: Path) -> None:
-    for path in folder.glob(f"{INCOMPLETE}*"):
-        shutil.rmtree(path)
-
-
 def take_backup(settings: dict[str, Any]) -> None:
-    folder = Path(settings["folder"])
-    with exclusive():
-        delete_incomplete(folder)
-        try:
-            incomplete = Path(tempfile.mkdtemp(prefix=INCOMPLETE, dir=folder))
-            taken = take(Admin(settings["env"]), incomplete, settings["product"], settings["coordinator"])
-            publish(incomplete, folder / taken["name"])
-        finally:
-            delete_incomplete(folder)
-        print(f"saved {folder / taken['name']} from {', '.join(taken['sources'].values())}")
-        prune(folder / taken["name"], settings["keep"])
-
-
-def clean(settings: dict[str, Any]) -> None:
-    with exclusive():
-        delete_incomplete(Path(settings["folder"]))
-        resume(Admin(settings["env"]))
+    admin, folder = Admin(settings["env"]), str(settings["folder"])
+    # After a total loss, the new product continues in the same folder.
+    for words in (("create", folder, "--adopt"), ("prune", folder, f"--keep={settings['keep']}", "--confirm")):
+        done = admin.run("backup", *words)
+        if done.returncode:
+            raise CodisError(done.stderr.decode(errors="replace").strip())
+        print(done.stderr.decode(errors="replace"), json.dumps(json.loads(done.stdout)), sep="")
 
 
 def metrics(settings: dict[str, Any]) -> str:
+    listed = json.loads(Admin(settings["env"]).run("backup", "list", str(settings["folder"])).stdout or "[]")
+    starts = (backup["time_ms"] // 1000 for backup in listed if "error" not in backup)
     # A backup with a date in the future would silence the alert until then.
-    times = [taken for taken in complete_backups(Path(settings["folder"])).values() if taken <= time.time()]
+    times = [start for start in starts if start <= time.time()]
     gauges = [
         ("last_timestamp_seconds", "Start of the newest complete backup, or 0.", max(times, default=0)),
         ("age_seconds_max", "The age at which the newest backup is too old.", settings["age_seconds_max"]),
@@ -196,10 +104,9 @@ def serve(settings: dict[str, Any]) -> None:
 
 
 def main() -> None:
-    commands = {"take": take_backup, "clean": clean, "serve": serve}
+    commands = {"take": take_backup, "serve": serve}
     if len(sys.argv) != 2 or sys.argv[1] not in commands:
         sys.exit(__doc__)
-    exit_on_signals()
     try:
         commands[sys.argv[1]](read_settings())
     except (CodisError, OSError) as error:

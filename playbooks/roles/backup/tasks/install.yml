@@ -16,9 +16,12 @@
     src: "{{ role_path }}/{{ item }}"
     dest: "{{ backup_program }}/"
     mode: "0644"
-  loop: [files/timer.py, ../../module_utils/codis.py, ../../module_utils/codis_snapshots.py]
+  loop: [files/timer.py, ../../module_utils/codis.py]
   diff: false
   register: backup_copied
+
+- name: Delete the module of an earlier version
+  ansible.builtin.file: {path: "{{ backup_program }}/codis_snapshots.py", state: absent}
 
 - name: Check whether the backup folder exists
   ansible.builtin.stat: {path: "{{ codis_backup_directory }}", follow: true}
