@@ -7,10 +7,11 @@ HUGE_PAGES = MALLOC_CONF=thp:always,metadata_thp:always
 
 PREFIX ?= /usr/local
 kills: SEEDS ?= $(shell seq 20)
+backups: SEEDS ?= $(shell seq 50)
 linearizable: SEEDS ?= 1-200
 soak: DURATION ?= 30m
 # What `make test-long` runs; each part is a target too.
-PARTS ?= test-slow sim-long model-long lintian old-hosts upgrade versions applications crashes kills drills soak linearizable drill-hosts containers
+PARTS ?= test-slow sim-long model-long lintian old-hosts upgrade versions backups applications crashes kills drills soak linearizable drill-hosts containers
 # The last release, and all from which `make upgrade` tests an upgrade.
 RELEASED = 8b7686d1
 UPGRADED ?= $(RELEASED) 949c9f39 8342883
@@ -18,7 +19,7 @@ UPGRADED ?= $(RELEASED) 949c9f39 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build build-dev packages image containers release install up drill drill-hosts bench bench-quick bench-cluster bench-size bench-large bench-dashboard bench-slots quorums sim check test lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
+.PHONY: help setup build build-dev packages image containers release install up drill drill-hosts bench bench-quick bench-cluster bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -28,6 +29,7 @@ help:
 	@echo 'make bench-cluster  measure failovers and CPU time beside Redis Cluster, with 3 and 30 groups'
 	@echo 'make bench-size  measure 200 groups with 100 simulated proxies'
 	@echo 'make bench-large  measure how long a group of 3 GB under load has one copy after a fault'
+	@echo 'make bench-backups  measure the backups and the restore of a group of 3 GB'
 	@echo 'make bench-dashboard  measure the cost of a dashboard with 400 servers and 100 proxies'
 	@echo 'make bench-slots  measure a migration of 512 slots between two servers under load'
 	@echo 'make quorums  compare the failover times of codis-sentinel and Redis Sentinel, and test mixed quorums'
@@ -117,6 +119,9 @@ bench-large: build setup
 	@scripts/peers
 	@chaos-tests/bench/large/main.py $(OPTIONS)
 
+bench-backups: build setup
+	@chaos-tests/bench/large/backups.py $(OPTIONS)
+
 bench-dashboard:
 	@scripts/setup run
 	@cargo bench -p codis-dashboard --bench scale -- $(OPTIONS)
@@ -195,6 +200,11 @@ upgrade: build setup
 versions: setup
 	@scripts/peers
 	@scripts/test-run --ignored import::versions:: rights::the_shipped_rights_suffice_on_other_versions
+
+backups: setup
+	@WITH_S3=1 scripts/peers
+	@scripts/test-run --ignored backup::all_types backup::kills:: backup::faults::a_follower
+	@for seed in $(SEEDS); do CODIS_TEST_SEEDS=$$seed scripts/test-run --ignored backup::faults::each_ || exit; done
 
 applications: build
 	@scripts/setup applications
