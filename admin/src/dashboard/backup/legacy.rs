@@ -55,7 +55,7 @@ pub async fn manifest(
     let snapshots = point.groups.keys().map(|it| format!("group-{it}.rdb"));
     let others = [TABLE, RECORDS]
         .into_iter()
-        .filter(|it| sums.contains_key(it));
+        .filter(|it| sums.contains_key(it) || (*it == TABLE && is_of_plays));
     for name in snapshots.chain(others.map(str::to_owned)) {
         let sha256 = sums.get(&*name).copied().unwrap_or_default().to_owned();
         if is_of_plays && sha256.is_empty() {
