@@ -203,7 +203,7 @@ versions: setup
 
 backups: setup
 	@WITH_S3=1 scripts/peers
-	@scripts/test-run --ignored backup::all_types backup::kills:: backup::faults::a_follower
+	@scripts/test-run --ignored backup::all_types backup::hazards:: backup::kills:: backup::faults::a_follower
 	@for seed in $(SEEDS); do CODIS_TEST_SEEDS=$$seed scripts/test-run --ignored backup::faults::each_ || exit; done
 
 applications: build

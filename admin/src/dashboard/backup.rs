@@ -15,6 +15,7 @@ mod legacy;
 mod list;
 mod product;
 mod prune;
+mod replay;
 mod restore;
 mod spool;
 mod stage;

@@ -1,6 +1,7 @@
 //! Backups of real products, in folders and in S3.
 
 mod faults;
+mod hazards;
 mod kills;
 mod old;
 mod s3;
@@ -155,7 +156,7 @@ async fn all_types_survive(version: &str) {
             .to_string();
         target.env.push(("PATH".to_owned(), folder));
     }
-    admin(board, "db pin 3");
+    admin(board, "db pin 3,14 --slot 700");
     data::fill(&source, has_field_ttls);
     let _follower = target.spawn(board, "follow");
     target.until_saved(board).await;
@@ -172,7 +173,7 @@ async fn all_types_survive(version: &str) {
 
     let wide = product_of(&[&first, &second]).await;
     stdout(&target.run(&wide.board, "restore --confirm"));
-    assert!(wide.board.stats().await.pins.slot(3).is_some());
+    assert_eq!(wide.board.stats().await.pins, board.stats().await.pins);
     target.name += "-wide";
     stdout(&target.run(&wide.board, "create"));
     assert!(stdout(&target.run(&wide.board, "verify")).contains("intact"));

@@ -107,6 +107,12 @@ async fn open(target: &Target, id: &str, prefix: String) -> anyhow::Result<Optio
     let listing = target.list(&prefix).await?;
     let manifest = match listing.files.contains_key(MANIFEST) {
         true => read(target, &prefix, 0).await?,
+        // Segments follow the manifest, and `prune` deletes the checksums before it.
+        false
+            if listing.files.contains_key(index::SUMS) && listing.folders.contains("segments") =>
+        {
+            bail!(Damaged::missing(target, &format!("{prefix}{MANIFEST}")))
+        }
         false => match legacy::manifest(target, id, &prefix, &listing).await? {
             Some(manifest) => manifest,
             None => return Ok(None),

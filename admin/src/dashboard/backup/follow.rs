@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use super::catalog::{self, Backup};
 use super::chain::Chain;
 use super::create::{first_cut, manifest};
+use super::index::CUTS_APART_MS_MAX;
 use super::product::{Product, Taken};
 use super::writer::Writer;
 use super::{now_ms, report};
@@ -102,7 +103,9 @@ async fn follow(
             anyhow::Ok(())
         };
         let (mut next, ()) = try_join(next, append).await?;
-        next.writer.last.gap_ms = current.writer.last.gap_ms;
+        let (old, new) = (&current.writer.last, &mut next.writer.last);
+        let gap = Some((old.end_ms(), new.start_ms())).filter(|it| it.1 - it.0 > CUTS_APART_MS_MAX);
+        new.gap_ms = gap.or(old.gap_ms);
         current = next;
     }
 }
@@ -112,6 +115,7 @@ async fn begin(product: &Product) -> Current<'_> {
     let mut pause = RETRY;
     loop {
         let attempt = async {
+            product.shared.spool.recreate()?;
             let mut chain = Chain::new(product, BTreeMap::new())?;
             let (taken, point) = first_cut(product, &mut chain, &[]).await?;
             let mut manifest = manifest(product, &taken, point);
@@ -207,14 +211,15 @@ impl Current<'_> {
             if std::mem::replace(&mut last_error, error).is_empty() {
                 report(format_args!("{last_error}; retrying"));
             }
-            if is_last() {
+            if is_last() || !product.shared.spool.path().exists() {
                 return Ok(false);
             }
             sleep(RETRY).await;
         }
         // A segment without its manifest restores nothing.
-        if catalog::is_deleted(&product.target, &self.writer.id).await {
-            report(format_args!("backup {} was deleted", self.writer.id));
+        let has_spool = product.shared.spool.path().exists();
+        if !has_spool || catalog::is_deleted(&product.target, &self.writer.id).await {
+            report(format_args!("files of {} were deleted", self.writer.id));
             return Ok(false);
         }
         self.show(&self.chain.trouble());

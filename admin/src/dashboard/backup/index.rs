@@ -22,6 +22,8 @@ const ID_FORMAT: &str = "%Y-%m-%dT%H%M%SZ";
 /// A restore to a time uses a cut at most this much earlier, or else at most this much later.
 pub const EARLIER_MS_MAX: i64 = 1000;
 pub const LATER_MS_MAX: i64 = 500;
+/// All times between two cuts can be restored if they are at most this far apart.
+pub const CUTS_APART_MS_MAX: i64 = EARLIER_MS_MAX + LATER_MS_MAX;
 /// A longer time without a cut is reported, even if all streams continue.
 const HOLE_MS_MAX: i64 = 15_000;
 /// The text before the checksum of an index, which is computed with an empty one.
@@ -156,7 +158,7 @@ impl Index {
     pub fn add(&mut self, point: Point, is_after_break: bool) {
         let time = point.time_ms;
         match self.spans_ms.last_mut() {
-            Some((_, end)) if time - *end <= EARLIER_MS_MAX + LATER_MS_MAX => *end = time,
+            Some((_, end)) if time - *end <= CUTS_APART_MS_MAX => *end = time,
             last => {
                 let end = last
                     .map(|it| it.1)

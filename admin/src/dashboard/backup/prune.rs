@@ -46,6 +46,10 @@ impl Entry {
 
 pub async fn run(target: &Target, keep: Keep, is_confirmed: bool) -> anyhow::Result<Answer> {
     let (now, mut incomplete) = (now_ms(), catalog::ids(target).await?);
+    anyhow::ensure!(
+        !incomplete.is_empty(),
+        "{target} has no backups: check its name"
+    );
     let mut found = Vec::new();
     for (id, backup) in catalog::all(target).await? {
         // The target may be one backup.
@@ -126,9 +130,9 @@ async fn is_damaged(target: &Target, backup: &Backup) -> anyhow::Result<bool> {
     Ok(false)
 }
 
-/// Deletes a backup. Its first step takes it off the list.
+/// Deletes a backup. It is off the list before any of its data is deleted.
 pub async fn delete(target: &Target, id: &str) -> anyhow::Result<()> {
-    for name in [MANIFEST, SUMS, "slots.json", ""] {
+    for name in [SUMS, MANIFEST, "slots.json", ""] {
         target.remove(&format!("{id}/{name}")).await?;
     }
     Ok(())

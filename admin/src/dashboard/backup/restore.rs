@@ -3,10 +3,12 @@
 mod copy;
 mod select;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use codis_core::api::DatabaseStatus;
+use codis_core::model::ActionState;
 use codis_runtime::peer::{Login, Peer};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -27,6 +29,7 @@ pub const INCOMPLETE: &str = "the restore is incomplete: repeat this command. Ca
 const UNCHANGED: &str = "nothing was changed";
 /// The names of keys that are being restored with `--missing`.
 const STAGING: &str = "codis:tmp:restore:";
+const MIGRATIONS_MAX: Duration = Duration::from_secs(600);
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// What a restore has done, or would do.
@@ -239,7 +242,7 @@ async fn prepare(
     for (&group, place) in &point.groups {
         groups.push((
             group,
-            Staged::new(from, &stage::files(indexes, group, place)?, spool).await?,
+            Staged::new(from, &stage::needed(indexes, group, place)?, spool).await?,
         ));
         bar.step();
     }
@@ -247,8 +250,22 @@ async fn prepare(
 }
 
 impl Restore<'_> {
+    /// Waits until no slot migrates.
     async fn masters(&self) -> anyhow::Result<Masters> {
-        Masters::of(&self.dashboard.fresh_stats().await?)
+        for second in 0..MIGRATIONS_MAX.as_secs() {
+            let stats = self.dashboard.fresh_stats().await?;
+            if (stats.slots.iter()).all(|it| it.action.state == ActionState::Nothing) {
+                return Masters::of(&stats);
+            } else if stats.slot_action.disabled {
+                break;
+            } else if second == 0 {
+                report("waiting until the migrations have finished");
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        let text = "migrations are paused or slow: finish them, or run codis-admin slots cancel \
+                    0-1023";
+        bail!(copy::Final(text.to_owned()))
     }
 
     /// Connects to a server, and selects a database.
@@ -261,8 +278,8 @@ impl Restore<'_> {
     /// Pins the databases that were pinned, if they are empty.
     async fn pin(&self) -> anyhow::Result<()> {
         let stats = self.dashboard.fresh_stats().await?;
-        let (databases, mut empty) = (DatabaseStatus::all(&stats), Vec::new());
-        for (db, _) in self.point.pins.iter() {
+        let (databases, mut empty) = (DatabaseStatus::all(&stats), BTreeMap::<_, Vec<_>>::new());
+        for (db, slot) in self.point.pins.iter() {
             if stats.pins.slot(db).is_some() || self.wanted.db.is_some_and(|it| it != db) {
                 continue;
             }
@@ -270,15 +287,14 @@ impl Restore<'_> {
                 true => report(format_args!(
                     "warning: database {db} was pinned, and stays sharded because it has keys"
                 )),
-                false => empty.push(db.to_string()),
+                false => empty.entry(slot.get()).or_default().push(db.to_string()),
             }
         }
-        if self.wanted.confirm && !empty.is_empty() {
-            self.dashboard.put("db/pin", &[&empty.join(",")]).await?;
-            report(format_args!(
-                "pinned database {}, as in the backup",
-                empty.join(", ")
-            ));
+        for (slot, dbs) in empty.into_iter().filter(|_| self.wanted.confirm) {
+            let dbs = dbs.join(",");
+            let path = self.dashboard.path("db/pin", &[&dbs]) + &format!("?slot={slot}");
+            self.dashboard.put_path::<serde_json::Value>(&path).await?;
+            report(format_args!("pinned database {dbs}, as in the backup"));
         }
         Ok(())
     }

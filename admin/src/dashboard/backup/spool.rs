@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::Context as _;
+use codis_core::buffers::MIB;
+use codis_runtime::usage;
 use ring::digest::{Context, SHA256};
 use tempfile::{NamedTempFile, TempDir, TempPath};
 
@@ -27,6 +29,8 @@ pub struct Spool {
     /// The bytes of streams in it, and their limit.
     used: Arc<AtomicU64>,
     limit: u64,
+    /// The free bytes that have not sufficed for the last snapshot.
+    too_few: AtomicU64,
 }
 
 impl Spool {
@@ -66,6 +70,7 @@ impl Spool {
                     _lock,
                     used: Arc::default(),
                     limit,
+                    too_few: AtomicU64::new(0),
                 });
             }
         }
@@ -77,6 +82,33 @@ impl Spool {
 
     pub fn file(&self) -> io::Result<(File, TempPath)> {
         Ok(NamedTempFile::new_in(self.path())?.into_parts())
+    }
+
+    /// Creates its folder again, in case that was deleted with the target.
+    pub fn recreate(&self) -> anyhow::Result<()> {
+        let created = DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(self.path());
+        created.with_context(|| format!("create {}", self.path().display()))
+    }
+
+    /// Returns the free bytes of its disk, unless a snapshot is known not to fit.
+    pub fn room(&self) -> anyhow::Result<u64> {
+        let free = usage::disk(self.path()).map_or(u64::MAX, |it| it.free());
+        let too_few = self.too_few.load(Ordering::Relaxed);
+        anyhow::ensure!(
+            free > too_few.saturating_add(too_few / 10 + MIB),
+            "the disk of {} has no room for a snapshot: free some space there",
+            self.path().display()
+        );
+        Ok(free)
+    }
+
+    /// Records the room that a snapshot has exhausted; `None` if it has fitted.
+    pub fn note_snapshot(&self, exhausted: Option<u64>) {
+        self.too_few
+            .store(exhausted.unwrap_or(0), Ordering::Relaxed);
     }
 
     pub fn is_full(&self) -> bool {

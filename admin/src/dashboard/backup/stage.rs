@@ -1,7 +1,7 @@
 //! Checks the files of a group, and loads them up to a cut into a temporary server.
 
 use std::fs;
-use std::io::{self, Write as _};
+use std::io::{self, BufWriter, Seek as _, Write as _};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
@@ -9,6 +9,7 @@ use tempfile::TempDir;
 
 use super::catalog::{Backup, Damaged};
 use super::index::{File, Index, Place};
+use super::replay;
 use super::spool::{Hashing, Spool};
 use super::target::Target;
 use crate::dashboard::import::files::{self, APPEND_ONLY, Format, private_folder};
@@ -58,12 +59,15 @@ pub async fn copy(
     Ok(())
 }
 
-/// Returns the files that lead to a place, each with the number of its bytes that are needed.
-pub fn files<'a>(
-    indexes: &'a [Index],
-    group: u32,
-    place: &Place,
-) -> anyhow::Result<Vec<(&'a File, u64)>> {
+/// What leads to a place.
+pub struct Needed<'a> {
+    /// Each with the number of its bytes that are needed. The first is the snapshot.
+    pub files: Vec<(&'a File, u64)>,
+    /// The cuts, as [`replay::copy`] takes them.
+    times: Vec<(u64, i64)>,
+}
+
+pub fn needed<'a>(indexes: &'a [Index], group: u32, place: &Place) -> anyhow::Result<Needed<'a>> {
     let (mut needed, mut offset) = (Vec::new(), None);
     for file in indexes.iter().flat_map(|it| &it.files) {
         let Some(part) = file
@@ -92,18 +96,25 @@ pub fn files<'a>(
         offset >= Some(place.offset),
         Damaged(format!("the files of group {group} end before the cut"))
     );
-    Ok(needed)
+    let times = indexes.iter().flat_map(|it| &it.cuts).filter_map(|cut| {
+        let earlier = cut.groups.get(&group).filter(|it| it.base == place.base)?;
+        Some((place.offset.checked_sub(earlier.offset)?, cut.time_ms))
+    });
+    Ok(Needed {
+        files: needed,
+        times: times.collect(),
+    })
 }
 
 impl Staged {
     pub async fn new(
         from @ (target, backup): (&Target, &Backup),
-        files: &[(&File, u64)],
+        Needed { files, times }: &Needed<'_>,
         spool: &Spool,
     ) -> anyhow::Result<Self> {
         let first = files.first().map_or("", |it| &it.0.name);
         let name = format!("{}{first}", backup.prefix);
-        if let ([(file, _)], Some(folder)) = (files, target.folder()) {
+        if let ([(file, _)], Some(folder)) = (&files[..], target.folder()) {
             copy(from, file, 0, &mut io::sink()).await?;
             return Ok(Self {
                 data: Data::Snapshot(folder.join(&name)),
@@ -111,13 +122,19 @@ impl Staged {
             });
         }
         let folder = private_folder(spool.path(), "group-")?;
-        let mut log = fs::File::create(folder.path().join(APPEND_ONLY))?;
-        for (file, len) in files {
-            let copied = copy(from, file, *len, &mut log).await;
-            copied.with_context(|| {
-                format!("prepare {name} in {} (see TMPDIR)", spool.path().display())
-            })?;
-        }
+        let prepare = async {
+            let mut log = fs::File::create(folder.path().join(APPEND_ONLY))?;
+            let mut stream = tempfile::tempfile_in(folder.path())?;
+            for (place, (file, len)) in files.iter().enumerate() {
+                let output = if place == 0 { &mut log } else { &mut stream };
+                copy(from, file, *len, output).await?;
+            }
+            let len = stream.stream_position()?;
+            stream.rewind()?;
+            replay::copy((stream, len), times, &mut BufWriter::new(log))
+        };
+        let context = || format!("prepare {name} in {} (see TMPDIR)", spool.path().display());
+        prepare.await.with_context(context)?;
         Ok(Self {
             name,
             data: Data::Log(folder),

@@ -43,7 +43,7 @@ pub fn name_of(text: &str) -> anyhow::Result<String> {
         return Ok(text.trim_end_matches('/').to_owned());
     }
     ensure!(
-        !text.contains("://") && !text.is_empty(),
+        !text.contains("://") && !text.starts_with("s3:") && !text.is_empty(),
         "the target must be a folder, or s3://BUCKET/PREFIX"
     );
     let path: PathBuf = std::path::absolute(text)?.components().collect();

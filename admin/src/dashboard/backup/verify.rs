@@ -58,13 +58,13 @@ async fn check(
         0,
     );
     for ((group, _), place) in places {
-        let files = stage::files(&indexes, group, place)?;
-        let source = match Staged::new((target, backup), &files, spool).await {
+        let needed = stage::needed(&indexes, group, place)?;
+        let source = match Staged::new((target, backup), &needed, spool).await {
             // It is named below.
             Err(error) if error.is::<Damaged>() => continue,
             staged => staged?.load().await?,
         };
-        checked.extend(files.iter().map(|it| &it.0.name));
+        checked.extend(needed.files.iter().map(|it| &it.0.name));
         if cuts()
             .next_back()
             .is_some_and(|it| it.groups.get(&group) == Some(place))

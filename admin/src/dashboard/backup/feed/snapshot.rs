@@ -18,6 +18,7 @@ impl Reader {
     /// Receives a snapshot, and meanwhile the stream after it.
     pub(super) async fn record(&self, attempt: usize) -> anyhow::Result<Infallible> {
         let turn = self.shared.forks.acquire().await?;
+        let room = self.shared.spool.room()?;
         let (download, probe) = self.fork(attempt).await?;
         let (id, start) = (download.position.id.clone(), download.position.offset);
         let history = History {
@@ -30,7 +31,7 @@ impl Reader {
         let addr = probe.peer.addr().to_owned();
         let save = async {
             let _turn = turn;
-            self.save(download, &probe).await
+            self.save(download, &probe, room).await
         };
         let ((), never) = try_join(save, self.follow(Some(addr))).await?;
         Ok(never)
@@ -72,11 +73,15 @@ impl Reader {
         bail!("no server sends a snapshot: {}", failures.join("; "))
     }
 
-    async fn save(&self, download: Download, probe: &Probe) -> anyhow::Result<()> {
+    async fn save(&self, download: Download, probe: &Probe, room: u64) -> anyhow::Result<()> {
         let (offset, addr) = (download.position.offset, probe.peer.addr());
         let (mut snapshot, file) = self.piece(offset)?;
         self.tape().receiving = Some((addr.to_owned(), file.try_clone()?));
         let saved = download.save(Hashing::new(file)).await;
+        let is_exhausted = saved.is_err() && self.shared.spool.room().is_err();
+        self.shared
+            .spool
+            .note_snapshot(is_exhausted.then_some(room));
         let cannot_save = probe
             .fields
             .get("rdb_last_bgsave_status")

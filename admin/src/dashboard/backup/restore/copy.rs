@@ -38,7 +38,7 @@ pub struct Copied {
 /// No other attempt would succeed.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Final(String);
+pub struct Final(pub String);
 
 /// Repeats work that a failover or a migration has interrupted.
 async fn retry<T>(mut work: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
@@ -76,8 +76,8 @@ impl Restore<'_> {
     }
 
     async fn attempt(&self, source: &Source, names: &Names) -> anyhow::Result<Copied> {
-        let stats = self.dashboard.fresh_stats().await?;
-        let (masters, writes) = (Masters::of(&stats)?, self.writes(&stats).await);
+        let masters = self.masters().await?;
+        let writes = self.writes(&self.dashboard.fresh_stats().await?).await;
         self.send(source, names, &masters).await?;
         let (from, to) = (source.server(), (&masters.by_slot, &self.login));
         let found = compare_pinned(from, to, &masters.pins, COMPARE_EVERY, |_| {}).await?;
