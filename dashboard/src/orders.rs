@@ -10,7 +10,7 @@ use codis_runtime::sentinels;
 use redis::{Cmd, FromRedisValue};
 
 use crate::context::Context;
-use crate::sentinels::address_for;
+use crate::sentinels::{address_for, is_loopback};
 use crate::state::Audit;
 
 /// What follows one of these words in a command is a secret.
@@ -45,7 +45,7 @@ pub async fn follow(
     let masterauth = login
         .masterauth()
         .filter(|it| !(it.is_empty() && is_identified));
-    let resolved = for_replicas(context, master).await;
+    let resolved = for_replicas(context, server, master).await;
     let master = resolved.as_deref().or(master);
     let words = match master.map(|master| (master, master.parse::<Addr>())) {
         None => "SLAVEOF NO ONE".to_owned(),
@@ -68,10 +68,15 @@ pub async fn follow(
 
 /// Returns the IP address of a master that the sentinels know by name. They repoint its replicas
 /// when it moves, and a replica would block while it resolves the name.
-async fn for_replicas(context: &Context, master: Option<&str>) -> Option<String> {
+///
+/// Sentinels know a loopback name only by its address, also those that are added later.
+async fn for_replicas(context: &Context, server: &str, master: Option<&str>) -> Option<String> {
     let cluster = context.state.cluster();
-    let master = master.filter(|it| cluster.has_sentinels() && identity::expected(it).is_some());
-    let master: Addr = master?.parse().ok()?;
+    let master = master.filter(|it| identity::expected(it).is_some());
+    let (master, server): (Addr, Addr) = (master?.parse().ok()?, server.parse().ok()?);
+    if !(cluster.has_sentinels() || is_loopback(&master).await && is_loopback(&server).await) {
+        return None;
+    }
     let ip = address_for(&master, &cluster.sentinel().servers)
         .await
         .ok()?;

@@ -50,6 +50,8 @@ pub struct Polls {
     /// Notified after each poll of a sentinel, by its address.
     asked: Mutex<BTreeMap<String, Arc<Notify>>>,
     losses: Mutex<Vec<LostWrites>>,
+    /// Those of promotions that no sentinel has recorded.
+    own_losses: Mutex<Vec<LostWrites>>,
     unbound: Mutex<Vec<codis_core::findings::Unbound>>,
     setting_differences: Mutex<Vec<codis_core::findings::SettingDiffers>>,
     syncs_each_write: Mutex<BTreeMap<u32, bool>>,
@@ -122,7 +124,14 @@ impl Polls {
 
     /// Recent failovers that lost writes.
     pub fn losses(&self) -> Vec<LostWrites> {
-        held(&self.losses).clone()
+        let (now, mut own) = (unixtime(), held(&self.own_losses));
+        own.retain(|it| now.abs_diff(it.at) < codis_core::findings::LOSS_SHOWN_FOR.as_secs());
+        [&held(&self.losses)[..], &own].concat()
+    }
+
+    /// Records the loss of a promotion that the dashboard has made itself.
+    pub(crate) fn add_loss(&self, loss: LostWrites) {
+        held(&self.own_losses).push(loss);
     }
 
     /// Replaces them.

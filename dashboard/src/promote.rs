@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use codis_core::api::ProxySentinels;
 use codis_core::epoch::Epoch;
+use codis_core::findings::LostWrites;
 use codis_core::mastership::Mastership;
 use codis_core::model::ActionState;
 use codis_core::paths::monitor_name;
@@ -129,6 +130,8 @@ async fn record(
         .iter()
         .filter_map(epoch)
         .max();
+    let from = context.state.cluster().master(group).to_owned();
+    let is_successor = withheld::is_successor(context, &from, &master).await;
     let decide = move |cluster: &Cluster| {
         let claim = Mastership {
             group,
@@ -140,6 +143,15 @@ async fn record(
         adopt::adopt(cluster, &claim, &at)
     };
     context.state.edit(audit, decide).await?;
+    if !is_successor {
+        context.polls.add_loss(LostWrites {
+            group,
+            from,
+            size: "possibly all writes that only it has".to_owned(),
+            bytes: 0,
+            at: crate::polls::unixtime(),
+        });
+    }
     Ok(())
 }
 

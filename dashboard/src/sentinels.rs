@@ -72,6 +72,15 @@ pub async fn address_for(server: &Addr, sentinels: &[String]) -> io::Result<Stri
     Ok(own.unwrap_or(ip))
 }
 
+/// Returns true if an address means another host to each sentinel.
+pub(crate) async fn is_loopback(addr: &Addr) -> bool {
+    let ip = resolve_ip(addr)
+        .await
+        .ok()
+        .and_then(|it| it.parse::<IpAddr>().ok());
+    ip.is_some_and(|it| it.is_loopback())
+}
+
 /// By which address a peer sees this host. Nothing is sent for that.
 fn seen_by(peer: IpAddr, port: u16) -> io::Result<IpAddr> {
     let any: IpAddr = match peer {

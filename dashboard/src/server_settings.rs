@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use codis_core::findings::SettingDiffers;
 use codis_core::server_settings::{
-    Invalid, NOTE_SETTING, Setting, Values, argument, parameter, parse, reported,
+    FILE_SETTINGS, Invalid, NOTE_SETTING, Setting, Values, argument, parameter, parse, reported,
 };
 use codis_runtime::peer::{Error, Peer};
 use codis_topom::Cluster;
@@ -222,6 +222,12 @@ async fn check_files(context: &Context, groups: &[u32], name: &str) -> Result<()
     let wanted = Values::from([(name.to_owned(), String::new())]);
     for servers in join_all(groups.iter().map(|it| read_group(context, *it, &wanted))).await {
         for (addr, answer) in &servers {
+            if answer.is_err() && FILE_SETTINGS.iter().any(|it| it.0 == name) {
+                return Err(Failure::new(format!(
+                    "nothing was changed, because {addr} does not answer, so the {name} of its \
+                     file is unknown; start it, or check that file and repeat this with --force"
+                )));
+            }
             let server = answer.as_ref().ok().map(|it| &it.1);
             if let Some(why) = server.and_then(|it| rules::harm_of_file(name, it, master(&servers)))
             {

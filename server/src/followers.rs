@@ -25,7 +25,7 @@ use crate::ask::Starting;
 /// Longer than the pause between two attempts of a replica.
 const LISTEN: Duration = Duration::from_millis(1300);
 /// Longer than the pause between two polls of the dashboard.
-const ANNOUNCE: Duration = Duration::from_secs(3);
+const ANNOUNCE: Duration = Duration::from_secs(4);
 /// More than the handshake of a replica.
 const HANDSHAKE_MAX: usize = 4096;
 

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::api::Limited;
+use codis_core::findings::DISK_IS_FULL;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
@@ -18,11 +20,26 @@ const SETTLE_EVERY: Duration = Duration::from_millis(30);
 /// How long the search for a cause may delay a poll.
 const CAUSE_MAX: Duration = Duration::from_millis(250);
 
+fn is_disk_low(context: &Context, addr: &str) -> bool {
+    let mut all = crate::replication::usage(context).into_iter();
+    all.any(|(server, usage)| server == addr && usage.of == Limited::Disk && usage.is_low())
+}
+
+/// Keeps a full disk in the errors of a server that is down. Only some polls meet its starts.
+fn name_full_disk(failure: &mut Failure, is_full: &mut bool) {
+    match failure {
+        Failure::Error(text) if text.contains(DISK_IS_FULL) => *is_full = true,
+        Failure::Error(text) if *is_full => *text = format!("{text}; last seen: {DISK_IS_FULL}"),
+        _ => {}
+    }
+}
+
 /// Polls the server until the task is aborted.
 pub async fn poll(context: Arc<Context>, addr: String) {
     let turn = context.polls.pace().turn();
     let mut connection = None;
     let mut followed = Followed::default();
+    let mut is_full = None;
     loop {
         let begun = std::time::Instant::now();
         let asked = tokio::time::timeout(ANSWER_MAX, ask(&context, &addr, &mut connection)).await;
@@ -36,7 +53,14 @@ pub async fn poll(context: Arc<Context>, addr: String) {
         let master = asked.as_ref().ok().and_then(master_in);
         let run_id = asked.as_ref().ok().and_then(|info| info.field("run_id"));
         let run_id = run_id.map(str::to_owned);
-        let outcome = diagnose(asked).await.map_err(Failure::from);
+        let mut outcome = diagnose(asked).await.map_err(Failure::from);
+        match &mut outcome {
+            Ok(_) => is_full = None,
+            Err(failure) => {
+                let is_full = is_full.get_or_insert_with(|| is_disk_low(&context, &addr));
+                name_full_disk(failure, is_full);
+            }
+        }
         context.polls.handle_server(&addr, outcome, begun);
         if let Some(run_id) = run_id {
             commands::ask(&context, &addr, &run_id).await;

@@ -60,10 +60,6 @@ async fn release_once(context: &Context) -> Result<(), Failure> {
     if let Some(question) = report.questions.first() {
         return Err(Failure::new(question.clone()));
     } else if report.is_stored {
-        context
-            .health
-            .judge()
-            .note_recovery(crate::polls::unixtime());
         let (changes, unknown) = (report.changes.join("; "), report.unknown.join("; "));
         let leftovers = report.leftovers.join("; ");
         tracing::warn!(
@@ -72,6 +68,8 @@ async fn release_once(context: &Context) -> Result<(), Failure> {
             leftovers,
             "recovered the records to release held slots"
         );
+        let now = crate::polls::unixtime();
+        context.health.judge().note_recovery(now, leftovers);
     }
     Ok(())
 }

@@ -1,7 +1,6 @@
 //! The monitors that the sentinels should have, with the addresses that they understand.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use codis_core::addr::Addr;
 use codis_core::identity::{Binding, Roster};
@@ -13,7 +12,7 @@ use codis_topom::server_settings;
 use codis_topom::watchlist::{ROSTER, Wanted};
 use futures_util::future::join_all;
 
-use super::{address_for, resolve_ip};
+use super::{address_for, is_loopback};
 use crate::context::Context;
 
 /// Returns true unless a sentinel is known to refuse the names of a roster.
@@ -80,15 +79,6 @@ async fn of_group(context: &Context, cluster: &Cluster, group: &Group) -> Result
         paused_until: pause.map_or(0, |pause| pause.until),
         fsync_always: None,
     })
-}
-
-/// Returns true if an address means another host to each sentinel.
-async fn is_loopback(addr: &Addr) -> bool {
-    let ip = resolve_ip(addr)
-        .await
-        .ok()
-        .and_then(|it| it.parse::<IpAddr>().ok());
-    ip.is_some_and(|it| it.is_loopback())
 }
 
 /// Adds what polls have shown: whether servers sync each write, and the other addresses by which

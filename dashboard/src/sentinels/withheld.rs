@@ -9,7 +9,7 @@ use codis_core::identity::MISMATCH;
 use codis_core::model::Group;
 use codis_core::paths::monitor_name;
 use codis_runtime::peer::{Error, Fields, Peer};
-use codis_topom::confirm::{Monitors, Rival, Standing, proxies_remember, rival};
+use codis_topom::confirm::{Monitors, Rival, Standing, has_succeeded, proxies_remember, rival};
 use futures_util::future::join_all;
 
 use crate::context::Context;
@@ -41,8 +41,8 @@ pub(super) async fn monitors(
             return None;
         }
         let is_monitored = count(context, group.id).present > 0;
-        let found = rival(&doubted(context, group, proxies).await?, is_monitored)?;
-        let why = explain(group, found);
+        let servers = doubted(context, group, proxies).await?;
+        let why = explain(group, rival(&servers, is_monitored)?, &servers);
         Some((
             name,
             format!("group {} is not monitored, because {why}", group.id),
@@ -57,13 +57,11 @@ pub(super) async fn monitors(
 pub(crate) async fn check_removal(context: &Context) -> Result<Vec<String>, Failure> {
     let (cluster, proxies) = (context.state.cluster(), proxies(context));
     let check = async |group| {
-        Some((
-            group,
-            rival(&doubted(context, group, &proxies).await?, false)?,
-        ))
+        let servers = doubted(context, group, &proxies).await?;
+        Some((group, rival(&servers, false)?, servers))
     };
     let mut warnings = Vec::new();
-    for (group, found) in join_all(cluster.groups().map(check))
+    for (group, found, servers) in join_all(cluster.groups().map(check))
         .await
         .into_iter()
         .flatten()
@@ -74,7 +72,7 @@ pub(crate) async fn check_removal(context: &Context) -> Result<Vec<String>, Fail
                 return Err(Failure::new(format!(
                     "nothing was changed, because in group {id} {}. Before a promotion, stop the \
                      silent sentinels and proxies, and remove those proxies",
-                    explain(group, found)
+                    explain(group, found, &servers)
                 )));
             }
             Rival::Silent(place) => warnings.push(format!(
@@ -115,15 +113,23 @@ async fn doubted(
     Some(join_all(group.servers.iter().map(|it| standing(context, &it.addr))).await)
 }
 
-fn explain(group: &Group, rival: Rival) -> String {
+fn explain(group: &Group, rival: Rival, servers: &[Option<Standing>]) -> String {
     let (Rival::Serves(place) | Rival::Silent(place)) = rival;
-    let (id, addr) = (group.id, &group.servers[place].addr);
+    let (id, master, addr) = (group.id, &group.servers[0].addr, &group.servers[place].addr);
+    let promote = format!("`codis-admin group promote {id} {addr} --force`");
+    let outdated = match has_succeeded(servers[0].as_ref(), servers[place].as_ref()) {
+        true => "",
+        false => ", or be an outdated master",
+    };
     match rival {
+        Rival::Serves(_) if servers[0].is_none() => format!(
+            "the master {master} does not answer, and {addr} may have replaced it{outdated}; start \
+             {master}. If it is permanently lost, {promote} loses the writes that only it has"
+        ),
         Rival::Serves(_) => format!(
-            "{addr} may have replaced its master; start the \
-             proxies that are down, which may know. Otherwise compare the keys of both servers: \
-             `codis-admin group promote {id} {addr} --force` keeps those of {addr}, and \
-             `codis-admin group replicate {addr} --force` discards them"
+            "{addr} may have replaced its master{outdated}; start any proxy that is down, which \
+             may know. Otherwise compare the keys of both servers: {promote} discards those of \
+             {master}, and `codis-admin group replicate {addr} --force` those of {addr}"
         ),
         Rival::Silent(_) => format!(
             "{addr} does not answer and may have replaced its \
@@ -131,6 +137,12 @@ fn explain(group: &Group, rival: Rival) -> String {
              {id} {addr}`"
         ),
     }
+}
+
+/// Returns true if `candidate` shows that it has replaced `master`.
+pub(crate) async fn is_successor(context: &Context, master: &str, candidate: &str) -> bool {
+    let (old, new) = tokio::join!(standing(context, master), standing(context, candidate));
+    has_succeeded(old.as_ref(), new.as_ref())
 }
 
 /// Returns `None` if the server does not answer.

@@ -99,6 +99,12 @@ pub fn may_have_succeeded(master: Option<&Standing>, other: &Standing) -> bool {
     other.serves && master.is_none_or(|it| it.history_before != other.history)
 }
 
+/// Returns true if `other` continues the history of `master`, so it has replaced that one.
+pub fn has_succeeded(master: Option<&Standing>, other: Option<&Standing>) -> bool {
+    let both = master.zip(other);
+    both.is_some_and(|(old, new)| !old.history.is_empty() && old.history == new.history_before)
+}
+
 /// Returns the rival of a group's master. `servers` is in the order of the group, and has `None`
 /// for each server that does not answer. Silence counts only while no sentinel monitors the group.
 pub fn rival(servers: &[Option<Standing>], is_monitored: bool) -> Option<Rival> {

@@ -157,12 +157,14 @@ impl Evidence {
     /// Returns the revisions of the proxies if a migration holds slots there, and every proxy shows
     /// that it has not been committed. A recovery then needs no decision by an operator.
     pub fn abandoned_hold(&self) -> Option<BTreeMap<String, Option<Revision>>> {
-        let is_current =
-            |it: &ProxyEvidence| it.stamp.version == self.newest().version && it.behind.is_empty();
+        let newest = self.newest_proxy()?;
+        // One without a table may have served clients by a newer one.
+        let is_known = |it: &ProxyEvidence| it.stamp.version > 0 && it.behind.is_empty();
         let answers = |addr: &String| self.proxies.iter().any(|it| it.record.admin_addr == *addr);
         let mut slots = self.proxies.iter().flat_map(|it| &it.slots);
-        let is_certain = self.newest_proxy()?.peers.as_ref()?.iter().all(answers)
-            && self.proxies.iter().all(is_current)
+        let is_certain = newest.peers.as_ref()?.iter().all(answers)
+            && newest.stamp.version == self.newest().version
+            && self.proxies.iter().all(is_known)
             && slots.any(slots::is_held);
         let revision = |it: &ProxyEvidence| (it.record.admin_addr.clone(), it.revision);
         is_certain.then(|| self.proxies.iter().map(revision).collect())

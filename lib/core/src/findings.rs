@@ -146,9 +146,8 @@ pub struct Judge {
     since: BTreeMap<String, i64>,
     requests: Requests,
     load: load::Load,
-    full_disks: resources::FullDisks,
-    /// When the dashboard has recovered the records without an operator.
-    recovered_at: Option<i64>,
+    /// When the dashboard has recovered the records without an operator, and the keys it has left.
+    recovered: Option<(i64, String)>,
 }
 
 impl Judge {
@@ -173,8 +172,8 @@ impl Judge {
     }
 
     /// Records that the dashboard has recovered the records without an operator.
-    pub const fn note_recovery(&mut self, now: i64) {
-        self.recovered_at = Some(now);
+    pub fn note_recovery(&mut self, now: i64, leftovers: String) {
+        self.recovered = Some((now, leftovers));
     }
 
     /// Evaluates the statistics of a dashboard that does not compute findings itself.
@@ -237,8 +236,8 @@ impl Judge {
         self.load.check(seen, &mut symptoms);
         certificates::check(seen.facts.certificates, seen.facts.now, &mut symptoms);
         symptoms.extend(self.requests.check(seen));
-        resources::check(seen, &mut self.full_disks, &mut symptoms);
-        symptoms.extend(records::recovered(self.recovered_at, seen.facts.now));
+        resources::check(seen, &mut symptoms);
+        symptoms.extend(records::recovered(self.recovered.as_ref(), seen.facts.now));
         symptoms.extend(clocks::check(seen));
         backups::check(seen.facts.followers, seen.facts.now, &mut symptoms);
         symptoms.extend(causes::dead_hosts(seen));

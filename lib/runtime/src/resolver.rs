@@ -47,7 +47,12 @@ pub struct System;
 impl LookUp for System {
     fn look_up(&self, host: &str) -> io::Result<Vec<IpAddr>> {
         let found = (host, 0).to_socket_addrs()?;
-        Ok(found.map(|addr| addr.ip()).collect())
+        let mut found = Vec::from_iter(found.map(|addr| addr.ip()));
+        // `localhost` usually resolves to `::1` first, and servers usually bind `127.0.0.1`.
+        if found.iter().all(IpAddr::is_loopback) {
+            found.sort_by_key(IpAddr::is_ipv6);
+        }
+        Ok(found)
     }
 }
 

@@ -229,6 +229,28 @@ async fn servers_that_are_added_as_localhost_get_a_failover() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replica_follows_localhost_by_the_address_that_later_sentinels_get() {
+    let product = Product::groups(&[0]).without_sentinels().start().await;
+    let (board, mut servers) = (&product.board, Vec::new());
+    admin(board, "group create 2");
+    for _ in 0..2 {
+        let server = Redis::up(&product.bed.identified_spec(free_port(), &[])).await;
+        until("it is open", async || server.call(&["PING"]).await.is_ok()).await;
+        let addr = format!("localhost:{}", server.port());
+        admin(board, &format!("group add-server 2 {addr}"));
+        admin(board, &format!("group replicate {addr}"));
+        servers.push(server);
+    }
+    until("the status shows the replica as linked", async || {
+        let replica = &board.status().await.groups[1].servers[1];
+        servers[1].info("master_link_status").await.as_deref() == Some("up")
+            && replica.replication == "replicating"
+    })
+    .await;
+    assert_eq!(servers[1].info("master_host").await.unwrap(), "127.0.0.1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_failover_by_hand_is_followed() {
     let product = Product::groups(&[1]).proxies(1).start().await;
     let [old, new] = [0, 1].map(|it| &product.groups[0][it]);

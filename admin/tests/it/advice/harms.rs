@@ -212,6 +212,13 @@ async fn a_harmful_file_keeps_its_setting_stored_and_an_assignment_warns() {
     fill(product.data());
     let unset = "codis-admin server unset maxmemory";
     refused(board, unset, "would get maxmemory 4194304 from its file");
+    product.groups[0][0]
+        .process
+        .signal(codis_bed::process::Signal::STOP);
+    refused(board, unset, "does not answer");
+    product.groups[0][0]
+        .process
+        .signal(codis_bed::process::Signal::CONT);
     admin(board, "server unset maxmemory --force");
 
     until("the keys are polled", async || {

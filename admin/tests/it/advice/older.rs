@@ -135,6 +135,43 @@ async fn a_stale_sentinel_does_not_undo_a_failover_that_only_the_new_master_show
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_promotion_of_an_outdated_master_is_announced_and_reported_as_a_loss() {
+    let mut product = Product::groups(&[1]).start().await;
+    let [master, other] = &mut product.groups[0][..] else {
+        unreachable!()
+    };
+    master.call(&["SET", "key", "old"]).await.unwrap();
+    until("the replica has the key", async || {
+        other.call(&["EXISTS", "key"]).await.ok() == Some(redis::Value::Int(1))
+    })
+    .await;
+    product.sentinels[1..]
+        .iter_mut()
+        .for_each(|it| it.process.kill());
+    other.call(&["REPLICAOF", "NO", "ONE"]).await.unwrap();
+    master.process.kill();
+    let board = &product.board;
+    board.finding("no-quorum").await;
+
+    let lost = &product.sentinels[1].addr;
+    let remove = format!("codis-admin sentinel remove {lost} --force");
+    let message = refused(board, &remove, "loses the writes that only it has");
+    assert!(message.contains(&format!("start {}", master.addr)));
+    run(
+        board,
+        commands(&message, "codis-admin group promote")[0],
+        &[],
+    );
+    assert!(
+        board
+            .finding("data-lost")
+            .await
+            .summary
+            .contains(&master.addr)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_role_changes_only_if_the_sentinels_confirm_the_master() {
     let product = Product::groups(&[1]).start().await;
     let (board, replica) = (&product.board, &product.groups[0][1]);

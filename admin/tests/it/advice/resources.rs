@@ -281,12 +281,11 @@ async fn a_replica_that_crashes_on_a_full_disk_names_it() {
     replica.process.kill();
     let disk = Disk::under(&product.bed.path(&format!("redis-{}", replica.port())));
     disk.fill();
-    // As systemd would.
+    replica.process.restart().unwrap();
+    // No client asks for the status during that start.
+    until("it has failed", async || replica.process.status().is_some()).await;
     let mut first = Finding::default();
     until("the first finding names the disk", async || {
-        if replica.process.status().is_some() {
-            replica.process.restart().unwrap();
-        }
         first = product
             .board
             .status()

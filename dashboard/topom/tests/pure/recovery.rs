@@ -58,6 +58,16 @@ fn a_held_copy_that_no_proxy_has_used_is_abandoned() {
 }
 
 #[test]
+fn a_proxy_that_has_missed_the_last_table_does_not_prevent_the_release() {
+    for (version, is_released) in [(4, true), (0, false)] {
+        let mut evidence = held(&[]);
+        evidence.proxies.extend(held(&[]).proxies);
+        evidence.proxies[1].stamp.version = version;
+        assert_eq!(evidence.abandoned_hold().is_some(), is_released);
+    }
+}
+
+#[test]
 fn a_held_slot_is_a_question_if_a_proxy_is_silent_or_its_keys_may_be_split() {
     let mut split = held(&[]);
     split.copying.clear();

@@ -24,13 +24,13 @@ pub(super) fn outdated(objection: &Objection) -> Symptom {
 }
 
 /// Reports a recovery that no operator has confirmed.
-pub(super) fn recovered(at: Option<i64>, now: i64) -> Option<Symptom> {
-    let at = at.filter(|at| now.abs_diff(*at) < LOSS_SHOWN_FOR.as_secs())?;
+pub(super) fn recovered(last: Option<&(i64, String)>, now: i64) -> Option<Symptom> {
+    let (at, leftovers) = last.filter(|it| now.abs_diff(it.0) < LOSS_SHOWN_FOR.as_secs())?;
     let symptom = Symptom::new(Severity::Info, Code::RecordsRecovered, "")
         .summary("The dashboard has recovered outdated records, because a slot was held.")
         .effect("Queued migrations are cancelled. Drains and pauses may be outdated.")
-        .advice("Check those, and repeat the migration. The dashboard's log has the changes.");
-    Some(symptom.began(at))
+        .advice("Check those. Discard the copied keys in the detail, and repeat the migration.");
+    Some(symptom.detail(leftovers).began(*at))
 }
 
 fn of_store(severity: Severity) -> Symptom {

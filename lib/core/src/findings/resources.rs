@@ -1,47 +1,36 @@
 //! Disk space, memory, open files and connections that are about to run out, or have.
 
-use std::collections::BTreeMap;
-
 use super::observed::{Info, Observed, host};
 use super::{Code, Symptom};
 use crate::api::Severity::Warning;
 use crate::api::{Limited, USAGE_FIELD, Usage};
 use crate::buffers::MIB;
 
-/// Why a server that has crashed on a full disk does not open. It says so during each start.
+/// Why a server is down. It says so during a start, and the dashboard adds it to later errors.
 pub const DISK_IS_FULL: &str = "its disk is full";
-/// The seconds for which that counts. They cover the pause between two starts.
-const DISK_IS_FULL_FOR: i64 = 30;
 
-/// When each server that is down has last reported [`DISK_IS_FULL`].
-#[derive(Debug, Default)]
-pub(super) struct FullDisks(BTreeMap<String, i64>);
-
-impl FullDisks {
-    fn update(&mut self, seen: &Observed<'_>) {
-        let (known, now) = (std::mem::take(&mut self.0), seen.facts.now);
-        for server in seen.stats.group.models.iter().flat_map(|it| &it.servers) {
-            let at = match seen.stats.server_poll(&server.addr).down() {
-                Some(down) if down.error.contains(DISK_IS_FULL) => Some(now),
-                Some(_) => known.get(&server.addr).copied(),
-                None => None,
-            };
-            let at = at.filter(|at| now < at + DISK_IS_FULL_FOR);
-            self.0.extend(at.map(|at| (server.addr.clone(), at)));
+fn crashes(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    for server in seen.stats.group.models.iter().flat_map(|it| &it.servers) {
+        let (addr, down) = (&server.addr, seen.stats.server_poll(&server.addr).down());
+        if !down.is_some_and(|it| it.error.contains(DISK_IS_FULL)) {
+            continue;
         }
-    }
-}
-
-pub(super) fn check(seen: &Observed<'_>, full: &mut FullDisks, out: &mut Vec<Symptom>) {
-    full.update(seen);
-    for addr in full.0.keys() {
         let id = Code::ReplicaDown.id(addr);
         for symptom in out.iter_mut().filter(|it| it.finding.id == id) {
             symptom.causes.push(Code::DiskFull.id(host(addr)));
         }
-        let (of, used, limit) = (Limited::Disk, 0, 0);
-        out.extend(describe(addr, Usage { of, used, limit }));
+        let symptom = Symptom::new(Warning, Code::DiskFull, host(addr))
+            .summary(format!(
+                "{addr} is down, and its disk was full or nearly full."
+            ))
+            .effect("On a full disk a server refuses writes, and a sentinel cannot vote.")
+            .advice("Free some space on that disk, and then start the server.");
+        out.push(symptom);
     }
+}
+
+pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    crashes(seen, out);
     let stats = seen.stats;
     let mut all: Vec<(&str, Usage)> = Vec::new();
     all.extend(seen.facts.usage.iter().map(|it| (it.0.as_str(), it.1)));
