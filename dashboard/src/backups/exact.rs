@@ -16,7 +16,7 @@ use crate::failure::Failure;
 /// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How long a process may take to answer outside the pause.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// What a proxy has answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,8 +34,9 @@ pub(crate) async fn cut(context: &Context, query: CutQuery) -> Result<TakenCut, 
     let proxies = Vec::from_iter(context.state.cluster().proxies().cloned());
     let id = codis_runtime::identity::random().map_err(|it| Failure::new(it.to_string()))?;
     // This also opens the connections.
-    let before = ask_all(context, &proxies, CutPause::End(id), ANSWER_MAX).await;
-    let mut reading = positions::read(context, ANSWER_MAX).await?;
+    let before = ask_all(context, &proxies, CutPause::End(id), ANSWER_MAX);
+    let (before, reading) = tokio::join!(before, positions::read(context, ANSWER_MAX));
+    let mut reading = reading?;
     let mut doubt = (failure(&before).or_else(|| substitute(&reading)))
         .or_else(|| pause.is_zero().then(|| "writes were not paused".to_owned()));
     let mut paused_us = None;

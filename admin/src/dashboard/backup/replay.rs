@@ -9,8 +9,8 @@ use anyhow::Context as _;
 use codis_core::resp::encode_command;
 use redis::Parser;
 
-/// A deadline in the year 9999.
-const NEVER_MS: &[u8] = b"253402300799000";
+/// A deadline in the year 3000. Redis refuses those above 2^46.
+const NEVER_MS: &[u8] = b"32503680000000";
 
 type Command = Vec<Vec<u8>>;
 

@@ -3,8 +3,11 @@
 use std::fs;
 use std::io::{self, BufWriter, Seek as _, Write as _};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use codis_runtime::peer::Peer;
+use redis::{Value, cmd};
 use tempfile::TempDir;
 
 use super::catalog::{Backup, Damaged};
@@ -148,9 +151,9 @@ impl Staged {
         };
         let info = sources::info(&loaded.addr, &loaded.login).await?;
         let failed = info.get("unexpected_error_replies").filter(|it| *it != "0");
-        // A master also replicates the commands that a full Bloom filter has refused.
-        let has_modules = info.contains_key("module");
-        if let Some(count) = failed.filter(|_| !has_modules) {
+        if let Some(count) = failed
+            && !has_bloom_filters(&loaded).await?
+        {
             anyhow::bail!(
                 "{count} commands after {} have failed in the temporary server: put a redis-server \
                  or valkey-server of the product's version first in PATH",
@@ -159,4 +162,11 @@ impl Staged {
         }
         Source::of_loaded(&self.name, loaded).await
     }
+}
+
+/// A master also replicates the commands that a full Bloom filter has refused.
+async fn has_bloom_filters(server: &files::Loaded) -> anyhow::Result<bool> {
+    let mut peer = Peer::connect_as(&server.addr, &server.login, Duration::from_secs(30)).await?;
+    let found: Vec<Value> = peer.call(cmd("COMMAND").arg("INFO").arg("BF.ADD")).await?;
+    Ok(found != [Value::Nil])
 }

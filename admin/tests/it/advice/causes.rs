@@ -4,11 +4,11 @@ use std::process::{Command, Stdio};
 
 use codis_bed::plain::Client;
 use codis_bed::process::Signal;
-use codis_bed::product::{Product, Redis, free_port, redis_call, until};
+use codis_bed::product::{PRODUCT, Product, Redis, call, free_port, redis_call, until};
 use codis_core::resp::Value;
 
 use super::older::{is_master, members};
-use super::operator::until_writes;
+use super::operator::{follow_alert, until_writes};
 use super::settings::admin;
 
 async fn until_members(product: &Product, count: usize) {
@@ -331,4 +331,17 @@ async fn a_master_drops_the_names_of_waits_that_have_ended() {
         .await
         .unwrap();
     assert_eq!(clients[0].read().as_array().unwrap().len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_alert_for_a_stale_backup_leads_to_the_error_of_its_follower() {
+    let product = Product::groups(&[0]).without_sentinels().start().await;
+    let (board, token) = (&product.board, codis_core::xauth::dashboard(PRODUCT));
+    let state =
+        r#"{"follower": {"target": "/t", "process": "p", "newest_ms": 1, "error": "full"}}"#;
+    let path = format!("/api/topom/backup/cuts/{token}");
+    let answer = call(&board.addr, "POST", &path, state).await.unwrap();
+    assert_eq!(answer.status, 200, "{}", answer.body);
+    assert_eq!(board.finding("backup-stale").await.detail, "full");
+    assert!(follow_alert(board, "CodisBackupBehind", &[]).contains("/t is not up to date"));
 }

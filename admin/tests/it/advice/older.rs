@@ -336,7 +336,7 @@ async fn check_failover_is_kept(product: &Product, proxy: &Proxy) {
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_sentinels_wait_for_the_proxy_that_knows_of_a_failover() {
     let (product, mut proxy, _sentinels) = forgotten_failover(true).await;
-    refused(&product.board, RESYNC, "start the proxies");
+    refused(&product.board, RESYNC, "start any proxy");
     proxy.process.restart().unwrap();
     proxy.ready().await;
     check_failover_is_kept(&product, &proxy).await;

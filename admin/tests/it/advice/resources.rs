@@ -145,12 +145,10 @@ async fn a_full_coordinator_is_the_only_finding_during_a_failover() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_quota_of_etcd_is_reported_before_it_is_reached() {
-    let etcd = Store::start_with(
-        Kind::Etcd,
-        "http",
-        &["--quota-backend-bytes=4194304".into()],
-    );
-    let (addr, value) = (etcd.addr(), vec![b'x'; 64 << 10]);
+    // etcd reports its size as of its last batch, so a batch of writes could pass the warning.
+    let flags = ["--quota-backend-bytes=4194304", "--backend-batch-limit=1"];
+    let etcd = Store::start_with(Kind::Etcd, "http", &flags.map(Into::into));
+    let (addr, value) = (etcd.addr(), vec![b'x'; 32 << 10]);
     let lines = format!("coordinator_name = \"etcd\"\ncoordinator_addr = \"{addr}\"");
     let bed = Bed::with_settings(&lines);
     let board = bed.dashboard().await;

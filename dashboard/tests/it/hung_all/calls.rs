@@ -256,6 +256,13 @@ impl<'a> Calls<'a> {
         let path = format!("/api/topom/records/witness/{token}/{proxy}");
         let answer = self.timed("POST", &path, "").await;
         self.check(&path, &answer, End::Well);
+        // The only server of a group hangs.
+        for (call, end) in [("cut", End::Fails), ("cuts", End::Well)] {
+            let path = format!("/api/topom/backup/{call}/{token}");
+            let answer = self.timed("POST", &path, "{}").await;
+            self.check(&path, &answer, end);
+        }
+        self.put("backup/forget/X/none", "", End::Fails).await;
         let more = &self.world.more.addr;
         for change in [
             &format!("sentinels/add/X/{more}"),
