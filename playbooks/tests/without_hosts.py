@@ -13,7 +13,6 @@ import sys
 import tempfile
 import tomllib
 import unittest
-from contextlib import closing
 from pathlib import Path
 from unittest import mock
 

@@ -5,6 +5,7 @@ It runs in namespaces of its own, so it needs root or unprivileged user namespac
 """
 
 import argparse
+import functools
 import json
 import os
 import statistics
@@ -70,7 +71,8 @@ def longest_write(product: Filled, event: Callable[[], object]) -> float:
     return longest * 1000
 
 
-def create(product: Filled, target: Path) -> None:
+def create(product: Filled) -> None:
+    target = product.state / "backups"
     ours, theirs, file = [], [], product.state / "plain.rdb"
     for _ in range(ROUNDS):
         theirs.append(timed("redis-cli", "-h", host_of(product.replica()), "--rdb", file)[0])
@@ -82,13 +84,15 @@ def create(product: Filled, target: Path) -> None:
 
 
 def pause(product: Filled) -> None:
+    made: dict[str, int] = {}
+
     def cut() -> None:
         with tempfile.TemporaryDirectory(dir=product.state) as target:
-            made = json.loads(output(*ADMIN, "backup", "create", target, "--output=json"))
-            print(f"the cut: exact {made['exact']}, {made['paused_us']} µs", file=sys.stderr)
+            made.update(json.loads(output(*ADMIN, "backup", "create", target, "--output=json")))
 
     ours = longest_write(product, cut)
     theirs = longest_write(product, lambda: product.admin("group", "promote", "1", product.replica()))
+    row("pause of `create`, ms", made["paused_us"] / 1000, "a switchover", theirs)
     row("longest write during `create`, ms", ours, "a switchover", theirs)
     until("the group has two copies", product.is_redundant, WAIT_MAX)
 
@@ -116,9 +120,18 @@ def follow(product: Filled) -> None:
     row("CPU of the server under `follow`, µs per SET", ours, "one more replica", theirs)
 
 
-def restore(product: Filled, target: Path) -> None:
+def is_empty(server: str) -> bool:
+    return call(server, "DBSIZE") == 0 and "lazyfree_pending_objects:0" in call(server, "INFO", "memory")
+
+
+def restore(product: Filled) -> None:
+    target = product.state / "restored"
+    output(*ADMIN, "backup", "create", target)
+
     def into_empty(*words: object) -> float:
-        call(product.master(0), "FLUSHALL")
+        call(product.master(0), "FLUSHALL", "ASYNC")
+        for server in product.pairs[0]:
+            until("the keys are freed", functools.partial(is_empty, server), WAIT_MAX)
         until("the group has two copies", product.is_redundant, WAIT_MAX)
         return timed(*ADMIN, *words)[0]
 
@@ -129,19 +142,19 @@ def restore(product: Filled, target: Path) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--size", type=options.size, default="3GB", help="the memory of the keys")
-    size = parser.parse_args().size
+    rows = {it.__name__: it for it in (create, pause, follow, restore)}
+    parser.add_argument("--rows", nargs="+", choices=rows, default=list(rows))
+    given = parser.parse_args()
     if os.getpid() != 1:
         with tempfile.TemporaryDirectory(prefix="bench-backups-", dir=options.TARGET) as state:
             return subprocess.run(unshared(), env=os.environ | {"TMPDIR": state}, check=False).returncode
     output("ip", "link", "set", "lo", "up")
-    product = Filled(Path(os.environ["TMPDIR"]), size)
+    product = Filled(Path(os.environ["TMPDIR"]), given.size)
     product.start()
     until("the group has two copies", product.is_redundant, WAIT_MAX)
     print("| | Backup | Baseline | | Ratio |\n|---|---|---|---|---|")
-    create(product, product.state / "backups")
-    pause(product)
-    follow(product)
-    restore(product, product.state / "backups")
+    for name in filter(given.rows.__contains__, rows):
+        rows[name](product)
     return 0
 
 
