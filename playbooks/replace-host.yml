@@ -56,7 +56,7 @@
   hosts: dashboards[0]
   roles: [codis]
   tasks:
-    - name: Mark the servers, sentinel and proxy of the old address for removal
+    - name: Mark the servers, spares, sentinel and proxy of the old address for removal
       ansible.builtin.set_fact:
         product_remove_host: "{{ old_address }}"
       when: old_address is defined and old_address != host | codis_address(hostvars)

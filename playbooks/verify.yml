@@ -11,8 +11,7 @@
     - name: Check the processes of this host, and all masters
       codis_serves:
         address: "{{ codis_address }}"
-        units: "{{ codis_groups.values() | flatten | select('match', inventory_hostname | regex_escape ~ ':')
-          | map('regex_replace', '^.*:', 'codis-server@') | list
+        units: "{{ codis_server_ports | map('regex_replace', '^', 'codis-server@') | list
           + (['codis-sentinel'] if 'sentinels' in group_names else [])
           + (['codis-proxy', 'codis-proxy.socket'] if 'proxies' in group_names else [])
           + (['codis-dashboard'] if 'dashboards' in group_names else [])

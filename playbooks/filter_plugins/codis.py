@@ -8,7 +8,7 @@ import json
 import re
 import socket
 import subprocess
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 import yaml  # type: ignore[import-untyped, unused-ignore]
@@ -65,6 +65,39 @@ def address(host: str, hostvars: Mapping[str, Any]) -> str:
     """Returns the address of a host. `hostvars` does not contain role defaults."""
     variables = hostvars[host]
     return str(variables.get("codis_address") or resolve(str(variables.get("ansible_host", host))))
+
+
+def server_address(server: str, hostvars: Mapping[str, Any]) -> str:
+    """Returns the address of a server that the inventory names as HOST:PORT."""
+    host, port = server.split(":")
+    return f"{address(host, hostvars)}:{port}"
+
+
+def zones(hosts: Iterable[str], hostvars: Mapping[str, Any]) -> dict[str, list[str]]:
+    """Returns the addresses of the hosts in each zone."""
+    found: dict[str, set[str]] = {}
+    for host in hosts:
+        if zone := text(hostvars[host].get("codis_zone")):
+            found.setdefault(zone, set()).add(address(host, hostvars))
+    return {zone: sorted(addresses) for zone, addresses in sorted(found.items())}
+
+
+def spare_faults(spares: Any, grouped: list[str], hosts: list[str]) -> list[str]:
+    """Returns what is wrong with `codis_spares`, given the servers of all groups and the hosts of `servers`."""
+    if not isinstance(spares, list):
+        return ["it is no list"]
+    faults = []
+    for index, spare in enumerate(spares):
+        host, _, port = text(spare).partition(":")
+        if not (isinstance(spare, str) and port.isdigit() and is_ports(port)):
+            faults.append(f"{spare} is not HOST:PORT")
+        elif host not in hosts:
+            faults.append(f"{host} is no host of `servers`")
+        elif spare in grouped:
+            faults.append(f"{spare} is also in codis_groups")
+        elif spare in spares[:index]:
+            faults.append(f"{spare} is listed twice")
+    return faults
 
 
 def merge(defaults: Mapping[str, Any], settings: Mapping[str, Any] | None) -> dict[str, Any]:
@@ -194,8 +227,11 @@ class FilterModule:
             "codis_redis_arguments": redis_arguments,
             "codis_redis_lines": redis_lines,
             "codis_redis_word": redis_word,
+            "codis_server_address": server_address,
+            "codis_spare_faults": spare_faults,
             "codis_text": text,
             "codis_toml_value": toml_value,
             "codis_twemproxy_pools": twemproxy_pools,
             "codis_twemproxy_replace": twemproxy_replace,
+            "codis_zones": zones,
         }

@@ -7,8 +7,14 @@ all:
     codis04: {ansible_host: 10.0.10.23}
     codis05: {ansible_host: 10.0.10.24}
     codis06: {ansible_host: 10.0.10.25}
+    # Hosts that may fail together share a zone:
+    #   codis01: {ansible_host: 10.0.10.20, codis_zone: rack-1}
+  # Empty servers that replace a replica which stays down:
+  # vars:
+  #   codis_spares: [codis01:6381, codis02:6381, codis03:6381]
+  #   codis_dashboard_settings: {ha_replace_after: 10m}
   children:
-    # Redis servers; `codis_groups` has their ports.
+    # Redis servers; `codis_groups` and `codis_spares` have their ports.
     servers:
       hosts:
         codis01:

@@ -12,6 +12,7 @@ from ansible.module_utils.codis import (
     Admin,
     CodisError,
     describe,
+    idle_in,
     product_file,
     servers_in,
     stops_writes,
@@ -25,6 +26,7 @@ description:
   - It uses C(codis-admin apply --prune).
   - The records are deleted only when the group has no slots and its master no keys.
   - Returns the C(servers) of the group, from the records and the inventory, and the C(acts).
+  - A server that a spare has replaced is not among them: it may have keys, or another use.
 options:
   group: {description: The number of the group., type: int, required: true}
   inventory: {description: The addresses of the servers of each group in the inventory., type: dict, required: true}
@@ -38,11 +40,16 @@ class Removal:
         self.admin = Admin(take_secrets(module)["env"])
         self.group: int = module.params["group"]
         self.hosts: list[str] = module.params["hosts"]
-        self.inventory = {int(group): servers for group, servers in module.params["inventory"].items()}
+        self.listed = {int(group): servers for group, servers in module.params["inventory"].items()}
 
     def read(self) -> None:
         self.stats = self.admin("stats")
         self.groups = servers_in(self.stats)
+        idle, replaced = idle_in(self.stats), self.stats.get("placement", {}).get("replaced", {})
+        self.inventory = {
+            group: [it for it in servers if it not in idle and it not in replaced.get(str(group), [])]
+            for group, servers in self.listed.items()
+        }
 
     def servers(self) -> list[str]:
         return sorted({*self.groups.get(self.group, []), *self.inventory.get(self.group, [])})

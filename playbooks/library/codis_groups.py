@@ -28,7 +28,7 @@ options:
     choices: [nothing, sync, failover, healthy]
     default: sync
   member: {description: A replica that must be in the in-sync set if its group has one., type: str}
-  linked: {description: A server that must be a master or have the data of its master., type: str}
+  linked: {description: A server that must have loaded its data. A replica of a group must have that of its master., type: str}
   stopping:
     description: A server that is about to stop. Another one of its group, if any, must have its append-only file.
     type: str

@@ -10,17 +10,20 @@ from ansible.module_utils.codis import (
     SECRET_ENVIRONMENT,
     Admin,
     CodisError,
+    idle_in,
     product_file,
+    replaced_in,
     servers_in,
     take_secrets,
 )
 
 DOCUMENTATION = r"""
 module: codis_product
-short_description: Groups, slots and sentinels of a Codis product
+short_description: Groups, slots, sentinels, spares and zones of a Codis product
 description:
   - Adds what is missing, by C(codis-admin apply) on this host. It removes only what had the address
     C(remove_host), overwrites no keys, and never changes which server of a group is master.
+  - It undoes no replacement of a server by a spare.
   - Returns the C(acts) that were done, or would be done.
 options:
   groups:
@@ -28,7 +31,9 @@ options:
     type: dict
     required: true
   sentinels: {description: Addresses of the sentinels., type: list, elements: str, default: []}
-  remove_host: {description: "IP address of a dead host, whose servers, sentinel and proxy are removed.", type: str}
+  spares: {description: Addresses of the spare servers., type: list, elements: str, default: []}
+  zones: {description: Addresses of the hosts by zone., type: dict, default: {}}
+  remove_host: {description: "IP address of a dead host, whose servers, spares, sentinel and proxy are removed.", type: str}
   has_served:
     description: Proxies are running, so a product without groups has lost its records and is refused.
     type: bool
@@ -56,7 +61,14 @@ def describe_inventory(params: dict[str, Any], stats: dict[str, Any]) -> str:
         # The inventory's mode is in dashboard.toml.
         mode = "sync" if is_new and sentinels and params["write_ack"] is None else None
     return product_file(
-        params["groups"], params["pin"] and is_new, sentinels=sentinels, write_ack=mode, rebalance=params["rebalance"]
+        params["groups"],
+        params["pin"] and is_new,
+        params["zones"],
+        sentinels=sentinels,
+        # An older codis-admin refuses this key, even with an empty list.
+        spares=params["spares"] or None,
+        write_ack=mode,
+        rebalance=params["rebalance"],
     )
 
 
@@ -66,16 +78,25 @@ def removals(admin: Admin, stats: dict[str, Any], host: str) -> list[tuple[str, 
     def is_there(address: str) -> bool:
         return address.rpartition(":")[0] == host
 
-    for line in admin("--group-status"):
-        if is_there(line["server"]) and line["mark"] in " !X":
-            raise CodisError(f"{line['server']} answers, so {host} is not dead. Check old_address")
+    answering = [line["server"] for line in admin("--group-status") if line["mark"] in " !X"]
+    answering += [it["addr"] for it in stats.get("spares", []) if it["state"] in ("ready", "returned")]
+    if server := next(filter(is_there, answering), None):
+        raise CodisError(f"{server} answers, so {host} is not dead. Check old_address")
     proxies = filter(is_there, (proxy["admin_addr"] for proxy in stats["proxy"]["models"]))
     servers = [(group, it) for group, addresses in servers_in(stats).items() for it in filter(is_there, addresses)]
     return [
         *(("--remove-proxy", f"--addr={it}", "--force") for it in proxies),
         *(("--group-del", f"--gid={group}", f"--addr={it}") for group, it in servers),
+        *(("spare", "remove", it) for it in filter(is_there, idle_in(stats))),
         *(("--sentinel-del", f"--addr={it}", "--force") for it in filter(is_there, sentinels_in(stats))),
     ]
+
+
+def missing_from(stats: dict[str, Any], params: dict[str, Any]) -> list[str]:
+    """Returns the servers and sentinels of the inventory that the product does not know."""
+    known = replaced_in(stats).union(*servers_in(stats).values(), idle_in(stats), sentinels_in(stats))
+    lists = [*params["groups"].values(), params["spares"], params["sentinels"]]
+    return [it for addresses in lists for it in addresses if it and it not in known]
 
 
 def converge(module: Any, admin: Admin, acts: list[str]) -> None:
@@ -87,9 +108,7 @@ def converge(module: Any, admin: Admin, acts: list[str]) -> None:
             "-e what=records. For a new product, run codis-admin records keep --force, stop codis-proxy.socket "
             "and codis-proxy on all hosts, and run site.yml again"
         )
-    recorded = {it for addresses in [*servers_in(stats).values(), sentinels_in(stats)] for it in addresses}
-    listed = [it for addresses in [*params["groups"].values(), params["sentinels"]] for it in addresses if it]
-    missing = [it for it in listed if it not in recorded]
+    missing = missing_from(stats, params)
     text = describe_inventory(params, stats)
     if not admin.can_apply():
         if missing or params["rebalance"] or params["remove_host"]:
@@ -117,6 +136,8 @@ def main() -> None:
         argument_spec={
             "groups": {"type": "dict", "required": True},
             "sentinels": {"type": "list", "elements": "str", "default": []},
+            "spares": {"type": "list", "elements": "str", "default": []},
+            "zones": {"type": "dict", "default": {}},
             "remove_host": {"type": "str"},
             "has_served": {"type": "bool", "default": False},
             "rebalance": {"type": "bool", "default": False},

@@ -22,6 +22,7 @@ description:
 options:
   lines: {description: The lines for redis.conf that the inventory has for each host., type: dict, required: true}
   groups: {description: The servers of each group as HOST:PORT., type: dict, required: true}
+  addresses: {description: The address of each server and spare by its HOST:PORT., type: dict, required: true}
   env: {description: Variables for codis-admin., type: dict, default: {}}
 """
 
@@ -105,7 +106,7 @@ def apply(module: Any, admin: Admin, lines: dict[str, list[str]]) -> tuple[list[
     if admin.run("server", "settings").returncode or admin.run("group", "balance", "--dry-run").returncode:
         return [], {}
     allowed, record = admin("server", "settings", "--allowed"), admin("server", "settings")
-    existing = {str(group["id"]) for group in admin("--list-group")}
+    existing = {str(group["id"]): [it["server"] for it in group["servers"]] for group in admin("--list-group")}
     groups = {str(gid): servers for gid, servers in module.params["groups"].items() if str(gid) in existing}
     wanted = {
         gid: shared([values_of(lines.get(server.rpartition(":")[0], []), allowed) for server in servers])
@@ -119,7 +120,9 @@ def apply(module: Any, admin: Admin, lines: dict[str, list[str]]) -> tuple[list[
             admin(*command)
         if json.dumps(owned) != before:
             RECORD.write_text(json.dumps(owned), encoding="utf-8")
-    in_force = {server: spellings(wanted[gid]) for gid, servers in groups.items() for server in servers}
+    # The records decide who gets the settings of a group: a spare may have replaced one of its servers.
+    stored = {address: spellings(wanted[gid]) for gid in groups for address in existing[gid]}
+    in_force = {server: stored[address] for server, address in module.params["addresses"].items() if address in stored}
     return [shlex.join(command) for command in commands], in_force
 
 
@@ -128,6 +131,7 @@ def main() -> None:
         argument_spec={
             "lines": {"type": "dict", "required": True, "no_log": True},
             "groups": {"type": "dict", "required": True},
+            "addresses": {"type": "dict", "required": True},
             "env": SECRET_ENVIRONMENT,
         },
         supports_check_mode=True,

@@ -19,6 +19,7 @@ from ansible.module_utils.codis import (
     InProgress,
     Redis,
     connect_to_proxy,
+    replaced_ports,
     slot_of,
     stops_writes,
     take_secrets,
@@ -30,6 +31,7 @@ module: codis_serves
 short_description: Waits until the processes of this host serve the product
 description:
   - Enabled units must run, all masters must accept writes, and the servers of this host must be in sync.
+  - A server that a spare has replaced need not run.
   - Its proxy must reach each group, and its sentinel must have a quorum for each.
 options:
   address: {description: The address of this host., type: str, required: true}
@@ -62,7 +64,10 @@ class Host:
         command = ["systemctl", "show", "--property=Id,UnitFileState,ActiveState", *self.units]
         blocks = self.module.run_command(command, check_rc=True)[1].strip().split("\n\n")
         units = [dict(line.split("=", 1) for line in block.splitlines()) for block in blocks]
-        return [self.unit_fault(it) for it in units if it.get("UnitFileState") == "enabled" and it["ActiveState"] != "active"]
+        stopped = [it for it in units if it.get("UnitFileState") == "enabled" and it["ActiveState"] != "active"]
+        ports = replaced_ports(self.admin, self.module.params["address"]) if stopped else []
+        replaced = {f"codis-server@{port}.service" for port in ports}
+        return [self.unit_fault(it) for it in stopped if it["Id"] not in replaced]
 
     def unit_fault(self, unit: dict[str, str]) -> str:
         text = f"{unit['Id']} is {unit['ActiveState']}: see journalctl -u {unit['Id']} and /var/log/codis"

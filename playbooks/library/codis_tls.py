@@ -47,6 +47,8 @@ options:
 # Starts the last part of a server's file.
 MARK = "# TLS\n"
 PROXY_PORT = 19000
+# The master of a parked replica, such as a server that a spare has replaced. No server listens there.
+PARKING = ("127.0.0.1", "1")
 # A replica shows no progress while its master delays a full sync, for up to four minutes.
 RECONNECT_SECONDS = 300
 
@@ -82,7 +84,7 @@ class Server(ServerFile):
     def link_faults(self) -> list[str]:
         with closing(self.connect()) as server:
             info = read_info(server)
-        if info.get("master_link_status") != "down":
+        if info.get("master_link_status") != "down" or (info["master_host"], info["master_port"]) == PARKING:
             return []
         return [InProgress("its full sync has not ended") if is_copying(info) else "it does not reach its master"]
 

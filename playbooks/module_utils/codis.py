@@ -298,12 +298,37 @@ def servers_in(stats: dict[str, Any]) -> dict[int, list[str]]:
     return {group["id"]: [server["server"] for server in group["servers"]] for group in stats["group"]["models"]}
 
 
-def product_file(groups: dict[Any, list[str]], pin: bool = False, **keys: Any) -> str:
-    """Returns a file for `codis-admin apply`, without empty groups and without keys that are None."""
+def idle_in(stats: dict[str, Any]) -> list[str]:
+    """Returns the recorded servers outside the groups: the spares, and those that spares have replaced."""
+    placement = stats.get("placement", {})
+    return [*placement.get("spares", []), *placement.get("retired", {})]
+
+
+def replaced_in(stats: dict[str, Any]) -> set[str]:
+    """Returns the servers that spares have replaced, and that have no other use since."""
+    placement = stats.get("placement", {})
+    retired = {it for it, record in placement.get("retired", {}).items() if not record.get("is_withdrawn")}
+    # These remain after `spare remove`.
+    replaced = retired.union(*placement.get("replaced", {}).values())
+    return replaced.difference(placement.get("spares", []), *servers_in(stats).values())
+
+
+def replaced_ports(admin: Admin, host: str) -> list[str]:
+    """Returns the ports of the replaced servers of a host, or none if no dashboard answers."""
+    try:
+        replaced = replaced_in(admin("stats"))
+    except CodisError:
+        return []
+    return sorted(it.rpartition(":")[2] for it in replaced if it.rpartition(":")[0] == host)
+
+
+def product_file(groups: dict[Any, list[str]], pin: bool = False, zones: dict[str, Any] | None = None, **keys: Any) -> str:
+    """Returns a file for `codis-admin apply`, without empty tables and without keys that are None."""
     lines = [f"{key} = {json.dumps(value)}" for key, value in keys.items() if value is not None]
     for group, servers in groups.items():
         lines += ["[[groups]]", f"id = {group}", f"servers = {json.dumps(servers)}"] if servers else []
     lines += ["[pins]", '"1-15" = "any"'] if pin else []
+    lines += ["[zones]", *(f"{json.dumps(zone)} = {json.dumps(hosts)}" for zone, hosts in zones.items())] if zones else []
     return "\n".join([*lines, ""])
 
 
@@ -367,7 +392,8 @@ class Copies:
             return self.fault_of(address, f"{address} does not answer: {error}")
         if info["loading"] == "1":
             return InProgress(f"{address} is loading its data")
-        if info.get("master_link_status", "up") != "up":
+        # A replaced server is parked: it is in no group, and follows no master.
+        if address in self.groups and info.get("master_link_status", "up") != "up":
             return self.fault_of(address, f"{address} does not have the data of its master yet")
         return ""
 

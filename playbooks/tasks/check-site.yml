@@ -11,6 +11,26 @@
     names: "{{ addresses | zip(addresses | map('codis_is_ip')) | rejectattr('1') | map('first') | list }}"
   run_once: true
 
+- name: Check the spares
+  ansible.builtin.assert:
+    that: faults | length == 0
+    fail_msg: "Nothing was changed. codis_spares must be a list such as [codis01:6381], but {{ faults | join(', and ') }}."
+    quiet: true
+  vars:
+    faults: "{{ codis_spare_servers | codis_spare_faults(codis_groups.values() | flatten, groups.servers) }}"
+  run_once: true
+
+- name: Check the zones
+  ansible.builtin.assert:
+    that: names | length == 0
+    fail_msg: "Nothing was changed. codis_zone must have 1 to 63 letters, digits, `.`, `_` and `-`, and must not
+      start with `.`. Correct {{ names | join(', ') }}."
+    quiet: true
+  vars:
+    form: '[A-Za-z0-9_-][A-Za-z0-9._-]{0,62}\Z'
+    names: "{{ codis_zone_addresses | reject('match', form) | list }}"
+  run_once: true
+
 - name: Check that the files can hold the passwords
   ansible.builtin.assert:
     that:

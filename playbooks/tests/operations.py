@@ -197,6 +197,47 @@ def add_group():
     expect("slots of group 1", 512, sum(slot["group_id"] == 1 for slot in admin("stats")["slots"]))
 
 
+def replace_replica():
+    """a spare replaces a replica; site.yml then changes nothing, before and after that server returns"""
+    master, lost, spare = f"{ADDRESS['codis01']}:6379", f"{ADDRESS['codis02']}:6380", f"{ADDRESS['codis02']}:6381"
+
+    def state():
+        return {it["addr"]: it["state"] for it in admin("spare list")}.get(lost)
+
+    def expect_replaced():
+        expect("group 1", [master, spare], [line["server"] for line in admin("--group-status") if line["group"] == 1])
+        expect("the key at both servers", ["kept\n"] * 2, [product.redis(it, "get replaced") for it in (spare, lost)])
+
+    def expect_no_change():
+        before = processes()
+        expect("changes", {}, {host: tasks for host, tasks in play("site.yml").items() if tasks})
+        expect("processes and settings", before, processes())
+
+    (product.INVENTORY / "host_vars").mkdir()
+    for host in product.HOSTS:
+        (product.INVENTORY / f"host_vars/{host}.yml").write_text(f"codis_zone: rack.{host}\n")
+    set_variables(codis_spares=["codis02:6381"], codis_dashboard_settings={"ha_replace_after": "10s"})
+    play("site.yml")
+    expect("zones", {ADDRESS[it]: f"rack.{it}" for it in product.HOSTS}, admin("stats")["placement"]["zones"])
+    if product.masters()[0] != master:
+        admin(f"--promote-server --gid=1 --addr={master}")
+    product.redis(master, "set replaced kept")
+    wait_until("the replica has the key", lambda: product.redis(lost, "get replaced") == "kept\n")
+    ssh("codis02", "systemctl stop codis-server@6380")
+    wait_until("the replica is replaced", lambda: state() == "replaced")
+    expect_no_change()
+
+    ssh("codis02", "systemctl start codis-server@6380")
+    wait_until("it has returned", lambda: state() == "returned")
+    expect_no_change()
+    expect_replaced()
+
+    ssh("codis02", "touch /etc/codis/server/638[01].conf")
+    expect("restarts", 2, play("restart.yml")["codis02"].count("restart : Restart it"))
+    expect_replaced()
+    product.redis(master, "del replaced")
+
+
 def backup_without_host():
     """backup.yml works while a data host is off, and leaves nothing if a group is lost"""
     before = set(BACKUPS.iterdir())
@@ -220,8 +261,8 @@ def backup_without_host():
 
 STEPS = [
     install, refuse_passwords, refuse_arguments, rotate_admin, change_session, drill, backup_during_moves,
-    refuse_restores, remove_group, add_group, restore_records, coordinator_login, notice_stopped, no_secrets,
-    backup_without_host,
+    refuse_restores, remove_group, add_group, restore_records, coordinator_login, notice_stopped, replace_replica,
+    no_secrets, backup_without_host,
 ]
 
 if __name__ == "__main__":

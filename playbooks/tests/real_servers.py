@@ -257,6 +257,22 @@ class Waits(unittest.TestCase):
         master.process.kill()
         self.expect("does not have the data of its master", False, linked=replica.address)
 
+    def test_a_parked_server_needs_a_link_only_while_it_is_in_a_group(self) -> None:
+        master, parked = self.group()
+        parked.call("REPLICAOF", "127.0.0.1", "1")
+        self.assertEqual(len(self.faults(linked=parked.address)), 1)
+        self.servers = [master]
+        self.assertEqual(self.faults(linked=parked.address, member=parked.address, stopping=parked.address), [])
+
+    def test_a_change_of_tls_waits_for_each_replica_that_is_not_parked(self) -> None:
+        master, replica = self.group()
+        managed = load_module("codis_tls")[0]["Server"](replica.file, "127.0.0.1")
+        until(lambda: not managed.link_faults())
+        master.process.kill()
+        until(lambda: managed.link_faults() == ["it does not reach its master"])
+        replica.call("REPLICAOF", "127.0.0.1", "1")
+        self.assertEqual(managed.link_faults(), [])
+
     def test_only_progress_extends_a_wait(self) -> None:
         def seconds_until_failure(faults: Callable[[float], list[str]], sync_seconds: int = 1800) -> float:
             clock = mock.Mock(now=0)

@@ -20,9 +20,10 @@ import yaml
 from awkward_text import AwkwardText
 from local import PLAYBOOKS, ROOT, load_module, run
 from real_servers import Persistence, Waits
+from spares import Inventory, Replacements
 
 # unittest finds the imported tests too.
-__all__ = ["AwkwardText", "Persistence", "Waits"]
+__all__ = ["AwkwardText", "Inventory", "Persistence", "Replacements", "Waits"]
 
 FILTERS = runpy.run_path(str(PLAYBOOKS / "filter_plugins/codis.py"))
 AWKWARD = 'a "b\\n #$c \N{KEY}'
@@ -45,6 +46,7 @@ class Templates(unittest.TestCase):
             "codis_server_settings": {"save": ["9 1", "3 5"], "logfile": "", "MaxMemory": "1gb", "shutdown-timeout": None,
                                       "activerehashing": True},
             "codis_proxy_settings": {"ha_cache": None},
+            "codis_dashboard_settings": {"ha_replace_after": "30m"},
         }))
         files = {"server": "server.conf", "proxy": "proxy.toml", "dashboard": "dashboard.toml",
                  "fe": "defaults", "sentinel": "alerts.conf"}
@@ -81,6 +83,9 @@ class Templates(unittest.TestCase):
         lines = [line for line in self.files["server"].splitlines() if line.lower().startswith(names)]
         self.assertEqual(lines, ["maxmemory-policy noeviction", "appendonly yes", "MaxMemory 1gb"])
         self.assertNotIn("ha_cache", tomllib.loads(self.files["proxy"]))
+
+    def test_the_delay_of_replacements_reaches_the_dashboard(self):
+        self.assertEqual(tomllib.loads(self.files["dashboard"])["ha_replace_after"], "30m")
 
     def test_codis_alert_reads_the_password(self):
         parse = runpy.run_path(str(ROOT / "conf/scripts/alert_settings.py"))["parse"]
@@ -201,9 +206,10 @@ class Coordinator(unittest.TestCase):
 
 
 class ProductFile(unittest.TestCase):
-    def describe(self, owner, stored=False, write_ack=None):
+    def describe(self, owner, stored=False, write_ack=None, **values):
         module, _ = load_module("codis_product")
         params = {"groups": {"1": ["a:1", "b:1"]}, "sentinels": ["s:1"], "pin": True, "rebalance": False}
+        params |= {"spares": [], "zones": {}} | values
         stats = {"slots": [{"group_id": owner}], "write_ack": {"stored": stored}}
         return tomllib.loads(module["describe_inventory"](params | {"write_ack": write_ack}, stats))
 
@@ -211,6 +217,10 @@ class ProductFile(unittest.TestCase):
         common = {"groups": [{"id": 1, "servers": ["a:1", "b:1"]}], "sentinels": ["s:1"], "rebalance": False}
         self.assertEqual(self.describe(0), common | {"write_ack": "sync", "pins": {"1-15": "any"}})
         self.assertEqual(self.describe(1), common)
+
+    def test_spares_and_zones_are_listed(self):
+        placement = {"spares": ["c:1"], "zones": {"eu.west": ["a", "c"], "1": ["b"]}}
+        self.assertEqual(self.describe(0, **placement), self.describe(0) | placement)
 
     def test_the_mode_of_the_inventory_replaces_only_a_stored_one(self):
         self.assertEqual(self.describe(1, stored=True, write_ack="1")["write_ack"], "1")

@@ -14,6 +14,12 @@ codis_groups:
   2: [codis02:6379, codis03:6380]
   3: [codis03:6379, codis01:6380]
 
+# Empty servers on hosts of `servers`, such as [codis01:6381]. One replaces a replica that is down for
+# `ha_replace_after` of codis_dashboard_settings. The inventory needs no change after a replacement.
+codis_spares: []
+# A variable of each host: the hosts of a zone, such as a rack, may fail together. Empty: none.
+codis_zone: ""
+
 # Whether a new product pins the databases 1 to 15, spread over its groups. Every Redis command works
 # in a pinned database, which is limited to one group. An existing product is never changed.
 codis_pin_databases: true
@@ -135,15 +141,18 @@ codis_coordinator_port: "{{ {'etcd': 2479 if codis_tls | bool else 2379, 'zookee
 codis_coordinator_addresses: "{{ groups.coordinators | map('codis_address', hostvars)
   | map('regex_replace', '$', ':' ~ codis_coordinator_port) | join(',')
   ~ ('?ca=' ~ codis_tls_ca ~ '&cert=' ~ codis_tls_pem ~ '&key=' ~ codis_tls_pem if codis_tls | bool else '') }}"
+codis_spare_servers: "{{ codis_spares | default([], true) }}"
+codis_servers: "{{ codis_groups.values() | flatten + codis_spare_servers }}"
+# Those of this host.
+codis_server_ports: "{{ codis_servers | select('match', inventory_hostname | regex_escape ~ ':')
+  | map('regex_replace', '^.*:', '') | sort }}"
+codis_spare_addresses: "{{ codis_spare_servers | map('codis_server_address', hostvars) | list }}"
+codis_zone_addresses: "{{ ['servers', 'sentinels', 'proxies', 'dashboards', 'coordinators']
+  | select('in', groups) | map('extract', groups) | flatten | codis_zones(hostvars) }}"
 codis_group_addresses: >-
   {%- set all = {} -%}
   {%- for gid, servers in codis_groups.items() -%}
-  {%-   set addresses = [] -%}
-  {%-   for server in servers -%}
-  {%-     set host, port = server.split(':') -%}
-  {%-     set _ = addresses.append(host | codis_address(hostvars) ~ ':' ~ port) -%}
-  {%-   endfor -%}
-  {%-   set _ = all.update({gid: addresses}) -%}
+  {%-   set _ = all.update({gid: servers | map('codis_server_address', hostvars) | list}) -%}
   {%- endfor -%}
   {{ all }}
 # For codis-admin and redis-cli, which sends an empty password too. Never pass it to the keyword

@@ -7,8 +7,7 @@ firewall_hosts: "{{ ['servers', 'sentinels', 'proxies', 'dashboards', 'web', 'co
   | select('in', groups) | map('extract', groups) | flatten | unique | sort }}"
 firewall_trusted: "{{ firewall_hosts | map('codis_address', hostvars) | list + codis_firewall_trusted }}"
 firewall_tls_ports: "{{ [19443] if codis_tls | bool else [] }}"
-firewall_ports: "{{ (codis_groups.values() | flatten | select('match', inventory_hostname | regex_escape ~ ':')
-  | map('regex_replace', '^.*:', '') | map('int') | list
+firewall_ports: "{{ (codis_server_ports | map('int') | list
   + ([26379, 9355] if 'sentinels' in group_names else [])
   + ([19000, 11080] + firewall_tls_ports if 'proxies' in group_names else [])
   + ([18080] if 'dashboards' in group_names else [])

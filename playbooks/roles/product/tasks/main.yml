@@ -3,6 +3,8 @@
     env: "{{ codis_environment | combine(product_login) }}"
     groups: "{{ codis_group_addresses }}"
     sentinels: "{{ codis_sentinel_addresses.split(',') }}"
+    spares: "{{ codis_spare_addresses }}"
+    zones: "{{ codis_zone_addresses }}"
     remove_host: "{{ product_remove_host | default(omit) }}"
     has_served: "{{ proxies_run | default(false) }}"
     rebalance: "{{ product_rebalance | default(false) }}"

@@ -1,4 +1,5 @@
 # Restarts one Redis server if it has the role `restart_role`. A master first hands over to a replica.
+# A spare or a replaced server is in no group, and so has no link or membership to wait for.
 - name: Read the role
   codis_ask:
     address: "{{ codis_address }}:{{ restart_unit.split('@')[1] }}"
@@ -36,7 +37,8 @@
       until: restart_promotion.rc == 0
       retries: 5
       delay: 2
-      when: restart_role == 'master' and restart_others | length > 0
+      # A spare may have joined a group since its role was read.
+      when: restart_role == 'master' and restart_others | length > 0 and restart_peers[0].server == restart_address
 
     # The switchover may have started a full sync of the only other server that had its file.
     - name: Wait until another server still has the data on disk
@@ -47,10 +49,10 @@
         env: "{{ codis_environment }}"
       when: restart_role == 'master' and restart_others | unique | length > 1 and not ansible_check_mode
 
-    - name: Let a master without a replica save its data
+    - name: Let a server without another copy save its data
       codis_persistence: {step: save, address: "{{ codis_address }}", ports: ["{{ restart_unit.split('@')[1] }}"]}
       register: restart_saved
-      when: restart_role == 'master' and restart_others | length == 0 and not ansible_check_mode
+      when: restart_others | length == 0 and not ansible_check_mode
 
     - name: Restart it
       ansible.builtin.systemd:

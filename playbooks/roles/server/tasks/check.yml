@@ -17,7 +17,7 @@
   when: "'servers' in group_names"
 
 - name: Find the servers without an append-only file
-  codis_persistence: {step: inspect, address: "{{ codis_address }}", ports: "{{ server_ports }}"}
+  codis_persistence: {step: inspect, address: "{{ codis_address }}", ports: "{{ codis_server_ports }}"}
   register: server_persistence
   when: "'servers' in group_names and server_appends | bool"
 

@@ -1,6 +1,3 @@
-# The ports of this host in `codis_groups`.
-server_ports: "{{ codis_groups.values() | flatten | select('match', inventory_hostname | regex_escape ~ ':')
-  | map('regex_replace', '^.*:', '') | sort }}"
 # `codis_server_settings` is merged over these.
 server_defaults:
   repl-backlog-size: 64mb
