@@ -102,6 +102,12 @@ pub struct Stats {
     pub forced: u64,
     /// Times that the records went back to a lower version.
     pub rollbacks: u64,
+    /// Replacements that began.
+    pub replacements: u64,
+    /// Servers that replacements removed from their groups.
+    pub retired: u64,
+    /// Spares that returned to the pool.
+    pub reused: u64,
     /// Sentinels that were added to the records.
     pub added: u64,
     /// Sentinels that were removed from them.
@@ -176,6 +182,9 @@ impl Stats {
         self.leftovers += other.leftovers;
         self.forced += other.forced;
         self.rollbacks += other.rollbacks;
+        self.replacements += other.replacements;
+        self.retired += other.retired;
+        self.reused += other.reused;
         self.added += other.added;
         self.removed += other.removed;
         self.jobs += other.jobs;

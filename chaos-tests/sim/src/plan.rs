@@ -2,6 +2,7 @@
 
 mod moves;
 mod product;
+mod spares;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -31,6 +32,8 @@ pub struct Plan {
     pub stock: Vec<bool>,
     /// The monitored masters.
     pub groups: Vec<Group>,
+    /// How many servers start in the pool of spares.
+    pub spares: usize,
     /// `down-after-milliseconds` of all groups.
     pub down_after: Duration,
     /// `failover-timeout` of all groups.
@@ -181,6 +184,7 @@ impl Plan {
             sentinels,
             stock: vec![false; sentinels],
             groups,
+            spares: 0,
             down_after,
             failover_timeout,
             parallel_syncs: rng.within(1..3) as u32,
@@ -320,8 +324,8 @@ impl Plan {
             .collect()
     }
 
-    /// All hosts: the sentinels, the servers group by group, the proxies, the dashboards and their
-    /// store.
+    /// All hosts: the sentinels, the servers group by group, the spares, the proxies, the
+    /// dashboards and their store.
     pub fn hosts(&self) -> usize {
         self.store_host() + usize::from(self.boards > 0)
     }
@@ -333,7 +337,7 @@ impl Plan {
 
     /// The host of a proxy.
     pub fn proxy_host(&self, proxy: usize) -> Host {
-        self.node_host(self.first_node(self.groups.len())) + proxy
+        self.node_host(self.first_node(self.groups.len())) + self.spares + proxy
     }
 
     /// The host of a dashboard.
@@ -351,7 +355,7 @@ impl Plan {
         self.groups[..group].iter().map(|it| it.nodes).sum()
     }
 
-    /// The indices of the servers of a group.
+    /// The indices of the first servers of a group.
     pub fn nodes_of(&self, group: usize) -> Range<usize> {
         self.first_node(group)..self.first_node(group + 1)
     }
@@ -367,7 +371,12 @@ impl Plan {
         self.profile.parts() == Parts::InSync
     }
 
-    /// Whether servers have ids, and other servers inherit the addresses of dead ones.
+    /// Whether servers have ids.
+    pub fn has_ids(&self) -> bool {
+        self.reuses_addresses() || self.spares > 0
+    }
+
+    /// Whether other servers inherit the addresses of dead ones.
     pub fn reuses_addresses(&self) -> bool {
         self.profile == Profile::Addresses
     }
@@ -379,7 +388,7 @@ impl Plan {
 
     /// Whether dashboards configure the monitors.
     pub const fn configures_sentinels(&self) -> bool {
-        self.changes_sentinels() || matches!(self.profile, Profile::Rollback)
+        self.changes_sentinels() || matches!(self.profile, Profile::Rollback | Profile::Spares)
     }
 
     /// Whether an operator changes the list of sentinels.

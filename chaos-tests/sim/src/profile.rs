@@ -111,6 +111,9 @@ pub enum Profile {
     Repairs,
     /// Like `Sync`, and the records go back in time.
     Rollback,
+    /// With an in-sync set: spares replace lost servers, which return at any step, while hosts are
+    /// cut off and the leader changes.
+    Spares,
 }
 
 impl Profile {
@@ -204,6 +207,7 @@ impl Profile {
             Self::Behind | Self::Members => weights::BEHIND,
             Self::Power | Self::Outage => weights::POWER,
             Self::Runbook | Self::Repairs => weights::RUNBOOK,
+            Self::Spares => weights::SPARES,
             Self::Quorum => weights::QUORUM,
             Self::Apps | Self::Confirmed => weights::APPS,
         }
@@ -293,6 +297,7 @@ impl Parts {
                 Profile::Addresses,
                 Profile::Repairs,
                 Profile::Rollback,
+                Profile::Spares,
             ],
         }
     }

@@ -153,11 +153,13 @@ pub enum Sabotage {
     StartsByAddress,
     /// A dashboard does not see the versions that proxies and sentinels have.
     NoWitnesses,
+    /// A dashboard does not see which replicas the sentinels hear, nor their in-sync sets.
+    OwnEyes,
 }
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 34] = [
+    pub const FIXES: [(&str, Self); 35] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("sweep-proof", Self::UnprovenSweep),
@@ -192,6 +194,7 @@ impl Sabotage {
         ("group-user", Self::Unbound),
         ("start-ids", Self::StartsByAddress),
         ("witnesses", Self::NoWitnesses),
+        ("loss-agreement", Self::OwnEyes),
     ];
 
     /// The name of the safeguard that it switches off, if the command line has one.

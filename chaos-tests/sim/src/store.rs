@@ -29,6 +29,7 @@ enum Key {
     Pins,
     Arrivals,
     Identities,
+    Placement,
     ServerSettings,
     Product,
     Fence,
@@ -140,7 +141,7 @@ impl Store {
     /// The master of a group, as the records have it.
     pub fn master(&self, group: u32) -> Option<Server> {
         let record = self.group(group)?;
-        Server::of(&record.servers.first()?.addr)
+        Server::of_group(&record.servers.first()?.addr, group)
     }
 
     /// All records, as a dashboard would read them.
@@ -312,6 +313,7 @@ impl Store {
             | Key::Pins
             | Key::Arrivals
             | Key::Identities
+            | Key::Placement
             | Key::ServerSettings
             | Key::Product
             | Key::Actions => section == Section::Ha,
@@ -335,6 +337,7 @@ impl Store {
             Change::PutPins(_) => Key::Pins,
             Change::PutArrivals(_) => Key::Arrivals,
             Change::PutIdentities(_) => Key::Identities,
+            Change::PutPlacement(_) => Key::Placement,
             Change::PutServerSettings(_) => Key::ServerSettings,
             Change::PutProduct(_) => Key::Product,
             Change::DeleteGroup(id) => {
@@ -369,6 +372,7 @@ pub fn take(records: &mut Records, change: Change) {
         Change::PutFence(fence) => records.fence = fence,
         Change::PutPins(pins) => records.pins = pins,
         Change::PutIdentities(all) => records.identities = all,
+        Change::PutPlacement(record) => records.placement = record,
         Change::PutServerSettings(all) => records.server_settings = all,
         Change::PutProduct(record) => records.product = record,
         Change::PutArrivals(arrivals) => records.arrivals = arrivals,

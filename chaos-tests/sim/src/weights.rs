@@ -402,6 +402,21 @@ pub const RUNBOOK: Weights = &[
     (Kind::ForceFailover, 1),
 ];
 
+pub const SPARES: Weights = &[
+    (Kind::CrashBoard, 4),
+    (Kind::StopBoard, 2),
+    (Kind::CutStore, 1),
+    (Kind::SplitSites, 4),
+    (Kind::CutSentinels, 2),
+    (Kind::CutReplication, 1),
+    (Kind::KillServer, 4),
+    (Kind::FreezeNode, 1),
+    (Kind::PowerOff, 3),
+    (Kind::Blackout, 1),
+    (Kind::CrashSentinel, 1),
+    (Kind::ForceFailover, 1),
+];
+
 pub const APPS: Weights = &[
     (Kind::Island, 5),
     (Kind::CutLink, 4),

@@ -13,7 +13,7 @@ use codis_core::records::Term;
 use codis_core::table::{Layout, Revision};
 use codis_topom::Change;
 use codis_topom::dashboard::ProxyFigures;
-use codis_topom::watchlist::Order;
+use codis_topom::watchlist::{Fields, Order};
 
 /// The port of all sentinels.
 pub const SENTINEL_PORT: u16 = 26379;
@@ -174,15 +174,31 @@ pub enum ProxyAnswer {
 /// A server, identified by its group and its initial position in that group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Server {
+    /// The address of a spare shows no group: see [`Self::of_group`].
     pub group: u32,
-    /// Counted from 1.
+    /// Counted from 1, and for spares from [`FIRST_SPARE`].
     pub number: u32,
 }
+
+/// The number of the first spare.
+pub const FIRST_SPARE: u32 = 100;
 
 impl Server {
     /// Its address.
     pub fn addr(self) -> Addr {
-        Addr::new(format!("10.1.{}.{}", self.group - 1, self.number), 6379)
+        let net = self.spare().map_or(self.group - 1, |_| 0);
+        Addr::new(format!("10.1.{net}.{}", self.number), 6379)
+    }
+
+    /// Returns its index among the spares, if it has started as one.
+    pub const fn spare(self) -> Option<u32> {
+        self.number.checked_sub(FIRST_SPARE)
+    }
+
+    /// The server of an address that the caller knows from `group`.
+    pub fn of_group(addr: &str, group: u32) -> Option<Self> {
+        let server = Self::of(addr)?;
+        Some(server.spare().map_or(server, |_| Self { group, ..server }))
     }
 
     /// The server of an address.
@@ -230,6 +246,12 @@ pub enum ServerCall {
     Follow(Option<Server>),
     /// Reply after all earlier commands have been executed.
     Ping,
+    /// Return the fields of `INFO` that replacements use.
+    Describe,
+    /// Replicate the server at this address, as a step of a replacement.
+    Replicate(Addr),
+    /// Become a master without keys.
+    Empty,
 }
 
 /// A response of a server.
@@ -243,6 +265,8 @@ pub enum ServerAnswer {
     Done,
     /// Its replication state.
     Info(ServerInfo),
+    /// Fields of `INFO`, and its master.
+    Described(Fields, Option<Addr>),
     /// The copy is complete at this mark.
     Complete(Mark),
     /// The copy is no longer usable.
@@ -252,10 +276,10 @@ pub enum ServerAnswer {
 }
 
 /// The replication state that a server reports.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServerInfo {
     /// Its master, if it is a replica.
-    pub master: Option<Server>,
+    pub master: Option<Addr>,
     /// Whether the link to its master is up.
     pub linked: bool,
     /// Its replication offset.
@@ -326,7 +350,7 @@ pub enum Answer {
     /// The run of a sentinel, and its monitors after a command.
     Monitors(u64, Monitors),
     /// The fields of `INFO` with the position of a server.
-    Position(codis_topom::watchlist::Fields),
+    Position(Fields),
     /// The connection was refused.
     Refused,
     /// The connection broke or the call timed out, so it may or may not have been executed.

@@ -75,7 +75,7 @@ pub enum Rule {
     TwoOwners,
     /// With leases, a write is acknowledged only from the current master of the slot's owner.
     OneWriter,
-    /// No full sync, sweep or server start destroys the last copy of acknowledged data.
+    /// No full sync, sweep, server start or replacement destroys the last copy of acknowledged data.
     LastCopy,
     /// A replica that is behind is not promoted before the master has had time to return.
     EarlyPromotion,
@@ -108,6 +108,8 @@ pub enum Rule {
     Reordered,
     /// No request, replica or role reaches a server that has inherited the address of another.
     WrongServer,
+    /// A server is in one group or in the pool, and is replaced only if most sentinels miss it.
+    Replacement,
 }
 
 /// A broken rule.

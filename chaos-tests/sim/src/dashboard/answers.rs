@@ -61,9 +61,16 @@ impl Process {
                     info,
                     ..ServerReport::default()
                 }))),
+                Answer::Server(ServerAnswer::Described(info, master)) => {
+                    Ok(Box::new(Reading::Server(ServerReport {
+                        info,
+                        master: master.map(|it| it.to_string()),
+                        ..ServerReport::default()
+                    })))
+                }
                 Answer::Server(ServerAnswer::Info(sight)) => {
                     Ok(Box::new(Reading::Server(ServerReport {
-                        master: sight.master.map(|master| master.addr().to_string()),
+                        master: sight.master.map(|master| master.to_string()),
                         ..ServerReport::default()
                     })))
                 }
@@ -138,7 +145,7 @@ fn sight(master: &str, answer: &Answer) -> ServerState {
         Answer::Refused => return ServerState::Gone,
         other => return ServerState::Unknown(format!("{other:?}")),
     };
-    let follows = match sight.master.map(|master| master.addr().to_string()) {
+    let follows = match sight.master.as_ref().map(ToString::to_string) {
         None => Follows::Nobody,
         Some(followed) if followed == master => Follows::Master,
         Some(other) => Follows::Other(other),

@@ -7,6 +7,7 @@
 mod answers;
 mod lock;
 mod orders;
+mod polls;
 mod routes;
 mod sentinels;
 mod store;
@@ -24,10 +25,12 @@ use codis_topom::dashboard::{self, Audit, Decide, Effect, Request, Said, Task};
 use codis_topom::inquiry::Silent;
 use codis_topom::leader;
 use codis_topom::mover::Limits;
+use codis_topom::spares::Policy;
 use codis_topom::watchlist::{Fields, Leasing, Options};
 
 use self::lock::Lock;
 use self::routes::{Route, Routes, Work};
+pub use self::sentinels::roster;
 use self::store::{COMMIT_WRITES_MAX, Loader, Step};
 use crate::plan::{PRODUCT, SLOTS};
 use crate::sabotage::Sabotage;
@@ -99,6 +102,8 @@ pub struct Settings {
     pub is_stock: bool,
     /// The settings of the monitors; `None` if the dashboard does not configure them.
     pub options: Option<Options>,
+    /// `ha_replace_after`; zero in a run without spares.
+    pub replace_after: Duration,
 }
 
 /// One run of a dashboard, from its start to its exit.
@@ -110,6 +115,8 @@ pub struct Process {
     is_stock: bool,
     options: Option<Options>,
     sentinels: BTreeMap<String, sentinels::Known>,
+    /// The polls for replacements; `None` in a run without spares.
+    polls: Option<polls::Cache>,
     machine: Dashboard,
     lock: Lock,
     routes: Routes,
@@ -136,6 +143,8 @@ impl Process {
             lease: settings.proxy_lease,
             commit_max: COMMIT_WRITES_MAX,
         };
+        let (after, parallel) = (settings.replace_after, 1);
+        let machine = Dashboard::new(now, machine).with_stamps(ProductId(1));
         let prefix = (number as u64) << 48 | life << 24;
         Self {
             number,
@@ -144,7 +153,8 @@ impl Process {
             is_stock: settings.is_stock,
             options: settings.options,
             sentinels: BTreeMap::new(),
-            machine: Dashboard::new(now, machine).with_stamps(ProductId(1)),
+            polls: (!after.is_zero()).then(polls::Cache::default),
+            machine: machine.with_spares(Policy { after, parallel }),
             lock: Lock::new(prefix, settings.lease),
             routes: Routes::default(),
             guard: None,
@@ -303,6 +313,7 @@ impl Process {
             }
             leader::Effect::StepDown(_) => {
                 self.routes.end_term();
+                self.polls = self.polls.take().map(|_| polls::Cache::default());
                 Some(dashboard::Input::SteppedDown)
             }
             leader::Effect::Release => self.lock.release(&mut self.routes),
@@ -337,6 +348,7 @@ impl Process {
                 self.go_on(id, until, work, answer)
             }
             Route::Sentinel { id, round } => self.continue_round(now, id, round, answer),
+            Route::Poll(peer) => return self.note_poll(now, peer, answer),
             Route::Dashboard { id, kind } => {
                 self.hear_of_others(now, &answer);
                 let answer = self.translate(&kind, answer);

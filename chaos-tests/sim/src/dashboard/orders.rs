@@ -70,6 +70,7 @@ impl Process {
             Call::Server { server, call, .. } => {
                 return self.call_server((id, limit), &server, &call);
             }
+            Call::Query(Query::Polls) => return self.read_polls(now, id),
             Call::Forget { .. }
             | Call::CheckPins { .. }
             | Call::Sentinel { .. }
@@ -111,13 +112,18 @@ impl Process {
         server: &str,
         call: &dashboard::ServerCall,
     ) -> Option<Input> {
-        let (to, kind) = (Server::of(server)?, Kind::Report);
-        let (limit, body) = match call {
-            dashboard::ServerCall::LastInfo => {
-                let call = ServerCall::Info;
-                (limit, Body::Server { to, call })
+        let (to, has_spares) = (Server::of(server)?, self.polls.is_some());
+        let ask = |kind, call| (kind, limit, Body::Server { to, call });
+        let (kind, limit, body) = match call {
+            dashboard::ServerCall::LastInfo => ask(Kind::Report, ServerCall::Info),
+            dashboard::ServerCall::Position => (Kind::Report, ANSWER_MAX, Body::Position(to)),
+            dashboard::ServerCall::Identify if has_spares => {
+                ask(Kind::Report, ServerCall::Describe)
             }
-            dashboard::ServerCall::Position => (ANSWER_MAX, Body::Position(to)),
+            dashboard::ServerCall::Demote(master, _) if has_spares => {
+                ask(Kind::Order, ServerCall::Replicate(master.parse().ok()?))
+            }
+            dashboard::ServerCall::Empty => ask(Kind::Order, ServerCall::Empty),
             // The simulated network does not retransmit requests.
             dashboard::ServerCall::Disconnect(_) => {
                 return answer(id, dashboard::Answer::Done(Ok(())));

@@ -33,6 +33,8 @@ pub enum Route {
         /// Its progress.
         round: Box<Round>,
     },
+    /// To the polls of the server or the sentinel at this address.
+    Poll(String),
     /// To the dashboard.
     Dashboard {
         /// Its name for the call.
@@ -108,7 +110,7 @@ impl Routes {
             Route::Store { id: of, .. }
             | Route::Sentinel { id: of, .. }
             | Route::Dashboard { id: of, .. } => *of == id,
-            Route::Lock(_) | Route::Begin(_) => false,
+            Route::Lock(_) | Route::Begin(_) | Route::Poll(_) => false,
         };
         self.open.retain(|_, route| !is_it(route));
     }

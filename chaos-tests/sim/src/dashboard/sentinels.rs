@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::identity::{Binding, Roster, ServerId};
 use codis_core::model::Group;
 use codis_core::paths::monitor_name;
+use codis_core::records::GroupIdentity;
 use codis_core::stamp::Stamp;
 use codis_core::time::Time;
 use codis_topom::dashboard::{self, GroupReport, Input, Reading, SentinelCall, SyncStatus, View};
@@ -201,16 +203,31 @@ fn is_monitored(order: &Order, seen: &BTreeMap<String, Fields>) -> bool {
     matches!(order, Order::Set { name, .. } if seen.contains_key(name))
 }
 
+/// Returns the roster of a group whose servers all have ids.
+pub fn roster(identity: &GroupIdentity) -> Roster {
+    let entry = |(addr, id): (&String, &ServerId)| Some((addr.parse().ok()?, Some(*id)));
+    Roster {
+        servers: identity.servers.iter().filter_map(entry).collect(),
+        binding: Binding::parse(&identity.user),
+    }
+}
+
 fn wanted(view: &View, group: &Group) -> Option<Wanted> {
     let (master, replicas) = group.servers.split_first()?;
     let master: Addr = master.addr.parse().ok()?;
+    let retired = view.cluster.placement().retired.iter();
+    let retired = retired.filter(|it| it.1.group == group.id);
     Some(Wanted {
         name: monitor_name(PRODUCT, group.id),
         ip: master.host().to_owned(),
         port: master.port(),
         also: [].into(),
         replicas: replicas.iter().map(|it| it.addr.clone()).collect(),
-        roster: codis_core::identity::Roster::default(),
+        retired: retired.map(|it| (it.0.clone(), it.1.epoch)).collect(),
+        roster: view
+            .cluster
+            .identity(group.id)
+            .map_or_else(Roster::default, roster),
         epoch: view.cluster.epoch(group.id),
         table: view.layout.revision,
         paused_until: 0,
@@ -218,7 +235,7 @@ fn wanted(view: &View, group: &Group) -> Option<Wanted> {
     })
 }
 
-fn read(id: u64, reading: Reading) -> Input {
+pub(super) fn read(id: u64, reading: Reading) -> Input {
     let answer = dashboard::Answer::Read(Ok(Box::new(reading)));
     Input::Answered { id, answer }
 }

@@ -39,6 +39,9 @@ impl Plan {
             (_, true) => Reads::Leased,
             (_, false) => Reads::Unleased,
         };
+        if self.profile == Profile::Spares {
+            self.spares = 1 + rng.index(3);
+        }
         self.draw_sites(rng);
         // The first replicas join their sets in that time.
         let joined = Duration::from_secs(if self.has_sets() { 2 } else { 0 });
@@ -60,6 +63,9 @@ impl Plan {
             self.faults.push(change);
             at = at + [Duration::ZERO, rng.millis(0..14_000)][rng.index(2)];
         }
+        if self.profile == Profile::Spares {
+            at = self.draw_losses(rng, at);
+        }
         for _ in 0..2 + rng.index(2) {
             let scene = fault::draw_scene(rng, self, at);
             self.faults.extend(scene);
@@ -67,7 +73,7 @@ impl Plan {
             at = at + rng.millis(0..gap_max);
         }
         let last = self.faults.iter().map(|(at, _)| *at).max().unwrap_or(at);
-        self.heal_at = last + rng.millis(2_000..9_000);
+        self.heal_at = last + rng.millis(2_000..9_000) + self.replace_after() * 2;
         if !self.changes_sentinels() {
             self.draw_gone(rng);
         }
@@ -100,7 +106,7 @@ impl Plan {
     fn draw_sites(&mut self, rng: &mut Rng) {
         let groups = self.groups.iter().map(|group| group.nodes);
         let kinds = [self.sentinels].into_iter().chain(groups);
-        for count in kinds.chain([self.proxies, self.boards]) {
+        for count in kinds.chain([self.spares, self.proxies, self.boards]) {
             let mut free: Vec<usize> = (0..SITES).collect();
             let sites = (0..count).map(|_| free.swap_remove(rng.index(free.len())));
             self.sites.extend(sites);

@@ -74,7 +74,8 @@ impl Keeper {
 
     /// The masters that it follows.
     pub(super) fn masters(&self) -> impl Iterator<Item = Server> {
-        self.masters.values().filter_map(|(_, it)| Server::of(it))
+        let masters = self.masters.iter();
+        masters.filter_map(|(group, (_, it))| Server::of_group(it, *group))
     }
 
     pub(super) fn epoch_of(&self, group: u32) -> Epoch {

@@ -127,7 +127,7 @@ impl Proxy {
         for addr in set.map(|set| set.addrs()).unwrap_or_default() {
             let is_linked = |it: &Link| it.ending.is_none() || it.role != Role::Candidate;
             let is_new = |server: &Server| !self.links.all.get(server).is_some_and(is_linked);
-            if let Some(server) = Server::of(&addr.to_string()).filter(is_new) {
+            if let Some(server) = Server::of_group(&addr.to_string(), group).filter(is_new) {
                 self.add_link(server, Role::Candidate);
             }
         }

@@ -329,7 +329,7 @@ impl Proxy {
 /// Returns the source of the slot's migration, if there is one, and the server for its requests.
 fn route(form: &Slot) -> Option<(Option<Server>, Server)> {
     Some((
-        Server::of(&form.migrate_from),
-        Server::of(&form.backend_addr)?,
+        Server::of_group(&form.migrate_from, form.migrate_from_group_id),
+        Server::of_group(&form.backend_addr, form.backend_addr_group_id)?,
     ))
 }

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::identity::{Binding, Mismatch, Roster, ServerId};
+use codis_core::identity::{Binding, Mismatch, ServerId};
+use codis_core::records::GroupIdentity;
 use codis_server::decide::Group;
 use codis_server::locate::{Disk, Place, locate};
 
@@ -17,11 +18,11 @@ use crate::node::Life;
 use crate::plan::{PRODUCT, Plan};
 use crate::wire::Server;
 
-const fn id_of(node: usize) -> ServerId {
+pub(super) const fn id_of(node: usize) -> ServerId {
     ServerId(node as u64 + 1)
 }
 
-fn binding(group: usize) -> Binding {
+pub(super) fn binding(group: usize) -> Binding {
     Binding {
         product: PRODUCT.to_owned(),
         group: group as u32 + 1,
@@ -29,18 +30,20 @@ fn binding(group: usize) -> Binding {
     }
 }
 
-/// Returns the roster of a group; empty unless addresses are reused.
-pub(super) fn roster(plan: &Plan, group: usize) -> Roster {
-    if !plan.reuses_addresses() {
-        return Roster::default();
+/// Returns the first ids of a group; none unless servers have ids.
+pub(super) fn identity(plan: &Plan, group: usize) -> GroupIdentity {
+    if !plan.has_ids() {
+        return GroupIdentity::default();
     }
     let entry = |(node, number)| {
         let group = group as u32 + 1;
-        (Server { group, number }.addr(), Some(id_of(node)))
+        (Server { group, number }.addr().to_string(), id_of(node))
     };
-    Roster {
+    GroupIdentity {
         servers: plan.nodes_of(group).zip(1..).map(entry).collect(),
-        binding: Some(binding(group)),
+        user: binding(group).to_string(),
+        is_bound: true,
+        ..GroupIdentity::default()
     }
 }
 
@@ -64,7 +67,7 @@ impl World {
     pub(super) fn shown_id(&self, node: usize, dialled: usize) -> Option<ServerId> {
         let is_unchecked = self.sabotage == Sabotage::SentinelsSkipIds;
         let shown = id_of(if is_unchecked { dialled } else { node });
-        self.plan.reuses_addresses().then_some(shown)
+        self.plan.has_ids().then_some(shown)
     }
 
     /// Returns the server that gets a request for `node`. A failed check is a dead server.
@@ -111,7 +114,7 @@ impl World {
         let mut vacant = others.filter(|it| it.group != own.group && it.life == Life::Dead);
         let inherited = vacant.next().filter(|_| self.plan.reuses_addresses());
         here.extend(inherited.map(|it| it.addr.clone()));
-        if !self.plan.reuses_addresses() || self.sabotage == Sabotage::StartsByAddress {
+        if !self.plan.has_ids() || self.sabotage == Sabotage::StartsByAddress {
             return Some(Place {
                 answers,
                 own: here,
@@ -120,7 +123,10 @@ impl World {
         }
         let disk = Disk {
             id: id_of(node),
-            binding: Some(binding(own.group)),
+            binding: match self.plan.reuses_addresses() {
+                true => Some(binding(own.group)),
+                false => self.nodes[node].boot.binding.clone(),
+            },
             is_blank: false,
             hostname: String::new(),
         };

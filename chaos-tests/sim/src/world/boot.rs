@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::identity::Binding;
 use codis_core::topology::Topology;
 use codis_server::admit::{Facts, Probed, admit, sets_aside};
 use codis_server::decide::{Before, Decision, Group, Role};
-use codis_server::locate::Place;
 
 use super::letters::Letter;
 use super::{Happening, Sabotage, World, log};
@@ -30,6 +30,8 @@ pub(super) struct Boot {
     pub(super) is_erased: bool,
     /// Its disk was emptied at some time.
     pub(super) was_erased: bool,
+    /// Its `masteruser`.
+    pub(super) binding: Option<Binding>,
     began: Option<Moment>,
     answers: BTreeMap<usize, Vec<Group>>,
 }
@@ -43,9 +45,15 @@ impl Boot {
             master_of,
             is_erased: false,
             was_erased: false,
+            binding: None,
             began: None,
             answers: BTreeMap::new(),
         }
+    }
+
+    /// Returns true if no master accepts its login.
+    pub(super) fn is_revoked(&self) -> bool {
+        self.binding.as_ref().is_some_and(Binding::is_revoked)
     }
 
     /// The server rewrites its configuration.
@@ -144,7 +152,7 @@ impl World {
             is_saved: member.boot.is_saved,
             master_of: member.boot.master_of.clone(),
         };
-        let Some(Place { answers, own, .. }) = self.place(node, answers, waited) else {
+        let Some(place) = self.place(node, answers, waited) else {
             return false;
         };
         let keys = &self.nodes[node].node.keys;
@@ -152,8 +160,8 @@ impl World {
         let servers = self.probe(node);
         let decision = admit(&Facts {
             sentinels: self.voters.len(),
-            answers: &answers,
-            own: &own,
+            answers: &place.answers,
+            own: &place.own,
             before: &before,
             has_data: has_keys || self.sabotage == Sabotage::NeverEmpty,
             servers: &servers,
@@ -164,6 +172,7 @@ impl World {
         let Decision::Start { role, group, .. } = decision else {
             return false;
         };
+        let role = place.role(role);
         self.check_group(node, group.as_deref());
         let master = match &role {
             Role::ReplicaOf(master) => servers.get(master),
@@ -178,6 +187,7 @@ impl World {
             Role::ReplicaOf(master) => (Some(master), None),
         };
         member.boot.began = None;
+        member.boot.binding = place.binding;
         member.node.comeback.as_master = false;
         self.stats.starts += 1;
         self.run_server(node);
@@ -206,7 +216,7 @@ impl World {
                 },
             )
         };
-        let group = self.plan.nodes_of(self.nodes[node].node.group);
+        let group = self.nodes_of(self.nodes[node].node.group).into_iter();
         group.filter(answers).map(probed).collect()
     }
 

@@ -163,8 +163,9 @@ impl World {
         let is_listed = |node: &usize| {
             self.sabotage != Sabotage::ListedReplicas || self.is_listed(*node, master)
         };
-        let group = self.plan.nodes_of(self.nodes[master].node.group);
-        let replicas = group.filter(|node| *node != master).filter(is_listed);
+        let group = self.nodes_of(self.nodes[master].node.group).into_iter();
+        let replicas = group.filter(|node| *node != master && self.nodes[*node].is_on_record);
+        let replicas = replicas.filter(is_listed);
         let replicas = replicas.map(|node| (self.nodes[node].node.addr.to_string(), ask(node)));
         confirm(mark, ask(master).as_ref(), &replicas.collect::<Vec<_>>())
     }
@@ -208,7 +209,7 @@ impl World {
         // The deletions must reach the replicas that the master lists.
         let offset = self.nodes[node].node.offset;
         self.stream(node, offset);
-        let mut group = self.plan.nodes_of(self.nodes[node].node.group);
+        let mut group = self.nodes_of(self.nodes[node].node.group).into_iter();
         match group.any(|it| self.is_listed(it, node) && self.nodes[it].node.offset < offset) {
             true => ServerAnswer::Failed,
             false => ServerAnswer::Done,

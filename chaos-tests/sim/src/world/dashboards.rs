@@ -86,6 +86,7 @@ pub(super) fn store<'a>(
             ..Fence::default()
         }));
     }
+    records.extend(super::spares::records(plan));
     let rate = 1_000_000 - plan.drift_ppm + plan.seed % 3 * plan.drift_ppm;
     let clock = Clock::new(Moment(0), Duration::ZERO, rate);
     Store::new(clock, records, sabotage == Sabotage::NoGuard)
@@ -100,6 +101,7 @@ impl World {
             lease: self.plan.leader_lease,
             proxy_lease: self.plan.lease,
             limits: self.plan.limits,
+            replace_after: self.plan.replace_after(),
             sabotage: self.sabotage,
             is_stock: self.plan.profile == Profile::Whole || self.plan.is_product(),
             options: self.plan.configures_sentinels().then(|| Options {
@@ -354,6 +356,7 @@ impl World {
             }
             if answer == StoreAnswer::Done {
                 self.stats.commits += 1;
+                self.follow_placement();
             }
         }
         if !self.reaches(from, self.plan.store_host()) {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use codis_sentinel_proto::event::Event;
 use codis_sentinel_proto::{Effect, PingReply, Reply};
 
+use super::spares::POOL;
 use super::{Happening, Sabotage, World, log};
 use crate::check::Rule;
 use crate::check::history::Write;
@@ -231,7 +232,7 @@ impl World {
     /// A server has started: as the current master it must have what the others have.
     pub(super) fn check_start(&mut self, node: usize) {
         let server = &self.nodes[node].node;
-        if !server.is_master() || self.master_of(server.group) != node {
+        if !server.is_master() || server.group == POOL || self.master_of(server.group) != node {
             return;
         }
         self.excuse_apps();
@@ -255,7 +256,7 @@ impl World {
             }
         }
         self.stats.small_losses += u64::from(!lost.is_empty());
-        let servers = &self.nodes[self.plan.nodes_of(group)];
+        let servers = Vec::from_iter(self.nodes.iter().filter(|it| it.node.group == group));
         let is_erased = servers.iter().any(|it| it.boot.was_erased);
         // The old owner of a slot keeps its keys until the status has named the choice.
         lost.retain(|write| !self.is_kept_back(group, write));
@@ -282,7 +283,8 @@ impl World {
     /// Notes the groups whose servers are all without power.
     pub(super) fn note_power_cut(&mut self) {
         for group in 0..self.groups.len() {
-            let mut nodes = self.plan.nodes_of(group);
+            let nodes = self.nodes_of(group).into_iter();
+            let mut nodes = nodes.filter(|it| self.nodes[*it].is_on_record);
             if nodes.all(|node| self.net.off[self.plan.node_host(node)]) {
                 self.groups[group].dark_at = Some(self.now);
             }
@@ -308,7 +310,7 @@ impl World {
     /// A full sync is about to replace the keys of `node` by those of `master`.
     pub(super) fn check_overwrite(&mut self, node: usize, master: usize) {
         let Node { group, started, .. } = self.nodes[node].node;
-        let lost = self.groups[group].lost.as_ref();
+        let lost = self.groups.get(group).and_then(|it| it.lost.as_ref());
         if lost.is_some_and(|lost| lost.hidden_at == Some((node, started))) {
             self.demand_report(group);
         }
@@ -336,12 +338,12 @@ impl World {
     /// has not flipped. An unfinished copy has never served the key, and cannot restore it.
     fn is_lost_at_source(&self, key: Key) -> bool {
         let acked = self.history.last_acked(key).map(|write| write.value);
-        let mut servers = self.nodes[self.plan.nodes_of(self.owner_of(key.0))].iter();
+        let mut servers = self.servers_of(self.owner_of(key.0));
         self.store.mark(key.0).is_none() && servers.any(|it| it.node.keys.destroyed(key) >= acked)
     }
 
     /// Whether no other server has the acknowledged version of a key that `node` has.
-    fn is_last_copy(&self, node: usize, key: Key) -> bool {
+    pub(super) fn is_last_copy(&self, node: usize, key: Key) -> bool {
         let acked = self.history.last_acked(key).map(|write| write.value);
         let has = |other: usize| self.nodes[other].node.keys.on_disk(key) >= acked;
         let mut others = (0..self.nodes.len()).filter(|other| *other != node);
@@ -357,9 +359,8 @@ impl World {
             .get(key)
             .min(acked)
             .filter(|_| self.history.counts(key));
-        let servers = &self.nodes[self.plan.nodes_of(owner)];
-        let received = servers
-            .iter()
+        let received = self
+            .servers_of(owner)
             .filter(|it| it.node.keys.had(key) >= version)
             .count();
         let is_early = received < 2 && self.store.mark(key.0).is_some();

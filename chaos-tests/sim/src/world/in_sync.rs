@@ -133,9 +133,8 @@ impl World {
         self.sets.promised.remove(&group);
         self.excuse_apps();
         let last = self.sets.binding(group).last().map(|(_, set)| set);
-        let mut nodes = self.plan.nodes_of(group).map(|node| &self.nodes[node].node);
-        let has_member =
-            nodes.any(|it| it.life != Life::Dead && last.is_some_and(|set| set.has(&it.run_id)));
+        let has_member = (self.servers_of(group).map(|it| &it.node))
+            .any(|it| it.life != Life::Dead && last.is_some_and(|set| set.has(&it.run_id)));
         if has_member && !self.has_reported(group) {
             let text = format!("the set {new} follows {last:?} without a report");
             self.fail(Rule::InSync, text);
@@ -181,13 +180,14 @@ impl World {
             };
             let lacks = |node: &usize| {
                 let server = &self.nodes[*node].node;
-                server.life != Life::Dead
+                server.group == group
+                    && server.life != Life::Dead
                     && server.keys.get(key) < write
                     && self.sets.is_in_a_set(group, &server.run_id)
             };
             if self.owner_of(key.0) != group {
                 self.sets.promised.remove(&group);
-            } else if let Some(node) = self.plan.nodes_of(group).find(lacks) {
+            } else if let Some(node) = (0..self.nodes.len()).find(lacks) {
                 let sets: Vec<_> = self.sets.binding(group).collect();
                 let text = format!("n{} is missing {write:?} of {key:?}; {sets:?}", node + 1);
                 self.fail(Rule::InSync, text);
@@ -264,6 +264,9 @@ impl World {
     /// Falsifies a replica's INFO, as a deliberate defect.
     pub(super) fn falsify_member(&mut self, node: usize, info: &mut Info) {
         let group = self.nodes[node].node.group;
+        if group == super::spares::POOL {
+            return;
+        }
         let master = &self.nodes[self.master_of(group)].node;
         match self.sabotage {
             Sabotage::SameRunId => {

@@ -185,10 +185,7 @@ impl World {
         Some(match call {
             ServerCall::Ping => ServerAnswer::Pong,
             ServerCall::Info => ServerAnswer::Info(ServerInfo {
-                master: server
-                    .follows
-                    .as_ref()
-                    .and_then(|it| Server::of(&it.to_string())),
+                master: server.follows.clone(),
                 linked: server.link_up(),
                 offset: server.offset,
             }),
@@ -197,7 +194,7 @@ impl World {
                 self.migrate(node, slot, self.index(target))
             }
             ServerCall::Follow(master) => {
-                let servers = self.nodes[self.plan.nodes_of(server.group)].iter();
+                let servers = self.servers_of(server.group);
                 self.excuse_late(term, servers.flat_map(|it| it.node.keys.keys()).collect());
                 let server = &mut self.nodes[node].node;
                 self.stats.promoted += u64::from(master.is_none() && !server.is_master());
@@ -213,6 +210,9 @@ impl World {
                     .filter(|key| self.history.counts(*key));
                 ServerAnswer::Left(keys.count() as u64)
             }
+            ServerCall::Describe => self.describe(node),
+            ServerCall::Replicate(master) => self.redirect(node, &master),
+            ServerCall::Empty => self.empty(node),
             ServerCall::Sweep { .. } | ServerCall::Copy { .. } | ServerCall::Confirm { .. } => {
                 return self.run_copy_order(node, (from, term), call);
             }

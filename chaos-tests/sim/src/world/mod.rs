@@ -8,7 +8,7 @@
 //! | dashboards and their store | `dashboards`, `wishes`, `runbook` |
 //! | proxies and clients | `proxies`, `links`, `clients`, `apps` |
 //! | requests to sentinels | `letters`, `monitors` |
-//! | servers | `boot`, `server`, `jobs`, `commands`, `copy`, `replication` |
+//! | servers | `boot`, `server`, `jobs`, `commands`, `copy`, `replication`, `spares` |
 //! | faults | `strike`, `outage` |
 //! | the checks of a run | `phase`, `blow`, `rest`; data safety: `data`, `acks`, `in_sync` |
 
@@ -39,6 +39,7 @@ mod rollback;
 mod runbook;
 mod server;
 mod shell;
+mod spares;
 mod start;
 mod storage;
 mod strike;
@@ -137,6 +138,8 @@ struct Member {
     /// What proxies and dashboards sent while it is frozen.
     jobs: Vec<jobs::Job>,
     boot: boot::Boot,
+    /// The records have it in its group. A retired server keeps that group.
+    is_on_record: bool,
     /// When each sentinel last received its answer to PING.
     last_pong: BTreeMap<usize, Moment>,
     /// The same without the answers `-LOADING`.
@@ -282,15 +285,28 @@ impl World {
 
     /// The index of a server.
     fn index(&self, server: Server) -> usize {
-        self.plan.first_node(server.group as usize - 1) + server.number as usize - 1
+        match server.spare() {
+            Some(spare) => self.plan.first_node(self.groups.len()) + spare as usize,
+            None => self.plan.first_node(server.group as usize - 1) + server.number as usize - 1,
+        }
+    }
+
+    /// The indices of the servers of a group, including the retired ones.
+    fn nodes_of(&self, group: usize) -> Vec<usize> {
+        let all = 0..self.nodes.len();
+        all.filter(|it| self.nodes[*it].node.group == group)
+            .collect()
+    }
+
+    /// The servers at those indices.
+    fn servers_of(&self, group: usize) -> impl Iterator<Item = &Member> + Clone {
+        self.nodes.iter().filter(move |it| it.node.group == group)
     }
 
     /// The server with an index.
     fn server(&self, node: usize) -> Server {
-        let group = self.nodes[node].node.group;
-        let number = (node - self.plan.first_node(group)) as u32 + 1;
-        let group = group as u32 + 1;
-        Server { group, number }
+        let Node { addr, group, .. } = &self.nodes[node].node;
+        Server::of_group(&addr.to_string(), *group as u32 + 1).expect("it is a server")
     }
 
     /// Draws the delay of a message that no sentinel sends or receives.

@@ -8,7 +8,7 @@ use codis_core::table::Floor;
 use codis_core::time::Time;
 use codis_sentinel_proto::Machine;
 use codis_sentinel_proto::settings::MasterSettings;
-use codis_sentinel_proto::view::WitnessView;
+use codis_sentinel_proto::view::{InstanceView, WitnessView};
 use codis_topom::watchlist::{Fields, Order};
 
 use super::letters::Letter;
@@ -121,6 +121,7 @@ fn set(settings: &mut MasterSettings, planned: &MasterSettings, option: &str, va
                 lease_floor: settings.lease_floor,
                 product_sentinels: settings.product_sentinels,
                 product_servers: settings.product_servers.clone(),
+                product_ids: settings.product_ids.clone(),
                 product_id: settings.product_id,
                 product_version: settings.product_version,
                 ..planned.clone()
@@ -132,6 +133,7 @@ fn set(settings: &mut MasterSettings, planned: &MasterSettings, option: &str, va
         }
         "product-sentinels" => settings.product_sentinels = value.parse().expect("a number"),
         "product-servers" => settings.product_servers = value.parse().expect("addresses"),
+        "product-ids" => settings.product_ids = value.parse().expect("a roster"),
         "product-id" => settings.product_id = value.parse().ok(),
         "product-version" => {
             let version = value.parse().expect("a number");
@@ -145,7 +147,6 @@ fn set(settings: &mut MasterSettings, planned: &MasterSettings, option: &str, va
 fn show(machine: &Machine, now: Time, name: &str) -> Option<SentinelMonitored> {
     let (view, (settings, _)) = (machine.master(now, name)?, machine.settings_of(name)?);
     let options = [
-        ("flags", view.instance.flags.join(",")),
         ("config-epoch", view.config_epoch.0.to_string()),
         ("num-other-sentinels", view.other_sentinels.to_string()),
         ("quorum", view.quorum.to_string()),
@@ -153,6 +154,7 @@ fn show(machine: &Machine, now: Time, name: &str) -> Option<SentinelMonitored> {
         ("lease-floor", view.lease_floor.to_string()),
         ("product-sentinels", view.product_sentinels.to_string()),
         ("product-servers", view.product_servers),
+        ("product-ids", view.product_ids),
     ];
     let spans = [
         ("down-after-milliseconds", settings.down_after),
@@ -162,10 +164,12 @@ fn show(machine: &Machine, now: Time, name: &str) -> Option<SentinelMonitored> {
     let spans = spans.map(|(option, span)| (option, span.as_millis().to_string()));
     let options = options.into_iter().chain(spans);
     let options = options.chain(show_witness(&view.witness));
-    let mut master = address(&view.instance.addr);
+    let set = machine.in_sync_set(name);
+    let options = options.chain(set.map(|it| ("in-sync-set", it.to_string())));
+    let mut master = show_instance(&view.instance);
     master.extend(options.map(|(option, value)| (option.to_owned(), value)));
     let replicas = machine.replicas(now, name)?;
-    let slaves = replicas.iter().map(|it| address(&it.instance.addr));
+    let slaves = replicas.iter().map(|it| show_instance(&it.instance));
     let slaves = slaves.collect();
     Some(SentinelMonitored { master, slaves })
 }
@@ -179,7 +183,14 @@ pub(super) fn show_witness(view: &WitnessView) -> [(&'static str, String); 3] {
     ]
 }
 
-fn address(addr: &Addr) -> Fields {
-    let (ip, port) = (addr.host().to_owned(), addr.port().to_string());
-    [("ip".to_owned(), ip), ("port".to_owned(), port)].into()
+fn show_instance(view: &InstanceView) -> Fields {
+    let silence = view.last_ok_ping_reply.as_millis();
+    let fields = [
+        ("ip", view.addr.host().to_owned()),
+        ("port", view.addr.port().to_string()),
+        ("runid", view.run_id.clone()),
+        ("flags", view.flags.join(",")),
+        ("last-ok-ping-reply", silence.to_string()),
+    ];
+    fields.map(|(name, it)| (name.to_owned(), it)).into()
 }

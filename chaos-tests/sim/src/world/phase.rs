@@ -214,11 +214,9 @@ impl World {
 
     fn judge_sentinels(&self) -> Result<(), String> {
         for (group, shape) in self.plan.groups.iter().enumerate() {
-            let members = self.nodes.iter().enumerate();
-            let members = members.filter(|(_, member)| member.node.group == group);
-            let alive = members
-                .filter(|(_, member)| member.node.life == Life::Running)
-                .map(|(_, member)| &member.node)
+            let alive = (self.servers_of(group))
+                .filter(|member| member.is_on_record && member.node.life == Life::Running)
+                .map(|member| &member.node)
                 .collect::<Vec<_>>();
             let views = self.voters.iter().map(|who| {
                 let process = &self.sentinels[*who];

@@ -400,7 +400,8 @@ impl World {
 
     /// The server to which a proxy may send a write for a slot now.
     pub(super) fn route_of(&self, proxy: usize, slot: u16) -> Option<usize> {
-        let server = Server::of(&self.served_form(proxy, slot)?.backend_addr)?;
+        let form = self.served_form(proxy, slot)?;
+        let server = Server::of_group(&form.backend_addr, form.backend_addr_group_id)?;
         self.writes_at(proxy, server.group as usize - 1)?;
         Some(self.index(server))
     }

@@ -54,7 +54,9 @@ impl World {
         Upstream {
             talks: passes && master.life == Life::Running,
             hung_up: passes && master.life == Life::Dead,
-            serves: self.now >= master.loading_until && (master.is_master() || master.link_up()),
+            serves: self.now >= master.loading_until
+                && (master.is_master() || master.link_up())
+                && !self.nodes[node].boot.is_revoked(),
             stream: master.stream,
             can_continue: !replica.link_up() && master.can_continue(replica),
             sync: self.plan.sync,
@@ -91,7 +93,7 @@ impl World {
     pub(super) fn stream(&mut self, master: usize, offset: u64) {
         let source = &self.nodes[master].node;
         let offset = offset.min(source.offset);
-        for node in self.plan.nodes_of(source.group) {
+        for node in self.nodes_of(source.group) {
             self.stream_to(node, master, offset);
         }
     }

@@ -9,7 +9,7 @@ use codis_topom::dashboard::Decide;
 use codis_topom::mover::Progress;
 use codis_topom::{Cluster, edit, form};
 
-use super::{World, log};
+use super::{Member, World, log};
 use crate::check::Rule;
 use crate::dashboard::record_of;
 use crate::keyspace::Key;
@@ -47,10 +47,13 @@ impl World {
         let has_state =
             |it: &&super::Process| it.brain.as_ref().is_some_and(|it| !it.is_rejoining());
         let is_good = |node: usize| {
-            !self.net.off[self.plan.node_host(node)] && !self.nodes[node].boot.is_erased
+            let Member {
+                boot, is_on_record, ..
+            } = &self.nodes[node];
+            !self.net.off[self.plan.node_host(node)] && !boot.is_erased && *is_on_record
         };
         self.sentinels.iter().filter(has_state).count() > self.sentinels.len() / 2
-            && (0..self.groups.len()).all(|group| self.plan.nodes_of(group).any(is_good))
+            && (0..self.groups.len()).all(|group| self.nodes_of(group).into_iter().any(is_good))
     }
 
     /// Whether each registered proxy that has power can write to each slot; if not, why.
@@ -186,7 +189,8 @@ impl World {
             let wanted = (server != master).then(|| master.addr());
             (self.nodes[node].node.follows != wanted).then_some(server)
         };
-        (0..self.nodes.len()).filter_map(wrong).collect()
+        let recorded = (0..self.nodes.len()).filter(|it| self.nodes[*it].is_on_record);
+        recorded.filter_map(wrong).collect()
     }
 
     /// Whether dashboards have nothing left to do; if not, why.
@@ -229,6 +233,9 @@ impl World {
         }
         if let Some(server) = self.astray().first() {
             return Some(format!("{} follows the wrong master", server.addr()));
+        }
+        if let Some(why) = self.unfinished_replacement(&cluster) {
+            return Some(why);
         }
         if !cluster.slot_actions().cancelled.is_empty() {
             return Some("a cancel request is still pending".to_owned());

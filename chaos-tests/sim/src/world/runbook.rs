@@ -26,7 +26,7 @@ impl World {
         };
         let asked: Vec<_> = self.voters.iter().filter_map(sees_down).collect();
         let (who, master) = asked.get(who % asked.len().max(1))?.clone();
-        let servers = self.nodes[self.plan.nodes_of(group)].iter();
+        let servers = self.servers_of(group);
         let running = servers.filter(|it| it.node.life == Life::Running && it.node.addr != master);
         let to = running.cycle().nth(pick)?.node.addr.clone();
         let local = self.sentinels[who].clock.local(self.now);

@@ -138,7 +138,7 @@ impl World {
         }
     }
 
-    fn attached_to(&self, node: usize) -> Vec<Addr> {
+    pub(super) fn attached_to(&self, node: usize) -> Vec<Addr> {
         let stream = self.nodes[node].node.stream;
         let attached =
             |node: &crate::node::Node| node.attached() == Some(stream) && node.life != Life::Dead;

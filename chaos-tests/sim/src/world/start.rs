@@ -12,10 +12,11 @@ use codis_sentinel_proto::settings::{MasterSettings, Settings};
 
 use super::{
     Happening, Member, Process, Sabotage, World, apps, boot, clients, copy, dashboards, data,
-    in_sync, links, log, phase, proxies,
+    in_sync, links, log, phase, proxies, spares,
 };
 use crate::brain::Brain;
 use crate::check::{History, Judgement, Safety};
+use crate::dashboard::roster;
 use crate::disk::Disk;
 use crate::moment::{Clock, Moment};
 use crate::net::Net;
@@ -218,19 +219,29 @@ fn nodes(plan: &Plan, rng: &mut Rng) -> Vec<Member> {
                 let (stream, heard) = (master.stream, Moment::default());
                 (node.link, node.data) = (Link::Up { stream, heard }, master.data.clone());
             }
-            nodes.push(Member {
-                node,
-                turn: 0,
-                inbox: VecDeque::new(),
-                jobs: Vec::new(),
-                boot: boot::Boot::new((index == 0).then(|| shape.name.clone())),
-                last_pong: BTreeMap::new(),
-                last_pong_loaded: BTreeMap::new(),
-                heard_again: BTreeMap::new(),
-            });
+            nodes.push(member(node, (index == 0).then(|| shape.name.clone())));
         }
     }
+    for addr in spares::addresses(plan) {
+        let mut node = Node::new(spares::POOL, addr, None, rng);
+        (node.has_clients, node.data.keys) = (true, Some(0));
+        nodes.push(member(node, None));
+    }
     nodes
+}
+
+fn member(node: Node, master_of: Option<String>) -> Member {
+    Member {
+        is_on_record: node.group != spares::POOL,
+        node,
+        turn: 0,
+        inbox: VecDeque::new(),
+        jobs: Vec::new(),
+        boot: boot::Boot::new(master_of),
+        last_pong: BTreeMap::new(),
+        last_pong_loaded: BTreeMap::new(),
+        heard_again: BTreeMap::new(),
+    }
 }
 
 /// The settings of every monitored master.
@@ -281,7 +292,7 @@ fn snapshots(plan: &Plan, sabotage: Sabotage, nodes: &[Member], rng: &mut Rng) -
                 .clone(),
             quorum: shape.quorum,
             settings: MasterSettings {
-                product_ids: super::addresses::roster(plan, group),
+                product_ids: roster(&super::addresses::identity(plan, group)),
                 ..settings.clone()
             },
             config_epoch: Epoch::ZERO,

@@ -118,7 +118,7 @@ impl World {
     fn run_slow_command(&mut self, group: usize, span: Duration) {
         let master = self.master_of(group);
         self.freeze_node(master, Some(span));
-        let replicas = self.plan.nodes_of(group);
+        let replicas = self.nodes_of(group).into_iter();
         for node in replicas.filter(|it| self.nodes[*it].node.link_up() && *it != master) {
             self.queue
                 .push(self.now + span, Happening::Busy(node, span));

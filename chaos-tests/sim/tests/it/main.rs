@@ -8,4 +8,5 @@ mod product;
 mod runbook;
 mod runs;
 mod seeds;
+mod spares;
 mod topom;
