@@ -16,12 +16,14 @@ pub use objects::{
 };
 pub use operations::{
     Big, ClientCommand, Clients, HostCommand, KeysCommand, Monitor, RecordsCommand, ServerCommand,
+    SpareCommand,
 };
 pub use values::{Databases, ProxyName, Slots};
 
 const APPLY_HELP: &str = r#"The file is TOML. Only the groups are required:
   write_ack = "sync"      # or a number of replicas
   sentinels = ["s1:26379", "s2:26379", "s3:26379"]
+  spares = ["c:6379"]
   rebalance = true        # the default: migrate slots to groups that have none
 
   [[groups]]
@@ -30,6 +32,9 @@ const APPLY_HELP: &str = r#"The file is TOML. Only the groups are required:
 
   [pins]
   "1-15" = "any"          # or { group = 1 }, or { slot = 17 }
+
+  [zones]
+  rack-1 = ["a", "s1"]
 
 It counts the keys of new servers itself, with the password in CODIS_PRODUCT_AUTH or
 CODIS_PRODUCT_AUTH_FILE. For an ACL user, set CODIS_PRODUCT_AUTH_USER and CODIS_PRODUCT_AUTH_PASS.
@@ -199,9 +204,12 @@ pub enum DashboardCommand {
     /// List and change the settings of the servers
     #[command(subcommand, alias = "servers", after_help = operations::SERVER_EXAMPLES)]
     Server(ServerCommand),
-    /// List, drain and resume hosts
+    /// List, drain and resume hosts, and name their zones
     #[command(subcommand, alias = "hosts", after_help = operations::HOST_EXAMPLES)]
     Host(HostCommand),
+    /// List, add and remove the servers that replace lost ones
+    #[command(subcommand, alias = "spares", after_help = operations::SPARE_EXAMPLES)]
+    Spare(SpareCommand),
     /// Make the product match a file that lists its groups, sentinels, pins and write mode
     #[command(after_help = APPLY_HELP)]
     Apply(Apply),
@@ -381,6 +389,7 @@ impl Command {
                     | Cmd::Keys(KeysCommand::Hot { .. } | KeysCommand::Find { .. })
                     | Cmd::Client(ClientCommand::List { .. })
                     | Cmd::Host(HostCommand::List)
+                    | Cmd::Spare(SpareCommand::List)
                     | Cmd::Group(GroupCommand::List)
                     | Cmd::Slots(SlotsCommand::List)
                     | Cmd::Db(DbCommand::List)

@@ -20,6 +20,7 @@ mod records;
 mod sentinels;
 mod servers;
 mod slots;
+mod spares;
 mod standard;
 mod status;
 mod views;
@@ -113,6 +114,7 @@ pub async fn run(
         Cmd::Monitor(command) => clients::monitor(&connected?, command, as_json).await,
         Cmd::Server(command) => servers::run(connected, command).await,
         Cmd::Host(command) => hosts::run(&connected?, command).await,
+        Cmd::Spare(command) => spares::run(&connected?, command).await,
         Cmd::Group(command) => groups::run(&connected?, command, as_json).await,
         Cmd::Slots(command) => slots::run(&connected?, command, as_json).await,
         Cmd::Db(command) => databases::run(&connected?, command).await,

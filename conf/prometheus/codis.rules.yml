@@ -286,6 +286,17 @@ groups:
             It keeps the earlier rules, and would not start again. Its log says what is wrong with
             proxy_acl_file. Fix the file, which is then reloaded.
 
+      - alert: CodisNoSpare
+        expr: max by (product) (codis_dashboard_finding{code="no-spare"})
+        for: 1m
+        keep_firing_for: 1m
+        labels: {severity: warn}
+        annotations:
+          summary: '{{ $labels.product }} has used its last spare server.'
+          description: >-
+            The next server that is lost is not replaced. Start an empty server, and add it with
+            `codis-admin spare add SERVER`.
+
       - alert: CodisOneCopy
         # Also when the link only drops packets, which the replica does not notice for a minute.
         # With an in-sync set the value is the time with one copy.

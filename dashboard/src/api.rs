@@ -14,6 +14,7 @@ mod mappings;
 mod open;
 mod operations;
 mod pins;
+mod placement;
 mod proxies;
 mod records;
 mod sentinels;
@@ -178,6 +179,7 @@ pub fn router(app: App) -> Router {
         .merge(health::routes())
         .merge(inspect::routes())
         .merge(operations::routes())
+        .merge(placement::routes())
         .merge(records::routes())
         .merge(backups::routes())
         .layer(from_fn_with_state(app.clone(), audited::audited))

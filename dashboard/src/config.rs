@@ -16,7 +16,7 @@ mod write_ack;
 
 pub use ha_lease::HaLease;
 pub use refused_after::RefusedAfter;
-pub use span_or_off::{BacklogSpan, SpanOrOff, UncleanAfter, UnreachableAfter};
+pub use span_or_off::{BacklogSpan, ReplaceAfter, SpanOrOff, UncleanAfter, UnreachableAfter};
 
 use validate::{
     coordinator_name, credentials, host_names, listen_addr, not_empty, one_line, one_word,
@@ -139,6 +139,9 @@ codis_runtime::settings! {
         /// For how long a replica may be away without needing a full sync.
         ha_backlog_span: BacklogSpan = BacklogSpan::Fixed(seconds(60))
             => span(BacklogSpan::Off..=BacklogSpan::Fixed(seconds(3600))),
+        /// How long a replica is down before a spare replaces it.
+        ha_replace_after: ReplaceAfter = ReplaceAfter::Fixed(seconds(600))
+            => span(ReplaceAfter::Off..),
         /// How long a failover may take.
         sentinel_failover_timeout: TimeSpan = seconds(300) => span(TimeSpan::from_millis(1)..),
         /// The script that sentinels run on events.
@@ -155,7 +158,7 @@ codis_runtime::settings! {
         /// How long a proxy with a stall fence may be silent before slot changes stop waiting for
         /// it.
         proxy_silent_max: TimeSpan = seconds(3) => span(SILENT_MIN..=seconds(60)),
-        /// Maximum number of sync actions that run concurrently.
+        /// Maximum number of sync actions that run concurrently, and of spares that sync.
         sync_parallel: u32 = 4 => integer(1..=PARALLEL_MAX),
         /// Maximum number of slots that migrate concurrently between one pair of groups.
         migration_parallel_group: u32 = 2 => integer(1..=PARALLEL_MAX),

@@ -2,6 +2,8 @@
 
 mod probe;
 
+pub(crate) use probe::probe;
+
 #[expect(deprecated, reason = "a public path")]
 pub use crate::deprecated::reattach;
 

@@ -4,16 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_core::addr::{Addr, host_of};
-use codis_core::api::{Overview, Stats, Status, Switchover};
+use codis_core::addr::host_of;
+use codis_core::api::{HostStatus, Overview, Stats, Status, Switchover, ZoneStatus};
 use codis_core::records::Drain;
 use codis_runtime::peer::Error;
 use codis_topom::edit::{self, Lent};
 use codis_topom::hosts::{self, Hosts, Others};
-use codis_topom::inquiry::{ServerState, Silent};
+use codis_topom::inquiry::Silent;
 use codis_topom::judge::{self, Product};
 use codis_topom::{Cluster, Refusal};
-use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 
@@ -103,7 +102,8 @@ pub async fn drain(
     (host, note): (String, String),
     is_forced: bool,
 ) -> Result<Vec<String>, Failure> {
-    let (others, polled) = (others(context).await, Polled::read(context));
+    crate::pollers::coordinators::check(context).await;
+    let (others, polled) = (others(context), Polled::read(context));
     let drain = Drain {
         by: audit.who.name().to_owned(),
         at: unixtime(),
@@ -143,22 +143,31 @@ pub async fn drain(
     }
 }
 
-async fn others(context: &Context) -> Others {
-    let settings = &context.settings;
-    let listed = settings
-        .coordinator_addr
-        .split('?')
-        .next()
-        .unwrap_or_default();
-    let member = |text: &str| {
-        let text = text.trim().rsplit("://").next()?.split('/').next()?;
-        Some(text.parse::<Addr>().ok()?.to_string())
+/// Returns the hosts and the zones, each with what its loss would break.
+pub(crate) fn if_lost(
+    context: &Context,
+    status: &Status,
+    stats: &Stats,
+) -> (Vec<HostStatus>, Vec<ZoneStatus>) {
+    let drained = stats.drained.keys().map(String::as_str).collect();
+    let hosts = Hosts {
+        status,
+        stats,
+        drained,
     };
-    let members: Vec<String> = listed.split(',').filter_map(member).collect();
-    let states = join_all(members.iter().map(|it| servers::knock(it))).await;
-    let are_up = states.into_iter().map(|it| it == ServerState::Listens);
+    hosts.if_lost(&others(context))
+}
+
+/// Returns true if a process of the product is on this host.
+pub(crate) fn is_known(context: &Context, host: &str) -> bool {
+    let hosts = stats::status(context).hosts;
+    hosts.iter().any(|it| it.host == host)
+}
+
+fn others(context: &Context) -> Others {
+    let members = context.polls.coordinators().into_iter();
     Others {
-        coordinators: members.into_iter().zip(are_up).collect(),
+        coordinators: members.map(|it| (it.addr, it.is_up)).collect(),
         dashboards: [
             context.polls.standbys(),
             vec![context.model.admin_addr.clone()],

@@ -30,7 +30,9 @@ const INSPECT_EVERY: Duration = Duration::from_secs(10);
 /// Makes new connections check the ids in these records.
 pub fn expect(cluster: &Cluster) {
     let ids = cluster.server_ids().map(|(addr, id)| (addr.clone(), id));
-    identity::expect(ids.collect());
+    let retired = cluster.placement().retired.iter();
+    let retired = retired.filter_map(|(addr, it)| Some((addr.clone(), it.id?)));
+    identity::expect(retired.chain(ids).collect());
 }
 
 /// Runs a task for each group, and releases the servers that are removed.
@@ -54,11 +56,11 @@ pub async fn manage(context: Arc<Context>) {
 
 async fn release_removed(context: &Context, before: &Cluster, now: &Cluster) {
     for record in before.identities().groups.values() {
-        for (addr, id) in record
-            .servers
-            .iter()
-            .filter(|it| now.find_server(it.0).is_none())
-        {
+        // A retired server stays bound, so that its next start finds out that it was replaced.
+        let is_free = |addr: &String| {
+            now.find_server(addr).is_none() && !now.placement().retired.contains_key(addr)
+        };
+        for (addr, id) in record.servers.iter().filter(|it| is_free(it.0)) {
             let released = async {
                 let (mut peer, server) = inspect(context, addr).await?;
                 let is_same = server.shown.id == Some(*id);
@@ -161,7 +163,7 @@ async fn step(context: &Context, cluster: &Cluster, group: u32) -> Result<bool, 
 }
 
 /// Asks the process at `addr` who it is. Its commands must use the returned connection.
-async fn inspect(context: &Context, addr: &str) -> Result<(Peer, Inspected), Error> {
+pub(crate) async fn inspect(context: &Context, addr: &str) -> Result<(Peer, Inspected), Error> {
     let login = context.settings.server_login();
     let mut peer = Peer::connect_unchecked(addr, &login, ANSWER_MAX).await?;
     let info: String = peer.call(Cmd::new().arg(&identity::COMMAND)).await?;
@@ -226,7 +228,11 @@ fn optional<T>(reply: Result<T, Error>) -> Result<Option<T>, Error> {
     }
 }
 
-async fn execute(context: &Context, peer: &mut Peer, commands: &[Command]) -> Result<(), Error> {
+pub(crate) async fn execute(
+    context: &Context,
+    peer: &mut Peer,
+    commands: &[Command],
+) -> Result<(), Error> {
     if commands.is_empty() {
         return Ok(());
     }

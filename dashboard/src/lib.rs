@@ -60,6 +60,7 @@ mod run;
 pub mod sentinels;
 mod server_settings;
 pub mod servers;
+mod spares;
 pub mod standby;
 pub mod state;
 pub mod stats;

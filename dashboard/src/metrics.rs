@@ -79,6 +79,7 @@ impl Collector for ClusterMetrics {
         let (servers, blocked) = (stats.group.stats, stats.group.blocked);
         members::findings(out, &stats.findings.unwrap_or_default())?;
         syncs::encode(out, &cluster, &stats.group.syncs)?;
+        members::spares(out, &stats.spares)?;
         members::problems(out, &stats.problems)?;
         members::sets(out, &stats.write_ack)?;
         members::losses(out, &cluster, &context.polls.losses())?;

@@ -110,6 +110,7 @@ impl Owner {
         Self {
             machine: Dashboard::new(Time::ZERO, machine_settings(&parts.settings))
                 .with_write_ack(parts.settings.write_ack())
+                .with_spares(crate::spares::policy(&parts.settings))
                 .with_stamps(new_id),
             parts,
             app,

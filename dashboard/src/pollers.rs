@@ -5,6 +5,7 @@
 mod causes;
 mod certificates;
 mod commands;
+pub(crate) mod coordinators;
 mod followed;
 mod losses;
 mod sentinels;
@@ -26,12 +27,14 @@ use crate::keyed::Keyed;
 /// How long an answer may take.
 pub const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// Runs a poller for each server and sentinel on record.
+/// Runs a poller for each server, spare and sentinel on record.
 pub async fn watch(context: Arc<Context>) {
     let mut others = JoinSet::new();
     others.spawn(losses::poll(context.clone()));
     others.spawn(certificates::poll(context.clone()));
+    others.spawn(coordinators::poll(context.clone()));
     let (mut servers, mut sentinels) = (Keyed::default(), Keyed::default());
+    let mut idle = Keyed::default();
     let mut views = context.state.subscribe();
     loop {
         let cluster = views.borrow_and_update().cluster.clone();
@@ -39,6 +42,9 @@ pub async fn watch(context: Arc<Context>) {
         let addrs = cluster.groups().flat_map(|group| &group.servers);
         servers.update(addrs.map(|server| server.addr.clone()), |addr| {
             tokio::spawn(servers::poll(context.clone(), addr))
+        });
+        idle.update(cluster.placement().idle().cloned(), |addr| {
+            tokio::spawn(crate::spares::poll(context.clone(), addr))
         });
         let addrs = cluster.sentinel().servers.iter().cloned();
         sentinels.update(addrs, |addr| {

@@ -7,6 +7,7 @@ mod movers;
 pub(crate) mod names;
 mod operations;
 mod pace;
+mod spares;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -37,6 +38,9 @@ const SUPERVISED_FOR: Duration = Duration::from_secs(60);
 pub struct Polls {
     pace: Pace,
     servers: Mutex<Answers<Info>>,
+    /// The spares and the retired servers.
+    idle: Mutex<BTreeMap<String, spares::Idle>>,
+    coordinators: Mutex<Vec<codis_core::findings::CoordinatorMember>>,
     proxies: Mutex<Answers<ProxyStats>>,
     sentinels: Mutex<Answers<SentinelStats>>,
     /// By which other addresses the servers are known.
@@ -73,6 +77,7 @@ impl Polls {
         let servers = cluster.groups().flat_map(|group| &group.servers);
         let servers: BTreeSet<&str> = servers.map(|server| server.addr.as_str()).collect();
         held(&self.servers).retain(|addr| servers.contains(addr));
+        held(&self.idle).retain(|addr, _| cluster.placement().idle().any(|it| it == addr));
         self.names.retain(|addr| servers.contains(addr));
         held(&self.lacking).retain(|addr, _| servers.contains(addr.as_str()));
         held(&self.proxies).retain(|token| cluster.proxy(token).is_ok());

@@ -14,7 +14,7 @@ use codis_topom::blocked::{self, ObservedProduct};
 
 use crate::context::Context;
 use crate::polls::unixtime;
-use crate::{mover, replication, write_ack};
+use crate::{hosts, mover, replication, spares, write_ack};
 
 /// `GET /topom`.
 pub fn overview(context: &Context) -> Overview {
@@ -29,7 +29,10 @@ pub fn overview(context: &Context) -> Overview {
 
 /// `GET /topom/status`.
 pub fn status(context: &Context) -> Status {
-    let mut status = Status::of(overview(context), unixtime());
+    let overview = overview(context);
+    let stats = overview.stats.clone();
+    let mut status = Status::of(overview, unixtime());
+    (status.hosts, status.zones) = hosts::if_lost(context, &status, &stats);
     context.health.series().set_rates(&mut status);
     status
 }
@@ -51,7 +54,14 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
     let masters = context.state.shown().sentinels.masters.clone();
     let sentinels = context.polls.sentinels();
     let blocked = blocked_by(context, &servers, &sentinels);
+    let (spares, replacements) = match cluster.placement().uses_spares() {
+        true => spares::survey(context, &cluster, |it| (it.spares(), it.replacements())),
+        false => Default::default(),
+    };
     let mut stats = Stats {
+        placement: cluster.placement().clone(),
+        spares,
+        replacements,
         closed: false,
         findings: None,
         problems: Vec::new(),
@@ -103,6 +113,7 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
         store_usage: store.usage,
         usage: &usage,
         followers: &context.backups.followers(cluster),
+        coordinators: &context.polls.coordinators(),
         objection: objection.as_ref(),
         unconfirmed: &Vec::from_iter(unconfirmed.into_keys()),
         product: &context.settings.product_name,

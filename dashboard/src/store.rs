@@ -166,6 +166,10 @@ impl Store {
                 .read(&paths::ha_server_settings(product), "ha settings")
                 .await?
                 .unwrap_or_default(),
+            placement: self
+                .read(&paths::ha_placement(product), "ha placement")
+                .await?
+                .unwrap_or_default(),
         })
     }
 
@@ -326,6 +330,7 @@ impl Store {
             Change::PutArrivals(_) => paths::ha_arrivals(product),
             Change::PutIdentities(_) => paths::ha_identities(product),
             Change::PutServerSettings(_) => paths::ha_server_settings(product),
+            Change::PutPlacement(_) => paths::ha_placement(product),
             Change::PutProduct(_) => paths::ha_product(product),
             Change::Lock { .. }
             | Change::Hold { .. }
@@ -392,6 +397,7 @@ pub fn value(change: &Change) -> Option<Vec<u8>> {
         Change::PutArrivals(arrivals) => Some(json::encode(arrivals)),
         Change::PutIdentities(all) => Some(json::encode(all)),
         Change::PutServerSettings(all) => Some(json::encode(all)),
+        Change::PutPlacement(record) => Some(json::encode(record)),
         Change::PutProduct(record) => Some(json::encode(record)),
         Change::DeleteGroup(_)
         | Change::DeleteProxy(_)

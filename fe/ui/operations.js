@@ -1,4 +1,4 @@
-// The dialogs for keys, clients, server settings and hosts.
+// The dialogs for keys, clients, server settings, hosts and spares.
 
 import { checkQuery, force, forced, forceQuery, note, noteFlag, step } from "./actions.js";
 import * as api from "./api.js";
@@ -110,4 +110,35 @@ export const removeDrained = ({ id, servers }) => ({
   steps: () => [...servers.toReversed().map(({ addr }) => step("group/del", [id, addr], ["group", "remove-server", id, addr])),
     step("group/remove", [id], ["group", "remove", id])],
   effect: () => [t("Group {id} is removed. The processes of its servers keep running.", { id })],
+});
+
+/** @param {string} host @param {string} zone @returns {Action} */
+export const setZone = (host, zone) => ({
+  title: t("Set zone"),
+  fields: [{ name: "zone", label: t("Zone"), value: zone, optional: true }],
+  steps: (v) => [step("host/zone", v.zone ? [host, v.zone] : [host], ["host", "zone", host, v.zone || "--unset"])],
+  effect: () => [t("Hosts of one zone count as failing together. Without a zone, the data center of its servers applies.")],
+});
+
+/** @returns {Action} */
+export const addSpare = () => ({
+  title: t("Add spare"),
+  fields: [{ name: "addr", label: t("Address (host:port)") }],
+  steps: (v) => [step("spare/add", [v.addr], ["spare", "add", v.addr])],
+  effect: () => [t("The empty server replaces a replica that stays down.")],
+});
+
+/** @param {string} addr @returns {Action} */
+export const reuseServer = (addr) => ({
+  title: t("Make it a spare"),
+  danger: () => true,
+  steps: () => [step("spare/add", [addr], ["spare", "add", addr, "--force"], { force: "1" })],
+  effect: () => [t("All keys of {addr} are deleted.", { addr })],
+});
+
+/** @param {string} addr @returns {Action} */
+export const removeSpare = (addr) => ({
+  title: t("Remove spare"),
+  steps: () => [step("spare/remove", [addr], ["spare", "remove", addr])],
+  effect: () => [t("The product forgets {addr}. Its process keeps running.", { addr })],
 });

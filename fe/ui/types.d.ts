@@ -42,6 +42,7 @@ interface Status {
   write_ack: string; findings: Finding[]; groups: Group[]; proxies: ProxyRow[]; sentinels: Sentinel[];
   quorum: number; slots: SlotRange[]; databases?: Database[];
   drained?: Record<string, { by: string; at: number; note: string }>;
+  hosts?: { host: string; zone: string; if_lost: string[] }[]; zones?: { zone: string; if_lost: string[] }[]; spares?: Spare[];
   server_settings?: { all: Record<string, string>; groups: Record<number, Record<string, string>> };
   migration: {
     interval: number; disabled: boolean; progress: { status: string };
@@ -49,6 +50,8 @@ interface Status {
     copies?: { keys: number; keys_left: number; keys_per_second: number }[];
   };
 }
+
+interface Spare { addr: string; zone: string; state: string; group: number; detail: string }
 
 interface Summary { product: string; findings: Finding[]; groups: number; requests: number; memory: number }
 

@@ -196,7 +196,7 @@ impl Round<'_> {
             decision = check_followers(server).await.unwrap_or(decision);
         }
         if let Some(doubt) = self.doubt(&facts, &decision)
-            && !server.permit.exists()
+            && !(server.permit.exists() || place.is_removed)
             && let Some(why) = check_linked(server).await
         {
             return Err(format!(
@@ -213,7 +213,12 @@ impl Round<'_> {
             } => (role, group, reason),
             Decision::AskAgain(missing) => return Err(self.status(&facts, &(missing + failures))),
         };
-        if group.is_some() || is_majority(facts.sentinels, self.answers) {
+        if place.is_removed {
+            tracing::warn!(
+                "this server was removed from its group: it follows no master, and keeps its data \
+                 (see codis-admin spare list)"
+            );
+        } else if group.is_some() || is_majority(facts.sentinels, self.answers) {
             tracing::info!("starts as {role}: {reason}");
         } else {
             tracing::warn!(
@@ -222,7 +227,7 @@ impl Round<'_> {
             );
         }
         Ok(Settlement {
-            role: self.to_follow(role, group.as_deref(), disk).await,
+            role: place.role(self.to_follow(role, group.as_deref(), disk).await),
             group: group.or_else(|| server.before.master_of.clone()),
             binding: place.binding,
             replaces: place.replaces,

@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::identity::{Binding, ServerId};
+use codis_core::topology::parking;
 
-use crate::decide::Group;
+use crate::decide::{Group, Role};
 
 /// How long a name may still resolve to the address that its server had before.
 pub const STALE_NAME_MAX: Duration = Duration::from_secs(35);
+/// How long the dashboard gets to update a sentinel that has just returned.
+const DISAGREEMENT_MAX: Duration = Duration::from_secs(10);
 
 /// What this server knows of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +41,18 @@ pub struct Place {
     pub replaces: Option<ServerId>,
     /// Its address on record, if that does not lead here. No process may have its id there.
     pub elsewhere: Option<Addr>,
+    /// It was removed from its group while it was down, and must keep its data.
+    pub is_removed: bool,
+}
+
+impl Place {
+    /// Returns the role to start in, given the one that the answers lead to.
+    pub fn role(&self, decided: Role) -> Role {
+        match self.is_removed {
+            true => Role::ReplicaOf(parking()),
+            false => decided,
+        }
+    }
 }
 
 /// Returns the group whose roster has this id. A sentinel may have missed that the server was moved
@@ -75,6 +90,9 @@ pub fn locate(
     here: &BTreeSet<Addr>,
     waited: Duration,
 ) -> Result<Place, String> {
+    if let Some(place) = removed(disk, answers, here, waited)? {
+        return Ok(place);
+    }
     let home = group_with(disk.id, answers);
     let taken = answers.iter().flatten().flat_map(|group| {
         let ids = here
@@ -99,7 +117,7 @@ pub fn locate(
             own: BTreeSet::from([(*addr).clone()]),
             binding: group.roster.binding.clone(),
             replaces: Some(*id),
-            elsewhere: None,
+            ..Place::default()
         });
     }
     let is_exposed =
@@ -118,6 +136,41 @@ pub fn locate(
     })
 }
 
+/// Returns the place of a bound server if most sentinels have a roster of its group without it.
+/// Its login is revoked, so that an outdated sentinel cannot make it sync either.
+fn removed(
+    disk: &Disk,
+    answers: &[Vec<Group>],
+    here: &BTreeSet<Addr>,
+    waited: Duration,
+) -> Result<Option<Place>, String> {
+    let Some(binding) = &disk.binding else {
+        return Ok(None);
+    };
+    let name = binding.monitor_name();
+    let has_it = |group: &Group| {
+        let is_there = || here.iter().any(|it| group.roster.servers.contains_key(it));
+        group.roster.addr_of(disk.id).is_some() || (group.name == name && is_there())
+    };
+    let knows_group = |group: &Group| group.name == name && !group.roster.is_empty();
+    let (listing, others): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.iter().any(has_it));
+    let lacking = others
+        .iter()
+        .filter(|it| it.iter().any(knows_group))
+        .count();
+    if lacking > 0 && lacking == listing.len() && waited < DISAGREEMENT_MAX {
+        return Err(format!(
+            "the sentinels disagree whether {name} has this server"
+        ));
+    }
+    Ok((lacking > listing.len()).then(|| Place {
+        answers: vec![Vec::new(); answers.len()],
+        binding: Some(binding.revoked()),
+        is_removed: true,
+        ..Place::default()
+    }))
+}
+
 /// Returns the place of a server whose id is in the roster of `home`.
 fn recorded(
     disk: &Disk,
@@ -134,6 +187,7 @@ fn recorded(
         binding: home.roster.binding.clone(),
         replaces: None,
         elsewhere: addr_in(home).filter(|it| !here.contains(it)),
+        is_removed: false,
     }
 }
 

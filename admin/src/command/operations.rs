@@ -1,4 +1,4 @@
-//! The sub-commands for keys, clients, server settings and hosts.
+//! The sub-commands for keys, clients, server settings, hosts and spares.
 
 use clap::{ArgGroup, Args, Subcommand};
 
@@ -23,7 +23,11 @@ pub const SERVER_EXAMPLES: &str = "Examples:
 pub const HOST_EXAMPLES: &str = "Examples:
   codis-admin host drain 10.0.10.21 --note 'new kernel'
   codis-admin host resume 10.0.10.21
+  codis-admin host zone 10.0.10.21 rack-2
   codis-admin group balance";
+pub const SPARE_EXAMPLES: &str = "Examples:
+  codis-admin spare add 10.0.10.26:6379
+  codis-admin spare list";
 
 /// A command for keys.
 #[derive(Debug, Subcommand)]
@@ -173,7 +177,7 @@ pub enum ServerCommand {
 /// A command for hosts.
 #[derive(Debug, Subcommand)]
 pub enum HostCommand {
-    /// List the hosts with their processes
+    /// List the hosts with their processes, and what the loss of each would break
     List,
     /// Prepare a host to be stopped: move its masters away, and make its proxy unready
     Drain {
@@ -190,6 +194,39 @@ pub enum HostCommand {
     Resume {
         /// The host
         host: String,
+    },
+    /// Name the zone of a host; the hosts of a zone may fail together
+    Zone {
+        /// The host, as `host list` shows it
+        host: String,
+        /// Letters, digits, `.`, `_` and `-`
+        #[arg(required_unless_present = "unset")]
+        zone: Option<String>,
+        /// Use the data centre of its servers again
+        #[arg(long, conflicts_with = "zone")]
+        unset: bool,
+    },
+}
+
+/// A command for spare servers.
+#[derive(Debug, Subcommand)]
+pub enum SpareCommand {
+    /// List the spares, and the servers that they have replaced
+    List,
+    /// Add an empty, running server that belongs to no group
+    Add {
+        /// Its address
+        #[arg(value_name = "HOST:PORT")]
+        addr: String,
+        /// Delete the keys of a server that was replaced
+        #[arg(long)]
+        force: bool,
+    },
+    /// Forget a spare, or a server that was replaced; its process keeps running
+    Remove {
+        /// Its address
+        #[arg(value_name = "HOST:PORT")]
+        addr: String,
     },
 }
 

@@ -139,8 +139,9 @@ impl Run<'_> {
     /// Reads the product and its future members, and plans.
     async fn plan(&self) -> anyhow::Result<(Plan, State)> {
         let mut state = self.state().await?;
-        observe::probe_new(&mut state, self.wanted, &self.login).await;
-        Ok((plan::plan(self.wanted, &state, self.permits), state))
+        let wanted = self.wanted.after_replacements(&state);
+        observe::probe_new(&mut state, &wanted, &self.login).await;
+        Ok((plan::plan(&wanted, &state, self.permits), state))
     }
 
     async fn state(&self) -> anyhow::Result<State> {
@@ -197,7 +198,7 @@ impl Run<'_> {
                         deadline = self.waiting.deadline(STEP_MIN);
                         continue;
                     }
-                    let pending = plan::pending(self.wanted, &state);
+                    let pending = plan::pending(&self.wanted.after_replacements(&state), &state);
                     let is_over = !has_changed || Instant::now() >= deadline;
                     if pending.is_empty() || (is_over && !is_patient) {
                         let migration = migrates.then(|| state.migration_text());

@@ -1,10 +1,10 @@
-//! `host list`, `host drain`, `host resume` and `group balance`.
+//! `host list`, `host drain`, `host resume`, `host zone` and `group balance`.
 
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
 use codis_core::addr::host_of;
-use codis_core::api::{Status, Switchover};
+use codis_core::api::{HostStatus, Status, Switchover};
 use codis_core::records::Drain;
 use codis_runtime::http::percent_encoded;
 use serde::Serialize;
@@ -12,6 +12,9 @@ use serde::Serialize;
 use super::{Dashboard, flag, with_advice};
 use crate::command::HostCommand;
 use crate::output::{Answer, table};
+
+/// A row names at most so many harms. The JSON has all.
+const HARMS_SHOWN: usize = 4;
 
 /// The processes of a host.
 #[derive(Default, Serialize)]
@@ -23,12 +26,19 @@ struct Host<'a> {
     /// Those of them that do not answer.
     down: usize,
     drained: Option<&'a Drain>,
+    zone: &'a str,
+    /// What its loss would break; `None` with an older dashboard.
+    if_lost: Option<&'a [String]>,
 }
 
 pub async fn run(dashboard: &Dashboard, command: &HostCommand) -> anyhow::Result<Answer> {
     match command {
         HostCommand::List => {}
         HostCommand::Resume { host } => drop(dashboard.put("host/resume", &[host]).await?),
+        HostCommand::Zone { host, zone, .. } => {
+            let parameters = Vec::from_iter([host].into_iter().chain(zone).map(String::as_str));
+            return dashboard.put("host/zone", &parameters).await;
+        }
         HostCommand::Drain { host, note, force } => {
             let (path, force) = (dashboard.path("host/drain", &[host]), flag(*force));
             let note = percent_encoded(note.as_deref().unwrap_or_default());
@@ -66,6 +76,10 @@ fn list(status: &Status) -> anyhow::Result<Answer> {
     for (host, drain) in &status.drained {
         hosts.entry(host).or_default().drained = Some(drain);
     }
+    for judged in &status.hosts {
+        let it = hosts.entry(&judged.host).or_default();
+        (it.zone, it.if_lost) = (&judged.zone, Some(&judged.if_lost[..]));
+    }
     let row = |(host, it): (&&str, &Host<'_>)| {
         let counts = [it.masters, it.replicas, it.proxies, it.sentinels, it.down];
         let drained = it.drained.map(|it| format!("by {} {}", it.by, it.note));
@@ -74,10 +88,36 @@ fn list(status: &Status) -> anyhow::Result<Answer> {
             .chain(counts.map(|it| it.to_string()));
         cells
             .chain([drained.unwrap_or_else(|| "-".to_owned())])
+            .chain([or_dash(it.zone), it.if_lost.map(harms).unwrap_or_default()])
             .collect()
     };
-    let header = "HOST MASTERS REPLICAS PROXIES SENTINELS DOWN DRAINED";
+    let header = "HOST MASTERS REPLICAS PROXIES SENTINELS DOWN DRAINED ZONE IF-LOST";
     Answer::lines(table(header, hosts.iter().map(row).collect()), &hosts)
+}
+
+/// Returns what the loss of each zone and host would break.
+pub fn loss_table(status: &Status) -> String {
+    let mut rows = Vec::new();
+    for hosts in status.hosts.chunk_by(|a, b| a.zone == b.zone) {
+        let zone = status.zones.iter().find(|it| it.zone == hosts[0].zone);
+        rows.extend(zone.map(|it| vec![it.zone.clone(), "all".to_owned(), harms(&it.if_lost)]));
+        let row = |it: &HostStatus| vec![or_dash(&it.zone), it.host.clone(), harms(&it.if_lost)];
+        rows.extend(hosts.iter().map(row));
+    }
+    table("ZONE HOST IF-LOST", rows)
+}
+
+fn harms(all: &[String]) -> String {
+    let (shown, more) = all.split_at(all.len().min(HARMS_SHOWN));
+    match (shown.join("; "), more.len()) {
+        (text, _) if text.is_empty() => "the product survives".to_owned(),
+        (text, 0) => text,
+        (text, more) => format!("{text}; and {more} more"),
+    }
+}
+
+pub fn or_dash(text: &str) -> String {
+    if text.is_empty() { "-" } else { text }.to_owned()
 }
 
 pub async fn balance(dashboard: &Dashboard, is_dry_run: bool) -> anyhow::Result<Answer> {

@@ -10,7 +10,7 @@ use codis_core::findings::{self, Judge};
 use codis_runtime::http::ClientError;
 use serde::Serialize;
 
-use super::{Dashboard, failovers, standard, views};
+use super::{Dashboard, failovers, hosts, spares, standard, views};
 use crate::output::{Answer, elapsed, local_time, note, printable};
 use crate::verbose_client::is_locked;
 
@@ -159,6 +159,8 @@ fn text(report: &Report) -> String {
     blocks.extend((!status.groups.is_empty()).then(|| views::group_table(status)));
     blocks.extend((!status.proxies.is_empty()).then(|| views::proxy_table(status)));
     blocks.extend((!status.sentinels.is_empty()).then(|| views::sentinel_table(status)));
+    blocks.extend((!status.spares.is_empty()).then(|| spares::spare_table(&status.spares)));
+    blocks.extend((status.hosts.len() > 1).then(|| hosts::loss_table(status)));
     let unchecked = printable(&status.without_ids.join(", "));
     blocks.extend(
         (!unchecked.is_empty()).then(|| {

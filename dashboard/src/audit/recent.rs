@@ -17,7 +17,7 @@ pub(super) const BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The two classes of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Of {
-    /// Calls that were not refused, with their changes, and failovers.
+    /// Calls that were not refused, with their changes, failovers and replacements.
     Acts,
     /// All else: orders to peers, what the dashboard changes by itself, and refused calls.
     Steps,
@@ -30,6 +30,7 @@ impl Of {
         match entry.kind {
             Kind::Call if is_refused => Self::Steps,
             Kind::Call | Kind::Change if !entry.from.is_own() => Self::Acts,
+            Kind::Change if entry.what.starts_with("spare/") => Self::Acts,
             Kind::Call | Kind::Change | Kind::Order => Self::Steps,
         }
     }

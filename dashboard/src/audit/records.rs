@@ -164,6 +164,7 @@ fn one(cluster: &Cluster, change: &Change) -> Changed {
         Change::PutPins(pins) => replaced("ha group-pins", cluster.pins(), pins),
         Change::PutIdentities(all) => replaced("ha identities", cluster.identities(), all),
         Change::PutServerSettings(all) => replaced("ha settings", cluster.server_settings(), all),
+        Change::PutPlacement(record) => replaced("ha placement", cluster.placement(), record),
         Change::PutProduct(record) => replaced("ha product", &cluster.product(), record),
         Change::PutArrivals(arrivals) => replaced("ha arrivals", cluster.arrivals(), arrivals),
         Change::HoldDatabases(held) => replaced("databases held", &Vec::<u16>::new(), held),

@@ -53,6 +53,14 @@ pub async fn answer(context: &Context, query: Query) -> Reading {
                 is_complete: !is_unpolled,
             }
         }
+        Query::Polls => {
+            let polls = crate::spares::polls(context, &cluster);
+            let mut servers = cluster.groups().flat_map(|it| &it.servers);
+            if servers.any(|it| polls.server(&it.addr).is_none()) {
+                context.polls.pace().handle_read();
+            }
+            Reading::Polls(polls.into())
+        }
         Query::Readiness(group) => {
             let (master, quiet, leases) = tokio::join!(
                 servers::info(context, cluster.master(group)),

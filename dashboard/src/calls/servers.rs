@@ -32,6 +32,10 @@ pub async fn call(
             disconnect(context, addr, &tokens).await?;
             return Ok(Reading::Done);
         }
+        ServerCall::Empty => {
+            crate::spares::empty(context, audit, addr).await?;
+            return Ok(Reading::Done);
+        }
         ServerCall::Demote(master, limit) => {
             orders::follow(context, audit, addr, Some(&master), limit).await?;
             return Ok(Reading::Done);

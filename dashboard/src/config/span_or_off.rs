@@ -9,6 +9,8 @@ use serde::{Serialize, Serializer};
 
 /// The setting `ha_backlog_span`.
 pub type BacklogSpan = SpanOrOff<1000>;
+/// The setting `ha_replace_after`.
+pub type ReplaceAfter = SpanOrOff<1000>;
 /// The setting `ha_unclean_after`.
 pub type UncleanAfter = SpanOrOff<1000>;
 /// The setting `sentinel_unreachable_after`. TCP first retransmits after 200 ms.

@@ -50,6 +50,7 @@ pub async fn probe(
             let same = id.and_then(|id| cluster.server_with(id).cloned()).or(same);
             // A group that these records have removed keeps its topology.
             let is_own = |it: &Binding| match cluster.identity(it.group).map(|it| &it.user) {
+                _ if it.is_revoked() => true,
                 Some(user) if !user.is_empty() => *user == it.to_string(),
                 _ => cluster.topology(it.group).is_some(),
             };
@@ -150,11 +151,16 @@ async fn without_password(addr: &str, why: String) -> Finding {
     }
 }
 
-/// The group of another product in the same store that has the server.
+/// Finds another product in the same store that has the server.
 async fn other_product(context: &Context, addr: &str) -> Option<Finding> {
-    let read = tokio::time::timeout(PRODUCTS_MAX, context.store.other_groups()).await;
+    let read = tokio::time::timeout(PRODUCTS_MAX, async {
+        let groups = context.store.other_groups().await?;
+        Ok::<_, crate::store::Error>((groups, context.store.other_spare(addr).await?))
+    })
+    .await;
     let why = match read {
-        Ok(Ok(groups)) => {
+        Ok(Ok((_, Some(product)))) => return Some(Finding::OtherSpare { product }),
+        Ok(Ok((groups, None))) => {
             let has = |group: &Group| group.servers.iter().any(|server| server.addr == addr);
             let found = groups.into_iter().find(|(_, group)| has(group));
             return found.map(|(product, group)| Finding::OtherProduct {

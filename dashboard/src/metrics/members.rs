@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codis_core::api::{Blocked, Finding, Problem, ServerStats, WriteAckSection};
+use codis_core::api::{Blocked, Finding, Problem, ServerStats, SpareStatus, WriteAckSection};
 use codis_core::findings::LostWrites;
 use codis_core::model::Group;
 use codis_topom::Cluster;
@@ -181,6 +181,20 @@ pub fn drained(out: &mut DescriptorEncoder<'_>, cluster: &Cluster) -> Encoded {
         let is_drained = replicas.all(|it| hosts.contains_key(codis_core::addr::host_of(&it.addr)));
         let labels = [("group", group.id.to_string())];
         gauge(u64::from(is_drained)).encode(family.encode_family(&labels)?)?;
+    }
+    Ok(())
+}
+
+/// Encodes the spares and the retired servers.
+pub fn spares(out: &mut DescriptorEncoder<'_>, spares: &[SpareStatus]) -> Encoded {
+    let help = "1 for each spare or retired server, with its state";
+    let mut family = out.encode_descriptor("spare", help, None, MetricType::Gauge)?;
+    for spare in spares {
+        let labels = [
+            ("server", spare.addr.as_str()),
+            ("state", spare.state.as_str()),
+        ];
+        gauge(1).encode(family.encode_family(&labels)?)?;
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use codis_runtime::peer::{self, Info};
 
 /// An older answer is stale even if it was good: without readers a server is polled again after at
 /// most 4.5 s, and a poll takes at most a second.
-const FRESH_MAX: Duration = Duration::from_secs(6);
+pub(super) const FRESH_MAX: Duration = Duration::from_secs(6);
 
 /// The statistics of one kind of peer. They are stored as received, and converted when read.
 pub trait PeerStats {
@@ -155,6 +155,11 @@ impl<F: PeerStats> Answers<F> {
     pub fn failing(&self) -> impl Iterator<Item = (&String, &Failure)> {
         let peers = self.peers.iter();
         peers.filter_map(|(key, aged)| Some((key, &aged.failed.as_ref()?.0)))
+    }
+
+    /// Returns when a peer last answered, or was first asked.
+    pub(super) fn heard(&self, key: &str) -> Option<Instant> {
+        Some(self.peers.get(key)?.heard)
     }
 
     /// All answers, those that are stale marked.

@@ -1,8 +1,9 @@
 //! The monitors that the sentinels should have, with the addresses that they understand.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::Addr;
+use codis_core::epoch::Epoch;
 use codis_core::identity::{Binding, Roster};
 use codis_core::model::Group;
 use codis_core::paths;
@@ -65,6 +66,7 @@ async fn of_group(context: &Context, cluster: &Cluster, group: &Group) -> Result
     let pause = cluster.maintenance().paused.get(&group.id);
     Ok(Wanted {
         replicas,
+        retired: retired(cluster, group.id).await,
         roster: if roster.is_empty() {
             Roster::default()
         } else {
@@ -79,6 +81,23 @@ async fn of_group(context: &Context, cluster: &Cluster, group: &Group) -> Result
         paused_until: pause.map_or(0, |pause| pause.until),
         fsync_always: None,
     })
+}
+
+/// Returns the retired servers of a group, by each address that a sentinel may have for them.
+async fn retired(cluster: &Cluster, group: u32) -> BTreeMap<String, Epoch> {
+    let mut found = BTreeMap::new();
+    let all = cluster.placement().retired.iter();
+    for (addr, retired) in all.filter(|it| it.1.group == group) {
+        found.insert(addr.clone(), retired.epoch);
+        // The sentinels know a server with an id by its name, which may no longer resolve.
+        if let Ok(addr) = addr.parse::<Addr>()
+            && (retired.id.is_none() || addr.host() == "localhost")
+            && let Ok(ip) = address_for(&addr, &cluster.sentinel().servers).await
+        {
+            found.insert(Addr::new(ip, addr.port()).to_string(), retired.epoch);
+        }
+    }
+    found
 }
 
 /// Adds what polls have shown: whether servers sync each write, and the other addresses by which

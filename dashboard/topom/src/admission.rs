@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codis_core::topology::parking;
+
 use crate::Cluster;
 use crate::watchlist::Fields;
 
@@ -44,6 +46,11 @@ pub enum Finding {
         product: String,
         /// The group there.
         group: u32,
+    },
+    /// Another product has it as a spare.
+    OtherSpare {
+        /// The product.
+        product: String,
     },
     /// It is bound to a group of another product.
     Bound {
@@ -97,6 +104,7 @@ impl Finding {
             | Self::WrongPassword { .. } => Weight::Refuse,
             Self::SameServer { .. }
             | Self::OtherProduct { .. }
+            | Self::OtherSpare { .. }
             | Self::Bound { .. }
             | Self::ProductsUnknown { .. }
             | Self::ReplicaOf { .. }
@@ -106,7 +114,7 @@ impl Finding {
     }
 
     /// What was found and what to do about it.
-    fn text(&self, group: u32) -> String {
+    pub fn text(&self, group: u32) -> String {
         match self {
             Self::NotRedis { why } => {
                 format!("it is not a Redis server ({why}): check the address")
@@ -132,6 +140,9 @@ impl Finding {
             Self::OtherProduct { product, group } => format!(
                 "it belongs to group-[{group}] of product [{product}] in the same store: remove \
                  it there first"
+            ),
+            Self::OtherSpare { product } => format!(
+                "it is a spare of product [{product}] in the same store: remove it there first"
             ),
             Self::Bound { product, group } => format!(
                 "its disk belongs to group-[{group}] of product [{product}]: remove it there \
@@ -260,7 +271,7 @@ pub fn judge_info(
         record.is_some_and(|group| group.servers.iter().any(|server| server.addr == addr))
     };
     let joins = record.is_some_and(|group| !group.servers.is_empty());
-    match master {
+    match master.filter(|it| *it != parking().to_string()) {
         Some(master) if has(&master) => return findings,
         Some(master) => findings.push(Finding::ReplicaOf { master }),
         None => {}

@@ -2,6 +2,7 @@
 
 use codis_core::model::{Group, Proxy, Sentinel, SlotMapping};
 use codis_core::pins::Pins;
+use codis_core::placement::Placement;
 use codis_core::records::{
     Arrivals, Fence, GroupTopology, Identities, LeavingProxies, LeavingSentinels, Maintenance,
     ServerSettings, SlotActions,
@@ -45,6 +46,8 @@ pub enum Change {
     PutIdentities(Identities),
     /// Writes the settings of the servers.
     PutServerSettings(ServerSettings),
+    /// Writes the zones and the spares.
+    PutPlacement(Placement),
     /// Writes the id of the product, and the version of its records.
     PutProduct(ProductRecord),
     /// Holds or releases all slots at the proxies for a change of pins. Not stored.
@@ -99,6 +102,7 @@ impl Change {
             Self::PutArrivals(_) => "store: update ha arrivals failed".to_owned(),
             Self::PutIdentities(_) => "store: update ha identities failed".to_owned(),
             Self::PutServerSettings(_) => "store: update ha settings failed".to_owned(),
+            Self::PutPlacement(_) => "store: update ha placement failed".to_owned(),
             Self::PutProduct(_) => "store: update ha product failed".to_owned(),
             Self::HoldAll(_) | Self::HoldDatabases(_) => "store: hold slots failed".to_owned(),
             Self::Hold { slot, .. } => format!("store: hold slot-[{slot}] failed"),

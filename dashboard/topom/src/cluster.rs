@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use codis_core::epoch::Epoch;
 use codis_core::model::{ActionState, Group, Proxy, Sentinel, SlotMapping};
 use codis_core::pins::Pins;
+use codis_core::placement::Placement;
 use codis_core::records::{
     Arrivals, Fence, GroupTopology, Identities, LeavingProxies, LeavingSentinels, Maintenance,
     ServerSettings, SlotActions,
@@ -40,6 +41,7 @@ pub struct Records {
     pub identities: Identities,
     /// The settings of the servers.
     pub server_settings: ServerSettings,
+    pub placement: Placement,
     /// The id of the product, and the version of these records.
     pub product: ProductRecord,
 }
@@ -61,6 +63,7 @@ pub struct Cluster {
     arrivals: Arrivals,
     identities: Identities,
     server_settings: ServerSettings,
+    placement: Placement,
     product: ProductRecord,
     locked: BTreeSet<u32>,
     held: BTreeSet<u16>,
@@ -117,6 +120,7 @@ impl Cluster {
             arrivals,
             identities: records.identities,
             server_settings: records.server_settings,
+            placement: records.placement,
             product: records.product,
             is_all_held: false,
             held_databases: Vec::new(),
@@ -136,6 +140,7 @@ impl Cluster {
             Change::PutArrivals(self.arrivals.clone()),
             Change::PutIdentities(self.identities.clone()),
             Change::PutServerSettings(self.server_settings.clone()),
+            Change::PutPlacement(self.placement.clone()),
             Change::PutProduct(self.product),
         ];
         all.extend(self.slots.iter().cloned().map(Change::PutSlot));
@@ -162,6 +167,7 @@ impl Cluster {
             Change::PutArrivals(arrivals) => self.arrivals = arrivals.clone(),
             Change::PutIdentities(all) => self.identities = all.clone(),
             Change::PutServerSettings(all) => self.server_settings = all.clone(),
+            Change::PutPlacement(record) => self.placement = record.clone(),
             Change::PutProduct(record) => self.product = *record,
             Change::HoldAll(held) => (self.is_all_held, self.held_databases) = (*held, Vec::new()),
             Change::HoldDatabases(all) => {
@@ -306,6 +312,11 @@ impl Cluster {
     /// Returns the settings of the servers.
     pub const fn server_settings(&self) -> &ServerSettings {
         &self.server_settings
+    }
+
+    /// Returns the zones and the spares.
+    pub const fn placement(&self) -> &Placement {
+        &self.placement
     }
 
     /// Returns the record of the product's stamp.

@@ -1,4 +1,4 @@
-//! Decides whether a host can be drained, and where masters go.
+//! Decides whether the product survives without a host or a zone, and where masters go.
 //!
 //! See `docs/design/0030-daily-operations.md`.
 
@@ -9,7 +9,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::host_of;
-use codis_core::api::{GroupStatus, Health, Stats, Status, Switchover};
+use codis_core::api::{GroupStatus, Health, HostStatus, Stats, Status, Switchover, ZoneStatus};
 use codis_core::applies::Abilities;
 
 use crate::judge::{self, Process, Product};
@@ -133,13 +133,19 @@ impl<'a> Hosts<'a> {
         addrs.map(|it| host_of(it)).collect()
     }
 
-    /// Returns the product after the drained hosts have stopped, except for `running`.
-    pub fn product(&self, others: &Others, running: Option<&str>) -> Product {
+    /// Returns the product before any host has stopped.
+    fn running(&self, others: &Others) -> Product {
         let mut product = Product::observed(self.status, self.stats);
         let members = others.coordinators.iter();
         product.coordinators = members.map(|it| Process::new(&it.0, it.1)).collect();
         let dashboards = others.dashboards.iter();
         product.dashboards = dashboards.map(|it| Process::new(it, true)).collect();
+        product
+    }
+
+    /// Returns the product after the drained hosts have stopped, except for `running`.
+    pub fn product(&self, others: &Others, running: Option<&str>) -> Product {
+        let mut product = self.running(others);
         for host in self.drained.iter().filter(|it| Some(**it) != running) {
             product.stop(host);
         }
@@ -147,14 +153,48 @@ impl<'a> Hosts<'a> {
     }
 
     /// Returns what the product would lack if `host` stopped, together with the other drained ones.
-    pub fn obstacles(&self, host: &str, others: &Others) -> Vec<String> {
-        let (mut before, mut after) =
-            (self.product(others, Some(host)), self.product(others, None));
+    pub fn obstacles(&self, host: &'a str, others: &Others) -> Vec<String> {
+        self.losing(&self.running(others), &[host].into())
+    }
+
+    /// Returns each host and each zone with what its loss would break.
+    pub fn if_lost(&self, others: &'a Others) -> (Vec<HostStatus>, Vec<ZoneStatus>) {
+        let (placement, product) = (&self.stats.placement, self.running(others));
+        let zones = placement.zones_of(&self.stats.group.models);
+        let mut known = self.known(others);
+        known.extend(placement.spares.iter().map(|it| host_of(it)));
+        let mut by_zone: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        for host in known {
+            let zone = zones.get(host).copied().unwrap_or_default();
+            by_zone.entry(zone).or_default().insert(host);
+        }
+        let (mut hosts, mut zones) = (Vec::new(), Vec::new());
+        for (zone, own) in by_zone {
+            hosts.extend(own.iter().map(|host| HostStatus {
+                host: (*host).to_owned(),
+                zone: zone.to_owned(),
+                if_lost: self.losing(&product, &[*host].into()),
+            }));
+            zones.extend((!zone.is_empty()).then(|| ZoneStatus {
+                zone: zone.to_owned(),
+                if_lost: self.losing(&product, &own),
+            }));
+        }
+        (hosts, zones)
+    }
+
+    /// Returns what `product` would lack without the `lost` hosts, and the drained ones.
+    fn losing(&self, product: &Product, lost: &BTreeSet<&'a str>) -> Vec<String> {
+        let mut before = product.around(lost);
         // Sentinels that are not on record raise the votes that a failover needs.
-        (before.quorum, after.quorum) = (self.status.quorum, self.status.quorum);
-        for Switchover { from, to, .. } in self.evacuations() {
+        before.quorum = self.status.quorum;
+        self.drained.difference(lost).for_each(|it| before.stop(it));
+        let mut after = before.clone();
+        lost.iter().for_each(|it| after.stop(it));
+        let drained = &self.drained | lost;
+        for Switchover { from, to, .. } in (Self { drained, ..*self }).evacuations() {
             after.promote(&to);
-            if host_of(&from) != host {
+            if !lost.contains(host_of(&from)) {
                 before.promote(&to);
             }
         }

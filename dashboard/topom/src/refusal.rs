@@ -93,6 +93,16 @@ pub enum Refusal {
     HostMissing(String),
     #[error("the host is needed: {0}. Repair that first (codis-admin status), or use --force")]
     HostNeeded(String),
+    #[error("invalid host: write it as in the addresses of its processes, without a port")]
+    BadHost,
+    #[error("invalid zone: expected {}", codis_core::placement::ZONE_FORM)]
+    BadZone,
+    #[error("a product can have at most {0} hosts with zones, and as many spares")]
+    TooManyPlaces(usize),
+    #[error("server-[{server}] can't be added: it belongs to group-[{group}]")]
+    SpareInGroup { server: String, group: u32 },
+    #[error("server-[{0}] is no spare: see codis-admin spare list")]
+    SpareMissing(String),
     #[error("sentinel-[{0}] already exists")]
     SentinelExists(String),
     #[error("sentinel-[{0}] not found")]

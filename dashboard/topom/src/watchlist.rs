@@ -26,6 +26,7 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::identity::Roster;
+use codis_core::in_sync::InSyncSet;
 use codis_core::paths;
 use codis_core::table::Revision;
 use codis_core::time::Time;
@@ -53,6 +54,8 @@ pub const PAUSED_UNTIL: &str = "failover-paused-until";
 const FSYNC_ALWAYS: &str = "servers-fsync-always";
 /// Its option for the servers on record.
 const SERVERS: &str = "product-servers";
+/// Its field with the in-sync set.
+pub(crate) const IN_SYNC_SET: &str = "in-sync-set";
 /// Its option for their ids and names.
 pub const ROSTER: &str = "product-ids";
 
@@ -72,6 +75,9 @@ pub struct Wanted {
     pub also: BTreeSet<String>,
     /// The other servers on record, in numbers.
     pub replicas: BTreeSet<String>,
+    /// The servers that a replacement has removed, by name and in numbers. Each has an epoch at
+    /// which it was no member.
+    pub retired: BTreeMap<String, Epoch>,
     /// The ids of the servers.
     pub roster: Roster,
     /// The stored epoch of the group.
@@ -92,6 +98,27 @@ impl Wanted {
         };
         (host == self.ip && port == self.port)
             || self.also.contains(&Addr::new(host, port).to_string())
+    }
+
+    /// Returns the options that list the servers, for a sentinel that shows `fields`. A sentinel
+    /// gives up a member that they lack, so it keeps its lists while a retired server is one.
+    fn lists(&self, fields: &Fields) -> [Option<(&'static str, String)>; 2] {
+        let set = fields.get(IN_SYNC_SET).filter(|_| !self.retired.is_empty());
+        let set = set.and_then(|it| it.parse::<InSyncSet>().ok());
+        let mut members = set.iter().flat_map(|it| &it.members);
+        let has_joined = |epoch: &Epoch| *epoch < shown_epoch(fields);
+        if members.any(|it| {
+            self.retired
+                .get(&it.addr.to_string())
+                .is_some_and(has_joined)
+        }) {
+            return [None, None];
+        }
+        let roster = fields.get(ROSTER).map(|_| self.roster.to_string());
+        [
+            roster.map(|it| (ROSTER, it)),
+            self.servers(fields).map(|it| (SERVERS, it)),
+        ]
     }
 
     /// The servers on record, with the master as a sentinel that shows `fields` knows it.
@@ -339,17 +366,14 @@ impl Watchlist {
         let can_pause = fields.contains_key(PAUSED_UNTIL);
         let fsync = fields.get(FSYNC_ALWAYS).and(wanted.fsync_always);
         let fsync = fsync.map(|is_on| if is_on { "yes" } else { "no" }.to_owned());
+        let [roster, servers] = wanted.lists(fields);
         let differs: Vec<_> = floor
             .into_iter()
             .chain(fsync.map(|value| (FSYNC_ALWAYS, value)))
             .chain(can_pause.then(|| (PAUSED_UNTIL, wanted.paused_until.to_string())))
-            .chain(
-                fields
-                    .get(ROSTER)
-                    .map(|_| (ROSTER, wanted.roster.to_string())),
-            )
+            .chain(roster)
             .chain(options.settings(fields))
-            .chain(wanted.servers(fields).map(|servers| (SERVERS, servers)))
+            .chain(servers)
             .filter(|(option, value)| field(option) != value)
             .chain(options.recount(fields))
             .collect();

@@ -1,11 +1,14 @@
-// The hosts with their processes, and the settings of the servers.
+// The hosts by zone, the spare servers, and the settings of the servers.
 
 import { h } from "../dom.js";
 import { bytes, groupName, hostOf } from "../format.js";
 import { t } from "../i18n.js";
-import { balanceMasters, drainHost, resumeHost, setSetting, unsetSetting } from "../operations.js";
+import { addSpare, balanceMasters, drainHost, removeSpare, resumeHost, reuseServer, setSetting, setZone, unsetSetting } from "../operations.js";
 import { badge, empty, filter, matches, mono, numeric, paged, section, table } from "../parts.js";
 import { ownFindings } from "./findings.js";
+
+/** What the loss of a host or zone would break; nothing if the dashboard does not say. @param {string[] | undefined} harms */
+const ifLost = (harms) => harms && (harms.length === 0 ? badge("good", t("The product survives")) : harms.map((harm) => h("div", {}, harm)));
 
 /** @param {View} view */
 export function hosts(view) {
@@ -15,19 +18,41 @@ export function hosts(view) {
     status.proxies.map((proxy) => ({ ...proxy, addr: proxy.admin_addr })), status.sentinels,
   ];
   const drained = new Map(Object.entries(status.drained ?? {}));
-  const names = [...new Set([...kinds.flat().map(({ addr }) => hostOf(addr)), ...drained.keys()])].filter((name) => matches(query.q, [name])).sort();
+  const judged = new Map((status.hosts ?? []).map((it) => [it.host, it]));
+  const zoneOf = (/** @type {string} */ host) => judged.get(host)?.zone ?? "";
+  const names = [...new Set([...kinds.flat().map(({ addr }) => hostOf(addr)), ...drained.keys(), ...judged.keys()])]
+    .filter((name) => matches(query.q, [name, zoneOf(name)])).sort().sort((a, b) => zoneOf(a).localeCompare(zoneOf(b)));
   /** @param {string} host */
   function row(host) {
     const [own, drain] = [kinds.map((all) => all.filter(({ addr }) => hostOf(addr) === host)), drained.get(host)];
     const down = own.flat().filter(({ state }) => state === "down").length;
-    return { key: host, cells: [mono(host),
+    return { key: host, cells: [zoneOf(host), mono(host),
       h("div", {}, down > 0 ? badge(drain ? "info" : "critical", t("Processes down: {n}", { n: down })) : badge("good", t("Up")), " ",
         drain && badge("info", t("Drained by {name}", { name: drain.by }), drain.note)),
-      ...own.map(({ length }) => length), action(drain ? resumeHost(host) : drainHost(host))] };
+      ...own.map(({ length }) => length), h("div", {}, ifLost(judged.get(host)?.if_lost)),
+      h("div", {}, action(drain ? resumeHost(host) : drainHost(host)), " ", judged.has(host) && action(setZone(host, zoneOf(host))))] };
   }
+  const zones = (status.zones ?? []).map(({ zone, if_lost: harms }) => ({ key: zone, cells: [
+    zone, [...judged.keys()].filter((host) => zoneOf(host) === zone).length, h("div", {}, ifLost(harms))] }));
   return [ownFindings(view), section("hosts", t("Hosts"), [filter(view, t("Filter by address")), action(balanceMasters(view.product))],
     names.length === 0 ? empty(t("None")) : paged(view, names, (some) => table(
-      [t("Host"), t("State"), ...[t("Masters"), t("Replicas"), t("Proxies"), t("Sentinels")].map(numeric), ""], some.map(row))))];
+      [t("Zone"), t("Host"), t("State"), ...[t("Masters"), t("Replicas"), t("Proxies"), t("Sentinels")].map(numeric), t("If it is lost"), ""], some.map(row)))),
+  zones.length > 0 && section("zones", t("Zones"), [], table([t("Zone"), numeric(t("Hosts")), t("If it is lost")], zones)),
+  status.spares && spares(view, status.spares)];
+}
+
+/** @param {View} view @param {Spare[]} all */
+function spares({ action }, all) {
+  /** @type {Record<string, Child>} */
+  const states = {
+    ready: badge("good", t("Ready")), unfit: badge("warning", t("Unfit")), joining: badge("info", t("Joining")),
+    withdrawn: badge("info", t("Returning to the pool")), replaced: badge("info", t("Replaced")), returned: badge("info", t("Replaced, and running again")),
+  };
+  const rows = all.map(({ addr, zone, state, group, detail }) => ({ key: addr, cells: [
+    mono(addr), zone, h("div", {}, states[state], " ", detail), group === 0 ? "" : groupName(group),
+    h("div", {}, state === "returned" && action(reuseServer(addr)), " ", state !== "joining" && action(removeSpare(addr), t("Remove")))] }));
+  return section("spares", t("Spare servers"), action(addSpare()),
+    rows.length === 0 ? empty(t("None: a lost server is not replaced.")) : table([t("Server"), t("Zone"), t("State"), t("Group"), ""], rows));
 }
 
 /** The stored settings of all groups, or those that apply to one. @param {View} view @param {number} [only] */

@@ -9,6 +9,7 @@ mod digest;
 mod finding;
 mod keys;
 mod monitor;
+mod placement;
 mod problem;
 mod proxy;
 mod recovery;
@@ -34,6 +35,7 @@ pub use keys::{BigKeys, HotKeys, HotQuery, KeyInfo, KeyLoad, KeyQuery, ScanQuery
 pub use monitor::{
     MonitorBatch, MonitorFilter, MonitorPoll, MonitorQuery, MonitorReport, MonitoredRequest,
 };
+pub use placement::{HostStatus, ReplacementStatus, SpareState, SpareStatus, ZoneStatus};
 pub use problem::Problem;
 pub use proxy::{
     Backend, CommandStats, Ops, OpsRedis, ProxyOverview, ProxySentinels, ProxyStats, Runtime,

@@ -19,6 +19,7 @@ mod load;
 mod masters;
 mod observed;
 mod operations;
+mod placement;
 mod proxies;
 mod records;
 mod replicas;
@@ -26,6 +27,7 @@ mod requests;
 mod resources;
 mod sentinels;
 mod slots;
+mod spares;
 mod symptom;
 mod syncs;
 #[cfg(test)]
@@ -41,6 +43,7 @@ pub use identities::Unbound;
 pub use load::OVERLOAD;
 pub(crate) use observed::{Info, Poll};
 pub use operations::SettingDiffers;
+pub use placement::CoordinatorMember;
 pub use replicas::{SKIPPED_COMMANDS, SLOW_COMMAND};
 pub use resources::DISK_IS_FULL;
 pub use sentinels::{SENTINEL_ID, votes_needed};
@@ -113,6 +116,8 @@ pub struct Facts<'a> {
     pub store_error: Option<&'a str>,
     /// The last state of each followed backup.
     pub followers: &'a [Follower],
+    /// The members of the coordinator.
+    pub coordinators: &'a [CoordinatorMember],
 }
 
 /// The result of [`Judge::judge`].
@@ -233,6 +238,8 @@ impl Judge {
         sentinels::check(seen, &mut symptoms);
         proxies::check(seen, &mut symptoms);
         operations::check(seen, &mut symptoms);
+        spares::check(seen, &mut symptoms);
+        placement::check(seen, &mut symptoms);
         self.load.check(seen, &mut symptoms);
         certificates::check(seen.facts.certificates, seen.facts.now, &mut symptoms);
         symptoms.extend(self.requests.check(seen));

@@ -31,6 +31,7 @@ pub mod mastership;
 pub mod model;
 pub mod paths;
 pub mod pins;
+pub mod placement;
 pub mod records;
 pub mod resp;
 pub mod rng;

@@ -132,6 +132,11 @@ pub fn ha_server_settings(product: &str) -> String {
     format!("{ROOT}/{product}/ha/server-settings")
 }
 
+/// The zones and the spare servers.
+pub fn ha_placement(product: &str) -> String {
+    format!("{ROOT}/{product}/ha/placement")
+}
+
 /// The id of the product, and the version of its records.
 pub fn ha_product(product: &str) -> String {
     format!("{ROOT}/{product}/ha/product")

@@ -12,6 +12,7 @@
 //! - `arrivals`: the order of slots for SCAN
 //! - `identities`: the ids of the servers
 //! - `server-settings`: what `server set` has stored
+//! - `placement`: [zones and spare servers](crate::placement)
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

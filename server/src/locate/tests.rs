@@ -95,3 +95,19 @@ fn no_server_opens_where_unbound_replicas_would_copy_it() {
     let refusal = locate(&disk(11, Some(1)), &answers, &here, Duration::MAX).unwrap_err();
     assert!(refusal.contains("demo-2 would copy"), "{refusal}");
 }
+
+#[test]
+fn a_server_that_was_removed_while_it_was_down_follows_no_master() {
+    let place = at(&disk(13, Some(1)), "old.x:1", 0).unwrap();
+    assert_eq!(place.role(Role::Master), Role::ReplicaOf(parking()));
+    assert!(place.binding.unwrap().is_revoked());
+    assert!(!at(&disk(13, None), "old.x:1", 0).unwrap().is_removed);
+
+    let mut outdated = group(1);
+    let servers = &mut outdated.roster.servers;
+    servers.insert(addr("old.x:1"), Some(ServerId(13)));
+    let (answers, here) = ([vec![group(1)], vec![outdated]], [addr("old.x:1")].into());
+    let after = |waited| locate(&disk(13, Some(1)), &answers, &here, waited);
+    assert!(after(Duration::ZERO).unwrap_err().contains("disagree"));
+    assert!(!after(DISAGREEMENT_MAX).unwrap().is_removed);
+}

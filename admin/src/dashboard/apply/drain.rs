@@ -58,6 +58,8 @@ fn without(state: &State, group: u32) -> anyhow::Result<Description> {
     let wanted = Description {
         groups: others.map(|(id, it)| (*id, it.servers.clone())).collect(),
         sentinels: None,
+        spares: None,
+        zones: None,
         pins: None,
         write_ack: None,
         rebalance: false,

@@ -11,8 +11,10 @@ use super::file::Place;
 use super::state::State;
 use super::step::{self, Blocker, Step};
 use super::{POLL, Run, STEP_MIN, is_permanent, note_line};
-use crate::command::{Databases, DbCommand, GroupCommand, SentinelCommand, SlotsCommand};
-use crate::dashboard::{databases, groups, sentinels, slots, wait, write_ack};
+use crate::command::{
+    Databases, DbCommand, GroupCommand, HostCommand, SentinelCommand, SlotsCommand, SpareCommand,
+};
+use crate::dashboard::{databases, groups, hosts, sentinels, slots, spares, wait, write_ack};
 use crate::output;
 
 /// The longest delay before a failed call is repeated. Each one is audited, and may hold requests.
@@ -39,7 +41,8 @@ impl Run<'_> {
                 output::note(&failure.as_deref().map(note_line).unwrap_or_default());
                 return Ok(());
             }
-            let reason = match step.blocker(self.wanted, &state, self.permits) {
+            let wanted = self.wanted.after_replacements(&state);
+            let reason = match step.blocker(&wanted, &state, self.permits) {
                 None if Instant::now() < retry_at => failure.clone().unwrap_or_default(),
                 None => match self.send(step, &state).await {
                     Ok(()) => return Ok(()),
@@ -88,6 +91,7 @@ impl Run<'_> {
         let dashboard = self.dashboard;
         let sentinel =
             async |command: SentinelCommand| sentinels::run(dashboard, &command).await.map(drop);
+        let spare = async |command: SpareCommand| spares::run(dashboard, &command).await.map(drop);
         let db = async |command: DbCommand| databases::run(dashboard, &command).await.map(drop);
         match step.clone() {
             Step::CreateGroup { group } => self.group(GroupCommand::Create { group }).await,
@@ -127,19 +131,18 @@ impl Run<'_> {
             Step::RemoveSentinel { addr, force } => {
                 sentinel(SentinelCommand::Remove { addr, force }).await
             }
+            Step::Zone { host, zone } => {
+                let unset = zone.is_none();
+                let command = HostCommand::Zone { host, zone, unset };
+                hosts::run(dashboard, &command).await.map(drop)
+            }
+            Step::AddSpare { addr } => spare(SpareCommand::Add { addr, force: false }).await,
+            Step::RemoveSpare { addr } => spare(SpareCommand::Remove { addr }).await,
             Step::WriteAck { to, .. } => write_ack::run(dashboard, &to.to_string()).await.map(drop),
             Step::AssignSlots { groups } => self.assign(&groups).await,
             Step::Rebalance { .. } => self.rebalance().await,
             Step::Drain { group } => self.drain(group, state).await,
-            Step::Pin { databases, place } => {
-                let (slot, group) = match place {
-                    Place::Any => (None, None),
-                    Place::Group(group) => (None, Some(group)),
-                    Place::Slot(slot) => (Some(slot), None),
-                };
-                let dbs = argument(&databases)?;
-                db(DbCommand::Pin { dbs, slot, group }).await
-            }
+            Step::Pin { databases, place } => db(pin(&databases, place)?).await,
             Step::Unpin { databases } => {
                 let dbs = argument(&databases)?;
                 db(DbCommand::Unpin { dbs }).await
@@ -158,7 +161,8 @@ impl Run<'_> {
     }
 
     async fn replace_master(&self, group: u32, state: &State) -> anyhow::Result<()> {
-        let server = step::successor(self.wanted, state, group).context("no replica is in sync")?;
+        let wanted = self.wanted.after_replacements(state);
+        let server = step::successor(&wanted, state, group).context("no replica is in sync")?;
         let command = GroupCommand::Promote {
             group,
             server: server.clone(),
@@ -222,6 +226,16 @@ impl Run<'_> {
         }
         Ok(())
     }
+}
+
+fn pin(databases: &BTreeSet<u16>, place: Place) -> anyhow::Result<DbCommand> {
+    let (slot, group) = match place {
+        Place::Any => (None, None),
+        Place::Group(group) => (None, Some(group)),
+        Place::Slot(slot) => (Some(slot), None),
+    };
+    let dbs = argument(databases)?;
+    Ok(DbCommand::Pin { dbs, slot, group })
 }
 
 fn argument(databases: &BTreeSet<u16>) -> anyhow::Result<Vec<Databases>> {

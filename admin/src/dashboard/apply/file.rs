@@ -11,6 +11,7 @@ use std::ops::RangeInclusive;
 
 use anyhow::{Context as _, anyhow};
 use codis_core::addr::Addr;
+use codis_core::placement::{ZONE_FORM, is_host, is_zone};
 use codis_core::slot::SLOTS;
 use codis_core::write_ack::WriteAck;
 use serde::Serialize;
@@ -28,6 +29,9 @@ pub struct Description {
     /// At least one group, each with at least one server. No address occurs twice.
     pub groups: BTreeMap<u32, Vec<String>>,
     pub sentinels: Option<Vec<String>>,
+    pub spares: Option<Vec<String>>,
+    /// The zone of each host.
+    pub zones: Option<BTreeMap<String, String>>,
     pub pins: Option<BTreeMap<u16, Place>>,
     pub write_ack: Option<WriteAck>,
     /// Migrate slots to the groups that have none.
@@ -142,7 +146,15 @@ impl Reader<'_> {
     }
 
     fn description(&mut self, table: &DeTable<'_>) -> Description {
-        const KEYS: [&str; 5] = ["groups", "sentinels", "pins", "write_ack", "rebalance"];
+        const KEYS: [&str; 7] = [
+            "groups",
+            "sentinels",
+            "pins",
+            "write_ack",
+            "rebalance",
+            "spares",
+            "zones",
+        ];
         self.check_keys(table, &KEYS);
         let groups = table.get("groups").map(|it| self.groups(it));
         let groups = groups.unwrap_or_default();
@@ -158,6 +170,8 @@ impl Reader<'_> {
         let sentinels = table.get("sentinels");
         Description {
             sentinels: sentinels.map(|it| self.addresses("sentinels", it)),
+            spares: table.get("spares").map(|it| self.addresses("spares", it)),
+            zones: table.get("zones").map(|it| self.zones(it)),
             pins: table.get("pins").map(|it| self.pins(it, &groups)),
             groups,
             write_ack,
@@ -180,7 +194,7 @@ impl Reader<'_> {
 
     /// Reports a key of the product that follows a table header, and so belongs to that table.
     fn is_misplaced<T>(&mut self, key: &Spanned<T>, name: &str) -> bool {
-        let is_misplaced = ["sentinels", "write_ack", "rebalance"].contains(&name);
+        let is_misplaced = ["sentinels", "spares", "write_ack", "rebalance"].contains(&name);
         if is_misplaced {
             self.problem(key, format!("move `{name}` above [[groups]] and [pins]"));
         }
@@ -224,8 +238,8 @@ impl Reader<'_> {
     fn address(&mut self, value: &Value<'_>) -> Option<String> {
         let text = value.get_ref().as_str().map(str::trim);
         let text = self.or_problem(text, value, "an address must be \"host:port\", in quotes")?;
-        let is_host = |c: char| c.is_ascii_alphanumeric() || ".-_:%".contains(c);
-        let is_valid = |it: &Addr| it.port() > 0 && it.host().chars().all(is_host);
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || ".-_:%".contains(c);
+        let is_valid = |it: &Addr| it.port() > 0 && it.host().chars().all(is_plain);
         let Some(addr) = text.parse::<Addr>().ok().filter(is_valid) else {
             // A password may precede the host.
             let shown = text.rsplit_once('@').map(|it| format!("...@{}", it.1));
@@ -239,6 +253,31 @@ impl Reader<'_> {
             self.problem(value, format!("{addr} is also listed in line {other}"));
         }
         Some(addr)
+    }
+
+    fn zones(&mut self, value: &Value<'_>) -> BTreeMap<String, String> {
+        const FORM: &str = "[zones] must have lines such as rack-1 = [\"host-1\", \"host-2\"]";
+        const HOST: &str = "a host must be in quotes, as in its addresses, without a port";
+        let mut zones = BTreeMap::new();
+        let table = self.or_problem(value.get_ref().as_table(), value, FORM);
+        for (key, hosts) in table.into_iter().flatten() {
+            let zone: &str = key.get_ref();
+            if self.is_misplaced(key, zone) {
+                continue;
+            } else if !is_zone(zone) {
+                self.problem(key, format!("invalid zone {zone:?}: expected {ZONE_FORM}"));
+            }
+            let items = self.or_problem(hosts.get_ref().as_array(), hosts, FORM);
+            for item in items.into_iter().flat_map(|it| it.iter()) {
+                let host = item.get_ref().as_str().map(str::trim);
+                if let Some(host) = self.or_problem(host.filter(|it| is_host(it)), item, HOST)
+                    && let Some(other) = zones.insert(host.to_owned(), zone.to_owned())
+                {
+                    self.problem(item, format!("{host} is also listed in zone {other}"));
+                }
+            }
+        }
+        zones
     }
 
     fn pins(

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use codis_core::api::{RemoteError, Stats};
 use codis_core::model::{self, ActionState};
+use codis_core::topology::parking;
 use codis_core::write_ack::WriteAck;
 use codis_runtime::peer::{self, Error, Fields, Login};
 use futures_util::{StreamExt as _, stream};
@@ -44,6 +45,7 @@ pub fn state(stats: &Stats) -> State {
             .unwrap_or(0),
         quorum: codis_topom::judge::quorum(stats),
         drained: stats.drained.keys().cloned().collect(),
+        placement: stats.placement.clone(),
         are_migrations_paused: stats.slot_action.disabled,
         migration_error: errors.find(|it| !it.is_empty()).cloned(),
         answers: answers
@@ -109,6 +111,8 @@ fn answer(fields: &Fields) -> Answer {
 pub async fn probe_new(state: &mut State, wanted: &Description, login: &Login) {
     let servers = wanted.groups.values().flatten();
     let servers = servers.filter(|it| state.group_of(it).is_none());
+    let spares = wanted.spares.iter().flatten();
+    let servers = servers.chain(spares.filter(|it| !state.placement.spares.contains(*it)));
     let sentinels = wanted.sentinels.iter().flatten();
     let sentinels = sentinels.filter(|it| !state.sentinels.contains(it));
     let all = (servers.map(|it| (it, false))).chain(sentinels.map(|it| (it, true)));
@@ -130,7 +134,7 @@ async fn probe_server(addr: &str, login: &Login) -> Answer {
         Ok(fields) => match mode(&fields) {
             "sentinel" => unfit("is a sentinel, not a server: list it in `sentinels`"),
             "cluster" => unfit("runs in cluster mode: restart it with cluster-enabled no"),
-            _ => answer(&fields),
+            _ => unparked(answer(&fields)),
         },
         Err(error) if is_login_refused(&error) => Answer::Unfit(format!(
             "refuses the login ({}), so its keys cannot be counted: set CODIS_PRODUCT_AUTH or \
@@ -139,6 +143,14 @@ async fn probe_server(addr: &str, login: &Login) -> Answer {
         )),
         Err(error) => Answer::Down(reason(addr, &error)),
     }
+}
+
+/// A server that was removed while it was down starts as a replica of no server.
+fn unparked(mut answer: Answer) -> Answer {
+    if let Answer::Up(info) = &mut answer {
+        info.master.take_if(|it| *it == parking().to_string());
+    }
+    answer
 }
 
 /// A sentinel that asks for a password has started; the dashboard checks the rest.

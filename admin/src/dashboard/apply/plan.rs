@@ -5,6 +5,7 @@
 //! to the first write. Pins need slots and exclude migrations, so they follow both.
 
 mod harms;
+mod placement;
 mod servers;
 #[cfg(test)]
 mod tests;
@@ -58,6 +59,8 @@ pub fn plan(wanted: &Description, state: &State, may: Permits) -> Plan {
     let removals = planner.remove_silent_sentinels();
     planner.add_servers();
     planner.add_sentinels();
+    planner.set_zones();
+    planner.change_spares();
     planner.set_write_ack();
     planner.remove_servers();
     planner.distribute_slots();
@@ -149,7 +152,8 @@ impl<'a> Planner<'a> {
         let (wanted, state) = (self.wanted, self.state);
         let servers = state.groups.values().flat_map(|it| &it.servers);
         let recorded: BTreeSet<&String> = servers.chain(&state.sentinels).collect();
-        let listed = wanted.groups.values().chain(&wanted.sentinels).flatten();
+        let listed = wanted.groups.values().chain(&wanted.sentinels);
+        let listed = listed.chain(&wanted.spares).flatten();
         let new = listed.filter(|it| !recorded.contains(it));
         let mut known = BTreeMap::new();
         for addr in recorded.iter().copied().chain(new) {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::host_of;
+use codis_core::placement::Placement;
 use codis_core::write_ack::WriteAck;
 
 /// The state of a product, and of the processes that are to join it.
@@ -23,6 +24,8 @@ pub struct State {
     pub quorum: usize,
     /// The drained hosts.
     pub drained: Vec<String>,
+    /// The zones, the spares and their use.
+    pub placement: Placement,
     pub are_migrations_paused: bool,
     /// Why a migration fails, if one does.
     pub migration_error: Option<String>,

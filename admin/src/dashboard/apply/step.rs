@@ -51,6 +51,17 @@ pub enum Step {
         /// The sentinel does not answer.
         force: bool,
     },
+    /// Names the zone of a host, or removes that name.
+    Zone {
+        host: String,
+        zone: Option<String>,
+    },
+    AddSpare {
+        addr: String,
+    },
+    RemoveSpare {
+        addr: String,
+    },
     WriteAck {
         from: WriteAck,
         to: WriteAck,
@@ -105,6 +116,11 @@ impl Step {
             Self::RemoveGroup { group } => !state.groups.contains_key(group),
             Self::AddSentinel { addr } => state.sentinels.contains(addr),
             Self::RemoveSentinel { addr, .. } => !state.sentinels.contains(addr),
+            Self::Zone { host, zone } => state.placement.zones.get(host) == zone.as_ref(),
+            Self::AddSpare { addr } => {
+                state.placement.spares.contains(addr) || state.group_of(addr).is_some()
+            }
+            Self::RemoveSpare { addr } => !state.placement.spares.contains(addr),
             Self::WriteAck { to, .. } => state.write_ack == *to,
             Self::AssignSlots { .. } => !state.is_new(),
             Self::Rebalance { groups } => groups.iter().all(|it| state.slot_count(*it) > 0),
@@ -158,6 +174,9 @@ impl Step {
             | Self::AddServer { .. }
             | Self::AddSentinel { .. }
             | Self::RemoveSentinel { .. }
+            | Self::Zone { .. }
+            | Self::AddSpare { .. }
+            | Self::RemoveSpare { .. }
             | Self::AssignSlots { .. } => None,
         }
     }
@@ -183,6 +202,12 @@ impl fmt::Display for Step {
             Self::RemoveGroup { group } => format!("remove group {group} with its servers"),
             Self::AddSentinel { addr } => format!("add sentinel {addr}"),
             Self::RemoveSentinel { addr, .. } => format!("remove sentinel {addr}"),
+            Self::Zone { host, zone } => match zone {
+                Some(zone) => format!("put {host} into zone {zone}"),
+                None => format!("remove the zone of {host}"),
+            },
+            Self::AddSpare { addr } => format!("add spare {addr}"),
+            Self::RemoveSpare { addr } => format!("remove spare {addr}"),
             Self::WriteAck { from, to } => format!("change write_ack from {from} to {to}"),
             Self::AssignSlots { groups } => format!("assign all slots to {}", group_names(groups)),
             Self::Rebalance { groups } => format!("rebalance slots onto {}", group_names(groups)),

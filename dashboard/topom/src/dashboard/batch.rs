@@ -15,7 +15,7 @@ use codis_core::time::Time;
 use super::effect::{Edited, Recorded};
 use super::input::{Audit, Decide, EditError, StoreFailure, View};
 use super::records::{Caller, Ended};
-use crate::{Change, Cluster, Refusal, arrivals, stamp};
+use crate::{Change, Cluster, Refusal, arrivals, edit, stamp};
 
 /// A change that is asked for.
 pub struct Asked {
@@ -116,6 +116,7 @@ impl Batch {
             self.derive(arrivals::follow(&self.before.cluster, &self.cluster));
         }
         if self.changes.iter().any(Change::is_stored) {
+            self.derive(edit::tidy_placement(&self.cluster));
             self.derive(new_id.and_then(|id| stamp::follow(&self.cluster, id)));
         }
     }
@@ -213,6 +214,7 @@ fn is_known(cluster: &Cluster, change: &Change) -> bool {
         | Change::PutArrivals(_)
         | Change::PutIdentities(_)
         | Change::PutServerSettings(_)
+        | Change::PutPlacement(_)
         | Change::PutProduct(_)
         | Change::HoldAll(_)
         | Change::HoldDatabases(_)

@@ -28,6 +28,8 @@ pub enum ServerCall {
     Demote(String, Duration),
     /// Closes the connections of the proxies with these tokens: [`Reading::Done`].
     Disconnect(Vec<String>),
+    /// Makes a retired server an empty master, if it is still parked or empty: [`Reading::Done`].
+    Empty,
 }
 
 /// A call to a sentinel.
@@ -82,6 +84,8 @@ pub enum Query {
     Claims,
     /// Asks the master of a group, the sentinels and the proxies: [`Reading::Readiness`].
     Readiness(u32),
+    /// The last polls, for the replacement of servers: [`Reading::Polls`].
+    Polls,
 }
 
 /// The result of a call in this module.
@@ -114,6 +118,8 @@ pub enum Reading {
     },
     /// The state of the peers before a promotion.
     Readiness(Readiness),
+    /// The last polls.
+    Polls(Box<crate::spares::Polls>),
 }
 
 /// The state of a server.

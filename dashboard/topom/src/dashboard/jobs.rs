@@ -12,6 +12,7 @@ mod maintenance;
 mod min_replicas;
 mod priorities;
 mod reattach;
+mod replace;
 mod sentinels;
 mod stock;
 mod successors;
@@ -29,6 +30,7 @@ use super::effect::Call;
 use super::input::{Answer, Audit, Decide, Task};
 use crate::Cluster;
 use crate::edit::Edit;
+use crate::spares::Policy;
 
 pub use handover::PUSH_MAX;
 pub use sentinels::KeepInSync;
@@ -167,7 +169,7 @@ impl Results {
 }
 
 /// Returns the jobs that run for a whole term. `write_ack` is the mode in the settings.
-pub fn periodic(write_ack: WriteAck, seed: u64) -> Vec<Box<dyn Job>> {
+pub fn periodic(write_ack: WriteAck, spares: Policy, seed: u64) -> Vec<Box<dyn Job>> {
     vec![
         Box::new(reattach::Reattach::new(seed)),
         Box::new(min_replicas::MinReplicas::new(write_ack)),
@@ -175,6 +177,7 @@ pub fn periodic(write_ack: WriteAck, seed: u64) -> Vec<Box<dyn Job>> {
         Box::new(maintenance::Expire::default()),
         Box::new(priorities::RestoreAll::default()),
         Box::new(successors::Follow::default()),
+        Box::new(replace::Replace::new(spares)),
     ]
 }
 

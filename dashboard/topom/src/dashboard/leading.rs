@@ -26,6 +26,7 @@ use super::syncs::Syncs;
 use super::trust::{Trust, Witnesses};
 use super::watchers::Watchers;
 use crate::Records;
+use crate::spares::Policy;
 
 /// A step has fewer rounds than this, or it runs in a circle.
 const ROUNDS_MAX: usize = 10_000;
@@ -60,7 +61,7 @@ impl Leading {
         (now, date): (Time, &str),
         term: Term,
         records: Records,
-        (settings, write_ack, new_id): (&Settings, WriteAck, Option<ProductId>),
+        (settings, write_ack, new_id, spares): (&Settings, WriteAck, Option<ProductId>, Policy),
         calls: Calls,
     ) -> Self {
         let mut records = Owner::new(term, records, settings.commit_max);
@@ -85,7 +86,7 @@ impl Leading {
             syncs: Syncs::new(settings.sync_parallel),
             marks: Marks::default(),
             removals: Removals::default(),
-            jobs: Runner::new(write_ack, term.0),
+            jobs: Runner::new(write_ack, spares, term.0),
             watchers: Watchers::default(),
             witnesses: Witnesses::new(now, new_id),
             early: Vec::new(),

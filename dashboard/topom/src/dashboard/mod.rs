@@ -60,6 +60,7 @@ use codis_core::write_ack::WriteAck;
 use crate::Records;
 use crate::leader::{self, Leader};
 use crate::mover::Limits;
+use crate::spares::Policy;
 use calls::Calls;
 use leading::Leading;
 
@@ -113,6 +114,8 @@ pub struct Dashboard {
     write_ack: WriteAck,
     /// The id for a product that has none.
     new_id: Option<ProductId>,
+    /// When lost replicas are replaced.
+    spares: Policy,
     now: Time,
     date: String,
     leader: Leader,
@@ -134,6 +137,7 @@ impl Dashboard {
             settings,
             write_ack: WriteAck::default(),
             new_id: None,
+            spares: Policy::default(),
             now,
             date: String::new(),
             leader: Leader::new(now),
@@ -158,6 +162,13 @@ impl Dashboard {
     #[must_use]
     pub const fn with_stamps(mut self, new_id: ProductId) -> Self {
         self.new_id = Some(new_id);
+        self
+    }
+
+    /// Replaces lost replicas with spares. The shell must answer [`Query::Polls`].
+    #[must_use]
+    pub const fn with_spares(mut self, policy: Policy) -> Self {
+        self.spares = policy;
         self
     }
 
@@ -348,7 +359,7 @@ impl Dashboard {
             leader::Effect::Lead(term) => {
                 let records = self.loaded.take().unwrap_or_default();
                 let (at, calls) = ((self.now, &*self.date), Calls::after(self.last_call));
-                let settings = (&self.settings, self.write_ack, self.new_id);
+                let settings = (&self.settings, self.write_ack, self.new_id, self.spares);
                 let leading = Leading::new(at, *term, *records, settings, calls);
                 self.leading = Some(leading);
             }

@@ -13,6 +13,7 @@ use super::jobs::{self, CALL_MAX, Claim, Job, KeepInSync, Outcome, Results, Scop
 use super::proxies::Waiter;
 use super::records::Caller;
 use crate::Refusal;
+use crate::spares::Policy;
 
 /// Who receives the outcome of a job.
 enum Parent {
@@ -58,14 +59,14 @@ impl fmt::Debug for Runner {
 
 impl Runner {
     /// Creates a runner with the periodic jobs.
-    pub fn new(write_ack: WriteAck, seed: u64) -> Self {
+    pub fn new(write_ack: WriteAck, spares: Policy, seed: u64) -> Self {
         let mut runner = Self {
             jobs: BTreeMap::new(),
             last: 0,
             seed,
             revision: 0,
         };
-        for job in jobs::periodic(write_ack, seed) {
+        for job in jobs::periodic(write_ack, spares, seed) {
             runner.insert(job, Parent::None);
         }
         runner

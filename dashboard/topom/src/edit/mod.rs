@@ -8,6 +8,7 @@ mod actions;
 mod groups;
 mod lent;
 mod maintenance;
+mod placement;
 mod proxies;
 mod sentinels;
 mod servers;
@@ -21,6 +22,7 @@ pub use actions::{
 pub use groups::{create_group, group_id, mark_out_of_sync, mark_synced, remove_group};
 pub use lent::{Lent, give_back, lend, lent};
 pub use maintenance::{acknowledge, drain_host, expire_maintenance, follow_backup, pause_failover};
+pub use placement::{add_spare, remove_spare, set_zone};
 pub use proxies::{Newcomers, create_proxy, keep_proxy, leave_proxy, online_proxy, remove_proxy};
 pub use sentinels::{add_sentinel, mark_sentinels, remove_sentinel, sentinel_left};
 pub use servers::{
@@ -31,6 +33,7 @@ pub use syncs::{create_sync, remove_sync};
 
 pub(crate) use actions::without_cancel;
 pub(crate) use lent::all_lent;
+pub(crate) use placement::{change_placement, tidy_placement};
 pub(crate) use servers::place;
 pub(crate) use syncs::{server, with_action};
 

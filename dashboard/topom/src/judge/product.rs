@@ -1,6 +1,6 @@
 //! The product as the judge sees it, and the changes that can be planned.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::host_of;
 use codis_core::api::{Finding, GroupStatus, Health, ServerStatus, Stats, Status};
@@ -221,6 +221,22 @@ impl Product {
                 .collect(),
             write_ack: stats.write_ack.mode,
             ..Self::default()
+        }
+    }
+
+    /// Returns a copy with only the groups that have a server on one of these hosts.
+    #[must_use]
+    pub fn around(&self, hosts: &BTreeSet<&str>) -> Self {
+        let is_there = |it: &Server| hosts.contains(host_of(it.addr()));
+        let groups = self.groups.iter();
+        let groups = groups.filter(|(_, it)| it.servers.iter().any(is_there));
+        Self {
+            groups: groups.map(|(id, it)| (*id, it.clone())).collect(),
+            sentinels: self.sentinels.clone(),
+            proxies: self.proxies.clone(),
+            coordinators: self.coordinators.clone(),
+            dashboards: self.dashboards.clone(),
+            ..*self
         }
     }
 

@@ -4,6 +4,7 @@ use super::*;
 
 fn wanted(group: u32, epoch: u64) -> Wanted {
     Wanted {
+        retired: BTreeMap::new(),
         roster: Roster::default(),
         paused_until: 0,
         fsync_always: None,
@@ -362,4 +363,20 @@ fn sentinels_get_the_address_that_most_of_them_have() {
     for alike in [&[][..], &[other], &[own], &[own, "redis-1:6379"]] {
         assert_eq!(chosen(alike), ("10.0.0.1".to_owned(), 2), "{alike:?}");
     }
+}
+
+#[test]
+fn a_sentinel_keeps_a_retired_server_that_has_become_a_member() {
+    let mut wanted = wanted(1, 0);
+    wanted.retired.insert("10.0.0.2:6379".to_owned(), Epoch(4));
+    let gets_lists = |epoch: &str| {
+        let fields = [
+            ("config-epoch", epoch),
+            (ROSTER, "old"),
+            (IN_SYNC_SET, "1/m/h/r@10.0.0.2:6379"),
+        ];
+        let fields = fields.map(|(name, it)| (name.to_owned(), it.to_owned()));
+        wanted.lists(&fields.into())[0].is_some()
+    };
+    assert_eq!(["3", "5"].map(gets_lists), [true, false]);
 }

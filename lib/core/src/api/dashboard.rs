@@ -60,6 +60,15 @@ pub struct Stats {
     /// Extension: the settings of the servers.
     #[serde(skip_serializing_if = "is_zero")]
     pub server_settings: crate::records::ServerSettings,
+    /// Extension: the record of zones and spares.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub placement: crate::placement::Placement,
+    /// Extension: the spares and the retired servers.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub spares: Vec<super::SpareStatus>,
+    /// Extension: the replacements that are planned, blocked or in progress.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub replacements: Vec<super::ReplacementStatus>,
 }
 
 /// The acknowledgement mode of a product, and the in-sync sets.

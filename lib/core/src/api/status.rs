@@ -54,6 +54,12 @@ pub struct Status {
     pub drained: BTreeMap<String, Drain>,
     /// What `server set` has stored.
     pub server_settings: ServerSettings,
+    /// All hosts, sorted by zone. [`Status::of`] leaves them empty.
+    pub hosts: Vec<super::HostStatus>,
+    /// Their zones.
+    pub zones: Vec<super::ZoneStatus>,
+    /// The spares and the retired servers.
+    pub spares: Vec<super::SpareStatus>,
 }
 
 /// A planned change of a group's master.
@@ -232,6 +238,9 @@ impl Status {
             migration: stats.slot_action.clone(),
             drained: stats.drained.clone(),
             server_settings: stats.server_settings.clone(),
+            hosts: Vec::new(),
+            zones: Vec::new(),
+            spares: stats.spares.clone(),
             product: model.product_name.clone(),
             dashboard: model.admin_addr.clone(),
         }

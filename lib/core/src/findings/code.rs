@@ -94,6 +94,14 @@ codes! {
     ClockDiffers "clock-differs",
     BackupStale "backup-stale",
     BackupGap "backup-gap",
+    SharedHost "shared-host",
+    SharedZone "shared-zone",
+    CoordinatorMemberDown "coordinator-member-down",
+    Replacing "replacing",
+    ReplacementBlocked "replacement-blocked",
+    ServerReplaced "server-replaced",
+    SpareUnfit "spare-unfit",
+    NoSpare "no-spare",
 }
 
 impl Code {

@@ -7,13 +7,15 @@ use crate::api::Finding;
 use crate::api::Severity::{Info, Warning};
 
 /// What a stop and a start of a host cause.
-const EXPECTED: [Code; 6] = [
+const EXPECTED: [Code; 8] = [
     Code::HostDown,
     Code::ReplicaDown,
     Code::ReplicaSyncing,
     Code::ReplicaBehind,
     Code::ProxyDown,
     Code::SentinelDown,
+    Code::CoordinatorMemberDown,
+    Code::SpareUnfit,
 ];
 
 /// A server that does not have a value of the product.

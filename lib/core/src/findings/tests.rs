@@ -468,3 +468,16 @@ fn the_acknowledgement_of_a_loss_does_not_cover_a_later_one() {
     assert!(product.verdict().findings[0].acknowledged.is_some());
     assert_eq!(lose(&mut product).acknowledged, None);
 }
+
+#[test]
+fn a_crowded_zone_is_a_warning_only_if_another_placement_would_help() {
+    let mut product = Product::healthy();
+    let mut place = |zones: [&str; 3]| {
+        let zones = ["a", "b", "c"].into_iter().zip(zones);
+        product.stats.placement.zones = zones.map(|it| (it.0.into(), it.1.into())).collect();
+        product.codes()
+    };
+    assert_eq!(place(["x", "y", "z"]), "");
+    assert_eq!(place(["x", "y", "y"]), "info shared-zone");
+    assert!(place(["x", "x", "y"]).contains("warning shared-zone"));
+}

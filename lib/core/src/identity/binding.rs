@@ -27,6 +27,22 @@ pub struct Binding {
 }
 
 impl Binding {
+    /// Returns the binding of a server that was removed from this group. No server has that user.
+    #[must_use]
+    pub fn revoked(&self) -> Self {
+        let (product, group) = (self.product.clone(), self.group);
+        Self {
+            product,
+            group,
+            random: 0,
+        }
+    }
+
+    /// Returns true for a result of [`Self::revoked`].
+    pub const fn is_revoked(&self) -> bool {
+        self.random == 0
+    }
+
     /// Returns `None` for any other user.
     pub fn parse(user: &str) -> Option<Self> {
         let (product, rest) = user.strip_prefix(PREFIX)?.split_once(':')?;

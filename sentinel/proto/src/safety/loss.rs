@@ -208,7 +208,7 @@ impl Master {
             let text = format!("{why}; only a forced promotion accepts the loss");
             Some(Unfit::lossy(unfit::NEEDS_FORCE, text))
         };
-        if let Some(why) = self.why_acks_may_be_missing(replica) {
+        if let Some(why) = self.why_acks_may_be_missing(core, replica) {
             return needs_force(&why);
         }
         let loss = self.loss(core, replica)?;
@@ -233,7 +233,7 @@ impl Master {
     /// Returns why a replica may be missing an acknowledged write. Each write is on `write_ack`
     /// replicas, so a replica has all of them if fewer others are ahead, unless it has lost data
     /// itself.
-    fn why_acks_may_be_missing(&self, replica: &Replica) -> Option<String> {
+    fn why_acks_may_be_missing(&self, core: &Core, replica: &Replica) -> Option<String> {
         let acks = self.settings.write_ack as usize;
         let (own, info) = (self.standing(replica), replica.info()?);
         if acks == 0 {
@@ -251,7 +251,8 @@ impl Master {
             let report = other.server.info.as_ref();
             let is_final = report.is_some_and(|(at, info)| *at >= since && !info.loading);
             if !is_final || other.server.node.s_down.is_some() {
-                return other.lag.was_in_sync() && other.lag.bytes() <= own.missing;
+                return (other.lag.was_in_sync() && other.lag.bytes() <= own.missing)
+                    || self.confirms_unseen(core, other);
             }
             let theirs = self.standing(other);
             match (theirs.has_restarted, own.has_restarted) {
@@ -270,6 +271,15 @@ impl Master {
             let ahead = ahead.join(", ");
             format!("it may lack acknowledged writes that {ahead} received")
         })
+    }
+
+    /// Returns true for a removed server that the master lists again. It counts for `WAIT`, and its
+    /// reports are rejected.
+    fn confirms_unseen(&self, core: &Core, replica: &Replica) -> bool {
+        let (node, master) = (&replica.server.node, self.server.info.as_ref());
+        let link = core.link(node.link);
+        link.is_some_and(|it| it.identity.is_mismatch())
+            && master.is_some_and(|(_, info)| info.replicas.contains(&node.addr))
     }
 
     /// Returns true if a replica has every acknowledged write in memory and could be promoted

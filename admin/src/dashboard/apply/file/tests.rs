@@ -24,6 +24,8 @@ fn all_keys_are_read_with_any_line_ending() {
     let texts = |all: &[&str]| all.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
     let any = [1, 2, 5].map(|db| (db, Place::Any)).into_iter();
     let expected = Description {
+        spares: None,
+        zones: None,
         groups: BTreeMap::from([
             (1, texts(&["10.0.0.1:6379"])),
             (2, texts(&["b.x:6379", "a.x:6379"])),
@@ -126,4 +128,19 @@ fn an_invisible_character_is_named() {
     let problems = parse(&GROUP.replace("id ", "id\u{a0}")).unwrap_err();
     assert!(problems[0].starts_with("line 2: invalid TOML"));
     assert!(problems[0].contains("U+00A0"), "{problems:?}");
+}
+
+#[test]
+fn a_host_is_in_one_zone_and_a_spare_in_no_group() {
+    let read = |head: &str| parse(&format!("{head}\n{GROUP}"));
+    let zones = read("zones = { east = ['a', ' b '] }").unwrap().zones;
+    assert_eq!(Vec::from_iter(zones.unwrap().into_keys()), ["a", "b"]);
+    for wrong in [
+        "zones = { east = ['a'], west = ['a'] }",
+        "zones = { east = ['a:1'] }",
+        "zones = { 'a b' = ['a'] }",
+        "spares = ['a:1']",
+    ] {
+        assert!(read(wrong).is_err(), "{wrong}");
+    }
 }

@@ -62,6 +62,9 @@ impl Planner<'_> {
             // A master that is replaced is removed by a later step.
             Step::ReplaceMaster { .. }
             | Step::Replicate { .. }
+            | Step::Zone { .. }
+            | Step::AddSpare { .. }
+            | Step::RemoveSpare { .. }
             | Step::Pin { .. }
             | Step::Unpin { .. } => {}
         }

@@ -123,7 +123,9 @@ impl Planner<'_> {
             return;
         };
         let is_ordered = record.ordered.contains(server);
-        if record.queued.contains(server) {
+        // The dashboard attaches a spare itself, once that is safe.
+        let replacement = state.placement.replacing.get(&group);
+        if record.queued.contains(server) || replacement.is_some_and(|it| it.spare == *server) {
             return;
         }
         let Some(info) = state.info(server) else {

@@ -267,3 +267,31 @@ fn a_database_with_keys_keeps_its_pin() {
     model::info(&mut state, "a:1").keys.insert(2, 9);
     assert_one(&plan(&fewer, &state, BOTH).refusals, "db 2 has 9 keys");
 }
+
+#[test]
+fn an_unchanged_file_undoes_no_replacement() {
+    let head = "spares = ['e:1']\nzones = { east = ['a'] }";
+    let file = wanted(head, "1=ab");
+    let mut state = product("", "1=ab");
+    let first = steps(&file, &state, NONE);
+    assert_eq!(first, ["put a into zone east", "add spare e:1"]);
+    model::apply(&mut state, &file, NONE);
+
+    model::apply(&mut state, &wanted("", "1=abe"), NONE);
+    stop(&mut state, "b:1");
+    let replacement = codis_core::placement::Replacement {
+        lost: "b:1".to_owned(),
+        spare: "e:1".to_owned(),
+        at: 0,
+    };
+    state.placement.spares.clear();
+    state.placement.replacing.insert(1, replacement);
+    assert!(plan(&file.after_replacements(&state), &state, BOTH).is_empty());
+
+    model::apply(&mut state, &wanted("", "1=ae"), BOTH);
+    let placement = &mut state.placement;
+    placement.replacing.clear();
+    placement.retired.entry("b:1".to_owned()).or_default();
+    placement.replaced.insert(1, ["b:1".to_owned()].into());
+    assert!(plan(&file.after_replacements(&state), &state, BOTH).is_empty());
+}

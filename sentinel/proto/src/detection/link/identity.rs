@@ -44,6 +44,11 @@ impl Identity {
         self.passed
     }
 
+    /// Returns true if the last check has failed.
+    pub(crate) const fn is_mismatch(&self) -> bool {
+        self.mismatch.is_some()
+    }
+
     /// Returns true if `command` may be sent. A busy server answers INFO only after SCRIPT KILL.
     pub(crate) const fn allows(&self, command: &Command) -> bool {
         self.is_trusted() || matches!(command, Command::Ping | Command::Info | Command::ScriptKill)

@@ -17,7 +17,8 @@ pub fn empty() -> State {
 
 /// Starts the listed processes that have never run.
 pub fn start(state: &mut State, wanted: &Description) {
-    for addr in wanted.groups.values().chain(&wanted.sentinels).flatten() {
+    let listed = wanted.groups.values().chain(&wanted.sentinels);
+    for addr in listed.chain(&wanted.spares).flatten() {
         let info = Info {
             run_id: addr.clone(),
             ..Info::default()
@@ -109,6 +110,12 @@ fn change(state: &mut State, wanted: &Description, may: Permits, step: Step) {
             assert!(may.prune);
             state.sentinels.retain(|it| *it != addr);
         }
+        Step::Zone { host, zone } => match zone {
+            Some(zone) => drop(state.placement.zones.insert(host, zone)),
+            None => drop(state.placement.zones.remove(&host)),
+        },
+        Step::AddSpare { addr } => drop(state.placement.spares.insert(addr)),
+        Step::RemoveSpare { addr } => drop(state.placement.spares.remove(&addr)),
         Step::WriteAck { to, .. } => state.write_ack = to,
         Step::AssignSlots { groups } => {
             let slots = state.slots.iter_mut().zip(step::first_owners(&groups));

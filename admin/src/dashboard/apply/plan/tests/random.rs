@@ -48,6 +48,8 @@ fn description() -> impl Strategy<Value = Description> {
         let place = |(db, is_any): (u16, bool)| (db, if is_any { Place::Any } else { last });
         let group = |(id, ports)| (id, names(&format!("g{id}"), ports));
         Description {
+            spares: None,
+            zones: None,
             groups: groups.into_iter().map(group).collect(),
             sentinels: sentinels.map(|it| names("s", it)),
             pins: pins.map(|it| it.into_iter().map(place).collect()),

@@ -1,0 +1,91 @@
+//! Plans the zones and the spares, and accounts for the replacements that the product has made.
+
+use super::Planner;
+use crate::dashboard::apply::file::Description;
+use crate::dashboard::apply::state::State;
+use crate::dashboard::apply::step::Step;
+
+impl Description {
+    /// Returns the description in which spares stand in for the servers that they have replaced.
+    /// So an unchanged file undoes no replacement.
+    #[must_use]
+    pub fn after_replacements(&self, state: &State) -> Self {
+        let (mut wanted, placement) = (self.clone(), &state.placement);
+        // A replaced server may have become a spare since.
+        let mut spares = self.spares.clone().unwrap_or_default();
+        let mut replaced = Vec::new();
+        for (group, listed) in &mut wanted.groups {
+            let joining = placement.replacing.get(group);
+            let mut unlisted = state.servers(*group).to_vec();
+            unlisted.retain(|it| !listed.contains(it) && joining.is_none_or(|j| j.spare != *it));
+            let gone = placement.replaced.get(group);
+            let gone = (listed.iter_mut()).filter(|it| gone.is_some_and(|all| all.contains(*it)));
+            // A server that has joined last is the most likely to be a spare.
+            for (server, stand_in) in gone.zip(unlisted.into_iter().rev()) {
+                replaced.push(std::mem::replace(server, stand_in));
+            }
+            let joining = joining.filter(|it| !listed.contains(&it.spare));
+            listed.extend(joining.map(|it| it.spare.clone()));
+        }
+        for spare in spares.iter().chain(&replaced) {
+            let listed = state
+                .group_of(spare)
+                .and_then(|it| wanted.groups.get_mut(&it));
+            if let Some(listed) = listed.filter(|it| !it.contains(spare)) {
+                listed.push(spare.clone());
+            }
+        }
+        spares.retain(|it| state.group_of(it).is_none() && !placement.retired.contains_key(it));
+        spares.extend(
+            replaced
+                .into_iter()
+                .filter(|it| placement.spares.contains(it)),
+        );
+        wanted.spares = self.spares.as_ref().map(|_| spares);
+        wanted
+    }
+}
+
+impl Planner<'_> {
+    pub(super) fn set_zones(&mut self) {
+        let (Some(wanted), present) = (&self.wanted.zones, &self.state.placement.zones) else {
+            return;
+        };
+        let changed = wanted.iter().filter(|it| present.get(it.0) != Some(it.1));
+        self.plan
+            .steps
+            .extend(changed.map(|(host, zone)| Step::Zone {
+                host: host.clone(),
+                zone: Some(zone.clone()),
+            }));
+        for host in present.keys().filter(|it| !wanted.contains_key(*it)) {
+            if self.prunes(&format!("the zone of {host}")) {
+                let (host, zone) = (host.clone(), None);
+                self.plan.steps.push(Step::Zone { host, zone });
+            }
+        }
+    }
+
+    pub(super) fn change_spares(&mut self) {
+        let (Some(wanted), present) = (&self.wanted.spares, &self.state.placement.spares) else {
+            return;
+        };
+        for addr in wanted.iter().filter(|it| !present.contains(*it)).cloned() {
+            let info = self.require(&addr);
+            if info.is_some_and(|it| it.key_count() > 0 || it.master.is_some()) {
+                self.refuse(format!(
+                    "{addr} has keys or a master, so it cannot be a spare: if nothing needs it, \
+                     run REPLICAOF NO ONE and FLUSHALL there"
+                ));
+            }
+            self.plan.steps.push(Step::AddSpare { addr });
+        }
+        let mut servers = self.wanted.groups.values().flatten().collect::<Vec<_>>();
+        servers.extend(wanted);
+        for addr in present.iter().filter(|it| !servers.contains(it)).cloned() {
+            if self.prunes(&format!("spare {addr}")) {
+                self.plan.steps.push(Step::RemoveSpare { addr });
+            }
+        }
+    }
+}

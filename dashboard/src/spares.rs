@@ -1,0 +1,190 @@
+//! Adds spares, empties retired servers, and collects the polls for [`codis_topom::spares`].
+
+mod poll;
+
+use std::time::Duration;
+
+use codis_core::identity::{Binding, ServerId};
+use codis_core::paths::monitored_group;
+use codis_core::placement::Retired;
+use codis_core::records::GroupIdentity;
+use codis_runtime::peer::{Error, Peer};
+use codis_topom::admission::{Finding, Weight};
+use codis_topom::spares::{Policy, Polls, Survey};
+use codis_topom::{Cluster, edit};
+use redis::{Value, cmd};
+
+use crate::config::Settings;
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::identities::{self, setting};
+use crate::polls::unixtime;
+use crate::state::Audit;
+use crate::{groups, orders, replication, witnesses};
+
+pub(crate) use poll::{poll, read};
+
+/// How long a server may take for each command.
+const ORDER_MAX: Duration = Duration::from_secs(2);
+/// The setting by which a master refuses all writes without a replica.
+const MIN_REPLICAS: &str = "min-slaves-to-write";
+
+/// Returns the settings of replacements.
+pub(crate) fn policy(settings: &Settings) -> Policy {
+    Policy {
+        after: settings.ha_replace_after.duration(),
+        parallel: settings.sync_parallel as usize,
+    }
+}
+
+/// Returns the last polls.
+pub(crate) fn polls(context: &Context, cluster: &Cluster) -> Polls {
+    let mut polls = Polls {
+        now: unixtime(),
+        servers: context.polls.of_all_servers(),
+        syncs: replication::progress(context).into_keys().collect(),
+        unconfirmed: witnesses::unconfirmed(context, cluster)
+            .into_keys()
+            .collect(),
+        aliases: context.polls.aliases(),
+        ..Polls::default()
+    };
+    let sentinels = context.polls.sentinels().into_values();
+    let current = sentinels.filter(|it| it.age_ms.is_none());
+    for (name, monitor) in current.flat_map(|it| it.sentinel) {
+        if let Some(group) = monitored_group(&context.settings.product_name, &name) {
+            polls.monitors.entry(group).or_default().push(monitor);
+        }
+    }
+    polls
+}
+
+/// Calls `ask` with the last polls.
+pub(crate) fn survey<T>(context: &Context, cluster: &Cluster, ask: impl Fn(Survey<'_>) -> T) -> T {
+    ask(Survey {
+        policy: policy(&context.settings),
+        cluster,
+        polls: &polls(context, cluster),
+    })
+}
+
+/// Adds an empty server to the pool, and returns warnings. `force` first empties a retired one.
+pub(crate) async fn add(
+    context: &Context,
+    audit: Audit,
+    addr: &str,
+    force: bool,
+) -> Result<Vec<String>, Failure> {
+    let cluster = context.state.cluster();
+    edit::add_spare(&cluster, addr)?;
+    let refuse = |why: &str| Failure::new(format!("server-[{addr}] can't be added: {why}"));
+    let (probe, id) = groups::probe(context, 0, addr).await?;
+    // The role and the keys are checked below.
+    let is_fatal =
+        |it: &&Finding| it.weight() > Weight::Warn && !matches!(it, Finding::ReplicaOf { .. });
+    if let Some(finding) = probe.findings.iter().find(is_fatal) {
+        return Err(refuse(&finding.text(0)));
+    }
+    let mut peer = connect(context, addr).await?;
+    let server = read(&context.polls, &peer.full_info().await?);
+    let polls = polls(context, &cluster);
+    let is_same = |it: &&String| {
+        polls
+            .server(it)
+            .is_some_and(|it| it.run_id == server.run_id)
+    };
+    let mut others = cluster.placement().idle().filter(|it| *it != addr);
+    if let Some(other) = others.find(is_same) {
+        return Err(refuse(&format!("it is listed as {other} already")));
+    }
+    let retired = cluster.placement().retired.get(addr);
+    match retired.filter(|it| it.id == id) {
+        _ if server.is_blank() => release(context, addr, id).await?,
+        None => return Err(refuse(NOT_BLANK)),
+        Some(retired) => {
+            check_emptying(context, addr, retired, force).map_err(|why| refuse(&why))?;
+            empty(context, &audit, addr).await?;
+        }
+    }
+    poll::once(context, addr).await;
+    let name = addr.to_owned();
+    let view = context
+        .state
+        .edit(audit, move |it| edit::add_spare(it, &name))
+        .await?;
+    let spares = survey(context, &view.cluster, |it| it.spares()).into_iter();
+    let unfit = spares.filter(|it| it.addr == addr && !it.detail.is_empty());
+    let warn = |it: codis_core::api::SpareStatus| format!("spare {addr} is unfit: {}", it.detail);
+    Ok(unfit.map(warn).collect())
+}
+
+const NOT_BLANK: &str = "it has keys, a master or replicas. If nothing needs it, run REPLICAOF NO \
+                         ONE and FLUSHALL there";
+
+fn check_emptying(
+    context: &Context,
+    addr: &str,
+    retired: &Retired,
+    force: bool,
+) -> Result<(), String> {
+    let (cluster, group) = (context.state.cluster(), retired.group);
+    let checked = survey(context, &cluster, |it| it.check_emptying(addr, retired));
+    checked.map_err(|why| {
+        format!(
+            "it may have the last copy of group-[{group}], because {why}; try again when \
+             codis-admin status shows that group as well"
+        )
+    })?;
+    let text = || format!("it has its copy of group-[{group}]; --force deletes those keys");
+    force.then_some(()).ok_or_else(text)
+}
+
+async fn connect(context: &Context, addr: &str) -> Result<Peer, Error> {
+    Peer::connect_unchecked(addr, &context.settings.server_login(), ORDER_MAX).await
+}
+
+/// Makes a retired server an empty master that is bound to no group.
+pub(crate) async fn empty(context: &Context, audit: &Audit, addr: &str) -> Result<(), Error> {
+    orders::follow(context, audit, addr, None, ORDER_MAX).await?;
+    let mut peer = context.connect(addr, ORDER_MAX).await?;
+    let server = read(&context.polls, &peer.full_info().await?);
+    if server.has_replicas {
+        let text = format!("server-[{addr}] has replicas, and keeps its keys: detach them first");
+        return Err(Error::Refused(text));
+    }
+    if server.has_keys {
+        let flushed = flush(context, audit, &mut peer).await;
+        flushed.map_err(|error| {
+            Error::Refused(format!(
+                "cannot delete the keys of server-[{addr}] ({error}): run FLUSHALL there yourself"
+            ))
+        })?;
+    }
+    release(context, addr, server.id).await
+}
+
+async fn flush(context: &Context, audit: &Audit, peer: &mut Peer) -> Result<(), Error> {
+    let replicas = setting(peer, MIN_REPLICAS).await?;
+    if replicas.is_some_and(|it| it != "0") {
+        crate::servers::configure(context, audit, peer.addr(), (MIN_REPLICAS, 0)).await?;
+    }
+    let mut command = cmd("FLUSHALL");
+    let flushed = orders::give::<Value>(context, audit, peer, command.arg("ASYNC")).await;
+    flushed.map(drop)
+}
+
+/// Removes the binding that a server has from a former group.
+async fn release(context: &Context, addr: &str, id: Option<ServerId>) -> Result<(), Error> {
+    let (mut peer, server) = identities::inspect(context, addr).await?;
+    let user = server.masteruser.clone().filter(|_| server.shown.id == id);
+    let Some((binding, user)) = user.and_then(|it| Some((Binding::parse(&it)?, it))) else {
+        return Ok(());
+    };
+    let former = context.state.cluster().identity(binding.group).cloned();
+    let record = GroupIdentity {
+        user,
+        ..former.unwrap_or_default()
+    };
+    let commands = codis_topom::identities::release(&server, &record);
+    identities::execute(context, &mut peer, &commands).await
+}
