@@ -87,6 +87,7 @@ impl Stage<'_> {
             Action::Watch(span) => self.watch(*span).await?,
             Action::CheckMarkers => self.check_markers(Duration::ZERO).await?,
             Action::FollowAdvice => self.begin_advice(),
+            Action::Spares(action) => self.act_on_spares(action).await?,
         }
         Ok(())
     }
@@ -167,16 +168,21 @@ impl Stage<'_> {
 
     async fn revert_disk(&mut self, member: &Member) -> anyhow::Result<()> {
         let (dir, copy, users) = self.disk_of(member);
-        let records = self.topology().await;
+        let before = self.topology().await;
         for user in &users {
             self.cluster.process(&user.addr)?.kill();
         }
-        let at_risk = records.iter().filter(|(id, record)| match member.role {
-            Role::Redis { group } => {
-                group == **id && record.master == member.addr && !has_member(record)
-            }
-            role => role == Role::Sentinel,
-        });
+        // A failover in progress may have promoted the server in between.
+        let after = self.topology().await;
+        let at_risk = before
+            .iter()
+            .chain(&after)
+            .filter(|(id, record)| match member.role {
+                Role::Redis { group } => {
+                    group == **id && record.master == member.addr && !has_member(record)
+                }
+                role => role == Role::Sentinel,
+            });
         if let Some(excuses) = &mut self.facts.excuses {
             excuses.reportable.extend(at_risk.map(|(id, _)| *id));
         }
