@@ -171,6 +171,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
                 options.settings.write_ack = write_ack;
                 options.settings.allows_flush = true;
                 options.settings.pins_databases = true;
+                options.settings.replace_after = Some(up::REPLACE_AFTER);
                 up::run(&options, &progress).await
             }
             Command::Run {

@@ -12,6 +12,8 @@ use codis_cluster::{Cluster, Leader, Masters, Options};
 /// How long a process that ended stays down, as a service manager would have it: long enough to
 /// watch a failover.
 const RESTART_AFTER: Duration = Duration::from_secs(5);
+/// `ha_replace_after`: short enough to watch a replacement, and longer than a restart.
+pub const REPLACE_AFTER: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const AGREE_MAX: Duration = Duration::from_secs(30);
 

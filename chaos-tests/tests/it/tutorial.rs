@@ -13,7 +13,13 @@ use crate::cluster::{ONE_AT_A_TIME, net, start_up, wait_end, wait_said, wait_unt
 const PAGE: &str = include_str!("../../../docs/tutorial.md");
 /// These report a state that the earlier commands reach in the background. A reader is slower than
 /// that; the test repeats them until they show it.
-const OBSERVERS: [&str; 4] = ["admin status", "group list", "admin failovers", " ping"];
+const OBSERVERS: [&str; 5] = [
+    "admin status",
+    "group list",
+    "spare list",
+    "admin failovers",
+    " ping",
+];
 const OBSERVE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -111,7 +117,7 @@ impl<'a> Terminal<'a> {
 impl Drop for Terminal<'_> {
     /// Stops the servers that the reader started, if a failure came before the last step.
     fn drop(&mut self) {
-        for host in [20, 21] {
+        for host in [20, 21, 22] {
             let net = self.net;
             self.run(&format!("redis-cli -h {net}.{host} -p 6381 shutdown now"));
         }

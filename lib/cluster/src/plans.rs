@@ -38,8 +38,12 @@ pub struct Settings {
     pub failover_timeout: Duration,
     /// How long a dashboard remains the leader without a reply from the coordinator.
     pub leader_lease: Duration,
+    /// `ha_replace_after`; `None` keeps the shipped value.
+    pub replace_after: Option<Duration>,
     /// Whether two more servers run, for a group that is added later.
     pub has_spare: bool,
+    /// How many servers in no group run on each host that has a sentinel.
+    pub pool_per_host: u8,
     /// `proxy_write_ack` of the product.
     pub write_ack: WriteAck,
     /// `ha_min_sync` of the product.
@@ -63,7 +67,9 @@ impl Default for Settings {
             down_after: Duration::from_secs(1),
             failover_timeout: Duration::from_secs(10),
             leader_lease: Duration::from_secs(10),
+            replace_after: None,
             has_spare: false,
+            pool_per_host: 0,
             write_ack: standard::WRITE_ACK,
             min_sync: 0,
             disk_bytes: 16 << 20,
@@ -235,6 +241,10 @@ impl Planner {
             .set_duration("leader_lease", self.settings.leader_lease)
             .set_number("sentinel_quorum", quorum)
             .set_duration("sentinel_down_after", self.settings.down_after);
+        let spec = match self.settings.replace_after {
+            Some(after) => spec.set_duration("ha_replace_after", after),
+            None => spec,
+        };
         let spec = match self.settings.write_ack {
             WriteAck::Replicas(count) => spec.set_number("proxy_write_ack", count.into()),
             WriteAck::Sync => spec
