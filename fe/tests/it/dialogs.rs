@@ -107,7 +107,7 @@ fn has_finding(status: &Status, code: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_dialog_works_with_its_defaults() {
-    let bed = Bed::with_settings("migration_keys_per_second = 100");
+    let bed = Bed::with_settings("migration_keys_per_second = 100\nha_replace_after = \"1s\"");
     let dashboard = bed.dashboard().await;
     let (first, second, spare) = (bed.redis().await, bed.redis().await, bed.redis().await);
     dashboard.fill_group(1, std::slice::from_ref(&first)).await;
@@ -129,6 +129,7 @@ async fn every_dialog_works_with_its_defaults() {
     operations::settings(&mut operator, &spare).await;
     operations::load(&mut operator, &bed, &spare).await;
     operations::hosts(&mut operator, &spare).await;
+    operations::spares(&mut operator, &bed).await;
 
     operator.page.check();
     operator.submitted.sort();

@@ -14,7 +14,8 @@ function sources(folder, isWanted) {
 
 const page = sources("../../ui/", (name) => name.endsWith(".js")).flatMap((text) => [...text.matchAll(/\bt\("([^"]+)"/g)].map((found) => found[1]));
 const findings = sources("../../../lib/core/src/", (name) => name.startsWith("findings") && name.endsWith(".rs") && !name.includes("tests"))
-  .flatMap((text) => [...text.split("#[cfg(test)]\nmod tests {")[0].replace(/\\\n\s*/g, "").matchAll(/"([A-Z{][^"\n]* [^"\n]*\.)"/g)].map((found) => found[1]));
+  .flatMap((text) => [...text.split("#[cfg(test)]\nmod tests {")[0].replace(/\\\n\s*/g, "").matchAll(/"([A-Z{][^"\n]* (?:\\"|[^"\n])*\.)"/g)])
+  .map((found) => found[1].replaceAll('\\"', '"'));
 const names = (text) => [...new Set(text.match(/\{\w*\}/g))].sort();
 
 test("the translations are exactly those that are used", () => {

@@ -83,6 +83,18 @@ test("an action is one row with its records", () => {
   assert.deepEqual(fromAudit(entries).map(({ from, to }) => [from, to]), [["a:1", "b:1"]]);
 });
 
+test("calls and the dashboard's own steps name their spares", () => {
+  for (const [what, text] of [
+    ["host/zone/h/rack-1", "Set the zone of host h"],
+    ["spare/add/s:1 forced", "Added the spare s:1 (forced)"],
+    ["spare/remove/s:1", "Removed the spare s:1"],
+    ["spare/replace 7 [::1]:1 s:1", "Began to replace [::1]:1 with s:1 in group 7"],
+    ["spare/retire 7 r:1", "Removed the lost server r:1 from group 7"],
+    ["spare/keep 7 s:1", "spare/keep 7 s:1"],
+    ["adopt 7 s:1", "Made s:1 the master of group 7"],
+  ]) assert.equal(describe({ what }), text);
+});
+
 test("a split vote and the election after it are one failover", () => {
   const split = { name: "demo-1", epoch: 3, start_unix_ms: 60_900, outcome: "not-elected" };
   const won = { name: "demo-1", epoch: 4, start_unix_ms: 60_100, outcome: "end", to: "r:1" };

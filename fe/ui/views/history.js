@@ -69,12 +69,18 @@ export function describe({ what, order, to }) {
     "server/unset": (v) => t("Removed the setting {b}", v),
     "host/drain": (v) => t("Drained host {a}", v),
     "host/resume": (v) => t("Resumed host {a}", v),
+    "host/zone": (v) => t("Set the zone of host {a}", v),
+    "spare/add": (v) => t("Added the spare {a}", v),
+    "spare/remove": (v) => t("Removed the spare {a}", v),
+    "spare/replace": (v) => t("Began to replace {b} with {c} in group {a}", v),
+    "spare/retire": (v) => t("Removed the lost server {b} from group {a}", v),
     "group/balance": () => t("Balanced the masters"),
     "clients/kill": (v) => t("Disconnected the clients with {a} {b}", v),
     "keys/scan": () => t("Started a scan for big keys"),
     "write-ack": (v) => t("Set proxy_write_ack to {a}", v),
   };
-  const words = path.replace(/^adopt (\S+) /, "adopt/$1/");
+  // The dashboard's own entries separate their words with spaces.
+  const words = /^(adopt|spare\/\w+) /.test(path) ? path.replaceAll(" ", "/") : path;
   const route = Object.keys(texts).find((known) => `${words}/`.startsWith(`${known}/`));
   if (!route) return what;
   const [a, b, c] = words.slice(route.length + 1).split("/");

@@ -1,8 +1,9 @@
-//! The dialogs for server settings, keys, clients and hosts.
+//! The dialogs for server settings, keys, clients, hosts and spares.
 
 use codis_bed::plain::Client;
-use codis_bed::product::{Bed, Redis, until};
-use codis_core::api::Status;
+use codis_bed::product::{Bed, Redis, Spec, free_port, neighbour, until};
+use codis_core::addr::Addr;
+use codis_core::api::{SpareState, Status};
 use rustix::process::Signal;
 
 use super::{Operator, is_moving};
@@ -83,4 +84,62 @@ pub(super) async fn hosts(operator: &mut Operator<'_>, master: &Redis) {
             it.groups.len() == 1
         })
         .await;
+}
+
+/// Replaces a replica of group 1, which has only its master so far.
+pub(super) async fn spares(operator: &mut Operator<'_>, bed: &Bed) {
+    let (board, addr) = (operator.dashboard, Addr::new("127.0.0.2", free_port()));
+    let spec = Spec::server("redis-server", bed.path("spare"), &addr).in_memory();
+    let (spare, mut lost) = (Redis::up(&spec.announced()).await, bed.redis().await);
+    let is = |state| move |it: &Status| it.spares.first().is_some_and(|it| it.state == state);
+    operator.page.go("hosts").await;
+    operator.page.shows("#spares", "is not replaced").await;
+    operator
+        .open("#spares", "Add spare", &[("addr", &spare.addr)])
+        .await;
+    operator.submit(is(SpareState::Ready)).await;
+    operator.page.shows("#spares tbody", "Ready").await;
+    zones(operator).await;
+
+    board.put(&format!("group/add/X/1/{}", lost.addr)).await;
+    lost.process.kill();
+    let sentinel = bed.sentinel(&neighbour("codis-sentinel")).await;
+    let add = format!("sentinels/add/X/{}", sentinel.addr);
+    board.put(&add).await;
+    operator.page.shows("#spares tbody", "Replaced").await;
+    lost.process.restart().unwrap();
+    operator.page.shows("#spares tbody", "running again").await;
+    lost.call(&["SET", "old", "1"]).await.unwrap();
+    operator
+        .run("#spares", "Make it a spare", is(SpareState::Ready))
+        .await;
+    assert_eq!(lost.info("db0").await, None);
+    operator
+        .run("#spares", "Remove", |it| it.spares.is_empty())
+        .await;
+
+    operator.page.go("history").await;
+    let (spare, lost) = (&spare.addr, &lost.addr);
+    for text in [
+        format!("Began to replace {lost} with {spare} in group 1"),
+        format!("Removed the lost server {lost} from group 1"),
+        format!("Added the spare {lost} (forced)"),
+    ] {
+        operator.page.shows("#history", &text).await;
+    }
+}
+
+/// The product is on 127.0.0.1, and only a spare on 127.0.0.2.
+async fn zones(operator: &mut Operator<'_>) {
+    let [first, second] = [1, 2].map(|row| format!("#hosts tbody tr:nth-child({row})"));
+    operator.page.shows(&second, "127.0.0.2").await;
+    operator.page.shows(&second, "The product survives").await;
+    operator.open(&first, "Set zone", &[("zone", "east")]).await;
+    operator.submit(|it| it.zones.len() == 1).await;
+    let harm = "group 1 has no replica in sync on another host";
+    for place in [&second, "#zones tbody"] {
+        operator.page.shows(place, "east").await;
+        operator.page.shows(place, harm).await;
+    }
+    operator.page.shows(&first, "127.0.0.2").await;
 }
