@@ -16,6 +16,7 @@ mod monitors;
 mod moves;
 mod older;
 pub mod operator;
+mod placement;
 mod proxies;
 mod records;
 mod refusals;
@@ -25,6 +26,7 @@ mod restore;
 mod sentinels;
 mod servers;
 mod settings;
+mod spares;
 mod syncs;
 mod write_ack;
 

@@ -74,6 +74,11 @@ const CALLS: &[(&str, &str)] = &[
     ("--sentinel-del --addr=s:1", "sentinels/del/X/s:1/0"),
     ("--sentinel-del --addr=s:1 --force", "sentinels/del/X/s:1/1"),
     ("--sentinel-resync", "sentinels/resync-all/X"),
+    ("host zone h rack-1", "host/zone/X/h/rack-1"),
+    ("host zone h --unset", "host/zone/X/h"),
+    ("spare add s:1", "spare/add/X/s:1"),
+    ("spare add s:1 --force", "spare/add/X/s:1?force=1"),
+    ("spare remove s:1", "spare/remove/X/s:1"),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

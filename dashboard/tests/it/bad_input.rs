@@ -224,8 +224,9 @@ async fn no_parameter_of_any_route_is_taken_for_another() {
                 let path = route.with(name, &value);
                 let answer = ask(route, &path).await;
                 let path = &path[..path.len().min(200)];
-                // An empty segment makes it another route, or none.
-                if value.is_empty() && (answer.status == 404 || route.method == "GET") {
+                // An empty segment makes it another route, or none. The zone is optional.
+                let is_other = answer.status == 404 || route.method == "GET" || name == "zone";
+                if value.is_empty() && is_other {
                     return;
                 }
                 assert_error(&answer, path);

@@ -3,7 +3,7 @@
 use codis_bed::plain::Client;
 use codis_bed::product::{Bed, Dashboard, Product, Redis, Spec, call, figure, free_port, until};
 use codis_core::addr::Addr;
-use codis_core::api::Switchover;
+use codis_core::api::{Severity, Status, Switchover};
 
 use super::load::{Load, json};
 use super::operator::{follow_finding, refused, run, until_writes};
@@ -37,11 +37,19 @@ fn admin(board: &Dashboard, words: &str) {
     run(board, &format!("codis-admin {words}"), &[]);
 }
 
+/// The only warning is that all sentinels are on host 1.
+fn is_well(status: &Status) -> bool {
+    let findings = status.findings.iter();
+    let problems = findings.filter(|it| it.severity > Severity::Info || it.code == "settling");
+    let expected = "Losing 127.0.0.1 would take a majority of the sentinels.";
+    problems.map(|it| &it.summary).eq([expected])
+}
+
 async fn until_well(board: &Dashboard) {
     until("all is well and in sync", async || {
         let status = board.status().await;
         let mut replicas = status.groups.iter().flat_map(|it| &it.servers[1..]);
-        status.ok && replicas.all(|it| it.replication == "in-sync")
+        is_well(&status) && replicas.all(|it| it.replication == "in-sync")
     })
     .await;
 }
@@ -143,7 +151,7 @@ async fn a_host_is_drained_stopped_and_resumed_without_an_error() {
     until("its absence is a notice", async || {
         let status = board.status().await;
         let is_down = |it: &codis_core::api::Finding| it.code == "host-down";
-        status.ok
+        is_well(&status)
             && status
                 .findings
                 .iter()

@@ -104,7 +104,7 @@ impl Identified {
                 .findings
                 .iter()
                 .flatten()
-                .all(|it| it.code == "one-proxy")
+                .all(|it| it.code == "one-proxy" || it.code == "shared-host")
                 && sets.filter(|it| it.members.len() == 1).count() == 2
         })
         .await;

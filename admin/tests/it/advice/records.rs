@@ -80,7 +80,7 @@ async fn until_recovered(board: &Dashboard) {
         let findings = board.status().await.findings;
         findings
             .iter()
-            .all(|it| it.code == "one-proxy" || it.code == "no-replica")
+            .all(|it| ["one-proxy", "no-replica", "shared-host"].contains(&&*it.code))
     })
     .await;
 }

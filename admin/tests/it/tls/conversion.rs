@@ -39,7 +39,7 @@ impl Conversion {
                 clients.matches("cmd=sentinel|lease").count() >= 2
             })
             .await;
-            admin.finds_only(&[]).await;
+            admin.finds_only(&["shared-host"]).await;
         }
         let spec = secure.configured(self.board.spec.clone(), mode);
         self.board.restart(spec).await;
@@ -54,7 +54,7 @@ impl Conversion {
             })
             .await;
         }
-        admin.finds_only(&[]).await;
+        admin.finds_only(&["shared-host"]).await;
     }
 }
 
@@ -105,7 +105,7 @@ async fn no_write_fails_during_a_conversion() {
         let proxy = Daemon::up(spec.arg(format!("--dashboard={}", board.addr))).await;
         proxies.push((proxy, local(data).to_string()));
     }
-    admin.finds_only(&[]).await;
+    admin.finds_only(&["shared-host"]).await;
     let target = Arc::new(Mutex::new(proxies[0].1.clone()));
     let client = tokio::spawn(write(target.clone()));
     let mut product = Conversion {

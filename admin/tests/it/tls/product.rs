@@ -10,7 +10,7 @@ use super::{Daemon, Operator, Secure};
 use crate::tool::stdout;
 
 /// Findings of a product this small.
-const SMALL: &[&str] = &["one-proxy", "no-replica"];
+const SMALL: &[&str] = &["one-proxy", "no-replica", "shared-host"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_product_migrates_fails_over_and_restarts_a_server() {

@@ -1,6 +1,7 @@
 //! What a bed needs for the standard product of [`codis_cluster::standard`].
 
 use codis_cluster::standard::{self, READS, WRITE_ACK};
+use codis_core::addr::Addr;
 use codis_core::api::ProxyStats;
 
 use super::{Bed, Product, Redis, Spec, call, free_port, neighbour, replicate, until};
@@ -31,9 +32,14 @@ fn with_default(lines: &str, key: &str, value: impl std::fmt::Display) -> String
 impl Bed {
     /// A server of the standard product. `codis-server-start` starts it, so it has an id.
     pub fn identified_spec(&self, port: u16, sentinels: &[Redis]) -> Spec {
+        self.identified_spec_at(&local(port), sentinels)
+    }
+
+    /// The same at any loopback address.
+    pub fn identified_spec_at(&self, addr: &Addr, sentinels: &[Redis]) -> Spec {
         let sentinels = Vec::from_iter(sentinels.iter().map(|it| it.addr.as_str())).join(",");
-        let dir = self.path(&format!("redis-{port}"));
-        let spec = Spec::server_start(neighbour("codis-server-start"), &dir, &local(port))
+        let dir = self.path(&format!("redis-{}", addr.port()));
+        let spec = Spec::server_start(neighbour("codis-server-start"), &dir, addr)
             .state_dir(&dir.join("state"))
             .env("CODIS_SENTINELS", &sentinels)
             .in_memory()

@@ -334,6 +334,20 @@ tests:
           - {labels: 'ALERTS{alertname="CodisBackupBehind", alertstate="firing", severity="warn", product="p", code="backup-stale", object="s3://a"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisBackupBehind", alertstate="firing", severity="warn", product="p", code="backup-gap", object="s3://b"}', value: 1}
 
+  - name: an empty pool of spares warns once across a new leader, but not if it is refilled at once
+    interval: 15s
+    input_series:
+      - {series: 'codis_dashboard_finding{product="p", node="n5", code="no-spare", severity="warning"}', values: '1x7 stale'}
+      - {series: 'codis_dashboard_finding{product="p", node="n6", code="no-spare", severity="warning"}', values: '_x10 1x9 stale'}
+      - {series: 'codis_dashboard_finding{product="q", node="n5", code="no-spare", severity="warning"}', values: '1x2 stale'}
+      - {series: 'codis_dashboard_finding{product="q", node="n5", code="spare-unfit", severity="warning", object="s1"}', values: '1x40'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 45s, exp_samples: []}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m, exp_samples: &no_spare [{labels: 'ALERTS{alertname="CodisNoSpare", alertstate="firing", severity="warn", product="p"}', value: 1}]}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 2m15s, exp_samples: *no_spare}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: *no_spare}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 7m, exp_samples: []}
+
   - name: a critical finding fires once across an acknowledgement and a new leader, but not a warning or a short one
     interval: 15s
     input_series:

@@ -63,6 +63,7 @@ impl<'a> Calls<'a> {
     async fn all(&mut self) {
         self.limit = PEER_TIMEOUT;
         self.pages().await;
+        self.placement().await;
         self.groups().await;
         self.proxies().await;
         self.slots().await;
@@ -129,6 +130,19 @@ impl<'a> Calls<'a> {
             "clients/kill/X/name/a",
         ] {
             self.put(change, "", End::Fails).await;
+        }
+    }
+
+    async fn placement(&mut self) {
+        let spare = &self.world.spare[0].addr;
+        let changes = [
+            "host/zone/X/127.0.0.1/rack-1".to_owned(),
+            format!("spare/add/X/{spare}"),
+            format!("spare/remove/X/{spare}"),
+            "host/zone/X/127.0.0.1".to_owned(),
+        ];
+        for change in &changes {
+            self.put(change, "", End::Well).await;
         }
     }
 

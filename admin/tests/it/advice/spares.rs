@@ -1,0 +1,222 @@
+//! Spares replace lost replicas. Loopback addresses stand for hosts.
+
+use std::time::{Duration, Instant};
+
+use codis_bed::product::{Dashboard, Product, Redis, figure, free_port, until};
+use codis_core::addr::Addr;
+use codis_core::api::{SpareState, SpareStatus};
+use codis_core::topology::parking;
+use redis::Value;
+
+use super::load::json;
+use super::operator::{follow_alert, follow_finding, refused, run, until_writes};
+use super::placement::until_absent;
+use super::settings::admin;
+use crate::tool::stdout;
+
+/// `ha_replace_after` is 1 s, and the leader decides once a second.
+const DECISION_MAX: Duration = Duration::from_millis(2200);
+const SYNC_DELAY: &str = "repl-diskless-sync-delay";
+
+/// A standard product with one group, whose master is on host 1.
+async fn product() -> Product {
+    let builder = Product::groups(&[0]).server_setting("appendonly", "yes");
+    let settings = "ha_replace_after = \"1s\"\nsentinel_down_after = \"2s\"";
+    builder.settings(settings).proxies(1).start().await
+}
+
+/// Starts an empty server on a host.
+async fn server(product: &Product, host: u8) -> Redis {
+    let addr = Addr::new(format!("127.0.0.{host}"), free_port());
+    let spec = product.bed.identified_spec_at(&addr, &product.sentinels);
+    let server = Redis::up(&spec.announced()).await;
+    until("it is open", async || server.call(&["PING"]).await.is_ok()).await;
+    server
+}
+
+/// Writes a file that gives the master this replica, and returns the words that apply it.
+fn file(product: &Product, replica: &Redis, spares: &[&String]) -> String {
+    let servers = [&product.groups[0][0].addr, &replica.addr];
+    let zones = "[zones]\neast = ['127.0.0.1']\nwest = ['127.0.0.2', '127.0.0.3']";
+    let text = format!("spares = {spares:?}\n[[groups]]\nid = 1\nservers = {servers:?}\n{zones}");
+    let path = product.bed.path("product.toml");
+    std::fs::write(&path, text).unwrap();
+    format!("apply {}", path.display())
+}
+
+fn assert_no_change(board: &Dashboard, apply: &str) {
+    for flags in ["", "--prune"] {
+        let printed = run(board, &format!("codis-admin {apply} {flags}"), &[]);
+        assert_eq!(stdout(&printed), "nothing changes\n", "{flags}");
+    }
+}
+
+async fn until_states(board: &Dashboard, expected: &[(&Redis, SpareState)]) {
+    let expected = Vec::from_iter(expected.iter().map(|it| (it.0.addr.clone(), it.1)));
+    until(&format!("the spares are {expected:?}"), async || {
+        let listed = json::<Vec<SpareStatus>>(board, "spare list").into_iter();
+        Vec::from_iter(listed.map(|it| (it.addr, it.state))) == expected
+    })
+    .await;
+}
+
+async fn until_member(board: &Dashboard, replica: &Redis) {
+    until("it is the only member", async || {
+        board.stats().await.write_ack.sets["1"].members == [replica.addr.as_str()]
+    })
+    .await;
+}
+
+/// Checks that group 1 keeps its servers for longer than the leader takes to decide.
+async fn assert_unchanged(board: &Dashboard, servers: &[&str]) {
+    let begun = Instant::now();
+    until("the leader has decided", async || {
+        assert_eq!(board.order(1).await, servers);
+        begun.elapsed() > DECISION_MAX
+    })
+    .await;
+}
+
+/// Returns the changes that the dashboard has made for replacements.
+async fn steps(board: &Dashboard) -> Vec<String> {
+    let changes = board.audit("change").await.into_iter();
+    let whats = changes.map(|it| it["what"].as_str().unwrap().to_owned());
+    let is_step = |it: &String| it.split(' ').next().unwrap().matches('/').count() == 1;
+    whats
+        .filter(|it| it.starts_with("spare/") && is_step(it))
+        .collect()
+}
+
+async fn has(server: &Redis, key: &str) -> bool {
+    server.call(&["EXISTS", key]).await.unwrap() == Value::Int(1)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_spare_replaces_a_lost_replica_which_returns_with_its_keys() {
+    let product = product().await;
+    let (board, [master]) = (&product.board, product.masters());
+    let (mut lost, spare) = tokio::join!(server(&product, 2), server(&product, 3));
+    let apply = file(&product, &lost, &[&spare.addr]);
+    let printed = admin(board, &format!("{apply} --wait 90s"));
+    let add = format!("add spare {}\n", spare.addr);
+    for step in ["put 127.0.0.3 into zone west\n", &add] {
+        assert!(printed.contains(step), "{printed}");
+    }
+    until_states(board, &[(&spare, SpareState::Ready)]).await;
+    until_member(board, &lost).await;
+    until_writes(product.data(), "before").await;
+    let add = format!("codis-admin spare add {} --force", lost.addr);
+    refused(board, &add, "it belongs to group-[1]");
+
+    // The spare waits for its sync until the delay is reset.
+    let delay = async |seconds| master.call(&["CONFIG", "SET", SYNC_DELAY, seconds]).await;
+    delay("600").await.unwrap();
+    lost.process.kill();
+    let replacing = board.finding_with("replacing", "Wait until").await;
+    assert_eq!(replacing.object, lost.addr);
+    until_states(board, &[(&spare, SpareState::Joining)]).await;
+    assert_no_change(board, &apply);
+    assert_unchanged(board, &[&master.addr, &lost.addr, &spare.addr]).await;
+    delay("0").await.unwrap();
+    until_states(board, &[(&lost, SpareState::Replaced)]).await;
+    assert!(has(&spare, "before").await);
+    assert_eq!(board.order(1).await, [master.addr.as_str(), &spare.addr]);
+    until_member(board, &spare).await;
+    let expected = [
+        format!("spare/replace 1 {} {}", lost.addr, spare.addr),
+        format!("spare/retire 1 {}", lost.addr),
+    ];
+    assert_eq!(steps(board).await, expected);
+    assert_no_change(board, &apply);
+    until_writes(product.data(), "after").await;
+
+    returns_and_becomes_a_spare(board, &mut lost, &apply).await;
+    assert!(has(master, "before").await && has(&spare, "after").await);
+}
+
+async fn returns_and_becomes_a_spare(board: &Dashboard, lost: &mut Redis, apply: &str) {
+    lost.process.restart().unwrap();
+    let returned = board.finding_with("server-replaced", "--force").await;
+    until("it has loaded its files", async || {
+        lost.info("loading").await.as_deref() == Some("0")
+    })
+    .await;
+    assert!(lost.process.log().contains("was removed from its group"));
+    let port = parking().port().to_string();
+    assert_eq!(lost.info("master_port").await, Some(port));
+    assert_no_change(board, apply);
+    let add = format!("codis-admin spare add {}", lost.addr);
+    refused(board, &add, "--force deletes those keys");
+    assert!(has(lost, "before").await && !has(lost, "after").await);
+
+    run(board, &returned.last_resort, &[]);
+    until_states(board, &[(lost, SpareState::Ready)]).await;
+    assert_eq!(lost.info("db0").await, None);
+    for code in ["replacing", "server-replaced", "no-spare"] {
+        until_absent(board, code).await;
+    }
+    assert_no_change(board, apply);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_waits_for_a_spare_and_for_the_end_of_maintenance() {
+    let product = product().await;
+    let (board, [master]) = (&product.board, product.masters());
+    let (mut lost, spare) = tokio::join!(server(&product, 2), server(&product, 3));
+    admin(board, &(file(&product, &lost, &[]) + " --wait 90s"));
+    until_member(board, &lost).await;
+    lost.process.kill();
+    let servers = [master.addr.as_str(), &lost.addr];
+    until("the sentinels have not heard it for long", async || {
+        let seen = board.stats().await.sentinels.stats.into_values();
+        let mut groups = seen.flat_map(|it| it.sentinel.into_values());
+        groups.all(|it| it.slaves.iter().all(|it| it["flags"].contains("s_down")))
+    })
+    .await;
+    assert_unchanged(board, &servers).await;
+    let stats = board.stats().await;
+    assert!(stats.replacements.is_empty() && stats.spares.is_empty());
+    until_absent(board, "no-spare").await;
+
+    admin(board, "group pause 1 --for 5m");
+    admin(board, &format!("spare add {}", spare.addr));
+    assert_unchanged(board, &servers).await;
+    let blocked = board.finding("replacement-blocked").await;
+    assert_eq!(blocked.detail, "the failover of the group is paused");
+    let listed = follow_finding(board, "replacement-blocked", &[]).await;
+    assert!(listed.contains(&spare.addr), "{listed}");
+    admin(board, "host drain 127.0.0.2");
+    admin(board, "group resume 1");
+    assert_unchanged(board, &servers).await;
+    until_absent(board, "replacement-blocked").await;
+    admin(board, "host resume 127.0.0.2");
+    until_states(board, &[(&lost, SpareState::Replaced)]).await;
+
+    refill_the_pool(&product).await;
+    follow_finding(board, "server-replaced", &[]).await;
+    until_absent(board, "server-replaced").await;
+}
+
+/// Follows the advice about a pool that is empty, or has an unfit spare.
+async fn refill_the_pool(product: &Product) {
+    let (board, next) = (&product.board, server(product, 4).await);
+    next.call(&["SET", "own", "1"]).await.unwrap();
+    let add = format!("codis-admin spare add {} --force", next.addr);
+    refused(board, &add, "it has keys");
+    assert_eq!(next.call(&["DEL", "own"]).await, Ok(Value::Int(1)));
+    follow_finding(board, "no-spare", &[("HOST:PORT", &next.addr)]).await;
+    until_absent(board, "no-spare").await;
+
+    next.call(&["SET", "own", "1"]).await.unwrap();
+    let unfit = board.finding("spare-unfit").await;
+    assert_eq!(unfit.detail, "it has keys");
+    run(board, &unfit.last_resort, &[]);
+    until_absent(board, "spare-unfit").await;
+    assert_eq!(next.call(&["DEL", "own"]).await, Ok(Value::Int(1)));
+    board.finding("no-spare").await;
+    follow_alert(board, "CodisNoSpare", &[("SERVER", &next.addr)]);
+    until_absent(board, "no-spare").await;
+    let labels = format!("server=\"{}\",state=\"ready\"", next.addr);
+    let series = format!("codis_dashboard_spare{{{labels}}}");
+    assert_eq!(figure(&board.addr, &series).await, Some(1.0));
+}
