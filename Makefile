@@ -48,7 +48,7 @@ help:
 	@echo 'make upgrade  test a rolling upgrade from each of the last releases under load'
 	@echo 'make versions  import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9'
 	@echo 'make applications  run Celery, BullMQ, Sidekiq and others through a failover and migrations'
-	@echo 'make drills  run each single fault and each combination of faults, random ones, crash loops and old disks; needs root'
+	@echo 'make drills  run each single fault and each combination of faults, random ones, crash loops, old disks and spares; needs root'
 	@echo 'make soak   check that groups stay redundant under a hard load for 30 minutes, or DURATION=2h; needs root'
 	@echo 'make linearizable  check that confirmed reads are linearizable under 200 seeds of faults, or SEEDS="1 2"; needs root'
 	@echo 'make crashes  kill a dashboard at each store write while sentinels are added, removed and promote a replica'
@@ -225,6 +225,8 @@ drills: build setup
 	@$(DRILL) run crash-loop --jobs 4 --fsync-always
 	@$(DRILL) run old-disks --seed 1-100 --jobs 4
 	@$(DRILL) run advice --seed 1-50 --jobs 4
+	@$(DRILL) run replace-hosts --seed 1-12 --jobs 3
+	@$(DRILL) run replace-zone --seed 1-12 --jobs 3
 
 soak: build setup
 	@$(DRILL) run soak --duration $(DURATION) --state run/soak

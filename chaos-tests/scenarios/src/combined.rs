@@ -17,6 +17,7 @@ mod reach;
 mod redundancy;
 mod singles;
 mod soak;
+mod spares;
 mod stage;
 mod verdict;
 
@@ -43,6 +44,7 @@ pub use reach::{PACKET_LOSS_ABOUT, packet_loss};
 pub use redundancy::redundancy;
 pub use singles::singles;
 pub use soak::{SOAK_ABOUT, soak};
+pub use spares::{REPLACE_HOSTS_ABOUT, REPLACE_ZONE_ABOUT, replace_hosts, replace_zone};
 pub use verdict::{Outcome, Verdict};
 
 /// What happens in one run.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::api::{Overview, ProxyStats, Slot, SlotRange, Stats};
+use codis_core::audit::Origin;
 use codis_core::model::{self, SlotMapping};
 use codis_core::records::Term;
 use codis_core::xauth;
@@ -43,6 +44,22 @@ pub struct Who {
     pub term: Option<Term>,
 }
 
+/// An entry of the audit log.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct Act {
+    /// When it ended, in UTC. Later times sort last.
+    pub at: String,
+    /// `call` or `change`.
+    pub kind: String,
+    /// Who requested it.
+    #[serde(flatten)]
+    pub from: Origin,
+    /// The route and its parameters, or the dashboard's own activity.
+    pub what: String,
+    /// `done`, `refused` or `failed`.
+    pub outcome: String,
+}
+
 impl Control {
     /// For the dashboards at these addresses.
     pub fn new<'a>(dashboards: impl IntoIterator<Item = &'a Addr>) -> Self {
@@ -77,6 +94,12 @@ impl Control {
     /// The owners of the slots, in runs.
     pub async fn slot_ranges(&self) -> Answer<Vec<SlotRange>> {
         self.get("/topom/slots/ranges").await
+    }
+
+    /// The calls, failovers and replacements in the audit log, oldest first.
+    pub async fn acts(&self) -> Answer<Vec<Act>> {
+        let path = format!("/api/topom/audit/{}/1000?of=acts", self.xauth);
+        self.get(&path).await
     }
 
     /// Whether the proxy's `/ready` answers 200.

@@ -91,7 +91,7 @@ impl Host {
 pub enum Role {
     /// A data server of a group.
     Redis {
-        /// 1..=4; 4 is [`SPARE`].
+        /// 1..=4; 4 is [`SPARE`], and 0 is [`POOL`].
         group: u32,
     },
     /// Watches masters.
@@ -178,6 +178,8 @@ pub struct Layout {
 
 /// The group whose servers may run without being in the product.
 pub const SPARE: u32 = 4;
+/// Stands for the group of a server that is meant for `codis-admin spare add`.
+pub const POOL: u32 = 0;
 
 const REDIS_PORTS: [u16; 2] = [6379, 6380];
 const SPARE_PORT: u16 = 6381;
@@ -255,6 +257,23 @@ impl Layout {
             self.members.push(spare);
         }
         self
+    }
+
+    /// Adds `per_host` servers that are in no group to each host that has a sentinel.
+    pub fn with_pool(mut self, per_host: u8) -> Self {
+        for host in 4..=6 {
+            let ports = (SPARE_PORT..).take(per_host.into());
+            let role = Role::Redis { group: POOL };
+            let servers = ports.map(|port| member(self.net, host, role, port, port));
+            self.members.extend(servers);
+        }
+        self
+    }
+
+    /// The servers that [`Self::with_pool`] has added, also those that have joined a group.
+    pub fn pool(&self) -> impl Iterator<Item = &Member> {
+        self.redis()
+            .filter(|it| it.role == Role::Redis { group: POOL })
     }
 
     /// The group of the spare servers, without slots.

@@ -111,7 +111,7 @@ impl Cluster {
     /// Something is in the way, a process does not start, or the parts do not agree in time; then
     /// nothing that was started is left.
     pub async fn up(options: &Options, progress: &Progress) -> anyhow::Result<Self> {
-        let mut layout = Layout::six_hosts(options.net);
+        let mut layout = Layout::six_hosts(options.net).with_pool(options.settings.pool_per_host);
         if options.settings.has_spare {
             layout = layout.with_spare();
         }
@@ -205,6 +205,21 @@ impl Cluster {
         configure::add_group(&self.control, group).await?;
         self.agree(configure::AGREE_MAX).await?;
         configure::wait_for_sets(self).await
+    }
+
+    /// Updates the layout's groups to the servers that the dashboard has on record.
+    ///
+    /// # Errors
+    /// No dashboard answers, or it lacks a group.
+    pub async fn follow_records(&mut self) -> anyhow::Result<()> {
+        let records = self.control.stats().await?.group.models;
+        for group in &mut self.layout.groups {
+            let record = records.iter().find(|it| it.id == group.id);
+            let record = record.with_context(|| format!("group {} is not on record", group.id))?;
+            let servers = record.servers.iter().map(|it| it.addr.parse());
+            group.servers = servers.collect::<Result<_, _>>()?;
+        }
+        Ok(())
     }
 
     /// The dashboard that says that it leads.

@@ -14,6 +14,8 @@ use super::verdict::Facts;
 pub enum Ending {
     /// No finding, without any command.
     Clean,
+    /// The status lists the servers that spares have replaced.
+    ServerReplaced,
     /// A master has restarted from its own files, which needs no command either.
     WritesInDoubt,
     /// No finding, after the drill undid its forced removal of a sentinel.
@@ -31,6 +33,7 @@ impl Ending {
     pub const fn text(self) -> &'static str {
         match self {
             Self::Clean => "clean",
+            Self::ServerReplaced => "server-replaced",
             Self::WritesInDoubt => "writes-in-doubt",
             Self::SentinelAdded => "clean after sentinel add",
             Self::LossReported => "data-lost",
@@ -57,6 +60,8 @@ impl Ending {
                 ending = ending.max(Self::CopyInDoubt);
             } else if is(Code::WritesInDoubt) && finding.groups.iter().all(has_restarted) {
                 ending = ending.max(Self::WritesInDoubt);
+            } else if is(Code::ServerReplaced) && facts.replaced.contains(&finding.object) {
+                ending = ending.max(Self::ServerReplaced);
             } else {
                 return None;
             }
@@ -113,6 +118,12 @@ mod tests {
         facts.forced.insert(2);
         assert_eq!(of(&facts, Code::CopyInDoubt), Some(Ending::CopyInDoubt));
         assert_eq!(of(&facts, Code::ProxyBehind), None);
+        assert_eq!(of(&facts, Code::ServerReplaced), None);
+        facts.replaced.insert(String::new());
+        assert_eq!(
+            of(&facts, Code::ServerReplaced),
+            Some(Ending::ServerReplaced)
+        );
         facts.syncs_each_write = true;
         facts.damages[1].from = Some(facts.began);
         assert_eq!(of(&facts, Code::DataLost), None);

@@ -41,6 +41,8 @@ pub enum Action {
     CheckMarkers,
     /// From now on, the drill runs the commands that the status advises.
     FollowAdvice,
+    /// A step of a drill with spare servers.
+    Spares(super::spares::Action),
 }
 
 /// The only excuses for a loss in `crash-loop` and `old-disks`.

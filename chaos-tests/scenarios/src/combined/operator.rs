@@ -68,9 +68,14 @@ impl Operator {
 
     /// Returns the findings of `codis-admin status`, or `None` if it fails without naming one.
     pub async fn findings(&self) -> Option<Vec<Finding>> {
+        Some(self.whole_status().await?.findings)
+    }
+
+    /// Returns all of `codis-admin status`, or `None` if no dashboard has answered.
+    pub async fn whole_status(&self) -> Option<Status> {
         let printed = self.run("status --output json").await;
         let status: Status = serde_json::from_str(&printed.table).ok()?;
-        (printed.is_ok || !status.findings.is_empty()).then_some(status.findings)
+        (printed.is_ok || !status.findings.is_empty()).then_some(status)
     }
 
     /// `--group-status` and `--proxy-status` together.

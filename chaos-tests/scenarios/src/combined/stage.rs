@@ -9,6 +9,7 @@ mod inject;
 mod members;
 mod older;
 mod recover;
+mod spares;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -35,6 +36,7 @@ use crate::workload::{self, Pace, SlotRange};
 use failovers::Failovers;
 use members::Meter;
 use older::Older;
+use spares::Spares;
 
 /// `RestartSec` of the units.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
@@ -84,6 +86,7 @@ pub struct Stage<'a> {
     forbidden: Vec<(Event, usize)>,
     meter: Option<Meter>,
     older: Older,
+    spares: Spares,
 }
 
 const fn moving_slot(group: &Group) -> u16 {
@@ -220,6 +223,7 @@ impl<'a> Stage<'a> {
             forbidden: Vec::new(),
             meter: None,
             older: Older::default(),
+            spares: Spares::default(),
             check: None,
             objects: Objects::start(&proxy_addrs(&layout), places)?,
             failovers: (!script.objects.is_empty()).then(|| Failovers::watch(&layout)),

@@ -133,6 +133,8 @@ pub struct Facts {
     pub forced: BTreeSet<u32>,
     /// The status does not know these.
     pub removed_proxies: Vec<Addr>,
+    /// The servers that spares have replaced.
+    pub replaced: BTreeSet<String>,
     pub has_followed_advice: bool,
     /// A sentinel that was removed with `--force` was added again.
     pub has_added_sentinel: bool,
@@ -163,6 +165,7 @@ impl Facts {
             set_aside: BTreeSet::new(),
             forced: BTreeSet::new(),
             removed_proxies: Vec::new(),
+            replaced: BTreeSet::new(),
             has_followed_advice: false,
             has_added_sentinel: false,
             failovers: 0,
@@ -438,7 +441,7 @@ pub fn judge(
     if facts.failovers_max.is_some_and(|max| facts.failovers > max) {
         broken.push(format!("P4: {} failovers in a row", facts.failovers));
     }
-    if facts.has_followed_advice && facts.damages.is_empty() {
+    if facts.has_followed_advice && (facts.damages.is_empty() || !facts.replaced.is_empty()) {
         broken.push("P4: recovery needed --force although no data was destroyed".to_owned());
     }
     broken.extend(
