@@ -39,6 +39,8 @@ const CRASH_LOOP: &str = "crash-loop";
 const CRASH_LOOP_SEEDS: u64 = 20;
 const OLD_DISKS: &str = "old-disks";
 const ADVICE: &str = "advice";
+const REPLACE_HOSTS: &str = "replace-hosts";
+const REPLACE_ZONE: &str = "replace-zone";
 const PACKET_LOSS: &str = "packet-loss";
 const PACKET_LOSS_DEFAULT: Duration = Duration::from_secs(10 * 60);
 const SOAK_DEFAULT: Duration = Duration::from_secs(30 * 60);
@@ -99,6 +101,8 @@ pub fn list() -> Vec<(&'static str, String)> {
         (CRASH_LOOP, combined::CRASH_LOOP_ABOUT),
         (OLD_DISKS, combined::OLD_DISKS_ABOUT),
         (ADVICE, combined::ADVICE_ABOUT),
+        (REPLACE_HOSTS, combined::REPLACE_HOSTS_ABOUT),
+        (REPLACE_ZONE, combined::REPLACE_ZONE_ABOUT),
         (SOAK, combined::SOAK_ABOUT),
         (PACKET_LOSS, combined::PACKET_LOSS_ABOUT),
         (
@@ -164,6 +168,8 @@ impl Selection {
             CRASH_LOOP => Some(combined::crash_loop),
             OLD_DISKS => Some(combined::old_disks),
             ADVICE => Some(combined::advice),
+            REPLACE_HOSTS => Some(combined::replace_hosts),
+            REPLACE_ZONE => Some(combined::replace_zone),
             _ => None,
         };
         let mut scripts: Vec<_> = if let Some(draw) = draw {
@@ -181,7 +187,7 @@ impl Selection {
             anyhow::ensure!(
                 self.seed.is_empty(),
                 "--seed applies only to `{PAIRS}`, `{LINEARIZABLE}`, `{CRASH_LOOP}`, \
-                 `{OLD_DISKS}` and `{ADVICE}`"
+                 `{OLD_DISKS}`, `{ADVICE}`, `{REPLACE_HOSTS}` and `{REPLACE_ZONE}`"
             );
             let of = |set, scripts: Vec<Script>| {
                 scripts
