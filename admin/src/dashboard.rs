@@ -95,14 +95,9 @@ pub async fn run(
             note,
             undo,
         } => {
-            let call = if *undo {
-                "findings/unack"
-            } else {
-                "findings/ack"
-            };
-            connected?
-                .put_with_note(call, &[finding], note.as_deref())
-                .await
+            let verb = if *undo { "unack" } else { "ack" };
+            let (call, note) = (format!("findings/{verb}"), note.as_deref());
+            connected?.put_with_note(&call, &[finding], note).await
         }
         Cmd::Failovers { group, has_header } => {
             failovers::run(&connected?, *group, *has_header).await

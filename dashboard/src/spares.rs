@@ -4,6 +4,7 @@ mod poll;
 
 use std::time::Duration;
 
+use codis_core::findings::Code;
 use codis_core::identity::{Binding, ServerId};
 use codis_core::paths::monitored_group;
 use codis_core::placement::Retired;
@@ -145,22 +146,50 @@ async fn connect(context: &Context, addr: &str) -> Result<Peer, Error> {
 
 /// Makes a retired server an empty master that is bound to no group.
 pub(crate) async fn empty(context: &Context, audit: &Audit, addr: &str) -> Result<(), Error> {
-    orders::follow(context, audit, addr, None, ORDER_MAX).await?;
     let mut peer = context.connect(addr, ORDER_MAX).await?;
     let server = read(&context.polls, &peer.full_info().await?);
-    if server.has_replicas {
-        let text = format!("server-[{addr}] has replicas, and keeps its keys: detach them first");
+    let obstacle = match lossy_group(context, addr) {
+        _ if server.has_replicas => Some("it has replicas; detach them first".to_owned()),
+        _ if !server.has_keys => None,
+        Some(group) => Some(format!(
+            "group-[{group}] has lost data, which it may have; save what you need, and \
+             acknowledge that finding first"
+        )),
+        None => why_no_flush(&mut peer).await?,
+    };
+    if let Some(why) = obstacle {
+        let text = format!("server-[{addr}] keeps its keys: {why}");
         return Err(Error::Refused(text));
     }
+    orders::follow(context, audit, addr, None, ORDER_MAX).await?;
     if server.has_keys {
-        let flushed = flush(context, audit, &mut peer).await;
-        flushed.map_err(|error| {
-            Error::Refused(format!(
-                "cannot delete the keys of server-[{addr}] ({error}): run FLUSHALL there yourself"
-            ))
-        })?;
+        flush(context, audit, &mut context.connect(addr, ORDER_MAX).await?).await?;
     }
     release(context, addr, server.id).await
+}
+
+/// Returns the former group of a retired server, if it has a loss that no operator has seen.
+fn lossy_group(context: &Context, addr: &str) -> Option<u32> {
+    let stats = crate::stats::stats(context);
+    let group = stats.placement.retired.get(addr)?.group;
+    let findings = stats.findings.iter().flatten();
+    let mut open = findings.filter(|it| it.acknowledged.is_none());
+    open.any(|it| it.code == Code::DataLost.as_str() && it.groups.contains(&group))
+        .then_some(group)
+}
+
+/// Asks whether the dashboard may send `FLUSHALL`, with an argument that no server accepts.
+async fn why_no_flush(peer: &mut Peer) -> Result<Option<String>, Error> {
+    let is_barred = |why: &str| why.contains("NOPERM") || why.contains("unknown command");
+    match peer.call::<Value>(cmd("FLUSHALL").arg("NOTHING")).await {
+        Err(Error::Refused(why)) if is_barred(&why) => Ok(Some(format!(
+            "the dashboard may not send FLUSHALL; allow that, or run codis-admin spare remove {}, \
+             then REPLICAOF NO ONE and FLUSHALL there, and add it again",
+            peer.addr()
+        ))),
+        Ok(_) | Err(Error::Refused(_)) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 async fn flush(context: &Context, audit: &Audit, peer: &mut Peer) -> Result<(), Error> {
@@ -168,8 +197,24 @@ async fn flush(context: &Context, audit: &Audit, peer: &mut Peer) -> Result<(), 
     if replicas.is_some_and(|it| it != "0") {
         crate::servers::configure(context, audit, peer.addr(), (MIN_REPLICAS, 0)).await?;
     }
-    let mut command = cmd("FLUSHALL");
-    let flushed = orders::give::<Value>(context, audit, peer, command.arg("ASYNC")).await;
+    let mut flush = cmd("FLUSHALL");
+    flush.arg("ASYNC");
+    if setting(peer, "appendonly").await?.as_deref() != Some("yes") {
+        return orders::give::<Value>(context, audit, peer, &flush)
+            .await
+            .map(drop);
+    }
+    // Files that were set aside are links to the open append-only file, so it gets no FLUSHALL.
+    let switch = |state| {
+        cmd("CONFIG")
+            .arg("SET")
+            .arg("appendonly")
+            .arg(state)
+            .clone()
+    };
+    orders::give::<Value>(context, audit, peer, &switch("no")).await?;
+    let flushed = orders::give::<Value>(context, audit, peer, &flush).await;
+    peer.call::<Value>(&switch("yes")).await?;
     flushed.map(drop)
 }
 

@@ -299,6 +299,8 @@ export const FINDINGS = {
   "The product has one spare fewer.": "产品少一台备用服务器。",
   "Remove the cause that the detail names, or remove the spare.": "请消除详情中所述的原因，或移除该备用服务器。",
   "Server {addr} of group {gid} was replaced.": "Group {gid} 的服务器 {addr} 已被替换。",
+  "Server {addr} was replaced, and has an older copy of group {gid}.": "服务器 {addr} 已被替换，并保有 Group {gid} 的较旧副本。",
+  "Keep it while that group is down or lacks data. Its copy may be the last.": "在该 Group 不可用或缺少数据期间请保留它。它的副本可能是最后一份。",
   "If it will not return, forget it.": "如果它不会再恢复，请移除其记录。",
   "Server {addr} was replaced in group {gid}, and has returned.": "服务器 {addr} 已在 Group {gid} 中被替换，现已恢复运行。",
   "If you do not need its data, make it a spare. That deletes its keys.": "如果不需要其数据，可将其设为备用服务器。这会删除其 Key。",

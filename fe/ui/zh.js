@@ -416,5 +416,9 @@ export const ZH = {
   "Added the spare {a}": "添加了备用服务器 {a}",
   "Removed the spare {a}": "移除了备用服务器 {a}",
   "Began to replace {b} with {c} in group {a}": "开始在 Group {a} 中用 {c} 替换 {b}",
+  "Took the spare {b} out of group {a} again": "已将备用服务器 {b} 从 Group {a} 撤回",
+  "Kept the spare {b} in group {a}": "已将备用服务器 {b} 保留在 Group {a} 中",
+  "Emptied the spare {b}, which group {a} did not need": "已清空 Group {a} 不再需要的备用服务器 {b}",
+  "Returned the replaced server {b} to group {a}": "已将被替换的服务器 {b} 放回 Group {a}",
   "Removed the lost server {b} from group {a}": "从 Group {a} 移除了丢失的服务器 {b}",
 };

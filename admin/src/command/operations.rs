@@ -201,6 +201,7 @@ pub enum HostCommand {
         host: String,
         /// Letters, digits, `.`, `_` and `-`
         #[arg(required_unless_present = "unset")]
+        #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
         zone: Option<String>,
         /// Use the data centre of its servers again
         #[arg(long, conflicts_with = "zone")]

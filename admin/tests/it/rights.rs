@@ -11,6 +11,8 @@ use std::process::Command;
 use codis_bed::plain::{Client, Text as _};
 use codis_bed::process::{free_port, neighbour, peer};
 use codis_bed::product::{Bed, Dashboard, Proxy, Redis, call, until};
+use codis_core::identity::{INFO_FIELD, Shown};
+use codis_core::paths;
 
 use crate::tool::{admin_with, refusal, stdout};
 use servers::{DEBIAN, SHIPPED, Server, bed, run};
@@ -192,6 +194,29 @@ fn back_up(bed: &Bed, board: &Dashboard, proxy: &str, version: &str) {
     );
 }
 
+/// Empties a server that was replaced in a group which no longer exists. Returns its commands.
+async fn reuse(bed: &Bed, board: &Dashboard, version: &str) -> BTreeSet<String> {
+    let server = Server::start(bed, version).await;
+    assert_eq!(server.run("SET old v"), "OK");
+    let id = Shown::of_path(&server.info(INFO_FIELD)).id;
+    let record = serde_json::json!({ "retired": { &server.addr: { "group": 9, "id": id } } });
+    let path = bed
+        .path("store/data")
+        .join(&paths::ha_placement(&bed.product)[1..]);
+    std::fs::write(path, record.to_string()).unwrap();
+    admin(board, "--reload");
+    admin(board, &format!("spare add {} --force", server.addr));
+    assert_eq!(server.run("DBSIZE"), "0");
+    // Each new connection to a server outside the groups begins with a wrong password.
+    let denied = server.run("ACL LOG 128");
+    assert_eq!(
+        denied.matches("reason ").count(),
+        denied.matches("reason auth ").count(),
+        "{denied}"
+    );
+    server.commands()
+}
+
 /// Runs all operations of a product. Returns the commands that its servers have run.
 async fn operate(version: &str) -> BTreeSet<String> {
     let bed = bed();
@@ -253,6 +278,7 @@ async fn operate(version: &str) -> BTreeSet<String> {
     source.audit();
     used.extend(first.iter().chain(&second).flat_map(Server::audit));
     used.extend(skip(&second).await);
+    used.extend(reuse(&bed, &board, version).await);
     let shown = call(&proxy_admin, "GET", "/proxy", "").await.unwrap().body;
     let overview = board.read("/topom").await.body;
     for text in [process.log(), board.process.log(), shown, overview] {

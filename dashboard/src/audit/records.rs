@@ -145,8 +145,8 @@ fn one(cluster: &Cluster, change: &Change) -> Changed {
         ),
         Change::PutSentinel(sentinel) => replaced("sentinel", cluster.sentinel(), sentinel),
         Change::PutLeaving(leaving) => replaced("ha sentinel-leaving", cluster.leaving(), leaving),
-        Change::PutLeavingProxies(leaving) => {
-            replaced("ha proxy-leaving", cluster.leaving_proxies(), leaving)
+        Change::PutLeavingProxies(it) => {
+            replaced("ha proxy-leaving", cluster.leaving_proxies(), it)
         }
         Change::PutMaintenance(record) => replaced("ha maintenance", cluster.maintenance(), record),
         Change::PutFence(fence) => replaced("ha fence", cluster.fence(), fence),
@@ -157,9 +157,8 @@ fn one(cluster: &Cluster, change: &Change) -> Changed {
             value(Some(topology)),
         ),
         Change::PutSlotActions(actions) => {
-            let shown = |actions| value(Some(&decided(actions)));
-            let before = shown(cluster.slot_actions());
-            told("ha slot-action".to_owned(), 0, before, shown(actions))
+            let before = decided(cluster.slot_actions());
+            replaced("ha slot-action", &before, &decided(actions))
         }
         Change::PutPins(pins) => replaced("ha group-pins", cluster.pins(), pins),
         Change::PutIdentities(all) => replaced("ha identities", cluster.identities(), all),

@@ -7,6 +7,7 @@ use codis_core::addr::Addr;
 use codis_core::api::{Limited, Usage};
 use codis_core::applies::modules;
 use codis_core::buffers::Report;
+use codis_core::identity::Binding;
 use codis_runtime::peer::{self, Error, Info, Peer};
 use codis_topom::spares::{Room, Server};
 use redis::cmd;
@@ -75,7 +76,13 @@ async fn inspect(context: &Context, peer: &mut Peer) -> Result<Server, Error> {
         memory: report.map(|it| it.memory.available),
         is_disk_low: disk.is_some_and(Usage::is_low),
     };
-    Ok(Server { room, ..server })
+    let user = setting(peer, "masteruser").await?;
+    let binding = user.and_then(|it| Binding::parse(&it));
+    Ok(Server {
+        binding,
+        room,
+        ..server
+    })
 }
 
 /// Reads a reply to `INFO`.

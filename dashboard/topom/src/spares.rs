@@ -27,6 +27,8 @@ pub use polls::{Poll, Polls, Room, Server};
 
 /// A withdrawn spare is not emptied sooner, so that the polls show whether it became a member.
 const REUSE_AFTER_SECONDS: u64 = 5;
+/// One that is still not in the pool after so long is reported like a server that has returned.
+const REUSE_WITHIN_SECONDS: u64 = 120;
 
 /// The settings of replacements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,8 +71,11 @@ pub enum Kind {
     Withdraw(Epoch),
     /// Keeps the spare in addition to all other servers.
     Keep,
-    /// Stops the replication of a retired server.
-    Detach,
+    /// Parks a retired server, which replicates its former group or is still a master.
+    Detach {
+        /// It is a former master that was only cut off. Its clients must reconnect.
+        is_master: bool,
+    },
     /// Empties a withdrawn spare, and returns it to the pool.
     Reuse,
     /// Returns a retired server to its group.
@@ -152,8 +157,18 @@ impl Survey<'_> {
             return due(Kind::Reinstate);
         }
         let (server, calm) = (self.returned(addr, retired)?, self.calm(group).ok()?);
-        if calm.is_followed_by(server) || server.follows_one_of(group) {
-            return due(Kind::Detach);
+        let all = &self.cluster.placement().retired;
+        let is_chained = server
+            .follows
+            .as_ref()
+            .is_some_and(|it| all.contains_key(it));
+        let is_master = server.follows.is_none() && server.has_keys && !retired.is_withdrawn;
+        if calm.is_followed_by(server)
+            || server.follows_one_of(group)
+            || is_chained
+            || (is_master && !self.may_be_reattached(addr, retired))
+        {
+            return due(Kind::Detach { is_master });
         }
         let is_unused = retired.is_withdrawn
             && self.polls.now.abs_diff(retired.at) >= REUSE_AFTER_SECONDS
@@ -165,10 +180,14 @@ impl Survey<'_> {
         due(Kind::Reuse).filter(|_| is_unused)
     }
 
-    /// Returns the process at a retired server's address, unless that is another one.
+    /// Returns the process at a retired server's address, unless that is another one, or another
+    /// product uses it now.
     fn returned(&self, addr: &str, retired: &Retired) -> Option<&Server> {
         let server = self.polls.server(addr)?;
-        (retired.id.is_none() || server.id == retired.id).then_some(server)
+        let own = self.cluster.identity(retired.group).map(|it| &it.user);
+        let binding = server.binding.as_ref().filter(|it| !it.is_revoked());
+        let is_taken = binding.is_some_and(|it| own != Some(&it.to_string()));
+        (!is_taken && (retired.id.is_none() || server.id == retired.id)).then_some(server)
     }
 
     /// Checks that an operator may delete the keys of a retired server.

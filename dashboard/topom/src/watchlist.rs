@@ -101,7 +101,7 @@ impl Wanted {
     }
 
     /// Returns the options that list the servers, for a sentinel that shows `fields`. A sentinel
-    /// gives up a member that they lack, so it keeps its lists while a retired server is one.
+    /// drops a member that they lack, so it keeps its lists while a retired server is one.
     fn lists(&self, fields: &Fields) -> [Option<(&'static str, String)>; 2] {
         let set = fields.get(IN_SYNC_SET).filter(|_| !self.retired.is_empty());
         let set = set.and_then(|it| it.parse::<InSyncSet>().ok());

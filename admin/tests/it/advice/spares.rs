@@ -34,7 +34,7 @@ async fn server(product: &Product, host: u8) -> Redis {
     server
 }
 
-/// Writes a file that gives the master this replica, and returns the words that apply it.
+/// Writes a file with the master and this replica, and returns the words that apply it.
 fn file(product: &Product, replica: &Redis, spares: &[&String]) -> String {
     let servers = [&product.groups[0][0].addr, &replica.addr];
     let zones = "[zones]\neast = ['127.0.0.1']\nwest = ['127.0.0.2', '127.0.0.3']";
@@ -156,6 +156,45 @@ async fn returns_and_becomes_a_spare(board: &Dashboard, lost: &mut Redis, apply:
         until_absent(board, code).await;
     }
     assert_no_change(board, apply);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_master_that_was_only_frozen_is_parked_and_its_old_files_never_change() {
+    let product = product().await;
+    let board = &product.board;
+    let (mut lost, spare) = tokio::join!(server(&product, 2), server(&product, 3));
+    admin(
+        board,
+        &(file(&product, &lost, &[&spare.addr]) + " --wait 90s"),
+    );
+    until_member(board, &lost).await;
+    admin(board, &format!("group promote 1 {}", lost.addr));
+    until_member(board, product.masters::<1>()[0]).await;
+    until_writes(product.data(), "before").await;
+    lost.process.freeze();
+    until_states(board, &[(&lost, SpareState::Replaced)]).await;
+    lost.process.thaw();
+    let port = Some(parking().port().to_string());
+    until("it is parked", async || {
+        lost.info("master_port").await == port
+    })
+    .await;
+    assert!(has(&lost, "before").await);
+
+    // `codis-server-start` sets files aside as links.
+    let reply = lost.call(&["CONFIG", "GET", "dir"]).await.unwrap();
+    let (_, dir): (String, String) = redis::from_redis_value(reply).unwrap();
+    let files = std::fs::read_dir(format!("{dir}/appendonlydir")).unwrap();
+    let mut paths = files.map(|it| it.unwrap().path());
+    let open = paths.find(|it| it.to_string_lossy().ends_with(".incr.aof"));
+    let link = product.bed.path("set-aside.aof");
+    std::fs::hard_link(open.unwrap(), &link).unwrap();
+    let before = std::fs::read(&link).unwrap();
+    let returned = board.finding_with("server-replaced", "--force").await;
+    run(board, &returned.last_resort, &[]);
+    until_states(board, &[(&lost, SpareState::Ready)]).await;
+    assert_eq!(lost.info("aof_enabled").await.as_deref(), Some("1"));
+    assert_eq!(std::fs::read(&link).unwrap(), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]

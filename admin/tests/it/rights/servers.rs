@@ -143,6 +143,11 @@ impl Server {
         let entries = log.as_array().unwrap().iter().map(|it| it.text());
         let denied: Vec<String> = entries.filter(|it| !it.starts_with(probe)).collect();
         assert!(denied.is_empty(), "{}: {denied:#?}", self.addr);
+        self.commands()
+    }
+
+    /// Returns the commands that it has run.
+    pub fn commands(&self) -> BTreeSet<String> {
         let stats = self.run("INFO commandstats");
         let name = |line: &str| Some(line.strip_prefix("cmdstat_")?.split_once(':')?.0.to_owned());
         stats.lines().filter_map(name).collect()

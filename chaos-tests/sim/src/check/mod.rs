@@ -75,7 +75,7 @@ pub enum Rule {
     TwoOwners,
     /// With leases, a write is acknowledged only from the current master of the slot's owner.
     OneWriter,
-    /// No full sync, sweep, server start or replacement destroys the last copy of acknowledged data.
+    /// No full sync, sweep, server start or replacement destroys the last copy of a write.
     LastCopy,
     /// A replica that is behind is not promoted before the master has had time to return.
     EarlyPromotion,

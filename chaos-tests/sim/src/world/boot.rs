@@ -26,7 +26,7 @@ const WAIT: Duration = Duration::from_secs(30);
 pub(super) struct Boot {
     is_saved: bool,
     master_of: Option<String>,
-    /// Its disk was emptied, and it has not synced since.
+    /// Its disk was emptied or it was a spare, and it has not synced since.
     pub(super) is_erased: bool,
     /// Its disk was emptied at some time.
     pub(super) was_erased: bool,

@@ -129,6 +129,7 @@ impl World {
             return;
         }
         self.stats.replacements += 1;
+        self.nodes[node].boot.is_erased = true;
         let replacement = cluster.placement().replacing.get(&(group as u32 + 1));
         let lost = replacement.and_then(|it| self.node_at(&it.lost.parse().ok()?));
         if before != POOL || !lost.is_some_and(|it| self.is_missed(it)) {
@@ -166,14 +167,17 @@ impl World {
         }
     }
 
-    /// Returns a replacement that has not ended, or a server outside the groups that replicates.
+    /// Returns a replacement that has not ended, or a server outside the groups that is in use.
     pub(super) fn unfinished_replacement(&self, cluster: &Cluster) -> Option<String> {
         if let Some(replacement) = cluster.placement().replacing.values().next() {
             return Some(format!("{replacement:?} is unfinished"));
         }
         let outside = self.nodes.iter().filter(|it| !it.is_on_record);
         let mut running = outside.filter(|it| it.node.life == Life::Running);
-        let stray = running.find(|it| it.node.follows.as_ref().is_some_and(|it| *it != parking()));
-        stray.map(|it| format!("{} is in no group, and replicates", it.node.addr))
+        let stray = running.find(|it| match &it.node.follows {
+            Some(master) => *master != parking(),
+            None => it.node.keys.count() > 0,
+        });
+        stray.map(|it| format!("{} is in no group, and is not parked", it.node.addr))
     }
 }

@@ -52,7 +52,7 @@ impl Action {
                 let retired = cluster.placement().retired.get(server);
                 self.join(cluster, retired.and_then(|it| it.id), now.1)
             }
-            Kind::Attach { .. } | Kind::Detach => Ok(Vec::new()),
+            Kind::Attach { .. } | Kind::Detach { .. } => Ok(Vec::new()),
         }
     }
 

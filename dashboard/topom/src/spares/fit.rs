@@ -53,7 +53,12 @@ impl<'a> Survey<'a> {
         let stored = self.cluster.server_settings().of_group(group.id);
         let limit = stored.get(MAXMEMORY).and_then(|it| it.parse().ok());
         let limit = limit.unwrap_or(spare.capacity.limit);
-        if let Some(server) = staying.find(|it| host_of(it) == host_of(addr)) {
+        let is_neighbour = |server: &&str| {
+            let port = server.rsplit(':').next().unwrap_or_default();
+            self.polls
+                .is_same(&format!("{}:{port}", host_of(addr)), server)
+        };
+        if let Some(server) = staying.find(is_neighbour) {
             Some(format!("it shares its host with {server}"))
         } else if let Some(defect) = spare.abilities.defect(master.abilities) {
             Some(defect.to_string())

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use codis_core::api::SentinelMonitored;
 use codis_core::applies::{Abilities, Capacity};
-use codis_core::identity::{INFO_FIELD, ServerId, Shown};
+use codis_core::identity::{Binding, INFO_FIELD, ServerId, Shown};
 use codis_core::model::Group;
 use codis_core::topology::parking;
 
@@ -70,6 +70,8 @@ pub struct Server {
     pub capacity: Capacity,
     /// The memory of its host; 0 if unknown.
     pub host_memory: u64,
+    /// The group whose user it logs in as. Known only for a server outside the groups.
+    pub binding: Option<Binding>,
     /// Known only for a server outside the groups.
     pub room: Room,
 }

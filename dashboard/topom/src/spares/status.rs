@@ -4,7 +4,7 @@ use codis_core::addr::host_of;
 use codis_core::api::{ReplacementStatus, SpareState, SpareStatus};
 use codis_core::placement::{Replacement, Retired};
 
-use super::{Outlook, Survey, addrs};
+use super::{Outlook, REUSE_WITHIN_SECONDS, Survey, addrs};
 
 impl Survey<'_> {
     /// Returns the spares in the pool, those that join a group, and the retired servers.
@@ -34,11 +34,10 @@ impl Survey<'_> {
     }
 
     fn state_of(&self, addr: &str, retired: &Retired) -> SpareState {
+        let age = self.polls.now.abs_diff(retired.at);
         match self.polls.server(addr) {
             None => SpareState::Replaced,
-            Some(it) if retired.is_withdrawn && (it.follows.is_some() || it.is_blank()) => {
-                SpareState::Withdrawn
-            }
+            Some(_) if retired.is_withdrawn && age < REUSE_WITHIN_SECONDS => SpareState::Withdrawn,
             Some(_) => SpareState::Returned,
         }
     }

@@ -1,7 +1,9 @@
 //! A product with one group on the hosts `m` and `r`, the spare `s:1`, and three sentinels.
 
 use codis_core::api::SentinelMonitored;
+use codis_core::identity::Binding;
 use codis_core::model::{GroupServer, Sentinel, SlotMapping};
+use codis_core::placement::Placement;
 use codis_core::records::{Drain, Pause};
 use codis_core::topology::parking;
 
@@ -33,7 +35,7 @@ fn server(addr: &str, follows: Option<&str>) -> Server {
 }
 
 impl Product {
-    /// Nothing has heard the replica `r:1` for `seconds`.
+    /// The replica `r:1` has been silent for `seconds`.
     fn without_replica(seconds: u64) -> Self {
         let mut records = Records::default();
         let member = |addr: &str| GroupServer {
@@ -279,6 +281,41 @@ fn a_removed_server_is_parked_and_never_emptied_without_an_operator() {
     assert_eq!(product.survey().check_emptying("r:1", &retired), Ok(()));
     product.stop("m:1");
     assert!(product.survey().check_emptying("r:1", &retired).is_err());
+}
+
+#[test]
+fn a_removed_master_is_parked_once_no_sentinel_can_use_it() {
+    let (mut product, mut master) = (Product::replaced(), server("r:1", None));
+    master.has_keys = true;
+    product.show("r:1", master);
+    assert_eq!(product.advance(), "");
+    product
+        .monitors()
+        .iter_mut()
+        .for_each(|it| it.slaves.clear());
+    assert_eq!(product.advance(), "Detach r:1");
+}
+
+#[test]
+fn a_removed_server_that_another_product_uses_is_left_alone() {
+    let (mut product, mut master) = (Product::replaced(), server("r:1", None));
+    master.has_keys = true;
+    master.binding = Binding::parse("codis-group:other:1:0000000000000001");
+    product.show("r:1", master);
+    product
+        .monitors()
+        .iter_mut()
+        .for_each(|it| it.slaves.clear());
+    assert_eq!(product.advance(), "");
+}
+
+#[test]
+fn a_removed_server_stops_following_another_removed_one() {
+    let mut product = Product::replaced();
+    let add = |it: &mut Placement| it.retired.extend([("q:1".to_owned(), Retired::default())]);
+    product.store(edit::change_placement(&product.cluster, add));
+    product.run("r:1", Some("q:1"));
+    assert_eq!(product.advance(), "Detach r:1");
 }
 
 #[test]

@@ -114,7 +114,7 @@ fn promotion(gid: u32, addr: &str) -> String {
     format!("group promote {gid} {}", quoted(addr))
 }
 
-/// Returns a replica that answers and does not have the data of another master.
+/// Returns a replica that answers, is no empty spare, and has no data of another master.
 fn candidate<'a>(seen: &Observed<'_>, group: &'a Group) -> Option<&'a str> {
     let (master, replicas) = group.servers.split_first()?;
     let last = seen.stats.group.stats.get(&master.addr)?.last.as_ref();
@@ -124,11 +124,12 @@ fn candidate<'a>(seen: &Observed<'_>, group: &'a Group) -> Option<&'a str> {
             && info.text("master_addr") != master.addr
             && Some(info.text("master_replid")) != stream
     };
+    let is_empty = |info: Info<'_>| !info.0.keys().any(|it| it.starts_with("db"));
+    let joining = seen.stats.placement.replacing.get(&group.id);
     let is_fit = |addr: &&str| {
-        seen.stats
-            .server_poll(addr)
-            .up()
-            .is_some_and(|it| !is_astray(it))
+        let is_joining = joining.is_some_and(|it| it.spare == *addr);
+        let info = seen.stats.server_poll(addr).up();
+        info.is_some_and(|it| !(is_astray(it) || is_joining && is_empty(it)))
     };
     replicas.iter().map(|it| it.addr.as_str()).find(is_fit)
 }

@@ -12,8 +12,13 @@ const ADD_SPARE: &str = "spare add HOST:PORT";
 pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     let (stats, placement) = (seen.stats, &seen.stats.placement);
     out.extend(stats.replacements.iter().map(replacement));
-    out.extend(stats.spares.iter().filter_map(|it| spare(seen, it)));
-    let is_returning = placement.retired.values().any(|it| it.is_withdrawn);
+    let troubled = troubled_groups(seen, out);
+    let of_spare = |it: &SpareStatus| spare(seen, it, troubled.contains(&it.group));
+    out.extend(stats.spares.iter().filter_map(of_spare));
+    let is_returning = stats
+        .spares
+        .iter()
+        .any(|it| it.state == SpareState::Withdrawn);
     if placement.uses_spares() && placement.spares.is_empty() && !is_returning {
         out.push(
             Symptom::new(Warning, Code::NoSpare, "")
@@ -23,6 +28,21 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                 .admin(ADD_SPARE),
         );
     }
+}
+
+/// Returns the groups that are down, or have a loss that no operator has acknowledged.
+fn troubled_groups(seen: &Observed<'_>, symptoms: &[Symptom]) -> Vec<u32> {
+    let is_seen = |id: &String| {
+        seen.facts
+            .acknowledged
+            .is_some_and(|it| it.contains_key(id))
+    };
+    let is_trouble = |it: &&Symptom| {
+        [Code::GroupLost, Code::MasterDown].contains(&it.code)
+            || (it.code == Code::DataLost && !is_seen(&it.finding.id))
+    };
+    let troubles = symptoms.iter().filter(is_trouble);
+    troubles.flat_map(|it| it.finding.groups.clone()).collect()
 }
 
 fn replacement(status: &ReplacementStatus) -> Symptom {
@@ -56,7 +76,7 @@ fn replacement(status: &ReplacementStatus) -> Symptom {
     symptom.effect(UNREPLACED)
 }
 
-fn spare(seen: &Observed<'_>, status: &SpareStatus) -> Option<Symptom> {
+fn spare(seen: &Observed<'_>, status: &SpareStatus, is_troubled: bool) -> Option<Symptom> {
     let (addr, gid) = (&status.addr, status.group);
     let forget = format!("spare remove {}", quoted(addr));
     let retired = seen.stats.placement.retired.get(addr);
@@ -75,6 +95,10 @@ fn spare(seen: &Observed<'_>, status: &SpareStatus) -> Option<Symptom> {
             .detail(&status.detail)
             .caused_by(Code::HostDown, host(addr))
             .needs_new_poll(),
+        SpareState::Replaced | SpareState::Returned if is_troubled => replaced(format!(
+            "Server {addr} was replaced, and has an older copy of group {gid}."
+        ))
+        .advice("Keep it while that group is down or lacks data. Its copy may be the last."),
         SpareState::Replaced => replaced(format!("Server {addr} of group {gid} was replaced."))
             .advice("If it will not return, forget it.")
             .admin(forget),

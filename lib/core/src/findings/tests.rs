@@ -481,3 +481,18 @@ fn a_crowded_zone_is_a_warning_only_if_another_placement_would_help() {
     assert_eq!(place(["x", "y", "y"]), "info shared-zone");
     assert!(place(["x", "x", "y"]).contains("warning shared-zone"));
 }
+
+#[test]
+fn no_advice_deletes_a_replaced_copy_while_its_group_is_down() {
+    let mut product = Product::healthy();
+    product.stats.spares.push(crate::api::SpareStatus {
+        addr: "d:6379".to_owned(),
+        state: crate::api::SpareState::Returned,
+        group: 1,
+        ..Default::default()
+    });
+    let deletes = |it: &Finding| it.last_resort.contains("spare add");
+    assert!(product.verdict().findings.iter().any(deletes));
+    product.kill(MASTER);
+    assert!(!product.verdict().findings.iter().any(deletes));
+}

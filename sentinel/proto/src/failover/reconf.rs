@@ -359,8 +359,10 @@ impl Master {
             && replica.server.node.was_up_for(core, timeout)
             && self.may_overwrite(core, replica.follows_since)
             && self.looks_sane(core, 2 * core.timing.info_period);
-        let is_awaited = replica.is_parked() && self.may_have_surplus(replica);
-        if astray && due && !ordered && !is_awaited && self.failover().is_none() {
+        // A dashboard parks a server that it has replaced.
+        let stays_parked = replica.is_parked()
+            && (self.may_have_surplus(replica) || self.is_off_record(core, replica));
+        if astray && due && !ordered && !stays_parked && self.failover().is_none() {
             self.order_to_follow(core, addr, Some("+fix-slave-config"));
         }
     }

@@ -2,7 +2,7 @@
 
 use super::Planner;
 use crate::dashboard::apply::file::Description;
-use crate::dashboard::apply::state::State;
+use crate::dashboard::apply::state::{Info, State};
 use crate::dashboard::apply::step::Step;
 
 impl Description {
@@ -35,7 +35,15 @@ impl Description {
                 listed.push(spare.clone());
             }
         }
-        spares.retain(|it| state.group_of(it).is_none() && !placement.retired.contains_key(it));
+        // A spare that has served and was replaced in turn counts again once it runs without keys.
+        let is_spent = |addr: &String| {
+            let is_blank = |it: &Info| it.key_count() == 0 && it.master.is_none();
+            placement.retired.contains_key(addr)
+                || (placement.replaced.values().any(|all| all.contains(addr))
+                    && !placement.spares.contains(addr)
+                    && !state.info(addr).is_some_and(is_blank))
+        };
+        spares.retain(|it| state.group_of(it).is_none() && !is_spent(it));
         spares.extend(
             replaced
                 .into_iter()

@@ -294,4 +294,11 @@ fn an_unchanged_file_undoes_no_replacement() {
     placement.retired.entry("b:1".to_owned()).or_default();
     placement.replaced.insert(1, ["b:1".to_owned()].into());
     assert!(plan(&file.after_replacements(&state), &state, BOTH).is_empty());
+
+    // The spare is replaced too, and an operator forgets it.
+    model::apply(&mut state, &wanted("", "1=af"), BOTH);
+    stop(&mut state, "e:1");
+    let replaced = ["b:1", "e:1"].map(str::to_owned);
+    state.placement.replaced.insert(1, replaced.into());
+    assert!(plan(&file.after_replacements(&state), &state, BOTH).is_empty());
 }

@@ -72,7 +72,7 @@ impl Replace {
             let step = audit(&action).what;
             let is_order = matches!(
                 action.kind,
-                Kind::Attach { .. } | Kind::Detach | Kind::Reuse
+                Kind::Attach { .. } | Kind::Detach { .. } | Kind::Reuse
             );
             match outcome {
                 Ok(()) => tracing::info!(step, "replacement advanced"),
@@ -117,7 +117,7 @@ fn audit(action: &Action) -> Audit {
         Kind::Retire(_) => "retire",
         Kind::Withdraw(_) => "withdraw",
         Kind::Keep => "keep",
-        Kind::Detach => "detach",
+        Kind::Detach { .. } => "detach",
         Kind::Reuse => "reuse",
         Kind::Reinstate => "reinstate",
     };
@@ -173,8 +173,8 @@ impl Act {
                 let is_safe = is_own && server.may_attach(group, is_stray);
                 (Stage::Ending, follow(master), is_safe)
             }
-            Kind::Detach => {
-                let is_safe = retired.contains_key(addr) && server.follows.is_some();
+            Kind::Detach { is_master } => {
+                let is_safe = retired.contains_key(addr) && server.follows.is_none() == is_master;
                 (Stage::Ending, follow(&parking().to_string()), is_safe)
             }
             Kind::Reuse => {
@@ -195,7 +195,7 @@ impl Act {
 
     fn advance(&mut self, cx: &Scope<'_>, results: Results) -> Result<Step, String> {
         match (&self.stage, &self.action.kind) {
-            (Stage::Start, Kind::Attach { .. } | Kind::Detach | Kind::Reuse) => {
+            (Stage::Start, Kind::Attach { .. } | Kind::Detach { .. } | Kind::Reuse) => {
                 self.stage = Stage::Checking;
                 let both = [&self.action.server, self.seen.master(self.action.group)];
                 let ask = |addr| server_call(&self.audit, addr, ServerCall::Identify);
