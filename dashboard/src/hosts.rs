@@ -113,7 +113,8 @@ pub async fn drain(
     let decide = move |cluster: &Cluster| {
         let mut hosts = polled.hosts(cluster);
         let known = hosts.known(&others);
-        if !known.contains(name.as_str()) {
+        let mut retired = cluster.placement().retired.keys();
+        if !known.contains(name.as_str()) && !retired.any(|it| host_of(it) == name) {
             return Err(Refusal::HostMissing(Vec::from_iter(known).join(", ")));
         }
         hosts.drained.insert(&name);

@@ -14,6 +14,7 @@ use codis_topom::admission::{Finding, Weight};
 use codis_topom::spares::{Policy, Polls, Survey};
 use codis_topom::{Cluster, edit};
 use redis::{Value, cmd};
+use tokio::time::{Instant, sleep};
 
 use crate::config::Settings;
 use crate::context::Context;
@@ -148,14 +149,13 @@ async fn connect(context: &Context, addr: &str) -> Result<Peer, Error> {
 pub(crate) async fn empty(context: &Context, audit: &Audit, addr: &str) -> Result<(), Error> {
     let mut peer = context.connect(addr, ORDER_MAX).await?;
     let server = read(&context.polls, &peer.full_info().await?);
-    let obstacle = match lossy_group(context, addr) {
-        _ if server.has_replicas => Some("it has replicas; detach them first".to_owned()),
-        _ if !server.has_keys => None,
-        Some(group) => Some(format!(
-            "group-[{group}] has lost data, which it may have; save what you need, and \
-             acknowledge that finding first"
-        )),
-        None => why_no_flush(&mut peer).await?,
+    let obstacle = if server.has_replicas {
+        Some("it has replicas; detach them first".to_owned())
+    } else if server.has_keys {
+        let barred = why_no_flush(&mut peer).await?;
+        why_needed(context, addr).await.or(barred)
+    } else {
+        None
     };
     if let Some(why) = obstacle {
         let text = format!("server-[{addr}] keeps its keys: {why}");
@@ -168,14 +168,29 @@ pub(crate) async fn empty(context: &Context, audit: &Audit, addr: &str) -> Resul
     release(context, addr, server.id).await
 }
 
-/// Returns the former group of a retired server, if it has a loss that no operator has seen.
-fn lossy_group(context: &Context, addr: &str) -> Option<u32> {
-    let stats = crate::stats::stats(context);
-    let group = stats.placement.retired.get(addr)?.group;
-    let findings = stats.findings.iter().flatten();
-    let mut open = findings.filter(|it| it.acknowledged.is_none());
-    open.any(|it| it.code == Code::DataLost.as_str() && it.groups.contains(&group))
-        .then_some(group)
+/// Returns why the former group of a retired server may need its copy now.
+async fn why_needed(context: &Context, addr: &str) -> Option<String> {
+    let cluster = context.state.cluster();
+    let group = cluster.placement().retired.get(addr)?.group;
+    let findings = crate::stats::stats(context).findings.unwrap_or_default();
+    let mut open = findings.iter().filter(|it| it.acknowledged.is_none());
+    if open.any(|it| it.code == Code::DataLost.as_str() && it.groups.contains(&group)) {
+        return Some(format!(
+            "group-[{group}] has lost data, which it may have; save what you need, and \
+             acknowledge that finding first"
+        ));
+    }
+    // The master may have died since the polls.
+    let master = cluster.is_in_use(group).then(|| cluster.master(group))?;
+    let polled = polls(context, &cluster)
+        .server(master)
+        .map(|it| it.run_id.clone());
+    let asked = async { context.connect(master, ORDER_MAX).await?.full_info().await };
+    let answer = asked.await.map(|it| read(&context.polls, &it));
+    let is_serving = answer.is_ok_and(|it| it.follows.is_none() && Some(it.run_id) == polled);
+    (!is_serving).then(|| {
+        format!("the master of group-[{group}] is not serving, so this copy may be the last")
+    })
 }
 
 /// Asks whether the dashboard may send `FLUSHALL`, with an argument that no server accepts.
@@ -215,7 +230,24 @@ async fn flush(context: &Context, audit: &Audit, peer: &mut Peer) -> Result<(), 
     orders::give::<Value>(context, audit, peer, &switch("no")).await?;
     let flushed = orders::give::<Value>(context, audit, peer, &flush).await;
     peer.call::<Value>(&switch("yes")).await?;
-    flushed.map(drop)
+    flushed?;
+    until_saved(peer).await
+}
+
+/// Waits until a restart would no longer load the old keys.
+async fn until_saved(peer: &mut Peer) -> Result<(), Error> {
+    let deadline = Instant::now() + ORDER_MAX;
+    while Instant::now() < deadline {
+        let info = peer.full_info().await?;
+        let fields = ["aof_rewrite_in_progress", "aof_rewrite_scheduled"];
+        if fields.iter().all(|it| info.field(it) == Some("0")) {
+            return Ok(());
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+    let addr = peer.addr();
+    let text = format!("server-[{addr}] is empty, but has not saved that yet: try again");
+    Err(Error::Refused(text))
 }
 
 /// Removes the binding that a server has from a former group.

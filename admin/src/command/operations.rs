@@ -1,5 +1,6 @@
 //! The sub-commands for keys, clients, server settings, hosts and spares.
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand};
 
 use super::values::seconds;
@@ -200,8 +201,7 @@ pub enum HostCommand {
         /// The host, as `host list` shows it
         host: String,
         /// Letters, digits, `.`, `_` and `-`
-        #[arg(required_unless_present = "unset")]
-        #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        #[arg(required_unless_present = "unset", value_parser = NonEmptyStringValueParser::new())]
         zone: Option<String>,
         /// Use the data centre of its servers again
         #[arg(long, conflicts_with = "zone")]
@@ -217,7 +217,7 @@ pub enum SpareCommand {
     /// Add an empty, running server that belongs to no group
     Add {
         /// Its address
-        #[arg(value_name = "HOST:PORT")]
+        #[arg(value_name = "HOST:PORT", value_parser = NonEmptyStringValueParser::new())]
         addr: String,
         /// Delete the keys of a server that was replaced
         #[arg(long)]
@@ -226,7 +226,7 @@ pub enum SpareCommand {
     /// Forget a spare, or a server that was replaced; its process keeps running
     Remove {
         /// Its address
-        #[arg(value_name = "HOST:PORT")]
+        #[arg(value_name = "HOST:PORT", value_parser = NonEmptyStringValueParser::new())]
         addr: String,
     },
 }

@@ -128,6 +128,7 @@ impl<'a> Hosts<'a> {
         let addrs = (servers.map(|it| &it.addr))
             .chain(self.status.proxies.iter().map(|it| &it.admin_addr))
             .chain(self.status.sentinels.iter().map(|it| &it.addr))
+            .chain(&self.stats.placement.spares)
             .chain(others.coordinators.iter().map(|it| &it.0))
             .chain(&others.dashboards);
         addrs.map(|it| host_of(it)).collect()
@@ -161,10 +162,8 @@ impl<'a> Hosts<'a> {
     pub fn if_lost(&self, others: &'a Others) -> (Vec<HostStatus>, Vec<ZoneStatus>) {
         let (placement, product) = (&self.stats.placement, self.running(others));
         let zones = placement.zones_of(&self.stats.group.models);
-        let mut known = self.known(others);
-        known.extend(placement.spares.iter().map(|it| host_of(it)));
         let mut by_zone: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-        for host in known {
+        for host in self.known(others) {
             let zone = zones.get(host).copied().unwrap_or_default();
             by_zone.entry(zone).or_default().insert(host);
         }

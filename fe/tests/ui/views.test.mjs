@@ -90,7 +90,7 @@ test("calls and the dashboard's own steps name their spares", () => {
     ["spare/remove/s:1", "Removed the spare s:1"],
     ["spare/replace 7 [::1]:1 s:1", "Began to replace [::1]:1 with s:1 in group 7"],
     ["spare/retire 7 r:1", "Removed the lost server r:1 from group 7"],
-    ["spare/keep 7 s:1", "spare/keep 7 s:1"],
+    ["spare/keep 7 s:1", "Kept the spare s:1 in group 7"],
     ["adopt 7 s:1", "Made s:1 the master of group 7"],
   ]) assert.equal(describe({ what }), text);
 });

@@ -224,6 +224,12 @@ async fn a_replacement_waits_for_a_spare_and_for_the_end_of_maintenance() {
     assert_eq!(blocked.detail, "the failover of the group is paused");
     let listed = follow_finding(board, "replacement-blocked", &[]).await;
     assert!(listed.contains(&spare.addr), "{listed}");
+    admin(board, "host drain 127.0.0.3");
+    assert_eq!(
+        board.finding("spare-unfit").await.detail,
+        "its host is drained"
+    );
+    admin(board, "host resume 127.0.0.3");
     admin(board, "host drain 127.0.0.2");
     admin(board, "group resume 1");
     assert_unchanged(board, &servers).await;
@@ -234,6 +240,34 @@ async fn a_replacement_waits_for_a_spare_and_for_the_end_of_maintenance() {
     refill_the_pool(&product).await;
     follow_finding(board, "server-replaced", &[]).await;
     until_absent(board, "server-replaced").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_server_keeps_its_keys_when_its_group_has_just_died() {
+    let mut product = product().await;
+    let board = &product.board;
+    let (mut lost, mut spare) = tokio::join!(server(&product, 2), server(&product, 3));
+    admin(
+        board,
+        &(file(&product, &lost, &[&spare.addr]) + " --wait 90s"),
+    );
+    until_member(board, &lost).await;
+    until_writes(product.data(), "before").await;
+    lost.process.kill();
+    until_states(board, &[(&lost, SpareState::Replaced)]).await;
+    lost.process.restart().unwrap();
+    let returned = board.finding_with("server-replaced", "--force").await;
+    until("it has loaded its files", async || {
+        lost.info("loading").await.as_deref() == Some("0")
+    })
+    .await;
+    spare.process.kill();
+    product.groups[0][0].process.kill();
+    refused(board, &returned.last_resort, "the last");
+    board
+        .finding_with("server-replaced", "may be the last")
+        .await;
+    assert!(has(&lost, "before").await);
 }
 
 /// Follows the advice about a pool that is empty, or has an unfit spare.
