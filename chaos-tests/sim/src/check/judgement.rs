@@ -59,6 +59,9 @@ struct Evidence {
     unreachable: BTreeSet<Addr>,
     /// Servers that have ever refused writes.
     refused: BTreeSet<Addr>,
+    /// Replicas, with the name of a monitor whose last check of their id has failed. Their replies
+    /// to another monitor do not count for it.
+    disowned: BTreeSet<(Addr, String)>,
 }
 
 /// The last valid reply from an address, with the sentinel's stall totals at that time.
@@ -169,6 +172,15 @@ impl Judgement {
         match event.name {
             "+tilt" => self.sentinels[who].tilt = true,
             "-tilt" => self.sentinels[who].tilt = false,
+            "+wrong-server" => self.sentinels[who]
+                .disowned
+                .extend(replica_of(&event.payload)),
+            "-sdown" => {
+                let replica = replica_of(&event.payload);
+                self.sentinels[who]
+                    .disowned
+                    .retain(|it| Some(it) != replica.as_ref());
+            }
             _ => {}
         }
         let name = event.name;
@@ -236,7 +248,8 @@ impl Judgement {
         let is_replica = heard.replicas.get(&addr).is_some_and(|is| *is);
         let refused = self.write_check == WriteCheck::Yes && heard.refused.contains(&addr);
         let misfit = is_replica || refused || heard.accused.contains(&addr);
-        if misfit && payload.starts_with("master ") {
+        let is_disowned = replica_of(payload).is_some_and(|it| heard.disowned.contains(&it));
+        if is_disowned || (misfit && payload.starts_with("master ")) {
             return None;
         }
         let start = Proof {
@@ -250,6 +263,12 @@ impl Judgement {
             .saturating_sub(heard.lost - proof.lost);
         Some(silent + STALL_UNSEEN * (heard.stalls - proof.stalls))
     }
+}
+
+/// The replica that an event is about, and the name of its monitor.
+fn replica_of(payload: &str) -> Option<(Addr, String)> {
+    let name = payload.strip_prefix("slave ")?.split(' ').nth(4)?;
+    Some((addr_of(payload)?, name.to_owned()))
 }
 
 /// The address of the instance that an event is about.

@@ -15,6 +15,12 @@ fn no_replacement_loses_a_last_copy_or_uses_a_spare_twice() {
     assert!(!done.contains(&0), "{sum:?}");
 }
 
+/// The sentinels still list that spare in the first group.
+#[test]
+fn a_withdrawn_spare_joins_another_group_at_once() {
+    runs::reaches(1273, Profile::Spares, "n5 moves from group 999 to 0");
+}
+
 #[test]
 fn a_dashboard_that_replaces_what_only_it_misses_is_caught() {
     let rules = [Rule::Replacement];
