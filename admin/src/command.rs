@@ -213,6 +213,9 @@ pub enum DashboardCommand {
     /// Make the product match a file that lists its groups, sentinels, pins and write mode
     #[command(after_help = APPLY_HELP)]
     Apply(Apply),
+    /// Make a release of the Helm chart match its revision; the chart's jobs run this
+    #[command(hide = true)]
+    RollOut(RollOut),
     /// List and change groups and their servers
     #[command(subcommand, alias = "groups", after_help = objects::GROUP_EXAMPLES)]
     Group(GroupCommand),
@@ -278,6 +281,40 @@ pub struct Apply {
     /// groups without slots that do not answer; safe only if they have stopped
     #[arg(long)]
     pub force: bool,
+}
+
+/// The arguments of `roll-out`.
+#[derive(Args, Debug)]
+pub struct RollOut {
+    /// The description of the product
+    pub file: String,
+    /// The name of the release
+    #[arg(long, value_name = "NAME")]
+    pub release: String,
+    /// The number of the revision
+    #[arg(long, value_name = "N")]
+    pub revision: u64,
+    /// The job that the stateful sets of this revision name
+    #[arg(long, value_name = "NAME")]
+    pub job: String,
+    /// The DNS domain of the pods
+    #[arg(long)]
+    pub domain: String,
+    /// The number of proxies in this revision
+    #[arg(long, value_name = "N")]
+    pub proxies: usize,
+    /// Fail after this time, such as 10m
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
+    pub wait: u64,
+    /// Remove the groups that the description lacks; their slots migrate first
+    #[arg(long)]
+    pub allow_shrink: bool,
+    /// Record the zone of each pod's node
+    #[arg(long)]
+    pub read_nodes: bool,
+    /// Only remove the servers and sentinels whose pods this revision is going to stop
+    #[arg(long, conflicts_with_all = ["allow_shrink", "read_nodes"])]
+    pub prepare: bool,
 }
 
 /// Which entries of the audit log to list.

@@ -83,12 +83,17 @@ pub async fn run(
     if let Cmd::Apply(command) = command {
         return Box::pin(apply::run(client, addrs, command, as_json)).await;
     }
+    if let Cmd::RollOut(command) = command {
+        return Box::pin(apply::roll_out::run(client, addrs, command)).await;
+    }
     let connected = Dashboard::connect(client, addrs).await.map(|it| Dashboard {
         is_checked: !common.has_old_flags,
         ..it
     });
     match command {
-        Cmd::Apply(_) | Cmd::Backup(_) => unreachable!("they connect by themselves"),
+        Cmd::Apply(_) | Cmd::Backup(_) | Cmd::RollOut(_) => {
+            unreachable!("they connect by themselves")
+        }
         Cmd::Status => status::run(connected, common.watch.is_none(), as_json).await,
         Cmd::Ack {
             finding,

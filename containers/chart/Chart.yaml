@@ -3,4 +3,4 @@ name: codis-ha
 description: Sharded Redis with automatic failover
 version: 0.3.0
 appVersion: "0.3.0"
-kubeVersion: ">=1.25.0-0"
+kubeVersion: ">=1.29.0-0"

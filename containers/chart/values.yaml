@@ -8,7 +8,8 @@ image:
 
 # A higher number adds groups and rebalances the slots.
 groups: 2
-# Permits fewer groups, servers or sentinels. Remove them with codis-admin first.
+# Permits fewer groups, servers or sentinels. A group's slots migrate first, and its volumes are
+# deleted.
 allowShrink: false
 
 # A secret with the passwords `product`, `sentinel`, `admin` and `session`. Without one, the chart
@@ -22,12 +23,14 @@ tls:
   existingSecret: ""
 
 clusterDomain: cluster.local
-# The pause after each pod of a rolling update. Keep it above the time for which the cluster's DNS
-# caches a name, often 30 s, so that the others reach the new pod before the next one stops.
+# How long a new pod stays unready, unless it is a proxy. Keep it above the time for which the
+# cluster's DNS caches a name, often 30 s, so that the others reach it before the next one stops.
 minReadySeconds: 35
 # `required` puts a group's servers on different nodes, and so the sentinels and the members of
 # etcd. `preferred` also fits fewer than three nodes, but then the loss of one can lose data.
 antiAffinity: required
+# Shows the zones of the nodes in the status. This creates a cluster role that may read nodes.
+readNodes: false
 # Empty: the default class.
 storageClass: ""
 nodeSelector: {}
@@ -89,7 +92,7 @@ etcd:
   resources:
     requests: {cpu: 100m, memory: 128Mi}
 
-# The job that runs `codis-admin apply`.
+# The job that adds and removes groups, and replaces outdated pods.
 apply:
   # How long one try may take. A failed one is repeated.
   wait: 1h

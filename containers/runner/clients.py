@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from common import Failure, in_background
-from pod import Pod
+from pods import Pod
 
 CLIENTS = 4
 KEYS = 500
@@ -74,26 +74,28 @@ class Client:
         self._unanswered: dict[str, set[str]] = {key: set() for key in self._keys}
         self._serial = 0
 
-    def work(self, end: threading.Event) -> None:
-        while not end.wait(0.1):
-            proxies = sorted(self._proxies(), key=lambda proxy: proxy.pod.spec.name)
+    def work(self) -> None:
+        while True:
+            time.sleep(0.1)
+            proxies = sorted(self._proxies(), key=lambda proxy: proxy.pod.name)
             if not proxies:
                 continue
             proxy = proxies[self._number % len(proxies)]
             try:
-                self._use(Connection(proxy), proxies, end)
+                self._use(Connection(proxy), proxies)
             except (OSError, Refused) as error:
                 # A proxy that stops closes its connections.
                 if not proxy.pod.is_stopping:
                     now = time.strftime("%H:%M:%S", time.gmtime())
-                    self.errors.append(f"{now} at {proxy.pod.spec.name}: {error}")
+                    self.errors.append(f"{now} at {proxy.pod.name}: {error}")
 
-    def _use(self, connection: Connection, proxies: list[Endpoint], end: threading.Event) -> None:
+    def _use(self, connection: Connection, proxies: list[Endpoint]) -> None:
         """Returns when there is another proxy, so that each has clients."""
         for key in self._keys:
             if key not in self._acknowledged:
                 self._write(connection, key)
-        while not end.wait(PAUSE_SECONDS) and len(self._proxies()) <= len(proxies):
+        while len(self._proxies()) <= len(proxies):
+            time.sleep(PAUSE_SECONDS)
             if self.must_verify.is_set():
                 for key in self._keys:
                     self._read(connection, key)
@@ -120,12 +122,9 @@ class Client:
 
 class Clients:
     def __init__(self, proxies: Callable[[], list[Endpoint]]) -> None:
-        self._end = threading.Event()
         self._all = [Client(number, proxies) for number in range(CLIENTS)]
-        self._threads = [self._start(client) for client in self._all]
-
-    def _start(self, client: Client) -> threading.Thread:
-        return in_background(lambda: client.work(self._end))
+        for client in self._all:
+            in_background(client.work)
 
     def verify(self) -> None:
         """Makes each client read all its keys."""
@@ -136,16 +135,16 @@ class Clients:
         late = [client for client in self._all if client.must_verify.is_set()]
         return f"a client cannot read its keys: {late[0].errors[-1:]}" if late else None
 
-    def take_counts(self) -> tuple[int, list[str]]:
-        """Returns the acknowledged writes and the errors since the last call."""
-        writes, errors = 0, []
+    def take_writes(self) -> int:
+        """Returns the number of acknowledged writes since the last call."""
+        writes = 0
         for client in self._all:
             writes, client.writes = writes + client.writes, 0
+        return writes
+
+    def take_errors(self) -> list[str]:
+        errors = []
+        for client in self._all:
             taken, client.errors = client.errors, []
             errors += taken
-        return writes, sorted(errors)
-
-    def end(self) -> None:
-        self._end.set()
-        for thread in self._threads:
-            thread.join()
+        return sorted(errors)

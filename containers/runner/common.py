@@ -11,7 +11,7 @@ from typing import Any
 
 Json = Any
 CONTAINERS = Path(__file__).resolve().parent.parent
-PATIENCE_SECONDS = int(os.environ.get("PATIENCE", "180"))
+PATIENCE_SECONDS = int(os.environ.get("PATIENCE", "400"))
 
 # Failures in background threads. The next wait raises the first one.
 _failures: list[str] = []
@@ -41,6 +41,17 @@ def in_background(task: Callable[[], None]) -> threading.Thread:
     thread = threading.Thread(target=guarded, daemon=True)
     thread.start()
     return thread
+
+
+def hold(seconds: float) -> None:
+    """Lets time pass, and fails if a background task does."""
+    end = time.monotonic() + seconds
+    wait_for(lambda: "time passes" if time.monotonic() < end else None)
+
+
+def expect(what: str, found: object, wanted: object) -> None:
+    if found != wanted:
+        raise Failure(f"{what}: expected {wanted}, found {found}")
 
 
 def wait_for(obstacle: Callable[[], str | None], period: float = 0.2) -> None:

@@ -1,4 +1,4 @@
-"""A real kube-apiserver and kube-controller-manager, on the runner's loopback interface."""
+"""The real control plane of Kubernetes, and its DNS."""
 
 import json
 import secrets
@@ -6,115 +6,126 @@ import ssl
 import subprocess
 import urllib.error
 import urllib.request
+from collections.abc import Callable
 from http.client import HTTPResponse
 from pathlib import Path
 
 from common import Failure, Json, certify, in_background, wait_for
-from network import GATEWAY
+from host import API_ADDRESS, GATEWAY, Host
 
 NAMESPACE = "trial"
+DOMAIN = f"{NAMESPACE}.svc.cluster.local"
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
 APPS = f"/apis/apps/v1/namespaces/{NAMESPACE}"
-SERVER = "https://127.0.0.1:6443"
-CONTROLLERS = (
-    "statefulset,deployment,replicaset,job,endpointslice,disruption,serviceaccount,garbagecollector"
-)
+SERVER = f"https://{API_ADDRESS}:443"
 
 
 class ApiError(Failure):
-    def __init__(self, status: int, text: str) -> None:
-        super().__init__(text)
-        self.status = status
+    pass
 
 
 class ControlPlane:
-    def __init__(self, folder: Path, logs: Path) -> None:
-        self._logs = logs
-        self._processes: list[subprocess.Popen[bytes]] = []
-        self._is_closed = False
+    def __init__(self, host: Host, version: str, dns_cache: int) -> None:
+        self.programs = host.tools / f"kubernetes-server={version}/bin"
+        self.config = host.folder / "kubeconfig"
+        self._host = host
+        self._kubectl = host.tools / f"kubernetes-client={version}/bin/kubectl"
         self._token = secrets.token_hex()
-        tls = folder / "api-tls"
-        certify(tls, "IP:127.0.0.1")
+        tls = host.folder / "api-tls"
+        certify(tls, f"IP:{API_ADDRESS}")
         self._tls = ssl.create_default_context(cafile=tls / "ca.crt")
-        self.config = folder / "kubeconfig"
         self._write_config(tls / "ca.crt")
-        (folder / "tokens").write_text(f"{self._token},runner,runner,system:masters\n")
-        self._start("etcd", f"--data-dir={folder}/api-etcd")
+        (host.folder / "tokens").write_text(f"{self._token},runner,runner,system:masters\n")
+        host.start("etcd", "etcd", f"--data-dir={host.folder}/api-etcd")
         self._start(
-            "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--bind-address=127.0.0.1",
+            "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--secure-port=443",
             f"--advertise-address={GATEWAY}", "--service-cluster-ip-range=10.96.0.0/24",
             f"--tls-cert-file={tls}/tls.crt", f"--tls-private-key-file={tls}/tls.key",
-            f"--token-auth-file={folder}/tokens", f"--service-account-issuer={SERVER}",
-            f"--service-account-key-file={tls}/tls.crt",
+            f"--token-auth-file={host.folder}/tokens", f"--service-account-issuer={SERVER}",
+            f"--service-account-key-file={tls}/tls.crt", "--authorization-mode=RBAC",
             f"--service-account-signing-key-file={tls}/tls.key",
+            "--kubelet-preferred-address-types=InternalIP",
         )
         wait_for(self._unready)
+        client = [f"--kubeconfig={self.config}", "--leader-elect=false", "--secure-port=0"]
         self._start(
-            "kube-controller-manager", f"--kubeconfig={self.config}", "--leader-elect=false",
-            f"--controllers={CONTROLLERS}", "--secure-port=0",
+            "kube-controller-manager", *client, f"--root-ca-file={tls}/ca.crt",
+            f"--flex-volume-plugin-dir={host.folder}/plugins",
         )
-        # The API server then refuses a pod with any privilege.
-        labels = {"pod-security.kubernetes.io/enforce": "restricted"}
-        self.call("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": labels}})
+        self._start("kube-scheduler", *client)
+        self._start_dns(dns_cache)
 
     def call(self, method: str, path: str, body: Json = None) -> Json:
         with self._open(method, path, body) as answer:
             return json.load(answer)
 
-    def mirror(self, path: str) -> dict[str, Json]:
-        """Returns the objects of a collection by their UID, and keeps them current."""
-        objects: dict[str, Json] = {}
+    def kubectl(self, *arguments: str, stdin: str = "") -> tuple[int, str]:
+        """Returns the exit code and the output."""
+        cache = f"--cache-dir={self._host.folder}/kubectl"
+        done = subprocess.run(
+            [self._kubectl, f"--kubeconfig={self.config}", cache, *arguments],
+            input=stdin, capture_output=True, text=True,
+        )
+        return done.returncode, done.stdout + (done.stderr if done.returncode else "")
+
+    def watch(self, path: str, update: Callable[[Json, bool], None]) -> None:
+        """Passes on each new state of an object of a collection, and whether it is deleted."""
 
         def follow() -> None:
-            for line in self._open("GET", f"{path}?watch=true&timeoutSeconds=86400", None, None):
+            query = "watch=true&resourceVersion=0&timeoutSeconds=86400"
+            for line in self._open("GET", f"{path}?{query}", None, None):
                 event = json.loads(line)
-                if event["type"] == "DELETED":
-                    del objects[event["object"]["metadata"]["uid"]]
-                else:
-                    objects[event["object"]["metadata"]["uid"]] = event["object"]
+                if event["type"] == "ERROR":
+                    break
+                update(event["object"], event["type"] == "DELETED")
             raise Failure(f"the watch of {path} has ended")
 
-        def follow_until_closed() -> None:
-            try:
-                follow()
-            except Exception:
-                if not self._is_closed:
-                    raise
+        in_background(follow)
 
-        in_background(follow_until_closed)
+    def mirror(self, path: str) -> dict[str, Json]:
+        """Returns the objects of a collection by their names, and keeps them current."""
+        objects: dict[str, Json] = {}
+
+        def update(state: Json, is_deleted: bool) -> None:
+            objects[state["metadata"]["name"]] = state
+            if is_deleted:
+                del objects[state["metadata"]["name"]]
+
+        self.watch(path, update)
         return objects
 
-    def close(self) -> None:
-        self._is_closed = True
-        for process in reversed(self._processes):
-            process.kill()
-            process.wait()
-
     def _open(self, method: str, path: str, body: Json, timeout: int | None = 30) -> HTTPResponse:
-        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        headers = {"Authorization": f"Bearer {self._token}", "Content-Type": kind}
+        headers = {"Authorization": f"Bearer {self._token}", "Content-Type": "application/json"}
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(SERVER + path, data, headers, method=method)
-        # No HTTP proxy of the environment can be reached from this namespace.
-        direct = urllib.request.ProxyHandler({})
-        opener = urllib.request.build_opener(direct, urllib.request.HTTPSHandler(context=self._tls))
         try:
-            return opener.open(request, timeout=timeout)
+            return urllib.request.urlopen(request, timeout=timeout, context=self._tls)
         except urllib.error.HTTPError as error:
-            raise ApiError(error.code, f"{method} {path}: {error.read().decode()}") from None
+            raise ApiError(f"{method} {path}: {error.read().decode()}") from None
 
     def _unready(self) -> str | None:
-        if any(process.poll() is not None for process in self._processes):
-            raise Failure("the control plane has exited")
+        self._host.check_daemons()
         try:
             self._open("GET", "/readyz", None).close()
         except (OSError, ApiError) as error:
             return f"kube-apiserver: {error}"
         return None
 
-    def _start(self, *command: str) -> None:
-        with (self._logs / f"control-{command[0]}.log").open("w") as log:
-            self._processes.append(subprocess.Popen(command, stdout=log, stderr=log))
+    def _start(self, program: str, *options: str) -> None:
+        self._host.start(program, self.programs / program, *options)
+
+    def _start_dns(self, cache: int) -> None:
+        """For `cache` seconds a name can lead to an old address, which another pod may have."""
+        file = self._host.folder / "Corefile"
+        file.write_text(f""".:53 {{
+            bind {GATEWAY}
+            kubernetes cluster.local in-addr.arpa {{
+                kubeconfig {self.config}
+                ttl {cache}
+            }}
+            cache {cache}
+        }}""")
+        self._host.start("coredns", self._host.tools / "coredns=1.8.4/bin/coredns", "-conf", file)
 
     def _write_config(self, ca: Path) -> None:
         cluster = {"server": SERVER, "certificate-authority": str(ca)}

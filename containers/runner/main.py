@@ -1,129 +1,142 @@
 """Runs the compose file and the chart under checked clients. Start it with containers/test."""
 
 import argparse
-import json
 import os
 import shutil
 import signal
+import subprocess
 import sys
-import time
+from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 
+import sizes
+import story
+import surroundings
+import updates
 from chart import Chart
-from clients import Clients
-from common import CONTAINERS, Failure, run, wait_for
+from cluster import Cluster
+from common import CONTAINERS, Failure
 from compose import Compose
-from container import Image
-from network import Network
-from pod import Host
+from host import Host
+from story import Story
 
-STACKS = ["compose", "chart", "chart-tls"]
-STEPS = ["add-group", "delete-each", "delete-all", "update"]
-SLOTS = 1024
+STEPS: dict[str, Callable[[Story], None]] = {
+    step.__name__.replace("_", "-"): step
+    for step in (
+        story.add_group, story.delete_each, story.delete_all,
+        updates.zones, updates.update, updates.update_while_unready, updates.roll_back_an_update,
+        updates.broken_image, updates.drain, updates.update_from_release,
+        sizes.groups, sizes.replicas,
+        surroundings.lose_etcd_volume, surroundings.sidecar, surroundings.backup,
+    )
+}
+CHART_STEPS = """zones update update-while-unready roll-back-an-update broken-image drain groups
+    replicas lose-etcd-volume sidecar backup delete-all"""
+# Versions of Kubernetes and Helm. The oldest is the minimum of the chart.
+NEWEST, OLDEST = ("1.34.3", "4.2.0"), ("1.29.4", "3.15.1")
+RELEASED = "8b7686d1"
 
 
-class Story:
-    """The steps. After each, the product must be whole and have all acknowledged writes."""
+@dataclass(frozen=True)
+class Stack:
+    versions: tuple[str, str]
+    steps: str
+    has_tls: bool = False
+    is_rendered: bool = False
+    is_released: bool = False
 
-    def __init__(self, name: str, host: Host) -> None:
-        self._name, self._network = name, host.network
-        self._started = time.monotonic()
-        self._groups = 2
-        self._stack = Compose(host) if name == "compose" else Chart(host, name == "chart-tls")
-        self._stack.install()
-        self._wait_until_whole()
-        self._clients = Clients(self._stack.proxies)
-        self._check("install")
 
-    def take(self, step: str) -> None:
-        stack = self._stack
-        if step == "add-group":
-            self._groups += 1
-            stack.add_group()
-        elif step == "delete-each":
-            for pod in stack.pods():
-                stack.delete([pod])
-                self._wait_until_whole()
-        elif step == "delete-all":
-            stack.delete(stack.pods())
-        else:
-            stack.update()
-        self._wait_until_whole()
-        self._check(step)
-
-    def end(self) -> None:
-        self._clients.end()
-        self._stack.remove()
-
-    def _admin(self, *arguments: str) -> tuple[int, str]:
-        dashboard = next(pod for pod in self._stack.pods() if "dashboard" in pod.spec.name)
-        return dashboard.execute("codis-admin", *arguments)
-
-    def _wait_until_whole(self) -> None:
-        def problem() -> str | None:
-            code, output = self._admin("status")
-            return f"codis-admin status:\n{output}" if code else None
-
-        wait_for(lambda: self._stack.unsettled() or problem(), period=0.5)
-
-    def _check(self, step: str) -> None:
-        groups = json.loads(self._admin("group", "list", "--output=json")[1])
-        slots = [group["slots"] for group in groups]
-        if len(slots) != self._groups or sum(slots) != SLOTS or max(slots) - min(slots) > 1:
-            raise Failure(f"{step}: the groups have {slots} slots")
-        self._clients.verify()
-        wait_for(self._clients.unverified)
-        writes, errors = self._clients.take_counts()
-        seconds, self._started = time.monotonic() - self._started, time.monotonic()
-        reused, self._network.reused = self._network.reused, 0
-        print(
-            f"{self._name}: {step}: {seconds:.0f} s, {reused} addresses reused, "
-            f"{writes} writes, none lost, {len(errors)} client errors",
-            flush=True,
-        )
-        if errors and step != "delete-all":
-            raise Failure("\n".join([f"{step} caused client errors:", *errors[:10]]))
+STACKS = {
+    "compose": Stack(NEWEST, "add-group delete-each delete-all"),
+    "chart": Stack(NEWEST, CHART_STEPS),
+    "chart-tls": Stack(OLDEST, CHART_STEPS, has_tls=True),
+    "rendered": Stack(
+        OLDEST, "update-from-release roll-back-an-update broken-image groups replicas",
+        is_rendered=True, is_released=True,
+    ),
+    "released": Stack(NEWEST, "update-from-release", is_released=True),
+    "released-tls": Stack(OLDEST, "update-from-release", has_tls=True, is_released=True),
+}
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="containers/test", description=__doc__)
-    parser.add_argument("--stacks", nargs="+", choices=STACKS, default=STACKS)
-    parser.add_argument("--steps", nargs="*", choices=STEPS, default=STEPS, help="after install")
-    parser.add_argument("--seed", type=int, default=1, help="for the choice of addresses")
+    parser.add_argument("--stacks", nargs="+", choices=STACKS, default=list(STACKS))
+    parser.add_argument("--steps", nargs="*", choices=STEPS, help="in place of the stack's own")
+    parser.add_argument("--dns-cache", type=int, default=3, help="in seconds; clusters have 30")
+    parser.add_argument("--keep", action="store_true", help="leave the cluster running afterwards")
     parser.add_argument("--image", type=Path, required=True, help="an archive of `make image`")
+    parser.add_argument("--released", default=RELEASED, help="the commit to upgrade from")
+    parser.add_argument("--released-image", type=Path, help="its image; by default the new one")
+    parser.add_argument("--tools", type=Path, required=True, help=argparse.SUPPRESS)
+    parser.add_argument("--only", choices=STACKS, help=argparse.SUPPRESS)
     logs = CONTAINERS.parent / "run/containers"
     parser.add_argument("--logs", type=Path, default=logs, help="has a folder for each stack")
     return parser.parse_args()
 
 
-def main() -> None:
+def take_steps(name: str, host: Host, arguments: argparse.Namespace) -> None:
+    stack = STACKS[name]
+    kubernetes, helm = stack.versions
+    archives = [path.resolve() for path in (arguments.image, arguments.released_image) if path]
+    cluster = Cluster(host, kubernetes, archives, arguments.dns_cache)
+    running: Story
+    if name == "compose":
+        running = Story(name, Compose(cluster))
+    else:
+        chart = Chart(cluster, helm, stack.has_tls, stack.is_rendered)
+        if stack.is_released:
+            chart.use_commit(arguments.released)
+            if not arguments.released_image:
+                chart.values["image.tag"] = cluster.image.partition(":")[2]
+        running = Story(name, chart)
+    for step in stack.steps.split() if arguments.steps is None else arguments.steps:
+        STEPS[step](running)
+        running.check(step)
+
+
+def run_stack(name: str, arguments: argparse.Namespace) -> int:
+    logs = arguments.logs.resolve() / name
+    shutil.rmtree(logs, ignore_errors=True)
+    logs.mkdir(parents=True)
+    host, code = Host(arguments.tools, logs), 0
+    try:
+        take_steps(name, host, arguments)
+    except Failure as failure:
+        print(f"{name}: FAIL: {failure}\nThe logs are in {logs}.", flush=True)
+        code = 1
+    if arguments.keep:
+        print(f"The kubeconfig in its namespaces is {host.folder}/kubeconfig.", flush=True)
+        signal.pause()
+    return code
+
+
+def main() -> int:
     arguments = parse_arguments()
-    if os.getpid() != 1:
-        sys.exit("start this with containers/test, which creates its namespaces")
     if not arguments.image.exists():
         sys.exit(f"{arguments.image} is missing: run `make image`")
+    if arguments.only:
+        os.umask(0o022)
+        return run_stack(arguments.only, arguments)
+    if os.getpid() != 1:
+        sys.exit("start this with containers/test, which creates its namespaces")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped"))
-    os.umask(0o022)
-    network = Network(arguments.seed)
-    # In memory, so that it disappears with the namespace however the run ends.
-    scratch = Path("/run/containers")
-    scratch.mkdir()
-    run("mount", "-t", "tmpfs", "-o", "size=4g", "tmpfs", scratch)
-    image = Image(arguments.image, scratch / "image")
+    # No proxy of the environment can be reached from these namespaces.
+    env = {key: value for key, value in os.environ.items() if not key.lower().endswith("_proxy")}
+    failed = []
     for name in arguments.stacks:
-        host = Host(image, network, scratch / name, arguments.logs.resolve() / name)
-        host.folder.mkdir()
-        shutil.rmtree(host.logs, ignore_errors=True)
-        host.logs.mkdir(parents=True)
-        try:
-            story = Story(name, host)
-            for step in arguments.steps:
-                story.take(step)
-            story.end()
-        except Failure as failure:
-            sys.exit(f"{name}: FAIL: {failure}\nThe logs are in {host.logs}.")
-    print("PASS")
+        # The shell collects the processes that their parents have left.
+        alone = [
+            Path(__file__).with_name("in-cgroup"), name,
+            "unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc",
+            "bash", "-c", '"$@"; exit', "bash", sys.executable, "-B", *sys.argv, f"--only={name}",
+        ]
+        if subprocess.run(alone, env=env).returncode:
+            failed.append(name)
+    print(f"FAIL: {' '.join(failed)}" if failed else "PASS")
+    return 1 if failed else 0
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

@@ -9,6 +9,7 @@ mod execute;
 mod file;
 mod observe;
 mod plan;
+pub mod roll_out;
 mod state;
 mod step;
 
@@ -54,6 +55,7 @@ struct Run<'a> {
 }
 
 /// The limit of `--wait`, and the reasons for waiting that have been printed.
+#[derive(Clone)]
 struct Waiting {
     end: Option<Instant>,
     printed: BTreeSet<String>,

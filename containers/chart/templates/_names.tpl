@@ -37,6 +37,12 @@
 {{ .Values.existingSecret | default (printf "%s-passwords" .Release.Name) }}
 {{- end }}
 
+{{/* A job cannot be changed, so each revision has its own. Without Helm the number is always 1. */}}
+{{- define "codis.job" -}}
+{{- $input := list .Release.Revision .Chart.Version .Chart.AppVersion .Values -}}
+{{ .Release.Name }}-apply-{{ toJson $input | sha256sum | trunc 8 }}
+{{- end }}
+
 {{/* The labels of the whole release. */}}
 {{- define "codis.labels" -}}
 app.kubernetes.io/name: codis-ha

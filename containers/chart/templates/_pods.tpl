@@ -7,6 +7,7 @@ The templates of this file take a dictionary:
   main     the command, ports and probes of its container, as YAML
   env      optionally more variables
   grace    optionally the seconds that a stop may take
+  keep     true if only the job may delete the set
 */}}
 
 {{- define "codis.container" -}}
@@ -21,7 +22,9 @@ resources: {{ toJson .values.resources }}
 volumeMounts:
   - {name: data, mountPath: /data}
   - {name: run, mountPath: /run/codis}
+  {{- if .file }}
   - {name: settings, mountPath: /etc/codis-settings, readOnly: true}
+  {{- end }}
   - {name: passwords, mountPath: /etc/codis-passwords, readOnly: true}
   {{- if .root.Values.tls.existingSecret }}
   - {name: tls, mountPath: /etc/codis-tls, readOnly: true}
@@ -44,11 +47,12 @@ volumeMounts:
 {{- end }}
 {{- end }}
 
-{{/* The probes of a daemon with an HTTP port. Takes the root. */}}
+{{/* The probes of a daemon with an HTTP port. Takes the root, and the delay of readiness. */}}
 {{- define "codis.probes" -}}
-{{- $scheme := .Values.tls.existingSecret | empty | ternary "HTTP" "HTTPS" -}}
+{{- $scheme := (first .).Values.tls.existingSecret | empty | ternary "HTTP" "HTTPS" -}}
 readinessProbe:
   httpGet: {path: /ready, port: http, scheme: {{ $scheme }}}
+  initialDelaySeconds: {{ last . }}
   periodSeconds: 2
   timeoutSeconds: 2
 livenessProbe:
@@ -74,8 +78,8 @@ requiredDuringSchedulingIgnoredDuringExecution:
 {{- $all := .root.Values }}
 {{- $annotations := deepCopy $all.podAnnotations }}
 {{- if .file }}
-{{- $text := include (printf "codis.%s" .file) .root }}
-{{- $_ := set $annotations "checksum/settings" (sha256sum $text) }}
+{{- /* In a config map, the settings of a broken revision would reach old pods that restart. */}}
+{{- $_ := set $annotations "codis-ha/settings" (include (printf "codis.%s" .file) .root) }}
 {{- end -}}
 metadata:
   labels: {{- include "codis.selector" . | nindent 4 }}
@@ -105,6 +109,7 @@ spec:
         - /etc/codis-passwords
         - /etc/codis-settings/{{ .file }}
         - /run/codis/{{ .file }}
+      env: [{name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}]
       {{- include "codis.container" . | nindent 6 }}
   {{- end }}
   containers:
@@ -117,7 +122,11 @@ spec:
     - {name: data, emptyDir: {}}
     {{- end }}
     - {name: run, emptyDir: {medium: Memory}}
-    - {name: settings, configMap: {name: {{ .root.Release.Name }}-settings}}
+    {{- with .file }}
+    - name: settings
+      downwardAPI:
+        items: [{path: {{ . }}, fieldRef: {fieldPath: "metadata.annotations['codis-ha/settings']"}}]
+    {{- end }}
     - name: passwords
       secret: {secretName: {{ include "codis.secret" .root }}, defaultMode: 288}
     {{- with $all.tls.existingSecret }}
@@ -126,18 +135,32 @@ spec:
     {{- end }}
 {{- end }}
 
+{{/* Makes Helm, Argo CD and Flux leave an object that is no longer in the manifests. */}}
+{{- define "codis.keep" -}}
+helm.sh/resource-policy: keep
+argocd.argoproj.io/sync-options: Prune=false
+kustomize.toolkit.fluxcd.io/prune: disabled
+{{- end }}
+
 {{- define "codis.statefulSet" -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ .root.Release.Name }}-{{ .name }}
   labels: {{- include "codis.selector" . | nindent 4 }}
+  annotations:
+    codis-ha/job: {{ include "codis.job" .root }}
+    codis-ha/revision: {{ quote .root.Release.Revision }}
+    {{- if .keep }}
+    {{- include "codis.keep" . | nindent 4 }}
+    {{- end }}
 spec:
   serviceName: {{ .root.Release.Name }}-pods
   replicas: {{ .values.replicas }}
   # A member that waits for the others must not block their creation.
   podManagementPolicy: Parallel
-  minReadySeconds: {{ .root.Values.minReadySeconds }}
+  # The job replaces the pods. The controller would ask no disruption budget.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {{- include "codis.selector" . | nindent 6 }}
   template: {{- include "codis.pod" . | nindent 4 }}
@@ -158,6 +181,9 @@ kind: PodDisruptionBudget
 metadata:
   name: {{ .root.Release.Name }}-{{ .name }}
   labels: {{- include "codis.selector" . | nindent 4 }}
+  {{- if .keep }}
+  annotations: {{- include "codis.keep" . | nindent 4 }}
+  {{- end }}
 spec:
   maxUnavailable: 1
   selector:

@@ -1,4 +1,7 @@
-{{/* Settings files. An init container replaces "@NAME@" with that password of the secret. */}}
+{{/*
+Settings files. An init container replaces "@NAME@" with that password of the secret, and "@ip@"
+with the address of the pod.
+*/}}
 
 {{- define "codis.redisTls" -}}
 port 0
@@ -13,6 +16,8 @@ tls-ca-cert-file /etc/codis-tls/ca.crt
 include /etc/codis/server.conf
 requirepass "@product@"
 masterauth "@product@"
+{{- /* Behind a sidecar, the master sees connections from a loopback address. */}}
+replica-announce-ip "@ip@"
 {{- if .Values.tls.existingSecret }}
 {{ include "codis.redisTls" 6379 }}
 {{- end }}
@@ -52,8 +57,15 @@ tls_verify_name = false
 {{- end }}
 {{- end }}
 
+{{/* YAML reads off, on, no and yes as booleans. Some keys need the word. */}}
 {{- define "codis.keys" -}}
 {{- range $key, $value := . }}
+{{- if not (kindIs "bool" $value) }}
+{{- else if regexMatch "_after$|_span$|^ha_lease$|^tls_redis$|^tls_http$" $key }}
+{{- $value = ternary "on" "off" $value }}
+{{- else if hasSuffix "_auth_clients" $key }}
+{{- $value = ternary "yes" "no" $value }}
+{{- end }}
 {{ $key }} = {{ toJson $value }}
 {{- end }}
 {{- end }}

@@ -4,7 +4,7 @@ command:
   - --config=/run/codis/dashboard.toml
   - --host-admin=$(POD_NAME).{{ include "codis.domain" . }}:18080
 ports: [{name: http, containerPort: 18080}]
-{{ include "codis.probes" . }}
+{{ include "codis.probes" (list . .Values.minReadySeconds) }}
 {{- end }}
 
 {{- include "codis.statefulSet" (dict

@@ -6,7 +6,7 @@
 {{- $members = append $members (printf "%s=%s://%s" (splitList "." . | first) $scheme .) }}
 {{- end -}}
 command:
-  - etcd
+  - codis-etcd-start
   - --name=$(POD_NAME)
   - --data-dir=/data/etcd
   - --listen-client-urls={{ $scheme }}://0.0.0.0:2379
@@ -37,14 +37,25 @@ ports:
 # No liveness probe: this one fails without a quorum, which a restart does not restore.
 readinessProbe:
   httpGet: {path: /health, port: http}
+  initialDelaySeconds: {{ .Values.minReadySeconds }}
   periodSeconds: 2
   timeoutSeconds: 2
+{{- end }}
+
+{{- $scheme := .Values.tls.existingSecret | empty | ternary "http://" "https://" }}
+{{- $members := include "codis.addresses" (list . "etcd" 3 2379) | replace "," (print "," $scheme) }}
+{{- $env := dict "ETCDCTL_ENDPOINTS" (print $scheme $members) }}
+{{- if .Values.tls.existingSecret }}
+{{- range $name, $file := dict "CACERT" "ca.crt" "CERT" "tls.crt" "KEY" "tls.key" }}
+{{- $_ := set $env (print "ETCDCTL_" $name) (print "/etc/codis-tls/" $file) }}
+{{- end }}
 {{- end }}
 
 {{- include "codis.statefulSet" (dict
   "root" .
   "name" "etcd"
   "values" (merge (dict "replicas" 3) .Values.etcd)
+  "env" $env
   "main" (include "codis.etcd" .)) }}
 ---
 # etcd has no password, so only the pods of this release may use it.

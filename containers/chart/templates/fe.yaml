@@ -4,7 +4,7 @@ command:
   - --listen=0.0.0.0:18090
   - --etcd={{ include "codis.coordinator" . }}
 ports: [{name: http, containerPort: 18090}]
-{{ include "codis.probes" . }}
+{{ include "codis.probes" (list . 0) }}
 {{- end }}
 
 {{- $set := dict "root" . "name" "fe" "values" .Values.fe "main" (include "codis.fe" .) -}}

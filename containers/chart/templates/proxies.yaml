@@ -8,7 +8,7 @@ command:
 ports:
   - {name: redis, containerPort: {{ include "codis.clientPort" . }}}
   - {name: http, containerPort: 11080}
-{{ include "codis.probes" . }}
+{{ include "codis.probes" (list . 0) }}
 {{- end }}
 
 {{- /* A stateful set, because a proxy that returns under its name replaces its own record. */}}

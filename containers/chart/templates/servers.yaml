@@ -6,6 +6,7 @@ ports: [{name: redis, containerPort: 6379}]
 readinessProbe:
   exec:
     command: [codis-server-start, --ready, /run/codis/server.conf, --state-dir, /data/server]
+  initialDelaySeconds: {{ .Values.minReadySeconds }}
   periodSeconds: 2
   timeoutSeconds: 5
 lifecycle:
@@ -23,6 +24,7 @@ lifecycle:
   "file" "server.conf"
   "main" (include "codis.server" $)
   "grace" $.Values.server.terminationGracePeriodSeconds
+  "keep" true
   "env" (dict
     "CODIS_SENTINELS" (include "codis.sentinels" $)
     "CODIS_SENTINEL_AUTH_FILE" "/etc/codis-passwords/sentinel")) }}

@@ -8,17 +8,6 @@ spec:
   # Members must find each other in order to become ready.
   publishNotReadyAddresses: true
   selector: {{- include "codis.labels" . | nindent 4 }}
----
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ .Release.Name }}-settings
-  labels: {{- include "codis.labels" . | nindent 4 }}
-data:
-  {{- range list "server.conf" "sentinel.conf" "dashboard.toml" "proxy.toml" "product.toml" }}
-  {{ . }}: |
-    {{- include (printf "codis.%s" .) $ | nindent 4 }}
-  {{- end }}
 {{- if not .Values.existingSecret }}
 {{- $kept := (lookup "v1" "Secret" .Release.Namespace (include "codis.secret" .)).data }}
 ---

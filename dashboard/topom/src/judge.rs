@@ -17,6 +17,9 @@ pub use product::{Group, Limits, Process, Product, Server, quorum};
 /// The connections that a server must have left for the dashboard, the sentinels and its replicas.
 const CLIENTS_SPARE: u64 = 32;
 
+/// The words of the harm that a group's new master is too new for the old one to follow.
+pub const NEWER_VERSION: &str = "has a newer version than";
+
 /// What the product promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Promise {
@@ -134,7 +137,7 @@ impl GroupChange<'_> {
         {
             let (from, to) = (old.addr(), master.addr());
             let text = format!(
-                "{to} has a newer version than {from}, so group {id} would have no copy there \
+                "{to} {NEWER_VERSION} {from}, so group {id} would have no copy there \
                  until that is upgraded"
             );
             return Some((Promise::Keys, text));

@@ -1,5 +1,7 @@
 //! `group drain`, which runs the steps by which `apply --prune` removes a group.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, ensure};
 use codis_runtime::peer::Login;
 
@@ -63,6 +65,7 @@ fn without(state: &State, group: u32) -> anyhow::Result<Description> {
         pins: None,
         write_ack: None,
         rebalance: false,
+        returning: BTreeSet::new(),
     };
     ensure!(
         !has_slots || !wanted.groups.is_empty(),

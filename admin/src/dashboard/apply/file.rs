@@ -5,7 +5,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::RangeInclusive;
 
@@ -36,6 +36,9 @@ pub struct Description {
     pub write_ack: Option<WriteAck>,
     /// Migrate slots to the groups that have none.
     pub rebalance: bool,
+    /// Servers that may have an old copy of their group's data, which is overwritten when they
+    /// join it. No file lists them.
+    pub returning: BTreeSet<String>,
 }
 
 /// Where to pin a database that is not pinned yet. `Any` sorts last, so that it evens out the rest.
@@ -176,6 +179,7 @@ impl Reader<'_> {
             groups,
             write_ack,
             rebalance: rebalance.unwrap_or(true),
+            returning: BTreeSet::new(),
         }
     }
 

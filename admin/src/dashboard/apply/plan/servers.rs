@@ -81,8 +81,11 @@ impl Planner<'_> {
         };
         let (follows, keys) = (self.state.follows(server, master), info.key_count());
         let foreign = info.master.as_ref().filter(|_| !follows);
+        // Without slots and a master on record, this server may have the only data.
+        let is_served = self.state.slot_count(group) > 0 && self.state.group_of(master).is_some();
+        let returns = is_served && self.wanted.returning.contains(server);
         match foreign {
-            _ if follows || self.may.force => {}
+            _ if follows || returns || self.may.force => {}
             Some(other) => {
                 let text = format!(
                     "{server} replicates {other}, not the master of group {group}: check the \

@@ -126,6 +126,18 @@ fn keys_are_overwritten_or_hidden_only_with_force() {
 }
 
 #[test]
+fn a_returning_server_is_overwritten_only_by_a_group_that_serves_slots() {
+    let mut replica = wanted("", "1=ab");
+    replica.returning = ["a:1", "b:1"].map(String::from).into();
+    let (mut served, mut lost) = (product("", "1=a"), running());
+    for state in [&mut served, &mut lost] {
+        model::info(state, "b:1").keys.insert(0, 5);
+    }
+    assert!(steps(&replica, &served, NONE)[1].ends_with("deleting its 5 keys"));
+    assert_one(&plan(&replica, &lost, NONE).refusals, "b:1 has 5 keys");
+}
+
+#[test]
 fn a_new_product_adopts_keys_only_in_a_single_group() {
     let mut state = running();
     model::info(&mut state, "a:1").keys.insert(2, 5);

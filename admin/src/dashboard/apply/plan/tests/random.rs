@@ -55,6 +55,7 @@ fn description() -> impl Strategy<Value = Description> {
             pins: pins.map(|it| it.into_iter().map(place).collect()),
             write_ack,
             rebalance,
+            returning: BTreeSet::new(),
         }
     })
 }

@@ -1,0 +1,281 @@
+//! `roll-out`: the job of the Helm chart (`docs/design/0037-updates-on-kubernetes.md`).
+//!
+//! It applies the description, and meanwhile replaces the outdated pods as [`decide`] allows. No
+//! progress is stored, so a job that restarts continues.
+
+mod api;
+mod decide;
+mod release;
+mod shrink;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use codis_core::addr::host_of;
+use codis_core::api::Status;
+use codis_runtime::peer::Login;
+use jiff::Timestamp;
+use tokio::time::{sleep, timeout};
+
+use self::api::{Api, Kind};
+use self::decide::Next;
+use self::release::{Release, Set};
+use super::file::{self, Description};
+use super::plan::Permits;
+use super::{Dashboard, Run, Waiting, lines, note_line};
+use crate::command::RollOut;
+use crate::output::{self, Answer};
+use crate::verbose_client::VerboseClient;
+
+const PERIOD: Duration = Duration::from_secs(1);
+const STATUS_MAX: Duration = Duration::from_secs(15);
+/// A tool creates the pods of a revision at most this long before its job.
+const REVISION_SPAN: Duration = Duration::from_secs(60);
+const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+
+struct Job<'a> {
+    command: &'a RollOut,
+    wanted: Description,
+    api: Api,
+    client: VerboseClient,
+    addrs: Vec<String>,
+    login: Login,
+    /// The limit of `--wait`, which all parts share.
+    waiting: Waiting,
+    /// All pods were up to date and ready at the last look.
+    is_updated: Cell<bool>,
+}
+
+/// Returns when the pods and the product match the revision.
+pub async fn run(
+    client: VerboseClient,
+    addrs: Vec<String>,
+    command: &RollOut,
+) -> anyhow::Result<Answer> {
+    let job = Job {
+        command,
+        wanted: file::load(&command.file)?,
+        api: Api::in_cluster(&command.release)?,
+        client,
+        addrs,
+        login: Login::from_environment(None)?,
+        waiting: Waiting::new(Some(Duration::from_secs(command.wait))),
+        is_updated: Cell::new(false),
+    };
+    if command.prepare {
+        let prepared = job.retry(async || job.prepare().await).await;
+        prepared.context(
+            "the product cannot spare the pods that this revision lacks: repair it, or roll back \
+             to a revision that has them",
+        )?;
+        return Ok(Answer::Done);
+    }
+    let created = job.retry(async || job.take_over().await).await?;
+    tokio::select! {
+        done = job.configure(created) => done.map(|()| Answer::Done),
+        Err(error) = job.update_pods() => Err(error),
+    }
+}
+
+fn say(text: &str) -> anyhow::Result<()> {
+    output::print(format!("{text}\n").as_bytes())
+}
+
+impl Job<'_> {
+    /// Repeats an attempt until `--wait` ends, and prints each failure once.
+    async fn retry<T>(&self, attempt: impl AsyncFn() -> anyhow::Result<T>) -> anyhow::Result<T> {
+        let mut waiting = self.waiting.clone();
+        let deadline = waiting.deadline(Duration::ZERO);
+        loop {
+            match Box::pin(attempt()).await {
+                Ok(value) => return Ok(value),
+                Err(error) => waiting.pause(deadline, &[format!("{error:#}")]).await?,
+            }
+            sleep(PERIOD).await;
+        }
+    }
+
+    async fn release(&self) -> anyhow::Result<Release> {
+        Release::read(&self.api, &self.command.domain).await
+    }
+
+    async fn dashboard(&self) -> anyhow::Result<Dashboard> {
+        Dashboard::connect(self.client.clone(), self.addrs.clone()).await
+    }
+
+    async fn status(&self) -> anyhow::Result<Status> {
+        let status = async { self.dashboard().await?.status().await };
+        let status = timeout(STATUS_MAX, status).await;
+        status.context("the dashboard does not answer")?
+    }
+
+    fn applying<'a>(&self, dashboard: &'a Dashboard, wanted: &'a Description) -> Run<'a> {
+        Run {
+            dashboard,
+            wanted,
+            permits: Permits::default(),
+            login: self.login.clone(),
+            waiting: self.waiting.clone(),
+        }
+    }
+
+    /// Returns the sets of this revision, if all of them name this job.
+    fn own_sets<'r>(&self, release: &'r Release) -> anyhow::Result<Vec<&'r Set>> {
+        let groups = self.wanted.groups.keys().map(|id| format!("server-{id}"));
+        let others = ["etcd", "sentinel", "dashboard", "proxy"].map(String::from);
+        let own = |component: String| {
+            let set = release.sets.get(&component);
+            let set = set.filter(|it| it.job == self.command.job);
+            set.with_context(|| format!("the stateful set {component} is not of this revision"))
+        };
+        others.into_iter().chain(groups).map(own).collect()
+    }
+
+    /// Deletes older jobs, and returns the creation time of this one. A tool that does not prune
+    /// would otherwise find the job of an earlier revision complete, and not run it again.
+    async fn take_over(&self) -> anyhow::Result<Timestamp> {
+        let jobs = self.api.list::<release::Object>(Kind::Job).await?;
+        self.own_sets(&self.release().await?)?;
+        let jobs = jobs.iter().map(|it| &it.metadata);
+        let jobs = jobs.filter(|it| it.component() == "apply");
+        let own = jobs.clone().find(|it| it.name == self.command.job);
+        let created = own.context("this job has been deleted")?.created();
+        for job in jobs.filter(|it| it.created() < created) {
+            self.api.delete(Kind::Job, &job.id()).await?;
+        }
+        Ok(created)
+    }
+
+    async fn configure(&self, created: Timestamp) -> anyhow::Result<()> {
+        self.retry(async || self.remove_gone().await).await?;
+        self.retry(async || self.apply(created).await).await?;
+        self.retry(async || self.remove_groups().await).await?;
+        while !self.is_updated.get() {
+            sleep(PERIOD).await;
+        }
+        if self.command.read_nodes {
+            self.retry(async || self.record_zones().await).await?;
+        }
+        self.retry(async || self.check_kept().await).await?;
+        say("the pods and the product match the revision")
+    }
+
+    async fn apply(&self, created: Timestamp) -> anyhow::Result<()> {
+        let release = self.release().await?;
+        let is_new = |addr: &&String| {
+            let pod = release.pod_at(addr);
+            pod.is_none_or(|it| it.created >= created - REVISION_SPAN)
+        };
+        let servers = self.wanted.groups.values().flatten();
+        let wanted = Description {
+            returning: servers.filter(is_new).cloned().collect(),
+            ..self.wanted.clone()
+        };
+        self.converge(&wanted).await
+    }
+
+    async fn converge(&self, wanted: &Description) -> anyhow::Result<()> {
+        let dashboard = self.dashboard().await?;
+        let mut run = self.applying(&dashboard, wanted);
+        let steps = run.check().await?.steps;
+        if !steps.is_empty() {
+            output::print(lines(&steps).as_bytes())?;
+        }
+        run.execute_all(&steps).await?;
+        run.verify(!steps.is_empty()).await.map(drop)
+    }
+
+    async fn record_zones(&self) -> anyhow::Result<()> {
+        let (release, status) = (self.release().await?, self.status().await?);
+        let (mut nodes, mut zones) = (BTreeMap::new(), BTreeMap::new());
+        let is_known = |host: &str| status.hosts.iter().any(|it| it.host == host);
+        for pod in release.pods() {
+            let Some(node) = pod.node.as_ref().filter(|_| is_known(&pod.host)) else {
+                continue;
+            };
+            if !nodes.contains_key(node) {
+                let mut labels = self.api.node(node).await?.metadata.labels;
+                nodes.insert(node, labels.remove(ZONE_LABEL).filter(|it| !it.is_empty()));
+            }
+            zones.extend(nodes[node].clone().map(|zone| (pod.host.clone(), zone)));
+        }
+        let wanted = Description {
+            zones: Some(zones),
+            ..self.wanted.clone()
+        };
+        self.converge(&wanted).await
+    }
+
+    /// Reports the groups that a rollback has left. This revision cannot repair their pods.
+    async fn check_kept(&self) -> anyhow::Result<()> {
+        let (release, status) = (self.release().await?, self.status().await?);
+        for (id, set) in self.surplus_groups(&release).rev() {
+            let advice = format!("upgrade with groups={id}");
+            let is_used = status.groups.iter().any(|it| it.id == id && it.slots > 0);
+            ensure!(
+                !is_used || set.is_whole(),
+                "group {id} has slots and a pod that is not ready, but is not in this revision: \
+                 {advice}"
+            );
+            output::note(&note_line(&format!(
+                "group {id} is not in this revision, so it is kept and gets no updates: {advice}, \
+                 or with allowShrink=true to remove it"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Keeps replacing outdated pods. It fails if another revision takes over, or `--wait` ends.
+    async fn update_pods(&self) -> anyhow::Result<Infallible> {
+        let mut waiting = self.waiting.clone();
+        let deadline = waiting.deadline(Duration::ZERO);
+        loop {
+            let reasons = match self.release().await {
+                Ok(release) => self.advance(&self.own_sets(&release)?).await,
+                Err(error) => vec![format!("{error:#}")],
+            };
+            self.is_updated.set(reasons.is_empty());
+            if !reasons.is_empty() {
+                waiting.pause(deadline, &reasons).await?;
+            }
+            sleep(PERIOD).await;
+        }
+    }
+
+    /// Replaces at most one pod of each set, and returns what remains to wait for.
+    async fn advance(&self, sets: &[&Set]) -> Vec<String> {
+        let mut pods = sets.iter().flat_map(|it| &it.pods);
+        let status = match pods.any(|it| it.is_outdated) {
+            true => self.status().await.map_err(|it| format!("{it:#}")),
+            false => Err(String::new()),
+        };
+        let status = status.as_ref().map_err(String::as_str);
+        let mut reasons = Vec::new();
+        for set in sets {
+            let next = decide::next(set, status, Timestamp::now());
+            reasons.extend(self.take(next).await.err().map(|it| format!("{it:#}")));
+        }
+        reasons
+    }
+
+    /// Succeeds only if the set needs nothing more.
+    async fn take(&self, next: Next<'_>) -> anyhow::Result<()> {
+        let pod = match next {
+            Next::Done => return Ok(()),
+            Next::Wait(reason) => bail!(reason),
+            Next::Evict(pod) => self.api.evict(&pod.id).await.map(|()| pod)?,
+            Next::Delete(pod) => self.api.delete(Kind::Pod, &pod.id).await.map(|()| pod)?,
+        };
+        say(&format!("replace pod {}", pod.id.name))?;
+        bail!(decide::stopping(pod))
+    }
+
+    /// Returns true if an address is that of a pod of this release, even one that is gone.
+    fn is_pod(&self, addr: &str) -> bool {
+        let domain = host_of(addr).split_once('.').map(|it| it.1);
+        domain == Some(&self.command.domain)
+    }
+}

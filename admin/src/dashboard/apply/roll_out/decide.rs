@@ -1,0 +1,121 @@
+//! Decides which pod of a set may be replaced now. Nothing here does I/O.
+
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use codis_core::addr::host_of;
+use codis_core::api::{Finding, Status};
+use codis_topom::judge::NEWER_VERSION;
+use jiff::Timestamp;
+
+use super::release::{Pod, Set};
+
+/// A pod that has been unready for this long is not just restarting.
+const STUCK_AFTER: Duration = Duration::from_secs(60);
+
+/// The status of the product, or why there is none.
+type Product<'a> = Result<&'a Status, &'a str>;
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Next<'a> {
+    /// All pods are up to date and ready.
+    Done,
+    Wait(String),
+    /// Replace the pod if the disruption budget allows it.
+    Evict(&'a Pod),
+    /// Replace a stuck pod, although the budget is used up.
+    Delete(&'a Pod),
+}
+
+pub fn next<'a>(set: &'a Set, product: Product<'_>, now: Timestamp) -> Next<'a> {
+    let name = &set.id.name;
+    if !set.is_observed {
+        return Next::Wait(format!("Kubernetes has not processed {name} yet"));
+    }
+    let is_stuck = |pod: &Pod| pod.unready_since.is_some_and(|it| it + STUCK_AFTER <= now);
+    let mut outdated = Vec::from_iter(
+        set.pods
+            .iter()
+            .filter(|it| it.is_outdated && !it.is_stopping),
+    );
+    if let Some(pod) = outdated.iter().find(|it| is_stuck(it) && !it.is_running) {
+        return Next::Delete(pod);
+    }
+    if let Some(pod) = set.pods.iter().find(|it| it.is_stopping) {
+        return Next::Wait(stopping(pod));
+    }
+    if !set.pods.iter().map(|it| it.ordinal).eq(0..set.replicas) {
+        return Next::Wait(format!("{name} does not have {} pods yet", set.replicas));
+    }
+    // Until a new pod is ready, the revision may be broken.
+    if let Some(pod) = set.pods.iter().find(|it| !it.is_outdated && !it.is_ready()) {
+        return Next::Wait(unready(pod));
+    }
+    let leads = |pod: &Pod| product.is_ok_and(|it| leads(it, &pod.host));
+    outdated.sort_by_key(|it| (it.is_ready(), leads(it), Reverse(it.ordinal)));
+    let Some(&first) = outdated.first() else {
+        return Next::Done;
+    };
+    // A pod that is cut off may still be ready, and is then the only one that can be spared.
+    let mut candidates = outdated.iter().filter(|it| it.is_ready() == first.is_ready());
+    let spare = candidates.find(|it| check_spare(set, it, product).is_ok());
+    let pod = spare.copied().unwrap_or(first);
+    if let Err(reason) = check_spare(set, pod, product) {
+        return Next::Wait(format!("{} must not stop yet: {reason}", pod.id.name));
+    }
+    match outdated.iter().find(|it| it.id != pod.id && !it.is_ready()) {
+        _ if is_stuck(pod) => Next::Delete(pod),
+        Some(other) => Next::Wait(unready(other)),
+        None => Next::Evict(pod),
+    }
+}
+
+pub fn stopping(pod: &Pod) -> String {
+    format!("{} is stopping", pod.id.name)
+}
+
+fn unready(pod: &Pod) -> String {
+    format!("{} is not ready", pod.id.name)
+}
+
+/// Returns true for a master, and for the leading dashboard.
+fn leads(status: &Status, host: &str) -> bool {
+    let masters = status.groups.iter().filter_map(|it| it.servers.first());
+    let mut leaders = masters.map(|it| &it.addr).chain([&status.dashboard]);
+    leaders.any(|it| host_of(it) == host)
+}
+
+/// Returns why the product needs a pod. Readiness lags, by a minute if a node is lost.
+fn check_spare(set: &Set, pod: &Pod, product: Product<'_>) -> Result<(), String> {
+    let status = product.and_then(|it| match it.hosts.is_empty() {
+        true => Err("no dashboard of this version leads"),
+        false => Ok(it),
+    });
+    let status = match status {
+        _ if set.replicas == 1 => return Ok(()),
+        Err(_) if set.component == "dashboard" => return Ok(()),
+        status => status?,
+    };
+    let mut findings = status.findings.iter().flat_map(Finding::with_consequences);
+    if findings.any(|it| it.code == "records-outdated") {
+        return Err("the records are outdated: see codis-admin status".to_owned());
+    }
+    let Some(host) = status.hosts.iter().find(|it| it.host == pod.host) else {
+        return Ok(());
+    };
+    // The update of this master follows.
+    if let Some(harm) = host.if_lost.iter().find(|it| !it.contains(NEWER_VERSION)) {
+        return Err(harm.clone());
+    }
+    let votes = status.sentinels.iter().filter(|it| it.health.state == "up");
+    let (votes, quorum) = (votes.count(), status.quorum);
+    match set.group().is_some() && !status.sentinels.is_empty() && votes < quorum {
+        true => Err(format!(
+            "{votes} sentinels answer, and its group needs {quorum}"
+        )),
+        false => Ok(()),
+    }
+}

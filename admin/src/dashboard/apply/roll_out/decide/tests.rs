@@ -1,0 +1,165 @@
+use codis_core::api::{GroupStatus, HostStatus, SentinelStatus, ServerStatus};
+
+use super::super::api::Id;
+use super::*;
+
+const NOW: Timestamp = Timestamp::constant(1000, 0);
+
+/// Each word is a pod: `old` or `new`, then `!` if it is unready, `!!` if it has been for long, `x`
+/// if its container is not running, and `-` if it is stopping.
+fn set(component: &str, words: &str) -> Set {
+    let pod = |(ordinal, word): (usize, &str)| Pod {
+        id: Id {
+            name: format!("p{ordinal}"),
+            ..Id::default()
+        },
+        ordinal,
+        host: format!("p{ordinal}"),
+        is_outdated: word.starts_with("old"),
+        unready_since: match word.matches('!').count() {
+            0 => None,
+            1 => Some(NOW - STUCK_AFTER / 2),
+            _ => Some(NOW - STUCK_AFTER),
+        },
+        is_running: !word.contains('x'),
+        is_stopping: word.contains('-'),
+        ..Pod::default()
+    };
+    let pods: Vec<_> = words.split(' ').enumerate().map(pod).collect();
+    Set {
+        component: component.to_owned(),
+        replicas: pods.len(),
+        is_observed: true,
+        pods,
+        ..Set::default()
+    }
+}
+
+fn healthy() -> Status {
+    let host = |ordinal| HostStatus {
+        host: format!("p{ordinal}"),
+        ..HostStatus::default()
+    };
+    let mut sentinel = SentinelStatus::default();
+    "up".clone_into(&mut sentinel.health.state);
+    Status {
+        hosts: (0..3).map(host).collect(),
+        sentinels: vec![sentinel; 3],
+        quorum: 2,
+        ..Status::default()
+    }
+}
+
+fn decided(set: &Set, product: Product<'_>) -> String {
+    match next(set, product, NOW) {
+        Next::Done => "done".to_owned(),
+        Next::Wait(reason) => reason,
+        Next::Evict(pod) => format!("evict {}", pod.id.name),
+        Next::Delete(pod) => format!("delete {}", pod.id.name),
+    }
+}
+
+#[test]
+fn one_pod_is_replaced_at_a_time_and_unready_ones_first() {
+    for (pods, expected) in [
+        ("old old old", "evict p2"),
+        ("old old old-", "p2 is stopping"),
+        ("old old new!", "p2 is not ready"),
+        ("old old new!!x", "p2 is not ready"),
+        ("old old new", "evict p1"),
+        ("old! old old", "evict p0"),
+        ("old!x old new!!x", "p2 is not ready"),
+        ("old! old! old", "p0 is not ready"),
+        ("old!! old!! old", "delete p1"),
+        ("new!! old!!x old!!x", "delete p1"),
+        ("new new new!", "p2 is not ready"),
+        ("new new new", "done"),
+    ] {
+        assert_eq!(
+            decided(&set("etcd", pods), Ok(&healthy())),
+            expected,
+            "{pods}"
+        );
+    }
+}
+
+#[test]
+fn in_no_state_does_a_ready_pod_stop_while_another_is_unready_or_missing() {
+    let states = ["", "!", "!!", "!x", "!!x", "-"];
+    let words = ["old", "new"]
+        .map(|age| states.map(|it| format!("{age}{it}")))
+        .concat();
+    let count = words.len();
+    for index in 0..count.pow(3) * 2 {
+        let pods = [1, count, count * count].map(|it| words[index / it % count].as_str());
+        let mut set = set("server-1", &pods.join(" "));
+        set.replicas += index / count.pow(3);
+        match next(&set, Ok(&healthy()), NOW) {
+            Next::Evict(pod) | Next::Delete(pod) => {
+                assert!(
+                    pod.is_outdated && (set.is_whole() || !pod.is_ready()),
+                    "{set:?}"
+                );
+            }
+            Next::Done => assert!(set.is_whole() && pods.iter().all(|it| *it == "new")),
+            Next::Wait(_) => {}
+        }
+        if let Next::Evict(pod) | Next::Delete(pod) = next(&set, Err("silence"), NOW) {
+            assert!(!pod.is_running, "{set:?}");
+        }
+    }
+}
+
+#[test]
+fn a_master_goes_last_even_to_a_newer_replica() {
+    let master = ServerStatus {
+        addr: "p1:6379".to_owned(),
+        ..ServerStatus::default()
+    };
+    let mut status = healthy();
+    status.groups.push(GroupStatus {
+        servers: vec![master],
+        ..GroupStatus::default()
+    });
+    assert_eq!(
+        decided(&set("server-1", "old old"), Ok(&status)),
+        "evict p0"
+    );
+    status.hosts[1].if_lost = vec![format!("p0 {NEWER_VERSION} p1")];
+    assert_eq!(
+        decided(&set("server-1", "new old"), Ok(&status)),
+        "evict p1"
+    );
+}
+
+#[test]
+fn ready_pods_are_no_permission() {
+    let servers = set("server-1", "old old");
+    let refusal =
+        |status: &Status| decided(&servers, Ok(status)).replace("p1 must not stop yet: ", "");
+    let mut status = healthy();
+    status.sentinels[1..]
+        .iter_mut()
+        .for_each(|it| it.health.state.clear());
+    assert_eq!(
+        refusal(&status),
+        "1 sentinels answer, and its group needs 2"
+    );
+    status.hosts[1].if_lost = vec!["a harm".to_owned()];
+    assert_eq!(decided(&set("sentinel", "old old"), Ok(&status)), "evict p0");
+    assert_eq!(refusal(&status), "a harm");
+    status.findings.push(Finding {
+        code: "records-outdated".to_owned(),
+        ..Finding::default()
+    });
+    assert!(refusal(&status).starts_with("the records are outdated"));
+    assert!(refusal(&Status::default()).contains("no dashboard"));
+}
+
+#[test]
+fn dashboards_and_single_pods_need_no_judge() {
+    let dashboards = set("dashboard", "old old");
+    assert_eq!(decided(&dashboards, Err("silence")), "evict p1");
+    assert_eq!(decided(&dashboards, Ok(&Status::default())), "evict p1");
+    assert_eq!(decided(&set("proxy", "old"), Err("silence")), "evict p0");
+}

@@ -1,0 +1,201 @@
+//! Removes the members and the groups that a revision lacks.
+
+use anyhow::ensure;
+use codis_core::addr::host_of;
+
+use super::super::file::Description;
+use super::super::state::{Answer, State};
+use super::super::step::Step;
+use super::super::{Dashboard, lines, observe};
+use super::api::Kind;
+use super::release::{Object, Release, Set};
+use super::{Job, decide, say};
+use crate::output;
+
+/// The port of each server in the chart.
+const SERVER_PORT: u16 = 6379;
+
+impl Job<'_> {
+    /// Takes members out of the product before their sets get fewer replicas.
+    pub(super) async fn prepare(&self) -> anyhow::Result<()> {
+        let release = self.release().await?;
+        if let Some(set) = release.sets.get("proxy") {
+            let first_ready = set.pods.iter().find(|it| it.is_ready());
+            let remains = first_ready.is_none_or(|it| it.ordinal < self.command.proxies);
+            ensure!(remains, "none of the remaining proxies is ready");
+        }
+        let listed = |set: &Set| match set.group() {
+            Some(id) => self.wanted.groups.get(&id),
+            None => self
+                .wanted
+                .sentinels
+                .as_ref()
+                .filter(|_| set.component == "sentinel"),
+        };
+        let shrinks = |set: &Set| listed(set).is_some_and(|it| it.len() < set.replicas);
+        if !release.sets.values().any(shrinks) {
+            return Ok(());
+        }
+        let (dashboard, state) = self.judged_product().await?;
+        self.execute(&dashboard, &self.removals(&state, &release))
+            .await
+    }
+
+    /// Removes the members whose pods Kubernetes has scaled away.
+    pub(super) async fn remove_gone(&self) -> anyhow::Result<()> {
+        let release = self.release().await?;
+        for set in self.own_sets(&release)? {
+            let surplus = set.pods.last().filter(|it| it.ordinal >= set.replicas);
+            surplus.map_or(Ok(()), |it| Err(anyhow::Error::msg(decide::stopping(it))))?;
+        }
+        let (dashboard, state) = self.judged_product().await?;
+        self.execute(&dashboard, &self.removals(&state, &release))
+            .await?;
+        let is_listed = |addr: &str| {
+            let pod = addr.split('.').next().and_then(|it| it.rsplit_once('-'));
+            pod.and_then(|it| it.1.parse().ok())
+                .is_none_or(|it: usize| it < self.command.proxies)
+        };
+        for proxy in dashboard.status().await?.proxies {
+            if self.is_pod(&proxy.admin_addr) && !is_listed(&proxy.admin_addr) {
+                say(&format!("remove proxy {}", proxy.admin_addr))?;
+                dashboard.put("proxy/remove", &[&proxy.token, "1"]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the steps that remove the unlisted pods of listed groups, and of the sentinels.
+    fn removals(&self, state: &State, release: &Release) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for (&group, listed) in &self.wanted.groups {
+            for (index, server) in state.servers(group).iter().cloned().enumerate() {
+                if listed.contains(&server) || !self.is_pod(&server) {
+                    continue;
+                }
+                if index == 0 {
+                    let server = server.clone();
+                    steps.push(Step::ReplaceMaster { group, server });
+                }
+                steps.push(Step::RemoveServer { group, server });
+            }
+        }
+        let is_unlisted = |it: &&String| self.wanted.sentinels.iter().all(|all| !all.contains(it));
+        let sentinels = state.sentinels.iter().filter(is_unlisted);
+        for addr in sentinels.filter(|it| self.is_pod(it)).cloned() {
+            let force = release.pod_at(&addr).is_none_or(|it| !it.is_running);
+            steps.push(Step::RemoveSentinel { addr, force });
+        }
+        steps
+    }
+
+    /// Iterates over the sets of the groups that this revision lacks.
+    pub(super) fn surplus_groups<'r>(
+        &self,
+        release: &'r Release,
+    ) -> impl DoubleEndedIterator<Item = (u32, &'r Set)> {
+        let groups = release
+            .sets
+            .values()
+            .filter_map(|it| Some((it.group()?, it)));
+        groups.filter(|(id, _)| !self.wanted.groups.contains_key(id))
+    }
+
+    /// Iterates over those that it may remove. A set of a later revision means a rollback.
+    fn doomed_groups<'r>(&self, release: &'r Release) -> impl Iterator<Item = (u32, &'r Set)> {
+        let command = self.command;
+        let surplus = self.surplus_groups(release);
+        surplus.filter(|(_, set)| command.allow_shrink && set.revision <= command.revision)
+    }
+
+    /// Migrates the slots of surplus groups, and then deletes their objects.
+    pub(super) async fn remove_groups(&self) -> anyhow::Result<()> {
+        let release = self.release().await?;
+        let doomed = Vec::from_iter(self.doomed_groups(&release).map(|it| it.0));
+        if doomed.is_empty() {
+            return Ok(());
+        }
+        let (dashboard, state) = self.judged_product().await?;
+        let recorded = doomed.iter().filter(|it| state.groups.contains_key(it));
+        let drains = recorded.clone().map(|&group| Step::Drain { group });
+        let removals = recorded.map(|&group| Step::RemoveGroup { group });
+        self.execute(&dashboard, &Vec::from_iter(drains.chain(removals)))
+            .await?;
+        // A later revision may have taken a set back meanwhile.
+        let release = self.release().await?;
+        self.own_sets(&release)?;
+        for (id, set) in self
+            .doomed_groups(&release)
+            .filter(|it| doomed.contains(&it.0))
+        {
+            let is_empty = self.is_empty(id, set).await?;
+            self.delete(set, is_empty).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns false if a server does not answer, and fails if one has keys.
+    async fn is_empty(&self, id: u32, set: &Set) -> anyhow::Result<bool> {
+        let servers = set
+            .pods
+            .iter()
+            .map(|it| format!("{}:{SERVER_PORT}", it.host));
+        let group = Description {
+            groups: [(id, servers.collect())].into(),
+            sentinels: None,
+            ..self.wanted.clone()
+        };
+        let mut state = State::default();
+        observe::probe_new(&mut state, &group, &self.login).await;
+        let mut empty = 0;
+        for (addr, answer) in &state.answers {
+            if let Answer::Up(info) = answer {
+                ensure!(
+                    info.key_count() == 0,
+                    "{} has keys, although group {id} has no slots: save those that you need, and \
+                     run FLUSHALL there",
+                    host_of(addr)
+                );
+                empty += 1;
+            }
+        }
+        Ok(empty == set.replicas)
+    }
+
+    /// The set goes first: the pods of a set that remains must not lose their volumes.
+    async fn delete(&self, set: &Set, is_empty: bool) -> anyhow::Result<()> {
+        let own = |it: &Object| it.metadata.component() == set.component;
+        let budgets = self.api.list::<Object>(Kind::Budget).await?;
+        let claims = self.api.list::<Object>(Kind::Claim).await?;
+        self.api.delete(Kind::StatefulSet, &set.id).await?;
+        for budget in budgets.into_iter().filter(own) {
+            self.api.delete(Kind::Budget, &budget.metadata.id()).await?;
+        }
+        for claim in claims.into_iter().filter(own).filter(|_| is_empty) {
+            self.api.delete(Kind::Claim, &claim.metadata.id()).await?;
+        }
+        let name = &set.id.name;
+        say(&match is_empty {
+            true => format!("delete {name} with its volumes"),
+            false => {
+                format!("delete {name}, and keep its volumes because a server does not answer")
+            }
+        })
+    }
+
+    /// Returns a dashboard that refuses harmful changes, and the state of its product.
+    async fn judged_product(&self) -> anyhow::Result<(Dashboard, State)> {
+        let mut dashboard = self.dashboard().await?;
+        dashboard.is_checked = true;
+        let state = observe::state(&dashboard.fresh_stats().await?);
+        Ok((dashboard, state))
+    }
+
+    async fn execute(&self, dashboard: &Dashboard, steps: &[Step]) -> anyhow::Result<()> {
+        if !steps.is_empty() {
+            output::print(lines(steps).as_bytes())?;
+        }
+        let mut run = self.applying(dashboard, &self.wanted);
+        run.execute_all(steps).await
+    }
+}

@@ -1,0 +1,116 @@
+"""Steps that replace the pods of the chart: updates, rollbacks and drains."""
+
+from collections import Counter
+
+from chart import RELEASE, Chart
+from common import CONTAINERS, Failure, expect, hold, wait_for
+from node import ZONES
+from pods import Pod
+from story import Story
+
+# Drops the packets of other pods. The kubelet still gets through.
+CUT_OFF = """table ip cut {
+    chain input { type filter hook input priority 0; ip saddr 10.244.0.2-10.244.0.254 drop; }
+}"""
+
+
+def _members(story: Story[Chart]) -> list[Pod]:
+    return [pod for pod in story.pods.all() if pod.set]
+
+
+def _new_tag(story: Story[Chart]) -> dict[str, str]:
+    """Both tags have the same files. All sets change at once."""
+    return {"image.tag": "" if story.stack.values.get("image.tag") else "next"}
+
+
+def _expect_replaced(pods: list[Pod]) -> None:
+    expect("pods that were not replaced", [pod.name for pod in pods if not pod.is_gone], [])
+
+
+def update(story: Story[Chart]) -> None:
+    """Also sets words that YAML reads as booleans."""
+    file = story.cluster.host.folder / "words.yaml"
+    file.write_text("dashboard: {settings: {sentinel_unreachable_after: off, ha_replace_after: no}}")
+    before = _members(story)
+    story.stack.upgrade(_new_tag(story) | {"words": file})
+    _expect_replaced(before)
+    if '"sentinel_unreachable_after": "off"' not in story.admin("config"):
+        raise Failure("the dashboard lacks the setting of the values file")
+
+
+def update_from_release(story: Story[Chart]) -> None:
+    before = _members(story)
+    story.stack.folder = CONTAINERS / "chart"
+    story.stack.upgrade({"image.tag": "next"})
+    _expect_replaced(before)
+
+
+def update_while_unready(story: Story[Chart]) -> None:
+    """Pod 0 of each set with a volume is cut off, and a replica is not ready then."""
+    for group in story.status()["groups"]:
+        if f"-{group['id']}-0." in group["servers"][0]["addr"]:
+            story.admin("group", "promote", str(group["id"]), group["servers"][1]["addr"])
+    story.wait_until_whole()
+    before = _members(story)
+    names = ("etcd", "sentinel", "server")
+    cut = [it for it in before if it.name.endswith("-0") and it.name.split("-")[1] in names]
+    with story.fault():
+        for pod in cut:
+            pod.filter_packets(CUT_OFF)
+        needed = [pod for pod in cut if "sentinel" not in pod.name]
+        wait_for(lambda: next((f"{pod.name} is ready" for pod in needed if pod.is_ready), None))
+    story.stack.upgrade(_new_tag(story))
+    _expect_replaced(before)
+
+
+def roll_back_an_update(story: Story[Chart]) -> None:
+    """The rollback comes when a new server of each group is not ready yet."""
+    before = _members(story)
+    story.stack.upgrade(_new_tag(story), waits=False)
+
+    def untouched() -> str | None:
+        sets = {it.set for it in before if "server" in it.name}
+        return next(iter(sets - {it.set for it in before if it.is_gone}), None)
+
+    wait_for(untouched)
+    story.stack.roll_back()
+    expect("images", {it.image for it in _members(story)}, {before[0].image})
+
+
+def broken_image(story: Story[Chart]) -> None:
+    """In `broken` only the job works, and `missing` does not exist."""
+    for tag, stopped in (("broken", 1), ("missing", 0)):
+        before = _members(story)
+        story.stack.upgrade({"image.tag": tag}, waits=False)
+        wanted = Counter({it.set: stopped for it in before})
+
+        def counts(pods: list[Pod] = before) -> Counter[str | None]:
+            return Counter(it.set for it in pods if it.is_stopping)
+
+        wait_for(lambda goal=wanted: f"stopped: {counts()}" if goal - counts() else None)
+        # Longer than the job waits for a pod before it counts as stuck.
+        hold(75 if stopped else 15)
+        expect(f"pods that {tag} has stopped", counts(), wanted)
+        story.stack.roll_back()
+        expect("images", {it.image for it in _members(story)}, {before[0].image})
+        story.wait_until_whole()
+
+
+def drain(story: Story[Chart]) -> None:
+    """The next drain starts at once, so only the disruption budgets set the pace."""
+    before = story.pods.all()
+    for node in ZONES:
+        story.cluster.kubectl("drain", node, "--delete-emptydir-data", "--timeout=10m")
+        story.cluster.kubectl("uncordon", node)
+    story.cluster.wait_until_gone(before)
+
+
+def zones(story: Story[Chart]) -> None:
+    story.stack.upgrade({})
+    status = story.status()
+    known = {it["host"].partition(".")[0]: it["zone"] for it in status["hosts"]}
+    actual = {pod.name: ZONES[pod.state["spec"]["nodeName"]] for pod in _members(story)}
+    expect("zones in the status", known, actual)
+    for group in range(1, story.groups + 1):
+        own = [zone for pod, zone in actual.items() if pod.startswith(f"{RELEASE}-server-{group}-")]
+        expect(f"zones of group {group}", len(set(own)), len(own))
