@@ -15,6 +15,7 @@
 //! each elect a leader.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use codis_core::addr::Addr;
 use codis_core::api::SentinelMonitored;
@@ -92,9 +93,14 @@ impl ObservedGroup<'_> {
     fn is_whole(&self, shown: &SentinelMonitored, sentinels: usize) -> bool {
         let field = |name: &str| shown.master.get(name).map_or("", String::as_str);
         let known: BTreeSet<Addr> = replicas(shown).collect();
+        // The master lists a server by its IP address, and a sentinel by the name on record.
+        let is_named = |it: &&Addr| it.host().parse::<IpAddr>().is_err();
+        let named = known.intersection(self.servers).filter(is_named).count();
+        let missing = Vec::from_iter(self.following.difference(&known));
         field("flags") == "master"
             && peers(shown) + 1 >= sentinels
-            && self.following.iter().all(|replica| known.contains(replica))
+            && missing.len() <= named
+            && missing.iter().all(|it| self.servers.contains(it))
     }
 }
 
@@ -195,6 +201,22 @@ mod tests {
         ] {
             assert_eq!(found([other, counts("2")]), None);
         }
+    }
+
+    #[test]
+    fn a_replica_that_sentinels_know_by_name_delays_no_reset() {
+        let found = |known: &[&str]| {
+            let counts = |it: &str| (it.to_owned(), shown("master", "2", known));
+            let observed = ObservedGroup {
+                servers: &addrs(&["m:1", "r:1", "10.0.0.2:1", "10.0.0.3:1"]),
+                following: &addrs(&["10.0.0.2:1"]),
+                shown: &["s:1", "s:2"].map(counts).into(),
+            };
+            observed.judge().miscounts
+        };
+        assert_eq!(found(&["r:1"]), Some("s:1".to_owned()));
+        assert_eq!(found(&["10.0.0.3:1"]), None);
+        assert_eq!(found(&["x:1"]), None);
     }
 
     #[test]
