@@ -312,7 +312,7 @@ pub struct RollOut {
     /// Record the zone of each pod's node
     #[arg(long)]
     pub read_nodes: bool,
-    /// Only remove the servers and sentinels whose pods this revision is going to stop
+    /// Only prepare for this revision: remove the servers and sentinels whose pods it lacks
     #[arg(long, conflicts_with_all = ["allow_shrink", "read_nodes"])]
     pub prepare: bool,
 }

@@ -4,7 +4,7 @@ import json
 import shlex
 from pathlib import Path
 
-from common import Json
+from common import Json, run
 from control_plane import ControlPlane
 from host import GATEWAY, SUBNET, Host
 from images import PAUSE
@@ -17,20 +17,42 @@ ZONES = {"node-1": "a", "node-2": "a", "node-3": "b", "node-4": "b", "node-5": "
 def start_nodes(host: Host, api: ControlPlane, images: list[Path]) -> None:
     (host.folder / "cni").mkdir()
     (host.folder / "cni/pods.conflist").write_text(json.dumps(_network(host)))
+    store = _import(host, images)
     for index, name in enumerate(ZONES):
         folder = host.folder / name
         folder.mkdir()
+        # Only the databases change in place.
+        run("cp", "-al", store, folder)
+        for file in store.glob("*/*.db"):
+            run("cp", "--remove-destination", file, folder / file.relative_to(store.parent))
         (folder / "containerd.toml").write_text(_containerd(host, folder))
         (folder / "kubelet.json").write_text(json.dumps(_kubelet(folder, 10250 + 10 * index)))
-        script = _script(host, api, name, images)
+        script = _script(host, api, name)
         in_cgroup = Path(__file__).with_name("in-cgroup")
         host.start(name, in_cgroup, name, "unshare", "--uts", "bash", "-ec", script)
 
 
-def _script(host: Host, api: ControlPlane, name: str, images: list[Path]) -> str:
+def _import(host: Host, images: list[Path]) -> Path:
+    """Unpacks the images once, and returns the folder of that containerd."""
+    folder = host.folder / "store"
+    folder.mkdir()
+    (folder / "containerd.toml").write_text(_containerd(host, folder))
+    imports = (f"ctr -n k8s.io images import {shlex.quote(str(image))}" for image in images)
+    script = f"""
+        mount --mkdir -t tmpfs tmpfs /run/containerd
+        containerd --config {folder}/containerd.toml &
+        until ctr version >/dev/null 2>&1; do sleep 0.2; done
+        {"; ".join(imports)}
+        kill $!
+        wait
+    """
+    run("unshare", "--mount", "bash", "-ec", script)
+    return folder / "containerd"
+
+
+def _script(host: Host, api: ControlPlane, name: str) -> str:
     folder, logs = host.folder / name, host.logs / name
     layers = f"lowerdir=/var/lib,upperdir={folder}/upper,workdir={folder}/work"
-    imports = (f"ctr -n k8s.io images import {image}" for image in images)
     return f"""
         hostname {name}
         mkdir -p {folder}/upper {folder}/work {shlex.quote(str(logs))} /run/containerd /run/netns
@@ -42,7 +64,6 @@ def _script(host: Host, api: ControlPlane, name: str, images: list[Path]) -> str
         mount --make-rshared /
         containerd --config {folder}/containerd.toml &
         until ctr version >/dev/null 2>&1; do sleep 0.2; done
-        {"; ".join(imports)}
         exec {shlex.quote(str(api.programs / "kubelet"))} --config={folder}/kubelet.json \\
             --kubeconfig={api.config} --root-dir={folder}/kubelet --cert-dir={folder}/pki \\
             --node-ip={GATEWAY} --node-labels={ZONE}={ZONES[name]}

@@ -81,7 +81,10 @@ def broken_image(story: Story[Chart]) -> None:
     """In `broken` only the job works, and `missing` does not exist."""
     for tag, stopped in (("broken", 1), ("missing", 0)):
         before = _members(story)
-        story.stack.upgrade({"image.tag": tag}, waits=False)
+        if stopped:
+            story.stack.upgrade({"image.tag": tag}, waits=False)
+        else:
+            story.stack.upgrade_in_vain({"image.tag": tag})
         wanted = Counter({it.set: stopped for it in before})
 
         def counts(pods: list[Pod] = before) -> Counter[str | None]:

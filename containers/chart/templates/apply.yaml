@@ -1,4 +1,4 @@
-{{- /* Takes the root, and more options of the command. */}}
+{{- /* Takes root, more options of the command, its account, and its restart policy. */}}
 {{- define "codis.jobPod" -}}
 {{- $root := .root }}
 {{- $command := concat (list
@@ -18,7 +18,7 @@
     "CODIS_DASHBOARD" (include "codis.dashboards" $root)
     "CODIS_PRODUCT_AUTH_FILE" "/etc/codis-passwords/product")) | fromYaml }}
 {{- $_ := set $pod.spec "restartPolicy" .restart }}
-{{- $_ := set $pod.spec "serviceAccountName" (print $root.Release.Name "-apply") }}
+{{- $_ := set $pod.spec "serviceAccountName" (print $root.Release.Name "-" .account) }}
 {{- $_ := set $pod.spec "automountServiceAccountToken" true }}
 {{- toYaml $pod }}
 {{- end }}
@@ -28,7 +28,7 @@
   (print "--wait=" .Values.apply.wait)
   (and .Values.allowShrink "--allow-shrink")
   (and .Values.readNodes "--read-nodes") -}}
-# Not a hook: those run only when the pods are ready, which needs this job.
+# Not a hook: those that follow a change wait for ready pods, which need this job.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -36,17 +36,8 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 spec:
   backoffLimit: 20
-  {{- $pod := dict "root" . "options" $options "restart" "OnFailure" }}
+  {{- $pod := dict "root" . "options" $options "account" "apply" "restart" "OnFailure" }}
   template: {{- include "codis.jobPod" $pod | nindent 4 }}
-
-{{- $hooks := "pre-rollback" }}
-{{- range $name, $values := dict "sentinel" .Values.sentinel "server-1" .Values.server "proxy" .Values.proxy }}
-{{- with lookup "apps/v1" "StatefulSet" $.Release.Namespace (print $.Release.Name "-" $name) }}
-{{- if and (eq .spec.updateStrategy.type "OnDelete") (gt (int .spec.replicas) (int $values.replicas)) }}
-{{- $hooks = "pre-rollback,pre-upgrade" }}
-{{- end }}
-{{- end }}
-{{- end }}
 ---
 # With fewer replicas the controller stops pods at once. So they leave the product first.
 apiVersion: batch/v1
@@ -55,9 +46,10 @@ metadata:
   name: {{ include "codis.job" . | replace "-apply-" "-prepare-" }}
   labels: {{- $labels | nindent 4 }}
   annotations:
-    helm.sh/hook: {{ $hooks }}
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    {{- include "codis.hook" . | nindent 4 }}
+    helm.sh/hook-weight: "1"
 spec:
   backoffLimit: 0
-  {{- $pod = dict "root" . "options" (list "--prepare" "--wait=2m") "restart" "Never" }}
+  {{- $options = list "--prepare" "--wait=2m" }}
+  {{- $pod = dict "root" . "options" $options "account" "prepare" "restart" "Never" }}
   template: {{- include "codis.jobPod" $pod | nindent 4 }}

@@ -1,34 +1,50 @@
 {{- /* What the jobs of apply.yaml may do. */}}
-{{- $account := printf "%s-apply" .Release.Name -}}
+
+{{- define "codis.hook" -}}
+helm.sh/hook: pre-upgrade,pre-rollback
+helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{- end }}
+
+{{- define "codis.applyRules" -}}
+- {apiGroups: [""], resources: [pods], verbs: [list, delete]}
+- {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
+- {apiGroups: [apps], resources: [statefulsets], verbs: [list]}
+- {apiGroups: [batch], resources: [jobs], verbs: [list, delete]}
+{{- if .Values.allowShrink }}
+- {apiGroups: [apps], resources: [statefulsets], verbs: [delete]}
+- {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [list, delete]}
+- {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, delete]}
+{{- end }}
+{{- end }}
+
+{{- define "codis.prepareRules" -}}
+- {apiGroups: [""], resources: [pods], verbs: [list]}
+- {apiGroups: [apps], resources: [statefulsets], verbs: [list, patch]}
+{{- end }}
+
+{{- range $job := list "apply" "prepare" }}
+{{- $name := print $.Release.Name "-" $job }}
+{{- $metadata := dict "name" $name "labels" (include "codis.labels" $ | fromYaml) }}
+{{- if eq $job "prepare" }}
+{{- $_ := set $metadata "annotations" (include "codis.hook" $ | fromYaml) }}
+{{- end }}
+---
 apiVersion: v1
 kind: ServiceAccount
-metadata:
-  name: {{ $account }}
-  labels: {{- include "codis.labels" . | nindent 4 }}
+metadata: {{- toYaml $metadata | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
-metadata:
-  name: {{ $account }}
-  labels: {{- include "codis.labels" . | nindent 4 }}
-rules:
-  - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
-  - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
-  - {apiGroups: [apps], resources: [statefulsets], verbs: [list]}
-  - {apiGroups: [batch], resources: [jobs], verbs: [list, delete]}
-  {{- if .Values.allowShrink }}
-  - {apiGroups: [apps], resources: [statefulsets], verbs: [delete]}
-  - {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [list, delete]}
-  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, delete]}
-  {{- end }}
+metadata: {{- toYaml $metadata | nindent 2 }}
+rules: {{- include (printf "codis.%sRules" $job) $ | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
-metadata:
-  name: {{ $account }}
-  labels: {{- include "codis.labels" . | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $account }}}
-subjects: [{kind: ServiceAccount, name: {{ $account }}, namespace: {{ quote .Release.Namespace }}}]
+metadata: {{- toYaml $metadata | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects: [{kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote $.Release.Namespace }}}]
+{{- end }}
+
 {{- if .Values.readNodes }}
 {{- $role := printf "codis-ha:%s:%s" .Release.Namespace .Release.Name | quote }}
 ---
@@ -45,5 +61,5 @@ metadata:
   name: {{ $role }}
   labels: {{- include "codis.labels" . | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $role }}}
-subjects: [{kind: ServiceAccount, name: {{ $account }}, namespace: {{ quote .Release.Namespace }}}]
+subjects: [{kind: ServiceAccount, name: {{ .Release.Name }}-apply, namespace: {{ quote .Release.Namespace }}}]
 {{- end }}

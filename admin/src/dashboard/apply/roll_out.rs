@@ -9,14 +9,14 @@ mod release;
 mod shrink;
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use codis_core::addr::host_of;
 use codis_core::api::Status;
-use codis_runtime::peer::Login;
+use codis_runtime::peer::{self, Login};
 use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
 
@@ -34,6 +34,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 const STATUS_MAX: Duration = Duration::from_secs(15);
 /// A tool creates the pods of a revision at most this long before its job.
 const REVISION_SPAN: Duration = Duration::from_secs(60);
+const PRIORITY: &str = "replica-priority";
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 struct Job<'a> {
@@ -68,8 +69,8 @@ pub async fn run(
     if command.prepare {
         let prepared = job.retry(async || job.prepare().await).await;
         prepared.context(
-            "the product cannot spare the pods that this revision lacks: repair it, or roll back \
-             to a revision that has them",
+            "the release cannot change to this revision: repair the product, or keep the present \
+             numbers of pods",
         )?;
         return Ok(Answer::Done);
     }
@@ -174,7 +175,27 @@ impl Job<'_> {
             returning: servers.filter(is_new).cloned().collect(),
             ..self.wanted.clone()
         };
+        let status = self.status().await?;
+        let servers = status.groups.iter().flat_map(|it| &it.servers);
+        let recorded = BTreeSet::from_iter(servers.map(|it| &it.addr));
+        for addr in wanted.returning.iter().filter(|it| !recorded.contains(it)) {
+            self.restore_priority(addr).await?;
+        }
         self.converge(&wanted).await
+    }
+
+    /// A dashboard sets the priority of a removed server to 0, which the server's volume keeps.
+    async fn restore_priority(&self, addr: &str) -> anyhow::Result<()> {
+        let (mut server, _) = peer::first_login(addr, &self.login, STATUS_MAX).await?;
+        let config = |words: &[&str]| redis::cmd("CONFIG").arg(words).clone();
+        let present: BTreeMap<String, String> = server.call(&config(&["GET", PRIORITY])).await?;
+        if present.get(PRIORITY).is_some_and(|it| it == "0") {
+            server
+                .call::<()>(&config(&["SET", PRIORITY, "100"]))
+                .await?;
+            server.call::<()>(&config(&["REWRITE"])).await?;
+        }
+        Ok(())
     }
 
     async fn converge(&self, wanted: &Description) -> anyhow::Result<()> {

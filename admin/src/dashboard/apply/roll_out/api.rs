@@ -116,6 +116,16 @@ impl Api {
         answer.with_context(|| format!("cannot evict {}", id.name))
     }
 
+    /// Leaves the pods of a stateful set to the job. Server-side apply cannot do that, because it
+    /// keeps the default values of the old strategy.
+    pub async fn stop_rolling(&self, id: &Id) -> anyhow::Result<()> {
+        let path = format!("{}/{}", self.path(Kind::StatefulSet), id.name);
+        let strategy = json!({"type": "OnDelete", "rollingUpdate": null});
+        let patch = json!({"spec": {"updateStrategy": strategy}});
+        let answer = self.call(Method::PATCH, &path, Some(patch)).await.map(drop);
+        answer.with_context(|| format!("cannot change {}", id.name))
+    }
+
     fn path(&self, kind: Kind) -> String {
         let (group, plural) = match kind {
             Kind::Pod => ("api", "pods"),
@@ -144,11 +154,15 @@ impl Api {
         body: Option<Value>,
     ) -> anyhow::Result<Vec<u8>> {
         let may_be_gone = method == Method::DELETE;
+        let format = match method {
+            Method::PATCH => "application/merge-patch+json",
+            _ => "application/json",
+        };
         let request = self.http.request(method, format!("{}{path}", self.url));
         // The kubelet renews the token.
         let mut request = request.bearer_auth(account_file("token")?);
         if let Some(body) = body {
-            request = request.header("content-type", "application/json");
+            request = request.header("content-type", format);
             request = request.body(body.to_string());
         }
         let response = request.send().await?;

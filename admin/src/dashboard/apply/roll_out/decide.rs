@@ -60,7 +60,9 @@ pub fn next<'a>(set: &'a Set, product: Product<'_>, now: Timestamp) -> Next<'a> 
         return Next::Done;
     };
     // A pod that is cut off may still be ready, and is then the only one that can be spared.
-    let mut candidates = outdated.iter().filter(|it| it.is_ready() == first.is_ready());
+    let mut candidates = outdated
+        .iter()
+        .filter(|it| it.is_ready() == first.is_ready());
     let spare = candidates.find(|it| check_spare(set, it, product).is_ok());
     let pod = spare.copied().unwrap_or(first);
     if let Err(reason) = check_spare(set, pod, product) {

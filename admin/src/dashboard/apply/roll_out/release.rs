@@ -24,6 +24,8 @@ pub struct Set {
     pub revision: u64,
     /// The controller has seen its template. Otherwise it is unknown which pods are outdated.
     pub is_observed: bool,
+    /// The controller replaces its pods, as in older charts.
+    pub is_rolling: bool,
     /// In the order of their ordinals.
     pub pods: Vec<Pod>,
 }
@@ -130,6 +132,7 @@ impl Set {
             job: annotation("codis-ha/job"),
             revision: annotation("codis-ha/revision").parse().unwrap_or(0),
             is_observed: status["observedGeneration"] == metadata.generation,
+            is_rolling: spec["updateStrategy"]["type"] != "OnDelete",
             pods,
         }
     }

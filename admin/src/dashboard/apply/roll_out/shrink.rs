@@ -16,9 +16,13 @@ use crate::output;
 const SERVER_PORT: u16 = 6379;
 
 impl Job<'_> {
-    /// Takes members out of the product before their sets get fewer replicas.
+    /// Keeps the controller from stopping a needed pod when the sets change. Members leave the
+    /// product before their sets get fewer replicas.
     pub(super) async fn prepare(&self) -> anyhow::Result<()> {
         let release = self.release().await?;
+        for set in release.sets.values().filter(|it| it.is_rolling) {
+            self.api.stop_rolling(&set.id).await?;
+        }
         if let Some(set) = release.sets.get("proxy") {
             let first_ready = set.pods.iter().find(|it| it.is_ready());
             let remains = first_ready.is_none_or(|it| it.ordinal < self.command.proxies);

@@ -146,7 +146,10 @@ fn ready_pods_are_no_permission() {
         "1 sentinels answer, and its group needs 2"
     );
     status.hosts[1].if_lost = vec!["a harm".to_owned()];
-    assert_eq!(decided(&set("sentinel", "old old"), Ok(&status)), "evict p0");
+    assert_eq!(
+        decided(&set("sentinel", "old old"), Ok(&status)),
+        "evict p0"
+    );
     assert_eq!(refusal(&status), "a harm");
     status.findings.push(Finding {
         code: "records-outdated".to_owned(),
