@@ -82,4 +82,3 @@ def backup(story: Story[Chart]) -> None:
     ]
     expect("restarts of the follower", restarts, [0])
     story.stack.upgrade({"backup.target": ""})
-    kubectl("delete", "job", "now")
