@@ -80,11 +80,10 @@ pub async fn run(
     }
     let addrs = addrs?;
     let as_json = common.output == Format::Json;
-    if let Cmd::Apply(command) = command {
-        return Box::pin(apply::run(client, addrs, command, as_json)).await;
-    }
-    if let Cmd::RollOut(command) = command {
-        return Box::pin(apply::roll_out::run(client, addrs, command)).await;
+    match command {
+        Cmd::Apply(it) => return Box::pin(apply::run(client, addrs, it, as_json)).await,
+        Cmd::RollOut(it) => return Box::pin(apply::roll_out::run(client, addrs, it)).await,
+        _ => {}
     }
     let connected = Dashboard::connect(client, addrs).await.map(|it| Dashboard {
         is_checked: !common.has_old_flags,
