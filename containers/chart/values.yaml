@@ -23,8 +23,9 @@ tls:
   existingSecret: ""
 
 clusterDomain: cluster.local
-# How long a new pod stays unready, unless it is a proxy. Keep it above the time for which the
-# cluster's DNS caches a name, often 30 s, so that the others reach it before the next one stops.
+# How long a new pod stays unready. Keep it above the time for which the cluster's DNS caches a
+# name, often 30 s, so that the others reach it before the next one stops. A proxy is ready as soon
+# as a dashboard reaches it, which can take that time too.
 minReadySeconds: 35
 # `required` puts a group's servers on different nodes, and so the sentinels and the members of
 # etcd. `preferred` also fits fewer than three nodes, but then the loss of one can lose data.

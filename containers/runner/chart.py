@@ -70,15 +70,6 @@ class Chart:
         else:
             self._run(*self._upgrading(self.values), *(WAIT if waits else []))
 
-    def upgrade_in_vain(self, changes: Json) -> None:
-        """With Helm, the hook of these values must fail."""
-        if self.is_rendered:
-            return self.upgrade(changes, waits=False)
-        self.history.append(self.values | changes)
-        _, output = self.helm(*self._upgrading(self.values), "--timeout=20s")
-        if "pre-upgrade hooks failed" not in output:
-            raise Failure(f"the hook has accepted {changes}: {output}")
-
     def roll_back(self) -> None:
         """Returns to the previous revision."""
         self.history.append(self.history[-2])

@@ -26,13 +26,13 @@ STEPS: dict[str, Callable[[Story], None]] = {
     for step in (
         story.add_group, story.delete_each, story.delete_all,
         updates.zones, updates.update, updates.update_while_unready, updates.roll_back_an_update,
-        updates.broken_image, updates.drain, updates.update_from_release,
+        updates.broken_revisions, updates.drain, updates.update_from_release,
         sizes.groups, sizes.replicas,
         surroundings.lose_etcd_volume, surroundings.sidecar, surroundings.backup,
     )
 }
-CHART_STEPS = """zones update update-while-unready roll-back-an-update broken-image drain groups
-    replicas lose-etcd-volume sidecar backup delete-all"""
+CHART_STEPS = """zones update update-while-unready roll-back-an-update broken-revisions drain
+    groups replicas lose-etcd-volume sidecar backup delete-all"""
 # Versions of Kubernetes and Helm. The oldest is the minimum of the chart.
 NEWEST, OLDEST = ("1.34.3", "4.2.0"), ("1.29.4", "3.15.1")
 RELEASED = "8b7686d1"
@@ -52,7 +52,7 @@ STACKS = {
     "chart": Stack(NEWEST, CHART_STEPS),
     "chart-tls": Stack(OLDEST, CHART_STEPS, has_tls=True),
     "rendered": Stack(
-        OLDEST, "update-from-release roll-back-an-update broken-image groups replicas",
+        OLDEST, "update-from-release roll-back-an-update broken-revisions groups replicas",
         is_rendered=True, is_released=True,
     ),
     "released": Stack(NEWEST, "update-from-release", is_released=True),

@@ -77,26 +77,30 @@ def roll_back_an_update(story: Story[Chart]) -> None:
     expect("images", {it.image for it in _members(story)}, {before[0].image})
 
 
-def broken_image(story: Story[Chart]) -> None:
-    """In `broken` only the job works, and `missing` does not exist."""
-    for tag, stopped in (("broken", 1), ("missing", 0)):
-        before = _members(story)
-        if stopped:
-            story.stack.upgrade({"image.tag": tag}, waits=False)
-        else:
-            story.stack.upgrade_in_vain({"image.tag": tag})
-        wanted = Counter({it.set: stopped for it in before})
+def broken_revisions(story: Story[Chart]) -> None:
+    """In the image `broken` only the job works, and `missing` does not exist."""
+    sets = {it.set or "" for it in _members(story)}
+    servers = {name for name in sets if "server" in name}
+    # The first wait is longer than the job's, after which a pod counts as stuck.
+    _break(story, {"image.tag": "broken"}, sets - servers, 70)
+    _break(story, {"server.settings": "no-such-setting 1"}, servers, 15)
+    _break(story, {"image.tag": "missing"}, set(), 10)
 
-        def counts(pods: list[Pod] = before) -> Counter[str | None]:
-            return Counter(it.set for it in pods if it.is_stopping)
 
-        wait_for(lambda goal=wanted: f"stopped: {counts()}" if goal - counts() else None)
-        # Longer than the job waits for a pod before it counts as stuck.
-        hold(75 if stopped else 15)
-        expect(f"pods that {tag} has stopped", counts(), wanted)
-        story.stack.roll_back()
-        expect("images", {it.image for it in _members(story)}, {before[0].image})
-        story.wait_until_whole()
+def _break(story: Story[Chart], changes: dict[str, str], sets: set[str], seconds: int) -> None:
+    """The changes must stop one pod of each of these sets, and no other."""
+    before, wanted = _members(story), Counter(sets)
+
+    def stopped() -> Counter[str]:
+        return Counter(it.set or "" for it in before if it.is_stopping)
+
+    story.stack.upgrade(changes, waits=False)
+    wait_for(lambda: f"stopped: {stopped()}" if wanted - stopped() else None)
+    hold(seconds)
+    expect(f"pods that {changes} has stopped", stopped(), wanted)
+    story.stack.roll_back()
+    expect("images", {it.image for it in _members(story)}, {before[0].image})
+    story.wait_until_whole()
 
 
 def drain(story: Story[Chart]) -> None:

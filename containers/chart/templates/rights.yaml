@@ -1,7 +1,16 @@
 {{- /* What the jobs of apply.yaml may do. */}}
 
+{{- /* Helm 3 cannot roll back after a failed hook, so an upgrade has none if it needs none. */}}
 {{- define "codis.hook" -}}
-helm.sh/hook: pre-upgrade,pre-rollback
+{{- $isNeeded := false }}
+{{- range $name, $values := dict "sentinel" .Values.sentinel "server-1" .Values.server "proxy" .Values.proxy }}
+{{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace (print $.Release.Name "-" $name) }}
+{{- $isRolling := ne (dig "spec" "updateStrategy" "type" "" $set) "OnDelete" }}
+{{- if or $isRolling (gt (int $set.spec.replicas) (int $values.replicas)) }}
+{{- $isNeeded = true }}
+{{- end }}
+{{- end -}}
+helm.sh/hook: {{ if $isNeeded }}pre-upgrade,{{ end }}pre-rollback
 helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}
 

@@ -275,8 +275,7 @@ impl Job<'_> {
         };
         let status = status.as_ref().map_err(String::as_str);
         let mut reasons = Vec::new();
-        for set in sets {
-            let next = decide::next(set, status, Timestamp::now());
+        for next in decide::round(sets, status, Timestamp::now()) {
             reasons.extend(self.take(next).await.err().map(|it| format!("{it:#}")));
         }
         reasons

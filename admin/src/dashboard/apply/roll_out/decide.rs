@@ -30,7 +30,23 @@ pub enum Next<'a> {
     Delete(&'a Pod),
 }
 
-pub fn next<'a>(set: &'a Set, product: Product<'_>, now: Timestamp) -> Next<'a> {
+/// Returns what each set needs next.
+///
+/// Ready servers wait for the update of the sentinels. Each stop of a server takes an election,
+/// which is slow while a sentinel is missing.
+pub fn round<'a>(sets: &[&'a Set], product: Product<'_>, now: Timestamp) -> Vec<Next<'a>> {
+    let is_busy = |set: &&Set| set.component == "sentinel" && next(set, product, now) != Next::Done;
+    let are_sentinels_busy = sets.iter().any(is_busy);
+    let decide = |set: &&'a Set| match next(set, product, now) {
+        Next::Evict(pod) if are_sentinels_busy && set.group().is_some() && pod.is_ready() => {
+            Next::Wait("the servers wait until all sentinels are updated and ready".to_owned())
+        }
+        next => next,
+    };
+    sets.iter().map(decide).collect()
+}
+
+fn next<'a>(set: &'a Set, product: Product<'_>, now: Timestamp) -> Next<'a> {
     let name = &set.id.name;
     if !set.is_observed {
         return Next::Wait(format!("Kubernetes has not processed {name} yet"));

@@ -160,6 +160,20 @@ fn ready_pods_are_no_permission() {
 }
 
 #[test]
+fn ready_servers_wait_for_the_sentinels() {
+    for (sentinels, servers, stops) in [
+        ("old old old", "old old", false),
+        ("new new new!", "old old", false),
+        ("new new new!", "old old!", true),
+        ("new new new", "old old", true),
+    ] {
+        let sets = [set("sentinel", sentinels), set("server-1", servers)];
+        let next = round(&sets.each_ref(), Ok(&healthy()), NOW).remove(1);
+        assert_eq!(matches!(next, Next::Evict(_)), stops, "{sets:?}");
+    }
+}
+
+#[test]
 fn dashboards_and_single_pods_need_no_judge() {
     let dashboards = set("dashboard", "old old");
     assert_eq!(decided(&dashboards, Err("silence")), "evict p1");
