@@ -109,7 +109,7 @@ class Chart:
 
     def helm(self, *arguments: str) -> tuple[int, str]:
         """Returns the exit code and the output."""
-        command = [self._helm, f"--kubeconfig={self.cluster.api.config}", "-n", NAMESPACE]
+        command = [str(self._helm), f"--kubeconfig={self.cluster.api.config}", "-n", NAMESPACE]
         log = self.cluster.host.logs / "helm.log"
         with log.open("w") as file:
             helm = subprocess.Popen([*command, *arguments], stdout=file, stderr=file)

@@ -10,8 +10,8 @@ from host import GATEWAY, SUBNET, Host
 from images import PAUSE
 
 ZONE = "topology.kubernetes.io/zone"
-# Five sentinels need five nodes.
-ZONES = {"node-1": "a", "node-2": "a", "node-3": "b", "node-4": "b", "node-5": "c"}
+# With two nodes in each zone, a drained pod can stay in its zone.
+ZONES = {f"node-{number}": zone for number, zone in enumerate("aabbcc", 1)}
 
 
 def start_nodes(host: Host, api: ControlPlane, images: list[Path]) -> None:

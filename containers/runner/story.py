@@ -84,7 +84,8 @@ class Story(Generic[Stack]):
         wait_for(self._clients.unverified)
 
     def _fail_on_errors(self, step: str) -> None:
-        if errors := self._clients.take_errors():
+        errors: list[str] = self._clients.take_errors()
+        if errors:
             raise Failure("\n".join([f"{step} had {len(errors)} client errors:", *errors[:10]]))
 
 

@@ -81,4 +81,7 @@ def backup(story: Story[Chart]) -> None:
         if "follower" in pod.name
     ]
     expect("restarts of the follower", restarts, [0])
+    pods = [pod for pod in story.pods.all() if "follower" in pod.name]
     story.stack.upgrade({"backup.target": ""})
+    story.cluster.wait_until_gone(pods)
+    story.admin("backup", "forget", target)

@@ -30,7 +30,8 @@ def _expect_replaced(pods: list[Pod]) -> None:
 def update(story: Story[Chart]) -> None:
     """Also sets words that YAML reads as booleans."""
     file = story.cluster.host.folder / "words.yaml"
-    file.write_text("dashboard: {settings: {sentinel_unreachable_after: off, ha_replace_after: no}}")
+    words = "{sentinel_unreachable_after: off, ha_replace_after: no}"
+    file.write_text(f"dashboard: {{settings: {words}}}")
     before = _members(story)
     story.stack.upgrade(_new_tag(story) | {"words": file})
     _expect_replaced(before)
