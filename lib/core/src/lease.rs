@@ -51,6 +51,8 @@ struct SentinelState {
     lease: Option<(Epoch, Time)>,
     /// The revision that the sentinel refused as too old.
     stale: Option<Revision>,
+    /// The highest epoch at which the sentinel has reported a vote.
+    vote: Epoch,
     /// The sentinel has acknowledged the release of all leases below this epoch.
     released: Epoch,
     /// The sentinel has acknowledged the report of the first write at this epoch.
@@ -69,6 +71,8 @@ struct Group {
     fence: Epoch,
     /// Writes below this epoch have been stopped since this time.
     stopped: (Epoch, Time),
+    /// A vote waits for a lease obtained since the last stop, which may have had the same epoch.
+    blocks_vote: bool,
     /// The last epoch that replaced an earlier one and at which a client has written.
     wrote: Epoch,
     /// Whether `epoch` replaced an earlier one.
@@ -257,7 +261,8 @@ impl Leases {
 
     /// Returns the groups whose writes must stop because of a vote, with the epoch of the vote.
     pub fn to_stop(&self) -> impl Iterator<Item = (u32, Epoch)> {
-        let open = |held: &Group| held.fence > held.epoch && held.fence > held.stopped.0;
+        let is_new = |held: &Group| held.fence > held.stopped.0 || held.blocks_vote;
+        let open = move |held: &Group| held.fence > held.epoch && is_new(held);
         let all = self.groups.iter().filter(move |(_, held)| open(held));
         all.map(|(group, held)| (*group, held.fence))
     }
@@ -266,14 +271,15 @@ impl Leases {
     pub fn stop(&mut self, now: Time, group: u32, epoch: Epoch) {
         if let Some(held) = self.groups.get_mut(&group) {
             held.stopped = (held.stopped.0.max(epoch), now);
-            held.carried = None;
+            (held.carried, held.blocks_vote) = (None, false);
         }
         for state in self.sentinels.values_mut() {
-            state.entry(group).or_default().lease = None;
+            let state = state.entry(group).or_default();
+            (state.lease, state.released) = (None, Epoch::ZERO);
         }
     }
 
-    /// Returns the claims to send to a sentinel now.
+    /// Returns the claims to send to a sentinel now, after the reply to the last ones.
     pub fn claims(&self, now: Time, sentinel: &str) -> Vec<(u32, Claim)> {
         let all = self.sentinels.get(sentinel);
         let of_group = |(group, held): (&u32, &Group)| {
@@ -284,7 +290,9 @@ impl Leases {
             let (epoch, at) = held.stopped;
             let quiet_until = held.drains_until.max(at + QUIET_AFTER_STOP);
             let is_quiet = state.released < epoch || now < quiet_until;
-            let claim = if epoch > held.epoch && is_quiet {
+            // A lease obtained since the stop counts, so only another stop may release it.
+            let is_held = state.lease.is_some() || held.carried.is_some_and(|it| it.1 > now);
+            let claim = if epoch > held.epoch && is_quiet && !is_held {
                 Claim::Fenced(epoch)
             } else if let Some(table) = &self.table {
                 Claim::Table(held.epoch, table.of(*group), self.sentinels.len())
@@ -371,6 +379,9 @@ impl Leases {
             | Claim::Late(..)
             | Claim::Vouch(..) => {}
         }
+        let is_new_vote = answer.fence_epoch > state.vote.max(held.epoch);
+        held.blocks_vote |= is_new_vote && state.lease.is_some();
+        state.vote = state.vote.max(answer.fence_epoch);
     }
 
     /// Returns whether, and until when, the proxy may write to the master of a group.

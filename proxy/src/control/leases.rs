@@ -342,6 +342,11 @@ impl Control {
         };
         {
             let mut state = self.leases.state();
+            let has_resumed = state.leases.has_open_vote(group) && !state.stopped.contains(&group);
+            if has_resumed && record.fence_epoch > state.leases.epoch(group) {
+                // The answers show whether this vote waits for a new lease.
+                self.leases.claimed.send_modify(|count| *count += 1);
+            }
             state.leases.record_vote(group, record.fence_epoch);
             let is_up = |it: &&Replica| !it.flags.iter().any(|flag| flag == "s_down");
             let up = record.replicas.iter().filter(is_up);

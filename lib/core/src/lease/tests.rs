@@ -93,6 +93,47 @@ fn after_a_vote_leases_are_released_and_requested_again() {
     assert_eq!(leases.claims(at(101), "b"), [(1, Claim::Applied(Epoch(6)))]);
 }
 
+/// Returns leases that have stopped for the vote of `a` at epoch 6, and have resumed with the
+/// leases of the others.
+fn resumed() -> Leases {
+    let mut leases = leases();
+    leases.record_vote(1, Epoch(6));
+    leases.stop(at(100), 1, Epoch(6));
+    for sent in [101, 160] {
+        for (sentinel, fence) in [("a", 6), ("b", 5), ("c", 5)] {
+            renew(&mut leases, sentinel, sent, fence);
+        }
+    }
+    assert_eq!(leases.write_permit(1), WritePermit::Until(at(660)));
+    assert_eq!(leases.to_stop().count(), 0, "one vote stops writes once");
+    leases
+}
+
+#[test]
+fn a_late_vote_at_the_same_epoch_stops_the_writes_again() {
+    let mut leases = resumed();
+    renew(&mut leases, "b", 400, 6);
+    assert_eq!(leases.to_stop().collect::<Vec<_>>(), [(1, Epoch(6))]);
+    leases.stop(at(410), 1, Epoch(6));
+    let release = [(1, Claim::Fenced(Epoch(6)))];
+    assert_eq!(leases.claims(at(900), "b"), release, "until it answers");
+    renew(&mut leases, "b", 900, 6);
+    renew(&mut leases, "b", 901, 6);
+    assert_eq!(leases.to_stop().count(), 0);
+}
+
+#[test]
+fn a_lease_that_counts_is_not_released_before_the_next_stop() {
+    let mut leases = resumed();
+    let request = (1, Claim::Applied(Epoch(5)));
+    leases.answered("b", at(400), request, answer(Verdict::Drain, 7));
+    for sentinel in ["b", "c"] {
+        assert_eq!(leases.claims(at(401), sentinel), [request]);
+    }
+    leases.stop(at(410), 1, Epoch(7));
+    assert_eq!(leases.claims(at(411), "c"), [(1, Claim::Fenced(Epoch(7)))]);
+}
+
 #[test]
 fn the_first_write_to_another_master_is_said_once() {
     let mut leases = leases();
