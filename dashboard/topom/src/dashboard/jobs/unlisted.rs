@@ -69,6 +69,10 @@ impl UnlistedReplicas {
             self.pauses.remove(&addr);
             return;
         };
+        // A server that was stopped for good fails for ever.
+        if self.pauses.insert(addr.clone(), now + RETRY).is_some() {
+            return;
+        }
         tracing::warn!(
             group,
             server = addr,
@@ -77,7 +81,6 @@ impl UnlistedReplicas {
              master but is not in the group: the sentinels may promote it; stop it, run SLAVEOF \
              NO ONE there, or add it to the group"
         );
-        self.pauses.insert(addr, now + RETRY);
     }
 }
 
