@@ -100,6 +100,16 @@ pub enum Blocker {
 }
 
 impl Step {
+    /// Returns the steps that remove the server at `index` of a group, whose first is its master.
+    pub fn removal(group: u32, index: usize, server: String) -> impl Iterator<Item = Self> {
+        let handover = (index == 0).then(|| Self::ReplaceMaster {
+            group,
+            server: server.clone(),
+        });
+        let removal = Self::RemoveServer { group, server };
+        handover.into_iter().chain([removal])
+    }
+
     /// Returns true if the state shows the effect of the step.
     pub fn is_done(&self, state: &State) -> bool {
         match self {

@@ -174,11 +174,7 @@ impl Planner<'_> {
                         self.require(needed);
                     }
                 }
-                if index == 0 {
-                    let server = server.clone();
-                    self.plan.steps.push(Step::ReplaceMaster { group, server });
-                }
-                self.plan.steps.push(Step::RemoveServer { group, server });
+                self.plan.steps.extend(Step::removal(group, index, server));
             }
         }
     }

@@ -106,6 +106,15 @@ fn leads(status: &Status, host: &str) -> bool {
     leaders.any(|it| host_of(it) == host)
 }
 
+/// Outdated records may lack a master, or a group that has slots.
+pub fn check_records(status: &Status) -> Result<(), String> {
+    let mut findings = status.findings.iter().flat_map(Finding::with_consequences);
+    match findings.any(|it| it.code == "records-outdated") {
+        true => Err("the records are outdated: see codis-admin status".to_owned()),
+        false => Ok(()),
+    }
+}
+
 /// Returns why the product needs a pod. Readiness lags, by a minute if a node is lost.
 fn check_spare(set: &Set, pod: &Pod, product: Product<'_>) -> Result<(), String> {
     let status = product.and_then(|it| match it.hosts.is_empty() {
@@ -117,10 +126,7 @@ fn check_spare(set: &Set, pod: &Pod, product: Product<'_>) -> Result<(), String>
         Err(_) if set.component == "dashboard" => return Ok(()),
         status => status?,
     };
-    let mut findings = status.findings.iter().flat_map(Finding::with_consequences);
-    if findings.any(|it| it.code == "records-outdated") {
-        return Err("the records are outdated: see codis-admin status".to_owned());
-    }
+    check_records(status)?;
     let Some(host) = status.hosts.iter().find(|it| it.host == pod.host) else {
         return Ok(());
     };

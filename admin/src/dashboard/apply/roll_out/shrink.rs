@@ -77,11 +77,7 @@ impl Job<'_> {
                 if listed.contains(&server) || !self.is_pod(&server) {
                     continue;
                 }
-                if index == 0 {
-                    let server = server.clone();
-                    steps.push(Step::ReplaceMaster { group, server });
-                }
-                steps.push(Step::RemoveServer { group, server });
+                steps.extend(Step::removal(group, index, server));
             }
         }
         let is_unlisted = |it: &&String| self.wanted.sentinels.iter().all(|all| !all.contains(it));
@@ -119,6 +115,7 @@ impl Job<'_> {
         if doomed.is_empty() {
             return Ok(());
         }
+        decide::check_records(&self.status().await?).map_err(anyhow::Error::msg)?;
         let (dashboard, state) = self.judged_product().await?;
         let recorded = doomed.iter().filter(|it| state.groups.contains_key(it));
         let drains = recorded.clone().map(|&group| Step::Drain { group });
