@@ -74,7 +74,9 @@ tls_verify_name = false
 {{ include "codis.common.toml" . }}
 coordinator_name = "etcd"
 coordinator_addr = {{ include "codis.coordinator" . | quote }}
+{{- if not (hasKey (.Values.dashboard.settings | default dict) "sentinel_quorum") }}
 sentinel_quorum = {{ div .Values.sentinel.replicas 2 | add1 }}
+{{- end }}
 {{- include "codis.keys" .Values.dashboard.settings }}
 {{- end }}
 
