@@ -291,9 +291,6 @@ pub struct RollOut {
     /// The name of the release
     #[arg(long, value_name = "NAME")]
     pub release: String,
-    /// The number of the revision
-    #[arg(long, value_name = "N")]
-    pub revision: u64,
     /// The job that the stateful sets of this revision name
     #[arg(long, value_name = "NAME")]
     pub job: String,
@@ -315,6 +312,9 @@ pub struct RollOut {
     /// Only prepare for this revision: remove the servers and sentinels whose pods it lacks
     #[arg(long, conflicts_with_all = ["allow_shrink", "read_nodes"])]
     pub prepare: bool,
+    /// Only mark the groups that the description lacks, so that this revision keeps them
+    #[arg(long, conflicts_with_all = ["allow_shrink", "read_nodes", "prepare"])]
+    pub keep_groups: bool,
 }
 
 /// Which entries of the audit log to list.

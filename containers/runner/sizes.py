@@ -1,8 +1,10 @@
 """Steps that change the numbers of groups, servers and sentinels of the chart."""
 
 from chart import RELEASE, Chart
-from common import Json, expect, hold
+from common import Json, expect, hold, wait_for
 from story import Story
+
+MORE = {"server.replicas": "3", "sentinel.replicas": "5", "proxy.replicas": "3"}
 
 
 def _owners(story: Story[Chart]) -> Json:
@@ -43,6 +45,11 @@ def groups(story: Story[Chart]) -> None:
     if not chart.is_rendered:
         chart.add_group()
         _expect_kept_by_rollback(story)
+        chart.add_group()
+        _shrink(story)
+        # The second rollback returns to that shrink.
+        chart.roll_back()
+        _expect_kept_by_rollback(story)
         _shrink(story)
     chart.upgrade({"allowShrink": "false"})
 
@@ -57,8 +64,7 @@ def _expect_members(story: Story[Chart], servers: int, sentinels: int, proxies: 
 
 def _grow(story: Story[Chart]) -> None:
     """Afterwards the new server of group 1 is its master."""
-    more = {"server.replicas": "3", "sentinel.replicas": "5", "proxy.replicas": "3"}
-    story.stack.upgrade(more)
+    story.stack.upgrade(MORE)
     _expect_members(story, 3, 5, 3)
     servers = [it["addr"] for it in story.status()["groups"][0]["servers"]]
     if "-1-2." not in servers[0]:
@@ -79,3 +85,16 @@ def replicas(story: Story[Chart]) -> None:
     story.stack.upgrade(fewer | {"allowShrink": "true"})
     _expect_members(story, 2, 3, 2)
     story.stack.upgrade({"allowShrink": "false"})
+
+
+def roll_back_a_growth(story: Story[Chart]) -> None:
+    """The job has added the new servers, and is still replacing the old pods."""
+
+    def incomplete() -> str | None:
+        counts = {len(group["servers"]) for group in story.status()["groups"]}
+        return None if counts == {3} else f"the groups have {counts} servers"
+
+    story.stack.upgrade(MORE, waits=False)
+    wait_for(incomplete, period=1)
+    story.stack.roll_back()
+    _expect_members(story, 2, 3, 2)

@@ -28,10 +28,10 @@ def _expect_replaced(pods: list[Pod]) -> None:
 
 
 def update(story: Story[Chart]) -> None:
-    """Also sets words that YAML reads as booleans."""
+    """Also sets text that YAML reads as booleans and numbers."""
     file = story.cluster.host.folder / "words.yaml"
     words = "{sentinel_unreachable_after: off, ha_replace_after: no}"
-    file.write_text(f"dashboard: {{settings: {words}}}")
+    file.write_text(f"dashboard: {{settings: {words}}}\npodAnnotations: {{renewed: 20260101}}")
     before = _members(story)
     story.stack.upgrade(_new_tag(story) | {"words": file})
     _expect_replaced(before)
@@ -102,6 +102,18 @@ def _break(story: Story[Chart], changes: dict[str, str], sets: set[str], seconds
     story.stack.roll_back()
     expect("images", {it.image for it in _members(story)}, {before[0].image})
     story.wait_until_whole()
+
+
+def lose_master_while_broken(story: Story[Chart]) -> None:
+    """Both servers of group 1 then run with a setting that keeps the others from connecting."""
+    names = [it["addr"].partition(".")[0] for it in story.status()["groups"][0]["servers"]]
+    master, replica = (next(it for it in _members(story) if it.name == name) for name in names)
+    story.stack.upgrade({"server.settings": "bind 127.0.0.1"}, waits=False)
+    story.cluster.wait_until_gone([replica])
+    with story.fault():
+        story.cluster.kubectl("delete", "pod", master.name)
+        story.stack.roll_back()
+        story.wait_until_whole()
 
 
 def drain(story: Story[Chart]) -> None:

@@ -10,9 +10,19 @@ The templates of this file take a dictionary:
   keep     true if only the job may delete the set
 */}}
 
+{{/* Takes the name of a value that should be text, and the value. YAML reads 1.10 as 1.1. */}}
+{{- define "codis.text" -}}
+{{- $text := kindIs "float64" (last .) | ternary (toJson (last .)) (toString (last .)) }}
+{{- if and (kindIs "float64" (last .)) (not (regexMatch "^[0-9]{1,15}$" $text)) }}
+{{- fail (printf "%s is read as the number %s: put it in quotes" (first .) $text) }}
+{{- end }}
+{{- $text }}
+{{- end }}
+
 {{- define "codis.container" -}}
-{{- $image := .root.Values.image -}}
-image: {{ printf "%s:%v" $image.repository ($image.tag | default .root.Chart.AppVersion) | quote }}
+{{- $image := .root.Values.image }}
+{{- $tag := include "codis.text" (list "image.tag" ($image.tag | default .root.Chart.AppVersion)) -}}
+image: {{ printf "%s:%s" $image.repository $tag | quote }}
 imagePullPolicy: {{ $image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false
@@ -76,7 +86,10 @@ requiredDuringSchedulingIgnoredDuringExecution:
 
 {{- define "codis.pod" -}}
 {{- $all := .root.Values }}
-{{- $annotations := deepCopy $all.podAnnotations }}
+{{- $annotations := dict }}
+{{- range $name, $value := $all.podAnnotations }}
+{{- $_ := set $annotations $name (include "codis.text" (list $name $value)) }}
+{{- end }}
 {{- if .file }}
 {{- /* In a config map, the settings of a broken revision would reach old pods that restart. */}}
 {{- $_ := set $annotations "codis-ha/settings" (include (printf "codis.%s" .file) .root) }}
@@ -150,7 +163,6 @@ metadata:
   labels: {{- include "codis.selector" . | nindent 4 }}
   annotations:
     codis-ha/job: {{ include "codis.job" .root }}
-    codis-ha/revision: {{ quote .root.Release.Revision }}
     {{- if .keep }}
     {{- include "codis.keep" . | nindent 4 }}
     {{- end }}
@@ -170,7 +182,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .root.Values.storageClass }}
-        storageClassName: {{ . }}
+        storageClassName: {{ quote . }}
         {{- end }}
         resources:
           requests: {storage: {{ .values.storage }}}

@@ -4,7 +4,6 @@
 {{- $command := concat (list
   "codis-admin" "roll-out" "/run/codis/product.toml"
   (print "--release=" $root.Release.Name)
-  (print "--revision=" $root.Release.Revision)
   (print "--job=" (include "codis.job" $root))
   (print "--domain=" (include "codis.domain" $root))
   (print "--proxies=" $root.Values.proxy.replicas)) (compact .options) }}
@@ -50,6 +49,23 @@ metadata:
     helm.sh/hook-weight: "1"
 spec:
   backoffLimit: 0
-  {{- $options = list "--prepare" "--wait=2m" }}
+  {{- $options = list "--prepare" "--wait=4m" }}
   {{- $pod = dict "root" . "options" $options "account" "prepare" "restart" "Never" }}
   template: {{- include "codis.jobPod" $pod | nindent 4 }}
+{{- if .Values.allowShrink }}
+---
+# A rollback to this revision starts its job again, which must not shrink then.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "codis.job" . | replace "-apply-" "-keep-" }}
+  labels: {{- $labels | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-weight: "2"
+spec:
+  backoffLimit: 0
+  {{- $_ := set $pod "options" (list "--keep-groups" "--wait=30s") }}
+  template: {{- include "codis.jobPod" $pod | nindent 4 }}
+{{- end }}

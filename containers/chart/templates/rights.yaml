@@ -29,6 +29,7 @@ helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- define "codis.prepareRules" -}}
 - {apiGroups: [""], resources: [pods], verbs: [list]}
 - {apiGroups: [apps], resources: [statefulsets], verbs: [list, patch]}
+- {apiGroups: [batch], resources: [jobs], verbs: [list, delete]}
 {{- end }}
 
 {{- range $job := list "apply" "prepare" }}

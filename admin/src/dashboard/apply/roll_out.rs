@@ -66,6 +66,10 @@ pub async fn run(
         waiting: Waiting::new(Some(Duration::from_secs(command.wait))),
         is_updated: Cell::new(false),
     };
+    if command.keep_groups {
+        job.retry(async || job.keep_groups().await).await?;
+        return Ok(Answer::Done);
+    }
     if command.prepare {
         let prepared = job.retry(async || job.prepare().await).await;
         prepared.context(

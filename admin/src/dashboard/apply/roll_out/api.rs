@@ -119,9 +119,18 @@ impl Api {
     /// Leaves the pods of a stateful set to the job. Server-side apply cannot do that, because it
     /// keeps the default values of the old strategy.
     pub async fn stop_rolling(&self, id: &Id) -> anyhow::Result<()> {
-        let path = format!("{}/{}", self.path(Kind::StatefulSet), id.name);
         let strategy = json!({"type": "OnDelete", "rollingUpdate": null});
         let patch = json!({"spec": {"updateStrategy": strategy}});
+        self.patch_set(id, patch).await
+    }
+
+    pub async fn annotate_set(&self, id: &Id, name: &str, value: &str) -> anyhow::Result<()> {
+        let patch = json!({"metadata": {"annotations": {name: value}}});
+        self.patch_set(id, patch).await
+    }
+
+    async fn patch_set(&self, id: &Id, patch: Value) -> anyhow::Result<()> {
+        let path = format!("{}/{}", self.path(Kind::StatefulSet), id.name);
         let answer = self.call(Method::PATCH, &path, Some(patch)).await.map(drop);
         answer.with_context(|| format!("cannot change {}", id.name))
     }

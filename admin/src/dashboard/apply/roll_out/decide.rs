@@ -66,12 +66,23 @@ fn next<'a>(set: &'a Set, product: Product<'_>, now: Timestamp) -> Next<'a> {
     if !set.pods.iter().map(|it| it.ordinal).eq(0..set.replicas) {
         return Next::Wait(format!("{name} does not have {} pods yet", set.replicas));
     }
-    // Until a new pod is ready, the revision may be broken.
-    if let Some(pod) = set.pods.iter().find(|it| !it.is_outdated && !it.is_ready()) {
-        return Next::Wait(unready(pod));
-    }
     let leads = |pod: &Pod| product.is_ok_and(|it| leads(it, &pod.host));
     outdated.sort_by_key(|it| (it.is_ready(), leads(it), Reverse(it.ordinal)));
+    let is = |pod: &Pod, state: &str| product.is_ok_and(|it| has_state(it, &pod.host, state));
+    let mut starting = set
+        .pods
+        .iter()
+        .filter(|it| !it.is_outdated && !it.is_ready());
+    // A new pod that answers may be waiting for this one.
+    if let Some(pod) = outdated.iter().find(|it| is_stuck(it) && is(it, "down"))
+        && starting.clone().all(|it| is(it, "up"))
+    {
+        return Next::Delete(pod);
+    }
+    // Until a new pod is ready, the revision may be broken.
+    if let Some(pod) = starting.next() {
+        return Next::Wait(unready(pod));
+    }
     let Some(&first) = outdated.first() else {
         return Next::Done;
     };
@@ -82,7 +93,14 @@ fn next<'a>(set: &'a Set, product: Product<'_>, now: Timestamp) -> Next<'a> {
     let spare = candidates.find(|it| check_spare(set, it, product).is_ok());
     let pod = spare.copied().unwrap_or(first);
     if let Err(reason) = check_spare(set, pod, product) {
-        return Next::Wait(format!("{} must not stop yet: {reason}", pod.id.name));
+        let advice = match is_stuck(pod) {
+            true => "; delete it if it cannot recover with its old template",
+            false => "",
+        };
+        return Next::Wait(format!(
+            "{} must not stop yet: {reason}{advice}",
+            pod.id.name
+        ));
     }
     match outdated.iter().find(|it| it.id != pod.id && !it.is_ready()) {
         _ if is_stuck(pod) => Next::Delete(pod),
@@ -104,6 +122,16 @@ fn leads(status: &Status, host: &str) -> bool {
     let masters = status.groups.iter().filter_map(|it| it.servers.first());
     let mut leaders = masters.map(|it| &it.addr).chain([&status.dashboard]);
     leaders.any(|it| host_of(it) == host)
+}
+
+/// Returns true if the last poll of the server, sentinel or proxy at a host had this result.
+fn has_state(status: &Status, host: &str, state: &str) -> bool {
+    let servers = status.groups.iter().flat_map(|it| &it.servers);
+    let servers = servers.map(|it| (&it.addr, &it.health));
+    let sentinels = status.sentinels.iter().map(|it| (&it.addr, &it.health));
+    let proxies = status.proxies.iter().map(|it| (&it.admin_addr, &it.health));
+    let mut all = servers.chain(sentinels).chain(proxies);
+    all.any(|(addr, health)| host_of(addr) == host && health.state == state)
 }
 
 /// Outdated records may lack a master, or a group that has slots.

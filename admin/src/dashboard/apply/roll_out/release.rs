@@ -9,6 +9,9 @@ use serde_json::Value;
 
 use super::api::{Api, Id, Kind};
 
+/// The annotation for [`Set::kept_from`].
+pub const KEPT_FROM: &str = "codis-ha/kept-from";
+
 pub struct Release {
     /// By component, such as `proxy` or `server-2`.
     pub sets: BTreeMap<String, Set>,
@@ -19,9 +22,10 @@ pub struct Set {
     pub id: Id,
     pub component: String,
     pub replicas: usize,
-    /// The job and the number of the revision that has last rendered it.
+    /// The job of the revision that has last rendered it.
     pub job: String,
-    pub revision: u64,
+    /// A job that must not remove it, because a rollback has started that job.
+    pub kept_from: String,
     /// The controller has seen its template. Otherwise it is unknown which pods are outdated.
     pub is_observed: bool,
     /// The controller replaces its pods, as in older charts.
@@ -130,7 +134,7 @@ impl Set {
             component: metadata.component().to_owned(),
             replicas: usize::deserialize(&spec["replicas"]).unwrap_or(1),
             job: annotation("codis-ha/job"),
-            revision: annotation("codis-ha/revision").parse().unwrap_or(0),
+            kept_from: annotation(KEPT_FROM),
             is_observed: status["observedGeneration"] == metadata.generation,
             is_rolling: spec["updateStrategy"]["type"] != "OnDelete",
             pods,

@@ -8,7 +8,7 @@ use super::super::state::{Answer, State};
 use super::super::step::Step;
 use super::super::{Dashboard, lines, observe};
 use super::api::Kind;
-use super::release::{Object, Release, Set};
+use super::release::{KEPT_FROM, Object, Release, Set};
 use super::{Job, decide, say};
 use crate::output;
 
@@ -39,6 +39,13 @@ impl Job<'_> {
         let shrinks = |set: &Set| listed(set).is_some_and(|it| it.len() < set.replicas);
         if !release.sets.values().any(shrinks) {
             return Ok(());
+        }
+        // The job of the present revision would add the members again, and count on their pods.
+        for job in self.api.list::<Object>(Kind::Job).await? {
+            let name = &job.metadata.name;
+            if *name != self.command.job && release.sets.values().any(|it| it.job == *name) {
+                self.api.delete(Kind::Job, &job.metadata.id()).await?;
+            }
         }
         let (dashboard, state) = self.judged_product().await?;
         self.execute(&dashboard, &self.removals(&state, &release))
@@ -101,11 +108,20 @@ impl Job<'_> {
         groups.filter(|(id, _)| !self.wanted.groups.contains_key(id))
     }
 
-    /// Iterates over those that it may remove. A set of a later revision means a rollback.
+    /// Iterates over those that it may remove.
     fn doomed_groups<'r>(&self, release: &'r Release) -> impl Iterator<Item = (u32, &'r Set)> {
         let command = self.command;
         let surplus = self.surplus_groups(release);
-        surplus.filter(|(_, set)| command.allow_shrink && set.revision <= command.revision)
+        surplus.filter(|(_, set)| command.allow_shrink && set.kept_from != command.job)
+    }
+
+    /// Keeps the job of this revision from removing groups when a rollback runs it again.
+    pub(super) async fn keep_groups(&self) -> anyhow::Result<()> {
+        let (release, job) = (self.release().await?, &self.command.job);
+        for (_, set) in self.surplus_groups(&release) {
+            self.api.annotate_set(&set.id, KEPT_FROM, job).await?;
+        }
+        Ok(())
     }
 
     /// Migrates the slots of surplus groups, and then deletes their objects.

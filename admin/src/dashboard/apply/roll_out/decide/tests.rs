@@ -160,6 +160,41 @@ fn ready_pods_are_no_permission() {
 }
 
 #[test]
+fn a_group_whose_servers_run_without_answering_is_repaired() {
+    for (pods, states, expected) in [
+        ("old!! old!!", ["down", "down"], "delete p1"),
+        ("old!! new!", ["down", "up"], "delete p0"),
+        ("old!! new!!", ["down", "down"], "p1 is not ready"),
+        (
+            "old! old!",
+            ["down", "down"],
+            "p1 must not stop yet: a harm",
+        ),
+        ("old old", ["down", "down"], "p1 must not stop yet: a harm"),
+        (
+            "old!! old!!",
+            ["up", "unknown"],
+            "p1 must not stop yet: a harm; delete it if it cannot recover with its old template",
+        ),
+    ] {
+        let mut status = healthy();
+        let mut group = GroupStatus::default();
+        for (host, state) in status.hosts.iter_mut().zip(states) {
+            host.if_lost = vec!["a harm".to_owned()];
+            let mut server = ServerStatus {
+                addr: format!("{}:6379", host.host),
+                ..ServerStatus::default()
+            };
+            state.clone_into(&mut server.health.state);
+            group.servers.push(server);
+        }
+        status.groups.push(group);
+        let next = decided(&set("server-1", pods), Ok(&status));
+        assert_eq!(next, expected, "{pods}");
+    }
+}
+
+#[test]
 fn ready_servers_wait_for_the_sentinels() {
     for (sentinels, servers, stops) in [
         ("old old old", "old old", false),
