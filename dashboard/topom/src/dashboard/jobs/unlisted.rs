@@ -69,7 +69,7 @@ impl UnlistedReplicas {
             self.pauses.remove(&addr);
             return;
         };
-        // A server that was stopped for good fails for ever.
+        // A server that was stopped permanently fails each retry.
         if self.pauses.insert(addr.clone(), now + RETRY).is_some() {
             return;
         }
