@@ -27,6 +27,17 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 /// How often it is inspected otherwise, because passwords may have changed.
 const INSPECT_EVERY: Duration = Duration::from_secs(10);
 
+/// The result of one inspection of a group.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Inspection {
+    /// All servers have answered, and there was nothing to do.
+    Settled,
+    /// A server has not answered. Its polls need not show that: `REPLICAOF` disconnects clients.
+    Incomplete,
+    /// Servers or the record have changed, so the next step may be due.
+    Advanced,
+}
+
 /// Makes new connections check the ids in these records.
 pub fn expect(cluster: &Cluster) {
     let ids = cluster.server_ids().map(|(addr, id)| (addr.clone(), id));
@@ -95,13 +106,14 @@ async fn manage_group(context: Arc<Context>, group: u32) {
         let seen = Some((cluster.identity(group).cloned(), polls));
         if has_ids && (seen != last || inspected.elapsed() >= period) {
             let outcome = step(&context, &cluster, group).await;
-            let is_settled = is_whole && outcome == Ok(true);
+            let is_settled = is_whole && outcome == Ok(Inspection::Settled);
             period = if is_settled {
                 INSPECT_EVERY
             } else {
                 RETRY_EVERY
             };
-            (last, inspected) = (seen.filter(|_| outcome != Ok(false)), Instant::now());
+            last = seen.filter(|_| outcome != Ok(Inspection::Advanced));
+            inspected = Instant::now();
             let error = outcome.err();
             if let Some(error) = error.as_ref().filter(|_| error != failure) {
                 tracing::warn!(
@@ -118,14 +130,15 @@ async fn manage_group(context: Arc<Context>, group: u32) {
     }
 }
 
-/// Executes one plan. Returns true if there was nothing to do.
-async fn step(context: &Context, cluster: &Cluster, group: u32) -> Result<bool, String> {
+/// Executes one plan.
+async fn step(context: &Context, cluster: &Cluster, group: u32) -> Result<Inspection, String> {
     let stored = cluster.identity(group).cloned();
     let record = stored.clone().unwrap_or_default();
     let addrs = cluster.group(group).into_iter().flat_map(|it| &it.servers);
     let asked = addrs.map(async |it| Some((&it.addr, inspect(context, &it.addr).await.ok()?)));
-    let (mut peers, mut servers) = (BTreeMap::new(), BTreeMap::new());
-    for (addr, (peer, server)) in join_all(asked).await.into_iter().flatten() {
+    let answers = join_all(asked).await;
+    let (count, mut peers, mut servers) = (answers.len(), BTreeMap::new(), BTreeMap::new());
+    for (addr, (peer, server)) in answers.into_iter().flatten() {
         peers.insert(addr, peer);
         servers.insert(addr.clone(), server);
     }
@@ -139,7 +152,11 @@ async fn step(context: &Context, cluster: &Cluster, group: u32) -> Result<bool, 
         random: identity::random().map_err(|error| error.to_string())?,
     };
     let plan = identities::plan(cluster, &facts);
-    let mut outcome = Ok(plan.commands.is_empty());
+    let mut outcome = Ok(match plan.commands.is_empty() {
+        true if servers.len() == count => Inspection::Settled,
+        true => Inspection::Incomplete,
+        false => Inspection::Advanced,
+    });
     for (addr, commands) in &plan.commands {
         if let Some(peer) = peers.get_mut(addr)
             && let Err(error) = execute(context, peer, commands).await
@@ -154,7 +171,7 @@ async fn step(context: &Context, cluster: &Cluster, group: u32) -> Result<bool, 
             .edit(Audit::own(format!("group/identify {group}")), store);
         return stored
             .await
-            .map(|_| false)
+            .map(|_| Inspection::Advanced)
             .map_err(|error| error.to_string());
     }
     let obstacle = plan.obstacle.map(|addr| (addr, record.user.clone()));

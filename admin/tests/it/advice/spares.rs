@@ -67,6 +67,16 @@ async fn until_member(board: &Dashboard, replica: &Redis) {
     .await;
 }
 
+/// Waits until a server has saved its binding. Without that, its next start is not parked.
+async fn until_bound(server: &Redis) {
+    let file = server.info("config_file").await.unwrap();
+    until("it is bound to its group", async || {
+        let text = std::fs::read_to_string(&file).unwrap();
+        text.contains("masteruser \"codis-group:")
+    })
+    .await;
+}
+
 /// Checks that group 1 keeps its servers for longer than the leader takes to decide.
 async fn assert_unchanged(board: &Dashboard, servers: &[&str]) {
     let begun = Instant::now();
@@ -104,6 +114,7 @@ async fn a_spare_replaces_a_lost_replica_which_returns_with_its_keys() {
     }
     until_states(board, &[(&spare, SpareState::Ready)]).await;
     until_member(board, &lost).await;
+    until_bound(&lost).await;
     until_writes(product.data(), "before").await;
     let add = format!("codis-admin spare add {} --force", lost.addr);
     refused(board, &add, "it belongs to group-[1]");
@@ -134,8 +145,17 @@ async fn a_spare_replaces_a_lost_replica_which_returns_with_its_keys() {
     assert!(has(master, "before").await && has(&spare, "after").await);
 }
 
-async fn returns_and_becomes_a_spare(board: &Dashboard, lost: &mut Redis, apply: &str) {
+/// Restarts a replaced server when the sentinels know of its removal.
+async fn restart_removed(board: &Dashboard, lost: &mut Redis) {
+    until("the sentinels are in sync", async || {
+        !board.stats().await.sentinels.model.out_of_sync
+    })
+    .await;
     lost.process.restart().unwrap();
+}
+
+async fn returns_and_becomes_a_spare(board: &Dashboard, lost: &mut Redis, apply: &str) {
+    restart_removed(board, lost).await;
     let returned = board.finding_with("server-replaced", "--force").await;
     until("it has loaded its files", async || {
         lost.info("loading").await.as_deref() == Some("0")
@@ -252,10 +272,11 @@ async fn a_replaced_server_keeps_its_keys_when_its_group_has_just_died() {
         &(file(&product, &lost, &[&spare.addr]) + " --wait 90s"),
     );
     until_member(board, &lost).await;
+    until_bound(&lost).await;
     until_writes(product.data(), "before").await;
     lost.process.kill();
     until_states(board, &[(&lost, SpareState::Replaced)]).await;
-    lost.process.restart().unwrap();
+    restart_removed(board, &mut lost).await;
     let returned = board.finding_with("server-replaced", "--force").await;
     until("it has loaded its files", async || {
         lost.info("loading").await.as_deref() == Some("0")
