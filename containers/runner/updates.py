@@ -134,3 +134,14 @@ def zones(story: Story[Chart]) -> None:
     for group in range(1, story.groups + 1):
         own = [zone for pod, zone in actual.items() if pod.startswith(f"{RELEASE}-server-{group}-")]
         expect(f"zones of group {group}", len(set(own)), len(own))
+
+
+def numeric_tag(story: Story[Chart]) -> None:
+    """YAML reads 1.10 as 1.1, which is another image. The refusal advises quotes."""
+    chart, file = story.stack, story.cluster.host.folder / "tag.yaml"
+    file.write_text("image: {tag: 1.10}")
+    chart.expect_refusal({"file": file}, "put it in quotes")
+    file.write_text('image: {tag: "1.10"}')
+    _, manifests = chart.helm("template", RELEASE, str(chart.folder), f"--values={file}")
+    if 'codis-ha:1.10"' not in manifests:
+        raise Failure(f"the chart does not use a quoted tag: {manifests[:500]}")
