@@ -20,13 +20,26 @@ use crate::output;
 /// The longest delay before a failed call is repeated. Each one is audited, and may hold requests.
 const RETRY_MAX: Duration = Duration::from_secs(5);
 
+/// Describes the keys of a group without slots, whose number has not fallen for some time. The
+/// advice comes before the step fails, but not while a sweep is likely to run.
+fn keys_remain(master: &str, unchanged: Duration) -> String {
+    let advice = match unchanged < STEP_MIN / 2 {
+        true => "",
+        false => {
+            ". If they remain, no client can read them: save those that you need, and run \
+             FLUSHALL there"
+        }
+    };
+    format!("its master {master} still has keys{advice}")
+}
+
 impl Run<'_> {
     /// Repeats a step until it succeeds or the records show its effect, since a call may fail after
     /// it has made its change.
     pub(super) async fn execute(&mut self, step: &Step) -> anyhow::Result<()> {
         let mut deadline = self.waiting.deadline(STEP_MIN);
         let (mut keys_least, mut failure) = (u64::MAX, None::<String>);
-        let (mut delay, mut retry_at) = (POLL, Instant::now());
+        let (mut delay, mut retry_at, mut fell_at) = (POLL, Instant::now(), Instant::now());
         loop {
             let state = match self.state().await {
                 Ok(state) => state,
@@ -61,11 +74,9 @@ impl Run<'_> {
                     // The old keys of migrated slots are being deleted while their number falls.
                     if count < keys_least {
                         (keys_least, deadline) = (count, self.waiting.deadline(STEP_MIN));
+                        fell_at = Instant::now();
                     }
-                    format!(
-                        "its master {master} still has keys. If they remain, no client can read \
-                         them: save those that you need, and run FLUSHALL there"
-                    )
+                    keys_remain(&master, fell_at.elapsed())
                 }
                 Some(Blocker::Other(reason)) => reason,
             };
@@ -241,4 +252,15 @@ fn pin(databases: &BTreeSet<u16>, place: Place) -> anyhow::Result<DbCommand> {
 fn argument(databases: &BTreeSet<u16>) -> anyhow::Result<Vec<Databases>> {
     let parsed = step::ranges(databases).parse::<Databases>();
     Ok(vec![parsed.map_err(anyhow::Error::msg)?])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flushall_is_advised_only_for_keys_that_remain() {
+        assert!(!keys_remain("a:1", POLL).contains("FLUSHALL"));
+        assert!(keys_remain("a:1", STEP_MIN - POLL).ends_with("run FLUSHALL there"));
+    }
 }
