@@ -81,7 +81,11 @@ fn next<'a>(set: &'a Set, product: Product<'_>, now: Timestamp) -> Next<'a> {
     }
     // Until a new pod is ready, the revision may be broken.
     if let Some(pod) = starting.next() {
-        return Next::Wait(unready(pod));
+        let is_lost_master = set.group().is_some() && leads(pod) && is(pod, "down");
+        return Next::Wait(match outdated.iter().find(|it| is(it, "up")) {
+            Some(replica) if is_lost_master && is_stuck(pod) => unpromoted(pod, replica),
+            _ => unready(pod),
+        });
     }
     let Some(&first) = outdated.first() else {
         return Next::Done;
@@ -115,6 +119,16 @@ pub fn stopping(pod: &Pod) -> String {
 
 fn unready(pod: &Pod) -> String {
     format!("{} is not ready", pod.id.name)
+}
+
+/// The replica may have the only copy in its memory, so the operator decides.
+fn unpromoted(master: &Pod, replica: &Pod) -> String {
+    let (master, replica) = (&master.id.name, &replica.id.name);
+    format!(
+        "the master {master} is down, and {replica} does not take over: see codis-admin status. If \
+         its outdated settings are the cause and include appendonly yes, run: kubectl delete pod \
+         {replica}"
+    )
 }
 
 /// Returns true for a master, and for the leading dashboard.

@@ -195,6 +195,32 @@ fn a_group_whose_servers_run_without_answering_is_repaired() {
 }
 
 #[test]
+fn a_replica_that_does_not_take_over_is_left_to_the_operator() {
+    for (pods, state, is_advised) in [
+        ("new!! old", "down", true),
+        ("new!! old!!", "down", true),
+        ("new! old", "down", false),
+        ("new!! old", "up", false),
+        ("new!! new", "down", false),
+        ("old new!!", "down", false),
+    ] {
+        let server = |(addr, state): (&str, &str)| {
+            let mut server = ServerStatus::default();
+            (server.addr, server.health.state) = (addr.to_owned(), state.to_owned());
+            server
+        };
+        let mut status = healthy();
+        status.groups.push(GroupStatus {
+            servers: [("p0:6379", state), ("p1:6379", "up")].map(server).into(),
+            ..GroupStatus::default()
+        });
+        let reason = decided(&set("server-1", pods), Ok(&status));
+        let end = ["is not ready", "kubectl delete pod p1"][usize::from(is_advised)];
+        assert!(reason.ends_with(end), "{pods}: {reason}");
+    }
+}
+
+#[test]
 fn ready_servers_wait_for_the_sentinels() {
     for (sentinels, servers, stops) in [
         ("old old old", "old old", false),
