@@ -105,7 +105,8 @@ backup:
   # s3://BUCKET/PREFIX. Empty: no backups.
   target: ""
   # A secret with the variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and optionally
-  # AWS_ENDPOINT.
+  # AWS_ENDPOINT. `codis-admin backup list` and `restore` need them too: run those in the follower's
+  # pod, or set the variables on another machine.
   existingSecret: ""
   # When a job takes a backup of one instant, and deletes old ones.
   schedule: "0 3 * * *"

@@ -70,18 +70,21 @@ class Chart:
         else:
             self._run(*self._upgrading(self.values), *(WAIT if waits else []))
 
-    def roll_back(self) -> None:
+    def roll_back(self, waits: bool = True) -> None:
         """Returns to the previous revision."""
         self.history.append(self.history[-2])
         if self.is_rendered:
-            self._apply(True)
+            self._apply(waits)
         else:
-            self._run("rollback", RELEASE, *WAIT)
+            self._run("rollback", RELEASE, *(WAIT if waits else []))
+
+    def dry_run(self, changes: Json) -> tuple[int, str]:
+        return self.helm(*self._upgrading(self.values | changes), "--dry-run=server")
 
     def expect_refusal(self, changes: Json, words: str) -> None:
         if self.is_rendered:
             return
-        code, output = self.helm(*self._upgrading(self.values | changes), "--dry-run=server")
+        code, output = self.dry_run(changes)
         if not code or words not in output:
             raise Failure(f"the chart does not refuse {changes}: {output[:500]}")
 

@@ -27,14 +27,14 @@ STEPS: dict[str, Callable[[Story], None]] = {
         story.add_group, story.delete_each, story.delete_all,
         updates.zones, updates.update, updates.update_while_unready, updates.roll_back_an_update,
         updates.broken_revisions, updates.lose_master_while_broken, updates.drain,
-        updates.update_from_release, updates.numeric_tag,
+        updates.update_from_release, updates.templates, updates.lose_master_of_small_replica,
         sizes.groups, sizes.replicas, sizes.roll_back_a_growth,
         surroundings.lose_etcd_volume, surroundings.sidecar, surroundings.backup,
     )
 }
-CHART_STEPS = """numeric-tag zones update update-while-unready roll-back-an-update
-    broken-revisions lose-master-while-broken drain groups replicas roll-back-a-growth
-    lose-etcd-volume sidecar backup delete-all"""
+CHART_STEPS = """templates zones update update-while-unready roll-back-an-update
+    broken-revisions lose-master-while-broken lose-master-of-small-replica drain groups replicas
+    roll-back-a-growth lose-etcd-volume sidecar backup delete-all"""
 # Versions of Kubernetes and Helm. The oldest is the minimum of the chart.
 NEWEST, OLDEST = ("1.34.3", "4.2.0"), ("1.29.4", "3.15.1")
 RELEASED = "8b7686d1"

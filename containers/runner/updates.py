@@ -116,6 +116,34 @@ def lose_master_while_broken(story: Story[Chart]) -> None:
         story.wait_until_whole()
 
 
+def lose_master_of_small_replica(story: Story[Chart]) -> None:
+    """The updated replica of group 1 cannot take over. After a rollback, the job has advice."""
+    names = [it["addr"].partition(".")[0] for it in story.status()["groups"][0]["servers"]]
+    file = story.cluster.host.folder / "small.yaml"
+    file.write_text('server: {settings: "maxmemory 1mb\\nmaxmemory-policy allkeys-lru"}')
+
+    def until_logged(words: str) -> None:
+        logs = ["logs", "-l", "app.kubernetes.io/component=apply", "--tail=-1", "--ignore-errors"]
+
+        def missing() -> str | None:
+            try:
+                return None if words in story.cluster.kubectl(*logs) else f"no job logs {words}"
+            except Failure as failure:
+                return str(failure)
+
+        wait_for(missing, period=2)
+
+    story.stack.upgrade({"small": file}, waits=False)
+    until_logged(f"{names[0]} must not stop yet")
+    with story.fault():
+        story.cluster.kubectl("delete", "pod", names[0])
+        story.stack.roll_back(waits=False)
+        until_logged(f"run: kubectl delete pod {names[1]}")
+        story.cluster.kubectl("delete", "pod", names[1])
+        until_logged("the pods and the product match the revision")
+        story.wait_until_whole()
+
+
 def drain(story: Story[Chart]) -> None:
     """The next drain starts at once, so only the disruption budgets set the pace."""
     before = story.pods.all()
@@ -136,12 +164,23 @@ def zones(story: Story[Chart]) -> None:
         expect(f"zones of group {group}", len(set(own)), len(own))
 
 
-def numeric_tag(story: Story[Chart]) -> None:
-    """YAML reads 1.10 as 1.1, which is another image. The refusal advises quotes."""
+def templates(story: Story[Chart]) -> None:
+    """Renders the chart without changing the release."""
     chart, file = story.stack, story.cluster.host.folder / "tag.yaml"
+
+    def rendered(*options: str) -> str:
+        return chart.helm("template", RELEASE, str(chart.folder), *options)[1]
+
+    # YAML reads 1.10 as 1.1, which is another image.
     file.write_text("image: {tag: 1.10}")
     chart.expect_refusal({"file": file}, "put it in quotes")
     file.write_text('image: {tag: "1.10"}')
-    _, manifests = chart.helm("template", RELEASE, str(chart.folder), f"--values={file}")
-    if 'codis-ha:1.10"' not in manifests:
-        raise Failure(f"the chart does not use a quoted tag: {manifests[:500]}")
+    expect("a quoted tag is used", 'codis-ha:1.10"' in rendered(f"--values={file}"), True)
+    # `--reuse-values` omits the defaults that the previous chart lacked.
+    without_defaults = {"backup.target": "s3://codis/chart", "backup.schedule": "null"}
+    chart.expect_refusal(without_defaults, "--reset-then-reuse-values")
+    # Applied with the other manifests, the hook of rollbacks would stop a shrink.
+    upgrade = chart.dry_run({"allowShrink": "true"})[1]
+    for text, has_hook in ((upgrade, True), (rendered("--set=allowShrink=true"), False)):
+        found = ["--allow-shrink" in text, "--keep-groups" in text]
+        expect("the job and the hook are rendered", found, [True, has_hook])

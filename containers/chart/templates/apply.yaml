@@ -52,7 +52,8 @@ spec:
   {{- $options = list "--prepare" "--wait=4m" }}
   {{- $pod = dict "root" . "options" $options "account" "prepare" "restart" "Never" }}
   template: {{- include "codis.jobPod" $pod | nindent 4 }}
-{{- if .Values.allowShrink }}
+{{- /* `helm template` knows no kinds. Its output may be applied as a whole, hooks included. */}}
+{{- if and .Values.allowShrink (.Capabilities.APIVersions.Has "batch/v1/Job") }}
 ---
 # A rollback to this revision starts its job again, which must not shrink then.
 apiVersion: batch/v1

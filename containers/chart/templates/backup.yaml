@@ -24,6 +24,9 @@
 
 {{- with .Values.backup }}
 {{- if .target }}
+{{- if not .schedule }}
+{{- fail "backup.schedule is missing: replace --reuse-values by --reset-then-reuse-values" }}
+{{- end }}
 {{- $writing := .adopt | ternary (list .target "--adopt") (list .target) -}}
 apiVersion: batch/v1
 kind: CronJob
