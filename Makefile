@@ -13,8 +13,8 @@ soak: DURATION ?= 30m
 # What `make test-long` runs; each part is a target too.
 PARTS ?= test-slow sim-long model-long lintian old-hosts upgrade versions backups applications crashes kills drills soak linearizable drill-hosts containers
 # The last release, and all from which `make upgrade` tests an upgrade.
-RELEASED = 8b7686d1
-UPGRADED ?= $(RELEASED) 949c9f39 8342883
+RELEASED = 17f3b154
+UPGRADED ?= $(RELEASED) 8b7686d1 949c9f39 8342883
 
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)

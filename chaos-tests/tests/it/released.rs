@@ -4,6 +4,7 @@
 //! `tests/released/N` holds what `scripts/record-release` recorded with the programs of format
 //! version N. A fixture is never changed: when a test here fails, the product must be fixed.
 
+mod backups;
 pub mod offered;
 mod stored;
 mod upgrade;
@@ -13,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 /// The format versions of all releases.
-const RELEASES: [&str; 4] = ["1", "2", "3", "4"];
+const RELEASES: [&str; 5] = ["1", "2", "3", "4", "5"];
 /// What stands for the folder that a daemon worked in.
 const FOLDER: &str = "@DIR@";
 

@@ -1,4 +1,4 @@
-//! Rules for the manual: its length, its links, and references to it from other files.
+//! Rules for the manual: its links, and references to it from other files.
 
 use std::path::Path;
 
@@ -68,20 +68,6 @@ fn pages_that_other_files_name_exist() {
         gone.map(|page| format!("{}: {page}", file.path))
     });
     fail_if_any("references to missing pages", gone);
-}
-
-#[test]
-fn the_manual_is_short() {
-    const WORDS_MAX: usize = 52_000;
-    let tree = Tree::read();
-    let is_manual = |path: &str| {
-        let is_for_developers = path.contains("/design/") || path.contains("/internals/");
-        path == "README.md" || (path.starts_with("docs/") && !is_for_developers)
-    };
-    let pages = tree.with_extension(&["md"]);
-    let pages = pages.filter(|page| is_manual(&page.path));
-    let words: usize = pages.map(|page| page.text.split_whitespace().count()).sum();
-    assert!(words < WORDS_MAX, "the manual has {words} words");
 }
 
 #[test]

@@ -236,8 +236,27 @@ async fn the_sync_mode_and_pins_open() {
 
 #[tokio::test]
 async fn settings_drains_and_ids_open() {
+    for release in &RELEASES[3..] {
+        settings_open(release).await;
+    }
+}
+
+#[tokio::test]
+async fn spares_and_zones_open() {
+    for release in &RELEASES[4..] {
+        let dir = tempfile::tempdir().unwrap();
+        let root = directory(release, "modes", dir.path());
+        let (_dashboard, admin) = dashboard("filesystem", root.to_str().unwrap(), dir.path()).await;
+        let answer = http::call(&admin, "GET", "/topom/stats", "").await.unwrap();
+        let stats: Value = serde_json::from_str(&answer.body).unwrap();
+        assert_eq!(stats["spares"][0]["addr"], "127.0.77.3:6379");
+        assert_eq!(stats["placement"]["zones"]["127.0.77.1"], "east");
+    }
+}
+
+async fn settings_open(release: &str) {
     let dir = tempfile::tempdir().unwrap();
-    let root = directory("4", "modes", dir.path());
+    let root = directory(release, "modes", dir.path());
     let (_dashboard, admin) = dashboard("filesystem", root.to_str().unwrap(), dir.path()).await;
     let answer = http::call(&admin, "GET", "/topom/stats", "").await.unwrap();
     let stats: Value = serde_json::from_str(&answer.body).unwrap();
@@ -248,7 +267,7 @@ async fn settings_drains_and_ids_open() {
 
     let (file, port) = (dir.path().join("127.0.77.1.conf"), free_port().to_string());
     std::fs::write(&file, "bind 127.0.0.1\n").unwrap();
-    let state = recorded("4", "modes/server/redis.conf", dir.path());
+    let state = recorded(release, "modes/server/redis.conf", dir.path());
     std::fs::write(dir.path().join("redis.conf"), state).unwrap();
     let mut command = Command::new(neighbour("codis-server-start"));
     command.arg(file).args(["--port", &port]);
