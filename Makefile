@@ -242,7 +242,7 @@ crashes: setup
 
 kills: build setup
 	@for seed in $(SEEDS); do echo "seed $$seed"; \
-		SEED=$$seed CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored moves::kills:: || exit; \
+		SEED=$$seed CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored codis-chaos::migration:: || exit; \
 	done
 
 fmt:

@@ -15,10 +15,8 @@ mod load;
 mod monitors;
 mod moves;
 mod older;
-pub mod operator;
 mod placement;
 mod proxies;
-mod records;
 mod refusals;
 mod relay;
 mod resources;
@@ -26,32 +24,27 @@ mod restore;
 mod sentinels;
 mod servers;
 mod settings;
-mod spares;
 mod syncs;
 mod write_ack;
 
 use std::path::Path;
 
+use codis_bed::operator::{
+    self, alerts, commands, follow_alert, follow_finding, notes_with, run, until_figure,
+    until_gone, until_writes,
+};
 use codis_bed::process::Signal;
 use codis_bed::product::{Bed, Dashboard, Product, Proxy, Redis, figure, neighbour, until};
 
 use super::tool::{stderr, stdout};
-use operator::{
-    alerts, commands, follow_alert, follow_finding, notes_with, run, until_figure, until_gone,
-    until_writes,
-};
 
 /// Tests pass the name of an alert to `Alert` or `follow_alert`, which fail unless all of its
 /// commands are run.
 #[test]
 fn each_alert_with_a_command_is_followed_by_a_test() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/advice");
-    let files = std::fs::read_dir(&folder).unwrap();
-    let files = files.map(|entry| entry.unwrap().path());
-    let files = files.chain([folder.with_extension("rs")]);
-    let sources: String = files
-        .map(|file| std::fs::read_to_string(file).unwrap())
-        .collect();
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let folders = ["admin/tests/it", "chaos-tests/tests/stories"];
+    let sources = folders.map(|it| findings::sources(&root.join(it))).concat();
     let mut alerts = alerts();
     alerts.retain(|_, commands| !commands.is_empty());
     assert!(!alerts.is_empty());

@@ -9,102 +9,17 @@ mod safety;
 mod slips;
 pub mod versions;
 
-use std::ops::RangeInclusive;
-use std::time::Duration;
-
+use codis_bed::import::{SILENT, fill, two_groups};
 use codis_bed::plain::{Server, Text as _, free_port, wait_for};
-use codis_bed::product::{Dashboard, Product, Redis};
+use codis_bed::product::{Dashboard, HALVES, Product, Redis};
 
 use crate::terminal::Terminal;
 use crate::tool::{admin, refusal, stdout};
 
-/// After so long without an answer a server takes no writes any more.
-const SILENT: Duration = Duration::from_secs(1);
-
-const HALVES: [(RangeInclusive<u16>, u32); 2] = [(0..=511, 1), (512..=1023, 2)];
-
-/// Starts the standard product with two groups, which have half of the slots each.
-async fn two_groups() -> Product {
-    Product::groups(&[1, 1]).slots(&HALVES).start().await
-}
-
-/// The same with single servers and no sentinels, for tests that change or break the servers.
+/// Starts two single servers without sentinels, for tests that change or break the servers.
 async fn two_servers() -> Product {
     let builder = Product::groups(&[0, 0]).without_sentinels();
     builder.slots(&HALVES).start().await
-}
-
-fn fill(server: &Server) {
-    let mut client = server.client();
-    for n in 0..300 {
-        let n = n.to_string();
-        client.run(&["SET", &format!("s:{n}"), &n]);
-        client.run(&["HSET", &format!("h:{n}"), "field", &n, "other", &n]);
-        client.run(&["SET", &format!("t:{n}"), &n, "PX", "1000000"]);
-    }
-    client.run(&["XADD", "stream", "*", "f", "v"]);
-    client.run(&["SELECT", "2"]);
-    client.run(&["RPUSH", "list", "a", "b"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_running_server_is_imported_and_compared() {
-    let product = two_groups().await;
-    let (board, servers) = (&product.board, product.masters::<2>());
-    let source = Server::start(&[]);
-    fill(&source);
-    let client = std::thread::spawn({
-        let mut client = source.client();
-        move || {
-            let mut written = 0;
-            // From the cut-over on the server answers no write.
-            client.send(&["INCR", "counter"]);
-            while !client.is_silent_for(SILENT) {
-                client.read();
-                written += 1;
-                client.send(&["INCR", "counter"]);
-            }
-            written
-        }
-    });
-    let to = format!("--dashboard={}", board.addr);
-    let from = format!("--from={}", source.addr());
-    let imported = admin(&[&to, "--import", &from, "--cut-over"]);
-    assert!(
-        stdout(&imported).contains("903 of 903 keys"),
-        "{imported:?}"
-    );
-    let written: u64 = client.join().unwrap();
-    assert!(written > 0);
-    let mut counters = Vec::new();
-    for server in &servers {
-        let value = server.call(&["GET", "counter"]).await.unwrap();
-        let value: Option<u64> = redis::from_redis_value(value).unwrap();
-        counters.extend(value);
-    }
-    assert_eq!(counters, [written], "every answered write is there, once");
-
-    let own = format!("--from={}", servers[0].addr);
-    let message = refusal(&admin(&[&to, "--import", &own]));
-    assert!(message.contains("is a server of this product"), "{message}");
-
-    let (_, port) = servers[0].addr.rsplit_once(':').unwrap();
-    let alias = format!("--from=localhost:{port}");
-    let message = refusal(&admin(&[&to, "--import", &alias]));
-    assert!(message.contains("is a server of this product"), "{message}");
-    let replica = Server::start(&[]);
-    replica.follow(&source);
-    let message = refusal(&admin(&[
-        &to,
-        "--import",
-        &format!("--from={}", replica.addr()),
-    ]));
-    assert!(message.contains("is a replica"), "{message}");
-
-    source.run(&["CLIENT", "UNPAUSE"]);
-    source.run(&["SET", "late", "1"]);
-    let message = refusal(&admin(&[&to, "--verify", &from]));
-    assert!(message.contains("late is missing"), "{message}");
 }
 
 /// The copy of the first one takes longer than a copy without slots would wait for some.

@@ -17,6 +17,7 @@ mod records;
 mod rights;
 mod terminal;
 mod tls;
-mod tool;
 mod usage;
 mod wait;
+
+use codis_bed::tool;

@@ -12,19 +12,27 @@
 )]
 
 pub mod again;
+pub mod backup;
 pub mod certs;
 pub mod condition;
 pub mod disk;
 pub mod double;
 pub mod ensemble;
 pub mod http;
+pub mod import;
+pub mod operator;
+pub mod oracle;
 pub mod plain;
 pub mod process;
 pub mod product;
 pub mod redis;
 pub mod remote;
+pub mod repeat;
+pub mod seeds;
 pub mod shared;
+pub mod state;
 pub mod stores;
+pub mod tool;
 pub mod wait;
 
 pub use codis_peers::{fake, load, relay, session};

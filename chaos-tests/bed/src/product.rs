@@ -33,6 +33,9 @@ use tempfile::TempDir;
 /// The product of all tests.
 pub const PRODUCT: &str = "demo";
 
+/// Half of the slots for each of two groups.
+pub const HALVES: [(std::ops::RangeInclusive<u16>, u32); 2] = [(0..=511, 1), (512..=1023, 2)];
+
 /// `down-after` of the sentinels, in milliseconds: long enough that a busy machine does not cause a
 /// failover.
 pub const DOWN_AFTER_MILLIS: u32 = 3000;
@@ -344,6 +347,11 @@ impl Redis {
 
     pub async fn call(&self, words: &[&str]) -> redis::RedisResult<redis::Value> {
         redis_call(&self.addr, words).await
+    }
+
+    /// Returns true if it has `key` in database 0.
+    pub async fn has(&self, key: &str) -> bool {
+        self.call(&["EXISTS", key]).await.unwrap() == redis::Value::Int(1)
     }
 
     /// One field of `INFO`.

@@ -8,7 +8,6 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, OnceLock, mpsc};
 
 use codis_cluster::testing::end_processes_with_this_thread;
-use codis_core::slot::SLOTS;
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -17,9 +16,6 @@ use crate::product::{Product, until_leased};
 
 /// The default `product_name` of a proxy.
 const NAME: &str = "codis-demo";
-/// No test here needs a failover, or the results of a poll.
-const SETTINGS: &str = "sentinel_down_after = \"60s\"";
-const TIMERS: &str = "polls=2";
 const RESET: [&[&str]; 3] = [&["FLUSHALL"], &["SCRIPT", "FLUSH"], &["FUNCTION", "FLUSH"]];
 
 /// A product with `N` groups of two servers. Slot `s` belongs to group `s % N + 1`.
@@ -103,14 +99,7 @@ fn start(groups: usize) -> &'static Product {
     let (sender, started) = mpsc::channel();
     std::thread::spawn(move || {
         end_processes_with_this_thread();
-        let owner = |slot: usize| (slot as u16..=slot as u16, (slot % groups + 1) as u32);
-        let mut slots = Vec::from_iter((0..SLOTS).map(owner));
-        slots.sort_by_key(|(_, group)| *group);
-        let builder = Product::groups(&vec![1; groups])
-            .named(NAME)
-            .slots(&slots)
-            .settings(SETTINGS)
-            .timers(TIMERS);
+        let builder = Product::interleaved(groups).named(NAME);
         let product: &Product = Box::leak(Box::new(runtime().block_on(builder.start())));
         // The shell removes the files when its input is closed, at the end of this process.
         let mut cleaner = Command::new("sh");

@@ -18,7 +18,6 @@ mod connects;
 mod crowds;
 mod daemon;
 mod dashboard;
-mod differential;
 mod errors_page;
 mod failover;
 mod functions;

@@ -13,13 +13,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use codis_bed::process::peer;
+use codis_bed::seeds::seeds;
 use codis_core::command;
 use codis_core::resp::Value;
 use codis_core::rng::SplitMix64;
 use codis_core::slot::SlotId;
 use codis_proxy::settings::Settings;
 
-use super::differential::seeds;
 use super::harness::{Client, Fixture, Server, Text, free_port, key_on, patient, pipeline};
 use requests::{ENDINGS, OWNERS};
 

@@ -12,11 +12,11 @@ mod table;
 
 use std::collections::BTreeMap;
 
+use codis_bed::seeds::seeds;
 use codis_core::resp::Value;
 use codis_core::rng::SplitMix64;
 use codis_proxy::settings::Settings;
 
-use super::differential::seeds;
 use super::harness::{Client, Fixture, Server, Text, patient};
 use requests::Requests;
 

@@ -8,8 +8,7 @@ use codis_bed::product::{PRODUCT, Product, Redis, call, free_port, redis_call, u
 use codis_core::resp::Value;
 
 use super::older::{is_master, members};
-use super::operator::{follow_alert, until_writes};
-use super::settings::admin;
+use super::operator::{admin, follow_alert, until_writes};
 
 async fn until_members(product: &Product, count: usize) {
     until("the set is complete", async || {

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use codis_bed::plain::{Client, Text as _};
 use codis_bed::process::Signal;
 use codis_bed::product::{Bed, Product, until};
+use codis_bed::repeat::Load;
 use codis_core::api::{ClientRanking, MonitoredRequest};
 
-use super::load::{Load, json, product};
-use super::operator::{refused, run};
+use super::load::product;
+use super::operator::{json, refused, run};
 
 const ALLOW: &str = "proxy_allow_monitor = true\nproxy_allow_client_kill = true";
 

@@ -16,7 +16,7 @@ use super::operator::{attempt, follow_finding, refused, run, shown, until_writes
 use crate::mock_dashboard::MockDashboard;
 use crate::tool::{admin_in, admin_with, stdout};
 
-fn sources(folder: &Path) -> String {
+pub fn sources(folder: &Path) -> String {
     let paths = std::fs::read_dir(folder)
         .unwrap()
         .map(|it| it.unwrap().path());
@@ -30,7 +30,12 @@ fn sources(folder: &Path) -> String {
 #[test]
 fn each_finding_is_caused_by_a_test_and_has_an_entry_in_the_docs() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let tests = sources(&root.join("admin/tests")) + &sources(&root.join("dashboard/tests"));
+    let folders = [
+        "admin/tests",
+        "dashboard/tests",
+        "chaos-tests/tests/stories",
+    ];
+    let tests = folders.map(|it| sources(&root.join(it))).concat();
     let tests: String = tests.split_whitespace().collect();
     let page = std::fs::read_to_string(root.join("docs/troubleshooting.md")).unwrap();
     for code in Code::ALL.iter().map(|code| code.as_str()) {

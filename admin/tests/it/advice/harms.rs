@@ -6,8 +6,8 @@ use codis_bed::product::{Product, Redis, until};
 use codis_core::resp::Value;
 
 use super::older::{is_master, members};
-use super::operator::{follow_finding, refused, until_writes};
-use super::settings::{admin, value};
+use super::operator::{admin, follow_finding, refused, until_writes};
+use super::settings::value;
 use crate::tool::{admin_with, stderr};
 
 /// Writes 3,000 keys of 2 KB.

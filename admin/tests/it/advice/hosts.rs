@@ -2,11 +2,11 @@
 
 use codis_bed::plain::Client;
 use codis_bed::product::{Bed, Dashboard, Product, Redis, Spec, call, figure, free_port, until};
+use codis_bed::repeat::Load;
 use codis_core::addr::Addr;
 use codis_core::api::{Severity, Status, Switchover};
 
-use super::load::{Load, json};
-use super::operator::{follow_finding, refused, run, until_writes};
+use super::operator::{follow_finding, json, refused, run, until_writes};
 
 fn host(number: u8) -> String {
     format!("127.0.0.{number}")

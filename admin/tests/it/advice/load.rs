@@ -1,17 +1,14 @@
 //! Finding the load: hot keys, big keys, and the group that they overload.
 
 use std::process::Output;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 
 use codis_bed::plain::Client;
 use codis_bed::product::{Builder, Dashboard, Product, until};
+use codis_bed::repeat::Load;
 use codis_core::api::{BigKeys, HotKeys, KeyInfo};
 use codis_core::rng::SplitMix64;
-use serde::de::DeserializeOwned;
 
-use super::operator::{attempt, follow_finding, refused, run, shown};
+use super::operator::{attempt, follow_finding, json, refused, run, shown};
 use crate::tool::stderr;
 
 /// Two groups, of which the first has a replica and the key `k`, behind two proxies.
@@ -24,41 +21,8 @@ pub async fn product(proxy_settings: &str) -> Product {
     two_groups().proxy_settings(proxy_settings).start().await
 }
 
-/// Runs a command of codis-admin, and returns its JSON output.
-pub fn json<T: DeserializeOwned>(board: &Dashboard, words: &str) -> T {
-    let output = attempt(board, &format!("codis-admin {words} --output json"), &[]);
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
-}
-
 fn has_failed_with(output: &Output, printed: &str) -> bool {
     !output.status.success() && String::from_utf8_lossy(&output.stdout).contains(printed)
-}
-
-/// A client that repeats a step until it is dropped.
-pub struct Load(Arc<AtomicBool>, Option<JoinHandle<()>>);
-
-impl Load {
-    pub fn start(addr: &str, mut step: impl FnMut(&mut Client) + Send + 'static) -> Self {
-        let (stop, mut client) = (Arc::new(AtomicBool::new(false)), Client::connect(addr));
-        let is_stopped = stop.clone();
-        let thread = std::thread::spawn(move || {
-            while !is_stopped.load(Ordering::Relaxed) {
-                step(&mut client);
-            }
-        });
-        Self(stop, Some(thread))
-    }
-}
-
-impl Drop for Load {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-        let ended = self.1.take().unwrap().join();
-        assert!(
-            ended.is_ok() || std::thread::panicking(),
-            "the client failed"
-        );
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,12 +3,12 @@
 use codis_bed::plain::Client;
 use codis_bed::process::Signal;
 use codis_bed::product::{Product, Proxy, Redis, neighbour, until};
+use codis_bed::state::{copy_dir, empty_sentinels, registered};
 use codis_core::api::Severity;
 use codis_core::model::ActionState;
 use codis_core::resp::Value;
 
 use super::operator::{attempt, commands, refused, run, until_writes};
-use super::records::{copy_dir, empty_sentinels, registered};
 
 const RESYNC: &str = "codis-admin sentinel resync";
 

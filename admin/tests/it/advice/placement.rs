@@ -8,18 +8,7 @@ use codis_bed::stores::{Kind, Store};
 use codis_core::addr::Addr;
 use codis_core::api::{Finding, Severity};
 
-use super::operator::{run, shown};
-use super::settings::admin;
-
-/// Waits until no finding has this code, also not as a consequence.
-pub async fn until_absent(board: &Dashboard, code: &str) {
-    until(&format!("{code} is gone"), async || {
-        let findings = board.status().await.findings;
-        let mut all = findings.iter().flat_map(Finding::with_consequences);
-        all.all(|it| it.code != code)
-    })
-    .await;
-}
+use super::operator::{admin, run, shown, until_absent};
 
 fn on(host: u8) -> Addr {
     Addr::new(format!("127.0.0.{host}"), free_port())

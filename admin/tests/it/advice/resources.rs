@@ -7,15 +7,14 @@ use codis_bed::disk::Disk;
 use codis_bed::plain::Client;
 use codis_bed::process::Signal;
 use codis_bed::product::{Bed, Dashboard, Product, redis_call, until};
+use codis_bed::state::registered;
 use codis_bed::stores::{Kind, Store};
 use codis_core::api::{Finding, Severity};
 use codis_core::resp::Value;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use super::older::{is_master, members};
-use super::operator::until_writes;
-use super::records::registered;
-use super::settings::admin;
+use super::operator::{admin, until_writes};
 use crate::tool::admin_with;
 
 /// Waits until the worst finding has this code and names `text`, and no other one is a warning.

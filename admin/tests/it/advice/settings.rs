@@ -6,7 +6,7 @@ use codis_bed::process::local;
 use codis_bed::product::{Bed, Dashboard, Product, Redis, Spec, free_port, neighbour, until};
 use codis_core::server_settings::{ALLOWED, Kind, argument, parameter, reported};
 
-use super::operator::{flag_after, follow_finding, refused, run};
+use super::operator::{admin, flag_after, follow_finding, refused, run};
 use crate::tool::{stderr, stdout};
 
 fn spec(bed: &Bed, name: &str) -> Spec {
@@ -25,11 +25,6 @@ pub async fn value(server: &Redis, name: &str) -> String {
 
 async fn until_value(server: &Redis, name: &str, wanted: &str) {
     until(name, async || value(server, name).await == wanted).await;
-}
-
-pub fn admin(board: &Dashboard, words: &str) -> String {
-    let output = run(board, &format!("codis-admin {words}"), &[]);
-    stdout(&output) + &stderr(&output)
 }
 
 async fn restart(server: &mut Redis, spec: &Spec) {

@@ -9,14 +9,14 @@ use codis_bed::plain::Client;
 use codis_bed::product::{
     Bed, Dashboard, Product, Redis, Spec, figure, free_port, neighbour, until,
 };
+use codis_bed::repeat::Load;
 use codis_bed::wait::eventually;
 use codis_core::addr::Addr;
 use codis_core::api::{SyncPhase, SyncProgress};
 use codis_core::buffers::{Limit, MIB};
 
-use super::load::Load;
-use super::operator::{follow_finding, run, until_writes};
-use super::settings::{admin, value};
+use super::operator::{admin, follow_finding, run, until_writes};
+use super::settings::value;
 
 /// A snapshot of the keys of [`fill`] takes 5 s.
 const SLOW: [&str; 4] = ["CONFIG", "SET", "rdb-key-save-delay", "100000"];

@@ -160,9 +160,7 @@ async fn run(seed: u64) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make backups"]
 async fn each_backup_and_each_time_is_whole() {
-    let seeds = std::env::var("CODIS_TEST_SEEDS").unwrap_or_else(|_| "1".to_owned());
-    let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
-    for seed in first.parse().unwrap()..=last.parse().unwrap() {
+    for seed in codis_bed::seeds::seeds_or(1..=1) {
         println!("CODIS_TEST_SEEDS={seed}");
         run(seed).await;
     }

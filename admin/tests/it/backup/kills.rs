@@ -26,7 +26,7 @@ async fn product() -> Product {
         .slots(&HALVES)
         .server_setting("rdbcompression", "no");
     let product = builder.proxies(2).start().await;
-    crate::advice::operator::until_writes(product.data(), "first").await;
+    codis_bed::operator::until_writes(product.data(), "first").await;
     let ballast = ["SETRANGE", "ballast", "20000000", "x"];
     codis_bed::product::redis_call(product.data(), &ballast)
         .await

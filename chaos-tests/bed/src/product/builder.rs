@@ -8,8 +8,9 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use codis_cluster::standard::HAS_IDS;
+use codis_core::slot::SLOTS;
 
-use super::{Bed, Dashboard, PRODUCT, Proxy, Redis, mappings, neighbour, standard};
+use super::{Bed, Dashboard, PRODUCT, Proxy, Redis, mappings, neighbour, redis_call, standard};
 
 /// A running product.
 pub struct Product {
@@ -67,6 +68,18 @@ impl Product {
         }
     }
 
+    /// Describes groups of two servers for tests that need no failover and no result of a poll.
+    /// Slot `s` belongs to group `s % groups + 1`.
+    pub fn interleaved(groups: usize) -> Builder {
+        let owner = |slot: usize| (slot as u16..=slot as u16, (slot % groups + 1) as u32);
+        let mut slots = Vec::from_iter((0..SLOTS).map(owner));
+        slots.sort_by_key(|(_, group)| *group);
+        Self::groups(&vec![1; groups])
+            .slots(&slots)
+            .settings("sentinel_down_after = \"60s\"")
+            .timers("polls=2")
+    }
+
     /// Returns the first server of each of the `N` groups.
     pub fn masters<const N: usize>(&self) -> [&Redis; N] {
         assert_eq!(self.groups.len(), N);
@@ -76,6 +89,11 @@ impl Product {
     /// Returns the client address of the first proxy.
     pub fn data(&self) -> &str {
         &self.proxies[0].data
+    }
+
+    /// Writes `key` through the first proxy.
+    pub async fn set(&self, key: &str) {
+        redis_call(self.data(), &["SET", key, "v"]).await.unwrap();
     }
 
     /// Returns the client addresses of all proxies.
@@ -174,7 +192,12 @@ impl Builder {
         self.complete(bed, board).await
     }
 
-    /// The same with a dashboard that already leads on `bed`, whose file has the write mode.
+    /// The same with one proxy, which reports a late member as soon as a shipped one does.
+    pub async fn start_strict(self) -> Product {
+        self.timers("late-member=1").proxies(1).start().await
+    }
+
+    /// Starts it with a dashboard that already leads on `bed`, whose file has the write mode.
     pub async fn start_with(self, bed: Bed, board: Dashboard) -> Product {
         assert!(bed.settings.contains(&self.settings), "unused settings");
         assert!(self.mode != Mode::Standard, "select a mode");

@@ -1,10 +1,10 @@
 //! Slots of servers without commands for them, which move as whole copies.
 
+use codis_bed::oracle::Oracle;
 use codis_bed::plain::{Client, Text as _};
 use codis_bed::product::{redis_call, until};
 use codis_core::model::{SlotAction, SlotMapping};
 
-use super::oracle::Oracle;
 use super::{Kind, Migration, SLOTS, keys_of};
 
 async fn stage(kinds: &[Kind]) -> Migration {

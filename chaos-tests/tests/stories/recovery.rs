@@ -1,27 +1,16 @@
 //! Records that are outdated or lost, and their recovery.
 
-use std::path::Path;
-use std::process::Command;
-
+use codis_bed::operator::{attempt, follow_finding, refused, run, shown, until_writes};
 use codis_bed::plain::Client;
 use codis_bed::process::Signal;
-use codis_bed::product::{
-    Bed, Dashboard, PRODUCT, Product, Proxy, Redis, call, free_port, neighbour, until,
-};
+use codis_bed::product::{Bed, Dashboard, PRODUCT, Product, call, until};
+use codis_bed::repeat::Load;
+use codis_bed::state::{copy_dir, empty_sentinels, registered};
 use codis_core::model::ActionState;
 use codis_core::paths;
 use codis_core::resp::Value;
 
-use super::load::Load;
-use super::operator::{attempt, follow_finding, refused, run, shown, until_writes};
-
 const KEYS: usize = 400;
-
-pub fn copy_dir(from: &Path, to: &Path) {
-    let _ = std::fs::remove_dir_all(to);
-    let copied = Command::new("cp").arg("-a").args([from, to]).status();
-    assert!(copied.unwrap().success());
-}
 
 fn write_keys(data: &str) {
     let mut client = Client::connect(data);
@@ -83,34 +72,6 @@ async fn until_recovered(board: &Dashboard) {
             .all(|it| ["one-proxy", "no-replica", "shared-host"].contains(&&*it.code))
     })
     .await;
-}
-
-/// Starts sentinels without state at the addresses of the stopped ones.
-pub async fn empty_sentinels(product: &Product) -> Vec<Redis> {
-    let (bed, mut sentinels) = (&product.bed, Vec::new());
-    for port in product.sentinels.iter().map(Redis::port) {
-        std::fs::remove_dir_all(bed.path(&format!("sentinel-{port}"))).unwrap();
-        let spec = bed.sentinel_spec(&neighbour("codis-sentinel"), port);
-        sentinels.push(Redis::up(&spec).await);
-    }
-    sentinels
-}
-
-/// Starts a proxy that registers itself, with a cache if `is_cached`.
-pub async fn registered(product: &mut Product, is_cached: bool) -> Proxy {
-    let lines = product.bed.proxy_settings.clone();
-    if is_cached {
-        let cache = product.bed.path("routes");
-        product.bed.proxy_settings += &format!("\nha_cache = {cache:?}\n");
-    }
-    let flag = format!("--dashboard={}", product.board.addr);
-    let proxy = product
-        .bed
-        .proxy_at(free_port(), free_port(), &[&flag])
-        .await;
-    product.bed.proxy_settings = lines;
-    proxy.ready().await;
-    proxy
 }
 
 #[tokio::test(flavor = "multi_thread")]

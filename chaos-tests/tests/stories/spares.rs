@@ -2,17 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use codis_bed::operator::{
+    admin, follow_alert, follow_finding, json, refused, run, until_absent, until_writes,
+};
 use codis_bed::product::{Dashboard, Product, Redis, figure, free_port, until};
+use codis_bed::tool::stdout;
 use codis_core::addr::Addr;
 use codis_core::api::{SpareState, SpareStatus};
 use codis_core::topology::parking;
 use redis::Value;
-
-use super::load::json;
-use super::operator::{follow_alert, follow_finding, refused, run, until_writes};
-use super::placement::until_absent;
-use super::settings::admin;
-use crate::tool::stdout;
 
 /// `ha_replace_after` is 1 s, and the leader decides once a second.
 const DECISION_MAX: Duration = Duration::from_millis(2200);
@@ -97,10 +95,6 @@ async fn steps(board: &Dashboard) -> Vec<String> {
         .collect()
 }
 
-async fn has(server: &Redis, key: &str) -> bool {
-    server.call(&["EXISTS", key]).await.unwrap() == Value::Int(1)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_spare_replaces_a_lost_replica_which_returns_with_its_keys() {
     let product = product().await;
@@ -130,7 +124,7 @@ async fn a_spare_replaces_a_lost_replica_which_returns_with_its_keys() {
     assert_unchanged(board, &[&master.addr, &lost.addr, &spare.addr]).await;
     delay("0").await.unwrap();
     until_states(board, &[(&lost, SpareState::Replaced)]).await;
-    assert!(has(&spare, "before").await);
+    assert!(spare.has("before").await);
     assert_eq!(board.order(1).await, [master.addr.as_str(), &spare.addr]);
     until_member(board, &spare).await;
     let expected = [
@@ -142,7 +136,7 @@ async fn a_spare_replaces_a_lost_replica_which_returns_with_its_keys() {
     until_writes(product.data(), "after").await;
 
     returns_and_becomes_a_spare(board, &mut lost, &apply).await;
-    assert!(has(master, "before").await && has(&spare, "after").await);
+    assert!(master.has("before").await && spare.has("after").await);
 }
 
 /// Restarts a replaced server when the sentinels know of its removal.
@@ -167,7 +161,7 @@ async fn returns_and_becomes_a_spare(board: &Dashboard, lost: &mut Redis, apply:
     assert_no_change(board, apply);
     let add = format!("codis-admin spare add {}", lost.addr);
     refused(board, &add, "--force deletes those keys");
-    assert!(has(lost, "before").await && !has(lost, "after").await);
+    assert!(lost.has("before").await && !lost.has("after").await);
 
     run(board, &returned.last_resort, &[]);
     until_states(board, &[(lost, SpareState::Ready)]).await;
@@ -199,7 +193,7 @@ async fn a_replaced_master_that_was_only_frozen_is_parked_and_its_old_files_neve
         lost.info("master_port").await == port
     })
     .await;
-    assert!(has(&lost, "before").await);
+    assert!(lost.has("before").await);
 
     // `codis-server-start` sets files aside as links.
     let reply = lost.call(&["CONFIG", "GET", "dir"]).await.unwrap();
@@ -288,7 +282,7 @@ async fn a_replaced_server_keeps_its_keys_when_its_group_has_just_died() {
     board
         .finding_with("server-replaced", "may be the last")
         .await;
-    assert!(has(&lost, "before").await);
+    assert!(lost.has("before").await);
 }
 
 /// Follows the advice about a pool that is empty, or has an unfit spare.

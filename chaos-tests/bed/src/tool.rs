@@ -1,6 +1,8 @@
-//! The tool as a process.
+//! `codis-admin` as a process.
 
 use std::process::{Command, Output};
+
+use crate::process::neighbour;
 
 /// Runs the tool.
 pub fn admin(words: &[&str]) -> Output {
@@ -9,7 +11,7 @@ pub fn admin(words: &[&str]) -> Output {
 
 /// Runs the tool with a dashboard in its environment, or without for an empty one.
 pub fn admin_with(dashboard: &str, words: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_codis-admin"));
+    let mut command = Command::new(neighbour("codis-admin"));
     command.args(words).env_remove("CODIS_DASHBOARD");
     if !dashboard.is_empty() {
         command.env("CODIS_DASHBOARD", dashboard);
@@ -19,7 +21,7 @@ pub fn admin_with(dashboard: &str, words: &[&str]) -> Output {
 
 /// Runs the tool with a variable in its environment.
 pub fn admin_in(variable: (&str, &str), words: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_codis-admin"));
+    let mut command = Command::new(neighbour("codis-admin"));
     command.args(words).env(variable.0, variable.1);
     command.output().unwrap()
 }

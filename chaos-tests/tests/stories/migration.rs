@@ -5,12 +5,11 @@
 
 use std::time::Duration;
 
+use codis_bed::oracle::{DISCONNECTED, Oracle};
 use codis_bed::plain::{Client, Text as _};
 use codis_bed::product::{Product, Redis, until};
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::rng::SplitMix64;
-
-use super::oracle::{DISCONNECTED, Oracle};
 
 /// Keys that no client writes: some in each slot, and enough for a snapshot.
 const FILLER: u64 = 20_000;
@@ -201,8 +200,11 @@ fn size(server: &mut Client) -> u64 {
     server.text(&["DBSIZE"]).parse().unwrap()
 }
 
-async fn there_and_back(victim: Victim) {
-    let seed: u64 = std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap());
+fn seed() -> u64 {
+    std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap())
+}
+
+async fn there_and_back(victim: Victim, seed: u64) {
     let moment = Moment::random(&mut SplitMix64::new(seed * 10 + victim as u64));
     let (has_snapshots, fatal) = (seed.is_multiple_of(2), 1 + usize::from(seed % 4 < 2));
     println!("seed {seed}: {victim:?} at {moment:?} on the way to group {fatal}");
@@ -229,37 +231,47 @@ async fn there_and_back(victim: Victim) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn scans_move_every_key_without_a_client_error() {
+    there_and_back(Victim::None, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshots_move_every_key_although_the_target_is_killed() {
+    there_and_back(Victim::Target, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "make kills"]
 async fn no_process_is_killed() {
-    there_and_back(Victim::None).await;
+    there_and_back(Victim::None, seed()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make kills"]
 async fn the_source_is_killed() {
-    there_and_back(Victim::Source).await;
+    there_and_back(Victim::Source, seed()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make kills"]
 async fn the_target_is_killed() {
-    there_and_back(Victim::Target).await;
+    there_and_back(Victim::Target, seed()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make kills"]
 async fn the_dashboard_is_killed() {
-    there_and_back(Victim::Dashboard).await;
+    there_and_back(Victim::Dashboard, seed()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make kills"]
 async fn a_proxy_is_killed() {
-    there_and_back(Victim::Proxy).await;
+    there_and_back(Victim::Proxy, seed()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make kills"]
 async fn the_leader_of_the_sentinels_is_killed() {
-    there_and_back(Victim::SentinelLeader).await;
+    there_and_back(Victim::SentinelLeader, seed()).await;
 }

@@ -1,10 +1,10 @@
 //! When two replies count as the same. Every difference that the test accepts is in this file.
 
+use codis_bed::plain::Text;
 use codis_core::resp::Value;
 
 use super::Kind;
 use super::sessions::Command;
-use crate::harness::Text;
 
 const TROUBLESHOOTING: &str = include_str!("../../../../docs/troubleshooting.md");
 /// The parts of errors by which that page lists the refusals of a sharded database.

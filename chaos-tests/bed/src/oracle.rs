@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
-use codis_bed::load::{Clients, Control};
-use codis_bed::plain::{Client, Server, Text as _, wait_for};
 use codis_core::resp::Value;
 use codis_core::rng::SplitMix64;
+
+use crate::load::{Clients, Control};
+use crate::plain::{Client, Server, Text as _, wait_for};
 
 /// The failure of a request whose proxy has gone.
 pub const DISCONNECTED: &str = "disconnected";

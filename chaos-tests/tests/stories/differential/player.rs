@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use codis_bed::condition::{Condition, Entered};
+use codis_bed::plain::{Client, SOON, Text};
 use codis_core::resp::{Value, encode_command};
 
 use super::sessions::{CONNECTIONS, Command, Step, WORKERS};
 use super::{Kind, Sides, compare};
-use crate::harness::{Client, SOON, Text};
 
 /// The argument of the `PING` whose reply follows all that a subscriber has to receive.
 const MARKER: &str = "marker";
@@ -51,7 +51,7 @@ impl<'a> Player<'a> {
         let connect = |index: usize| {
             let mut reference = sides.reference.client();
             Connection {
-                proxy: sides.proxies[index % 2].client(),
+                proxy: sides.client(index),
                 id: reference.text(&["CLIENT", "ID"]),
                 reference,
                 queued: None,
@@ -87,9 +87,8 @@ impl<'a> Player<'a> {
                 self.transcript += &format!("the servers are {state:?}\n");
                 self.state = *state;
                 self.leave_state();
-                for server in self.sides.groups.iter().chain([&self.sides.reference]) {
-                    self.entered
-                        .extend(state.map(|it| it.enter(&server.addr())));
+                for server in self.sides.servers() {
+                    self.entered.extend(state.map(|it| it.enter(&server)));
                 }
                 Ok(())
             }
@@ -132,7 +131,7 @@ impl<'a> Player<'a> {
         if self.connections[index].blocked.is_none() {
             return Ok(());
         }
-        let mut proxy = self.sides.proxies[index % 2].client();
+        let mut proxy = self.sides.client(index);
         self.until(|_| blocked_clients(&mut proxy) == waiters, read)
     }
 

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::process::{Command, Output};
 
-use codis_bed::product::{Dashboard, figure, redis_call, until};
+use codis_core::api::Finding;
 use codis_core::model::SlotAction;
+use serde::de::DeserializeOwned;
 
+use crate::product::{Dashboard, figure, redis_call, until};
 use crate::tool::{admin_with, refusal, stderr, stdout};
 
-const RULES: &str = include_str!("../../../../conf/prometheus/codis.rules.yml");
+const RULES: &str = include_str!("../../../conf/prometheus/codis.rules.yml");
 /// These need a booted system with the units installed, so they are not run here.
 const NEED_SYSTEMD: [&str; 2] = ["systemctl ", "journalctl "];
 /// Parts of commands that belong to an installed system. A test must replace them with its own.
@@ -215,4 +217,34 @@ pub fn attempt(board: &Dashboard, command: &str, values: Values<'_>) -> Output {
     let mut program = Command::new(words[0]);
     program.args(&words[1..]).env("no_proxy", "*");
     program.output().unwrap()
+}
+
+/// Runs a command of codis-admin, and returns stdout and stderr.
+pub fn admin(board: &Dashboard, words: &str) -> String {
+    let output = run(board, &format!("codis-admin {words}"), &[]);
+    stdout(&output) + &stderr(&output)
+}
+
+/// Runs a command of codis-admin, and returns its JSON output.
+pub fn json<T: DeserializeOwned>(board: &Dashboard, words: &str) -> T {
+    let output = attempt(board, &format!("codis-admin {words} --output json"), &[]);
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
+}
+
+/// Waits until no finding has this code, also not as a consequence.
+pub async fn until_absent(board: &Dashboard, code: &str) {
+    until(&format!("{code} is gone"), async || {
+        let findings = board.status().await.findings;
+        let mut all = findings.iter().flat_map(Finding::with_consequences);
+        all.all(|it| it.code != code)
+    })
+    .await;
+}
+
+/// Waits until the status shows this many replicas as in sync.
+pub async fn until_members(board: &Dashboard, count: usize) {
+    until(&format!("{count} members"), async || {
+        admin(board, "--group-status").matches("[in sync]").count() == count
+    })
+    .await;
 }

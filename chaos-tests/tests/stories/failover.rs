@@ -1,0 +1,138 @@
+//! One fault loses no acknowledged write, and only one server acknowledges the writes of a key.
+
+use std::time::Duration;
+
+use codis_bed::load::{Lane, Options, Workload, counters};
+use codis_bed::operator::{until_figure, until_members, until_writes};
+use codis_bed::plain::{Client, Text as _};
+use codis_bed::process::{Process, Signal};
+use codis_bed::product::{Product, until};
+
+/// The counters of each client.
+const COUNTERS: u64 = 8;
+/// A proxy that does not wait for the replica replies well within this time.
+const SILENCE: Duration = Duration::from_millis(500);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_client_sees_a_write_before_the_replica_has_it() {
+    let builder = Product::groups(&[1]).proxy_settings("proxy_read_ack = true");
+    let product = builder.proxies(2).start().await;
+    let (master, replica) = (&product.groups[0][0], &product.groups[0][1]);
+    let [mut writer, mut reader] = [0, 1].map(|at| Client::connect(&product.proxies[at].data));
+    for client in [&mut writer, &mut reader] {
+        assert_eq!(client.text(&["SET", "before", "v"]), "OK");
+    }
+    // The replica answers the sentinels, and applies nothing.
+    let pause = ["CLIENT", "PAUSE", "60000", "WRITE"];
+    replica.call(&pause).await.unwrap();
+    writer.send(&["SET", "k", "v"]);
+    until("the master has the write", async || master.has("k").await).await;
+    reader.send(&["GET", "k"]);
+    assert!(writer.is_silent_for(SILENCE), "the write is acknowledged");
+    assert!(reader.is_silent_for(SILENCE), "the write is read");
+    assert!(!replica.has("k").await);
+
+    replica.call(&["CLIENT", "UNPAUSE"]).await.unwrap();
+    assert_eq!([writer.read().text(), reader.read().text()], ["OK", "v"]);
+    assert!(replica.has("k").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn killed_masters_lose_no_acknowledged_write_and_repeat_none() {
+    let mut product = Product::groups(&[1]).proxies(2).start().await;
+    let lanes = product.proxies.iter().map(|proxy| {
+        let keys = (0..COUNTERS).map(|number| format!("{}:{number}", proxy.data));
+        Lane::counters(proxy.data.parse().unwrap(), 0, keys.collect())
+    });
+    let options = Options {
+        pause: Duration::from_millis(2),
+        patience: Duration::from_secs(60),
+        reconnects: false,
+    };
+    let load = Workload::start(lanes, options).unwrap();
+    until_each_counter_is_written(&load).await;
+    for (old, new) in [(0, 1), (1, 0)] {
+        product.groups[0][old].process.kill();
+        until_master(&product, new).await;
+        until_each_counter_is_written(&load).await;
+        product.groups[0][old].process.restart().unwrap();
+        until("the former master is in sync", async || {
+            let sets = product.board.stats().await.write_ack.sets;
+            sets["1"].members == [product.groups[0][old].addr.as_str()]
+        })
+        .await;
+    }
+
+    let history = load.stop().unwrap();
+    assert_eq!(counters::wrong_replies(&history), [""; 0]);
+    let mut client = Client::connect(product.data());
+    for ((_, key), counted) in counters::ledger(&history, |error| error.contains("is unknown")) {
+        let value = client.text(&["GET", &key]).parse().unwrap();
+        assert!(counted.contains(value), "{key} is {value}: {counted:?}");
+    }
+}
+
+/// Filtering packets needs root. Here the two sides run in turn, so neither gets a reply from the
+/// other.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_master_and_a_proxy_that_are_cut_off_acknowledge_nothing() {
+    let product = Product::groups(&[1]).proxies(2).start().await;
+    let (servers, proxies) = (&product.groups[0], &product.proxies);
+    let (minority, majority) = sides(&product);
+    let [mut isolated, mut served] = [0, 1].map(|at| Client::connect(&proxies[at].data));
+    assert_eq!(isolated.text(&["APPEND", "k", "a"]), "1");
+
+    signal(&minority, Signal::STOP);
+    until_master(&product, 1).await;
+    until_writes(&proxies[1].data, "other").await;
+    assert_eq!(served.text(&["APPEND", "k", "b"]), "2");
+
+    signal(&majority, Signal::STOP);
+    signal(&minority, Signal::CONT);
+    isolated.send(&["APPEND", "k", "x"]);
+    isolated.send(&["GET", "k"]);
+    for reply in [isolated.read().text(), isolated.read().text()] {
+        assert!(reply.contains("no lease"), "{reply}");
+    }
+
+    signal(&majority, Signal::CONT);
+    let has_rejoined = async || servers[0].follows(&servers[1]).await;
+    until("the former master is a replica", has_rejoined).await;
+    until_members(&product.board, 1).await;
+    until_figure(&proxies[0].admin, "codis_proxy_ready", 1.0).await;
+    assert_eq!(isolated.text(&["APPEND", "k", "c"]), "3");
+    assert_eq!(served.text(&["GET", "k"]), "abc");
+}
+
+/// Returns the first server, proxy and sentinel, and all other processes.
+fn sides(product: &Product) -> (Vec<&Process>, Vec<&Process>) {
+    let side = |at: usize| {
+        vec![
+            &product.groups[0][at].process,
+            &product.proxies[at].process,
+            &product.sentinels[at].process,
+        ]
+    };
+    let mut majority = side(1);
+    majority.extend([&product.sentinels[2].process, &product.board.process]);
+    (side(0), majority)
+}
+
+fn signal(side: &[&Process], signal: Signal) {
+    side.iter().for_each(|process| process.signal(signal));
+}
+
+async fn until_master(product: &Product, server: usize) {
+    until("the replica is promoted", async || {
+        product.board.order(1).await[0] == product.groups[0][server].addr
+    })
+    .await;
+}
+
+async fn until_each_counter_is_written(load: &Workload) {
+    let goal = load.counts().into_iter().max().unwrap() + 10 * COUNTERS;
+    until("each proxy accepts writes", async || {
+        load.acked_min() >= goal
+    })
+    .await;
+}

@@ -1,0 +1,14 @@
+//! The promises of the README, on real processes. `make test` runs these.
+//!
+//! A story needs only what `make up` needs: no root, and no program but ours and `redis-server`.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue fails")]
+
+mod backup;
+mod differential;
+mod failover;
+mod import;
+mod members;
+mod migration;
+mod recovery;
+mod spares;
