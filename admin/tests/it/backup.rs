@@ -10,9 +10,9 @@ mod workload;
 use std::path::Path;
 
 use codis_bed::backup::{Target, at, now_ms, product_of};
+use codis_bed::need;
 use codis_bed::operator::admin;
 use codis_bed::plain::{Server, Text as _};
-use codis_bed::process::peer;
 use codis_bed::product::{HALVES, until};
 
 use crate::import::versions::{data, start, state};
@@ -25,12 +25,7 @@ async fn all_types_survive(version: &str) {
     let (board, mut target) = (&product.board, Target::folder(&product));
     let has_field_ttls = matches!(version, "redis-8" | "valkey-9");
     if version != "redis-7.0" {
-        let folder = peer(version)
-            .unwrap()
-            .parent()
-            .unwrap()
-            .display()
-            .to_string();
+        let folder = need::peer(version).parent().unwrap().display().to_string();
         target.env.push(("PATH".to_owned(), folder));
     }
     admin(board, "db pin 3,14 --slot 700");

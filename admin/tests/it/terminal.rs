@@ -3,6 +3,7 @@
 use std::io::{BufReader, Bytes, Read as _, Write as _};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 
+use codis_bed::need;
 use codis_bed::product::Dashboard;
 
 pub struct Terminal {
@@ -14,7 +15,7 @@ impl Terminal {
     pub fn run(board: &Dashboard, options: &str) -> Self {
         let addr = &board.addr;
         let command = format!("stty cols 80 rows 24; \"$ADMIN\" --dashboard={addr} {options}");
-        let mut child = Command::new("script")
+        let mut child = Command::new(need::program("script"))
             .args(["--quiet", "--return", "--command", &command, "/dev/null"])
             .env("ADMIN", env!("CARGO_BIN_EXE_codis-admin"))
             .env("SHELL", "/bin/sh")

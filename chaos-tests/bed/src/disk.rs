@@ -14,7 +14,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Mounts a tmpfs of 256 KiB. Panics without root, so that no test is skipped silently.
+    /// Mounts a tmpfs of 256 KiB.
     pub fn mount() -> Self {
         let place = tempfile::tempdir().unwrap();
         let mut disk = Self::at(place.path(), "256k");
@@ -43,9 +43,9 @@ impl Disk {
     }
 
     fn at(path: &Path, size: &str) -> Self {
+        crate::need::mounts();
         let words = ["-t", "tmpfs", "-o", &format!("size={size}"), "none"];
-        let what = "this test mounts a file system and must run as root";
-        run("mount", &words, path, what);
+        run("mount", &words, path, "the disk is mounted");
         Self {
             _place: None,
             path: path.to_owned(),

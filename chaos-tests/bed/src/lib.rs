@@ -20,6 +20,7 @@ pub mod double;
 pub mod ensemble;
 pub mod http;
 pub mod import;
+pub mod need;
 pub mod operator;
 pub mod oracle;
 pub mod plain;
@@ -35,13 +36,6 @@ pub mod stores;
 pub mod tool;
 pub mod wait;
 
+pub use codis_bed_macros::test;
+pub use codis_cluster::testing::skip::part as skip;
 pub use codis_peers::{fake, load, relay, session};
-
-/// Reports that the test, or a part of it, cannot run on this machine. `scripts/test-run` lists the
-/// test with this reason, and does not count it as passed.
-pub fn skip(reason: &str) {
-    use std::io::Write as _;
-    // Unlike `eprintln!`, this is not captured.
-    let line = format!("\nSKIPPED: {reason}\n");
-    std::io::stderr().write_all(line.as_bytes()).unwrap();
-}

@@ -214,7 +214,7 @@ pub fn attempt(board: &Dashboard, command: &str, values: Values<'_>) -> Output {
     if words[0] == "codis-admin" {
         return admin_with(&board.addr, &words[1..]);
     }
-    let mut program = Command::new(words[0]);
+    let mut program = Command::new(crate::need::program(words[0]));
     program.args(&words[1..]).env("no_proxy", "*");
     program.output().unwrap()
 }

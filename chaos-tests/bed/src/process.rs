@@ -59,7 +59,7 @@ pub fn fetched(path: &str) -> PathBuf {
 pub fn peer(name: &str) -> Option<PathBuf> {
     let found = fetched("peers").join(name).join("server").canonicalize();
     if found.is_err() {
-        crate::skip(&format!("{name} is missing: run scripts/peers"));
+        crate::skip(&format!("{name} is missing: run `make setup`"));
     }
     found.ok()
 }
@@ -72,7 +72,7 @@ pub fn neighbour(name: &str) -> PathBuf {
     let path = chosen.as_deref().unwrap_or(beside).join(name);
     assert!(
         path.exists(),
-        "{} is missing: run `cargo build -p {name}` first",
+        "{} is missing: run `make build-dev` first",
         path.display()
     );
     path

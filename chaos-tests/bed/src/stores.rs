@@ -4,11 +4,11 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::need;
 use crate::process::{Process, Signal};
 use tempfile::TempDir;
 
@@ -184,10 +184,8 @@ impl Store {
 
 /// A program of ZooKeeper with the settings in `zoo.cfg`.
 pub(crate) fn java(main: &str) -> Command {
-    assert!(
-        Path::new(ZOOKEEPER_JAR).exists(),
-        "{ZOOKEEPER_JAR} is missing: run scripts/setup"
-    );
+    need::file(ZOOKEEPER_JAR);
+    need::file(LOG_JAR);
     let mut command = Command::new("java");
     command
         .args(["-Xmx128m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"])

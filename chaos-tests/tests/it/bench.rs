@@ -5,11 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use codis_bed::need;
 use codis_cluster::programs::{Programs, on_path};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// The tool itself, with its talk to be read.
 fn drill(state: &Path, proxy: &Path) -> Child {
+    need::program("haproxy");
+    need::program("nutcracker");
     Command::new(env!("CARGO_BIN_EXE_codis-drill"))
         .args(["bench", "--shape", "get-1", "--rounds", "1000", "--state"])
         .arg(state)

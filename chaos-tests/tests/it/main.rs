@@ -8,6 +8,7 @@ mod combined;
 mod monitoring;
 mod released;
 mod secrets;
+mod skips;
 mod status;
 mod succession;
 mod tutorial;

@@ -6,6 +6,8 @@ pub mod prometheus;
 use std::path::Path;
 use std::process::Command;
 
+use codis_bed::need;
+
 const RULES: &str = "prometheus/codis.rules.yml";
 const TESTS: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -24,8 +26,8 @@ fn path(name: &str) -> String {
 
 /// Runs a tool that checks files.
 fn check(program: &str, args: &[&str]) {
-    let done = Command::new(program).args(args).output();
-    let done = done.unwrap_or_else(|error| panic!("{program}: {error}; run scripts/setup"));
+    let done = Command::new(need::program(program)).args(args).output();
+    let done = done.unwrap_or_else(|error| panic!("{program}: {error}"));
     let said = String::from_utf8_lossy(&done.stdout).into_owned();
     let errors = String::from_utf8_lossy(&done.stderr);
     assert!(done.status.success(), "{program} {args:?}\n{said}{errors}");

@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
+use codis_bed::need;
 use codis_bed::product::{Bed, PRODUCT, Process, until};
 
 /// How long the browser may take to answer, its start included.
@@ -35,6 +36,7 @@ pub struct Browser {
 impl Browser {
     /// Starts Chromium and opens `url`.
     pub async fn open(bed: &Bed, url: &str) -> Self {
+        need::program("chromium");
         let (orders, answers) = (bed.path("browser.in"), bed.path("browser.out"));
         for pipe in [&orders, &answers] {
             let made = Command::new("mkfifo").arg(pipe).status().unwrap();
@@ -48,7 +50,7 @@ impl Browser {
         });
         let (orders, pipe) = tokio::time::timeout(ANSWER_MAX, opening)
             .await
-            .expect("chromium must be installed (scripts/setup)")
+            .expect("chromium opens its pipes")
             .unwrap();
         let (queue, answers) = mpsc::channel(QUEUE_MAX);
         std::thread::spawn(move || read(pipe, &queue));

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use super::{Fe, content_type, write_list};
+use codis_bed::need;
 use codis_bed::product::{Bed, call};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -79,8 +80,11 @@ fn the_modules_of_the_page_pass_their_tests() {
     let tests = std::fs::read_dir(dir).unwrap();
     let tests: Vec<_> = tests.map(|entry| entry.unwrap().path()).collect();
     assert!(!tests.is_empty());
-    let run = Command::new("node").arg("--test").args(&tests).output();
-    let run = run.expect("node is there (scripts/setup)");
+    let run = Command::new(need::node())
+        .arg("--test")
+        .args(&tests)
+        .output();
+    let run = run.unwrap();
     let told = String::from_utf8_lossy(&run.stdout);
     assert!(run.status.success(), "{told}");
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use codis_bed::need;
 use codis_bed::process::{Process, Signal, free_port};
 use codis_bed::product;
 use codis_bed::stores::{Kind, Store};
@@ -133,6 +134,7 @@ fn daemons(dir: &Path) -> Vec<u32> {
 /// With the command line of twemproxy's watchdog, the program returns and continues as a daemon.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_old_command_line_starts_a_daemon() {
+    let kill = need::program("kill");
     let bed = ServerSet::new();
     let server = bed.redis("").await;
     let status = bed.command().args(["-dc", &server.addr, SET]).status();
@@ -146,7 +148,7 @@ async fn the_old_command_line_starts_a_daemon() {
     assert_eq!(data, br#"{"weight":"0-2047"}"#);
     let started = daemons(&bed.path(""));
     assert_eq!(started.len(), 1);
-    let stopped = Command::new("kill").arg(started[0].to_string()).status();
+    let stopped = Command::new(kill).arg(started[0].to_string()).status();
     assert!(stopped.unwrap().success());
     until("its node and its process are gone", async || {
         bed.names().await.is_empty() && daemons(&bed.path("")).is_empty()

@@ -3,6 +3,8 @@
 //! A process that is started here stays in the process group of the test, may outlive the thread
 //! that started it, and prints the end of its log if the test fails.
 
+pub mod skip;
+
 use std::cell::Cell;
 use std::path::Path;
 use std::process::{Command, ExitStatus};
@@ -10,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::probe::Probe;
 use crate::process::{Group, POLL, Process, Signal};
+use crate::programs::on_path;
 use crate::spec::Spec;
 use crate::unsafe_spawn;
 
@@ -50,15 +53,19 @@ impl Spec {
 }
 
 impl Process {
-    /// Starts any command, with its output appended to `log`.
+    /// Starts any command, with its output appended to `log`. Skips the test if the program has a
+    /// bare name that is not in `PATH`.
     pub fn start(mut command: Command, log: &Path) -> Self {
+        let program = command.get_program().to_string_lossy();
+        if !program.contains('/') && on_path(&program).is_none() {
+            skip::missing(program, "make setup");
+        }
         if OUTLIVES_CHILDREN.get() {
             unsafe_spawn::die_with_parent(&mut command);
         }
         let shown = format!("{command:?}");
-        Self::spawn(command, log, Group::Test).unwrap_or_else(|error| {
-            panic!("start {shown}: {error} (scripts/setup installs missing programs)")
-        })
+        Self::spawn(command, log, Group::Test)
+            .unwrap_or_else(|error| panic!("start {shown}: {error}"))
     }
 
     /// Waits until `probe` succeeds.

@@ -9,6 +9,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use codis_bed::need;
 use codis_bed::process::fetched;
 use codis_proxy::settings::Settings;
 
@@ -17,10 +18,7 @@ use super::harness::{Fixture, Server, free_port, settings};
 /// Where `scripts/clients` puts the libraries.
 pub fn libraries() -> PathBuf {
     let libraries = fetched("clients");
-    assert!(
-        libraries.join("ready").exists(),
-        "run scripts/clients first: it fetches the client libraries"
-    );
+    need::file(libraries.join("ready"));
     libraries.canonicalize().unwrap()
 }
 
@@ -36,9 +34,9 @@ fn run(script: &str, password: &str) {
     let mut fixture = Some(Fixture::online(settings.clone(), &servers));
     let libraries = libraries();
     let program = if script.ends_with(".py") {
-        "python3"
+        need::program("python3")
     } else {
-        "node"
+        need::node()
     };
     let mut child = Command::new(program)
         .arg(
@@ -54,7 +52,7 @@ fn run(script: &str, password: &str) {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .expect("python3 and node must be installed (scripts/setup)");
+        .unwrap();
     let mut orders = child.stdin.take().unwrap();
     let mut finished = false;
     for line in BufReader::new(child.stdout.take().unwrap()).lines() {

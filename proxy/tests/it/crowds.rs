@@ -8,6 +8,7 @@ use std::io::{BufRead, BufReader, Lines, Write};
 use std::net::SocketAddr;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
+use codis_bed::need;
 use codis_bed::process::Signal;
 use codis_core::resp::encode_command;
 
@@ -231,13 +232,13 @@ struct Crowd {
 impl Crowd {
     fn start(n: usize, count: usize, to: SocketAddr) -> Self {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/crowd.py");
-        let mut child = Command::new("python3")
+        let mut child = Command::new(need::program("python3"))
             .args([script, &to.ip().to_string(), &to.port().to_string()])
             .args([&count.to_string(), &format!("127.0.0.{}", 2 + n)])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("python3 must be installed (scripts/setup)");
+            .unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         Self { child, lines }
     }

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
+use codis_bed::need;
 use codis_bed::process::{Process, Signal};
 
 use super::daemon::{Daemon, Place};
@@ -72,10 +73,8 @@ impl Balancer {
         }
         let place = &backends[0].place;
         std::fs::write(place.path("haproxy.cfg"), config).unwrap();
-        // Debian installs it in a directory that only root has in PATH.
-        let path = format!("{}:/usr/sbin", std::env::var("PATH").unwrap());
-        let mut command = Command::new("haproxy");
-        command.env("PATH", path).args(["-db", "-f"]);
+        let mut command = Command::new(need::program("haproxy"));
+        command.args(["-db", "-f"]);
         command.arg(place.path("haproxy.cfg"));
         let process = Process::start(command, &place.path("haproxy.log"));
         wait_for("haproxy listens", || TcpStream::connect(&addr).is_ok());

@@ -7,12 +7,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use codis_bed::need;
 use tempfile::TempDir;
 
 use crate::support::{Kind, Quorum, Sentinel, Server, free_port, own_host, script, show, wait_for};
 use receivers::Receiver;
 
 fn hook() -> PathBuf {
+    need::file("/usr/bin/python3");
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     root.join("conf/scripts/codis-alert")
 }
@@ -29,7 +31,7 @@ fn run_with_mode(settings: &[u8], args: &[&str], mode: u32) -> (Output, TempDir)
     let private = std::fs::Permissions::from_mode(mode);
     std::fs::set_permissions(&path, private).unwrap();
     // The oldest Python that a supported host has.
-    let mut command = Command::new(codis_bed::process::fetched("peers/python-3.6/server"));
+    let mut command = Command::new(need::peer("python-3.6"));
     command.arg("-IS").arg(hook());
     command.args(args).env("CODIS_ALERTS_CONF", &path);
     let output = command.current_dir(dir.path()).output().unwrap();

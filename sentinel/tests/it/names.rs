@@ -5,6 +5,8 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use codis_bed::need;
+
 use crate::support::{House, Kind, Sentinel, Server, free_port, own_host, show, wait_for};
 
 /// A master `db-1`, a replica `db-2`, and three sentinels that know the master by name.
@@ -35,7 +37,7 @@ impl Named {
              sentinel monitor m db-1 {port} 2\nsentinel down-after-milliseconds m {down_after}\n"
         );
         let ours = house.program("ours", &Sentinel::our_program());
-        let stock = house.program("redis-sentinel", Path::new("redis-sentinel"));
+        let stock = house.program("redis-sentinel", &need::program("redis-sentinel"));
         let sentinels = kinds.map(|kind| match kind {
             Kind::Ours => Sentinel::run_by(&ours, &lines),
             Kind::Stock => Sentinel::run_by(&stock, &lines),

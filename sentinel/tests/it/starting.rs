@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use crate::support::{Client, Process, Sentinel, free_port, own_host, show, start, wait_for};
+use codis_bed::need;
 use codis_bed::process::Signal;
 
 /// A sentinel started with custom arguments, in its own directory.
@@ -204,6 +205,7 @@ fn files_are_included() {
 /// needs root.
 #[test]
 fn lines_go_to_the_syslog() {
+    need::mounts();
     let dir = tempfile::tempdir().unwrap();
     let listen = |name: &str| {
         let socket = UnixDatagram::bind(dir.path().join(name)).unwrap();

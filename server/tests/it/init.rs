@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
+use codis_bed::need;
 use codis_bed::process::{Process, Signal, neighbour};
 use codis_bed::wait::until;
 use rustix::process::{Pid, kill_process};
@@ -16,6 +17,7 @@ struct Init(Process);
 
 impl Init {
     fn start(program: &Command, log: &Path) -> Self {
+        need::user_namespaces();
         let mut command = Command::new("unshare");
         command.args(["--map-current-user", "--pid", "--kill-child"]);
         command.arg(program.get_program()).args(program.get_args());

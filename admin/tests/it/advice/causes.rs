@@ -2,6 +2,7 @@
 
 use std::process::{Command, Stdio};
 
+use codis_bed::need;
 use codis_bed::plain::Client;
 use codis_bed::process::Signal;
 use codis_bed::product::{PRODUCT, Product, Redis, call, free_port, redis_call, until};
@@ -89,14 +90,10 @@ async fn a_full_bloom_filter_costs_no_failover_and_a_replica_without_the_module_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_clock_is_reported_and_another_replica_is_promoted() {
     let mut product = Product::groups(&[2]).proxies(1).start().await;
-    let libraries = std::fs::read_dir("/usr/lib").unwrap().flatten();
-    let mut libraries = libraries.map(|it| it.path().join("faketime/libfaketime.so.1"));
-    let library = libraries
-        .find(|it| it.is_file())
-        .expect("libfaketime: run scripts/setup");
+    let library = need::faketime();
     let early = &mut product.groups[0][1];
     // Debian's server hangs if this library is loaded before its allocator has started.
-    let program = codis_bed::process::peer("redis-8").unwrap();
+    let program = need::peer("redis-8");
     let spec = product
         .bed
         .identified_spec(early.port(), &product.sentinels);

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use codis_bed::need;
 use codis_bed::plain::{Server, Text as _};
-use codis_bed::process::{Signal, peer};
+use codis_bed::process::Signal;
 use codis_bed::product::{Product, until};
 
 use super::{HALVES, Target, admin, now_ms, product_of};
@@ -15,7 +16,7 @@ async fn restored_later(version: &str, commands: &[&str]) -> Server {
     let server = start(version);
     let product = product_of(&[&server]).await;
     let (board, mut target) = (&product.board, Target::folder(&product));
-    let folder = peer(version).unwrap().parent().unwrap().to_owned();
+    let folder = need::peer(version).parent().unwrap().to_owned();
     target
         .env
         .push(("PATH".to_owned(), folder.display().to_string()));

@@ -2,7 +2,8 @@
 
 use std::process::Command;
 
-use codis_bed::process::{free_port, peer};
+use codis_bed::need;
+use codis_bed::process::free_port;
 use codis_bed::product::{Product, call, until};
 use codis_cluster::process::{Plan, Process};
 
@@ -30,7 +31,7 @@ pub async fn start(product: &Product) -> (Process, Target) {
         ]);
         format!("127.0.0.1:{port}")
     });
-    let (program, log) = (peer("seaweedfs").unwrap(), dir.join("log"));
+    let (program, log) = (need::peer("seaweedfs"), dir.join("log"));
     let process = Plan {
         program,
         args,

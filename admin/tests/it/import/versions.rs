@@ -7,6 +7,7 @@ use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use codis_bed::need;
 use codis_bed::plain::{Server, Text as _, free_port, wait_for};
 use codis_bed::process::{neighbour, peer};
 use codis_bed::product::Dashboard;
@@ -32,7 +33,7 @@ pub fn start(version: &str) -> Server {
     if version == DEBIAN {
         return Server::start(&[]);
     }
-    let server = Server::start_program(&peer(version).unwrap(), free_port(), &[]);
+    let server = Server::start_program(&need::peer(version), free_port(), &[]);
     wait_for("it answers", || server.run(&["PING"]).text() == "PONG");
     server
 }

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use codis_bed::need;
 use codis_bed::plain::{Client, Text as _};
-use codis_bed::process::{Process, Spec, free_port, local, neighbour, peer};
+use codis_bed::process::{Process, Spec, free_port, local, neighbour};
 use codis_bed::product::{Bed, until};
 use codis_core::resp::Value;
 
@@ -71,7 +72,7 @@ impl Server {
         std::fs::write(&file, edited(users)).unwrap();
         let program = match version {
             DEBIAN => PathBuf::from("redis-server"),
-            other => peer(other).unwrap(),
+            other => need::peer(other),
         };
         let spec = Spec::server_start(neighbour("codis-server-start"), &dir, &local(port))
             .state_dir(&dir.join("state"))

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use codis_bed::certs::{Authority, Issued};
+use codis_bed::need;
 use codis_bed::process::{Process, free_port, local, neighbour};
 use codis_bed::product::{Dashboard, PRODUCT, until};
 
@@ -88,6 +89,7 @@ async fn the_alert_script_follows_the_variables_of_its_sentinel() {
         let (file, addr) = (secure.bed.path("alerts.conf"), &sentinel.addr);
         let settings = format!("sentinel = {addr}\nmail_to = a@b.test\nmail_sendmail = /bin/true");
         std::fs::write(&file, settings).unwrap();
+        need::file("/usr/bin/python3");
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../conf/scripts/codis-alert");
         let mut command = Command::new(script);
         command.arg("--test").env("CODIS_ALERTS_CONF", file);

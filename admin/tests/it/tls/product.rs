@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::process::Command;
 
+use codis_bed::need;
 use codis_bed::process::{free_port, local, neighbour};
 use codis_bed::product::{redis_call, until};
 
@@ -88,7 +89,7 @@ async fn browse(secure: &Secure, admin: &Operator) {
     let fe = Daemon::up(variables.fold(spec, |spec, (name, it)| spec.env(name, it))).await;
     let origin = format!("https://{}", fe.addr);
     let curl = |path: &str, more: &[&str]| {
-        let mut command = Command::new("curl");
+        let mut command = Command::new(need::program("curl"));
         command.args(["-si", "--noproxy", "*", "-H", &format!("Origin: {origin}")]);
         command.args(["--cacert", &ca, "--cert", &cert, "--key", &key]);
         let output = command.args(more).arg(format!("{origin}{path}")).output();

@@ -2,11 +2,14 @@
 
 use std::path::Path;
 
+use codis_bed::need;
 use codis_bench::{Contender, Plan, Programs, SHAPES, Size};
 use codis_cluster::programs;
 use codis_cluster::progress::Progress;
 
 fn plan(state: &Path) -> Plan {
+    need::program("haproxy");
+    need::program("nutcracker");
     let proxy = programs::Programs::beside_this().unwrap();
     let proxy = proxy.file("codis-proxy");
     Plan {

@@ -1,23 +1,14 @@
 //! Wall clocks that jump under running sentinels.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+use codis_bed::need;
 use codis_cluster::programs::Programs;
 use codis_cluster::query;
 use codis_quorums::lab::{NAME, Spec};
 use codis_quorums::watch::Watch;
 use codis_quorums::{Breed, Breeds, Lab};
-
-/// A library that fakes the wall clock of a program, but not the monotonic clock.
-fn library() -> PathBuf {
-    let entries = std::fs::read_dir("/usr/lib").unwrap().flatten();
-    let places = entries.map(|entry| entry.path().join("faketime/libfaketime.so.1"));
-    let mut found = places.filter(|place| place.is_file());
-    found
-        .next()
-        .expect("libfaketime is missing: run scripts/setup")
-}
 
 /// Longer than a machine that is busy stands still.
 const DOWN_AFTER: Duration = Duration::from_secs(4);
@@ -25,7 +16,7 @@ const DOWN_AFTER: Duration = Duration::from_secs(4);
 /// Three sentinels of a breed whose wall clock `offset` says.
 fn spec(breed: Breed, net: &str, offset: &Path) -> Spec {
     let env = [
-        ("LD_PRELOAD", library().display().to_string()),
+        ("LD_PRELOAD", need::faketime().display().to_string()),
         ("FAKETIME_TIMESTAMP_FILE", offset.display().to_string()),
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
         ("FAKETIME_NO_CACHE", "1".to_owned()),
@@ -92,6 +83,7 @@ async fn a_clock_that_jumps_does_nothing() {
 /// The jump reaches the programs: a stock sentinel goes into TILT.
 #[tokio::test]
 async fn a_stock_sentinel_notices_the_jump() {
+    need::peer(Breed::Redis62.name());
     let state = tempfile::tempdir().unwrap();
     let offset = state.path().join("offset");
     std::fs::write(&offset, "+0\n").unwrap();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use codis_bed::need;
 use codis_cluster::programs::Programs;
 use codis_cluster::progress::Progress;
 use codis_quorums::mixed::{self, Mix};
@@ -11,6 +12,12 @@ use codis_quorums::{Breed, Breeds, rolling, scale, storm};
 /// The oldest and the newest of the others. `make quorums` has all of them.
 const OTHERS: [Breed; 2] = [Breed::Redis32, Breed::Valkey9];
 
+fn need_others() {
+    for breed in OTHERS {
+        need::peer(breed.name());
+    }
+}
+
 fn breeds() -> Breeds {
     Breeds::beside(Programs::beside_this().unwrap())
 }
@@ -18,6 +25,7 @@ fn breeds() -> Breeds {
 /// Every mix of ours with others fails over, with either as leader.
 #[tokio::test]
 async fn every_mix_fails_over_with_either_side_as_leader() {
+    need_others();
     let state = tempfile::tempdir().unwrap();
     let mixes = Mix::all(&OTHERS);
     let progress = Progress::silent();
@@ -108,6 +116,7 @@ async fn a_storm_on_the_ports_does_not_keep_a_failover_up() {
 /// Sentinels of another version are replaced by ours one by one, on the same files, and back.
 #[tokio::test]
 async fn sentinels_are_replaced_one_by_one_and_back() {
+    need_others();
     let state = tempfile::tempdir().unwrap();
     let (breeds, progress) = (breeds(), Progress::silent());
     let runs = OTHERS.into_iter().enumerate().map(|(number, other)| {

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::process::Command;
 
 use codis_bed::certs::{Authority, Issued};
+use codis_bed::need;
 use codis_bed::process::{Process, free_port};
 use codis_bed::stores::{Kind, Store};
 use codis_bed::wait::{WAIT_MAX, eventually};
@@ -63,6 +64,7 @@ impl Server {
         let types = "ssl.keyStore.type=PEM\nssl.trustStore.type=PEM\n";
         fs::write(dir.path().join("zoo.cfg"), settings + types).unwrap();
         let jars = JARS.map(|name| format!("/usr/share/java/{name}.jar"));
+        need::file("/usr/share/java/zookeeper.jar");
         let mut command = Command::new("java");
         command
             .args(["-Xmx128m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"])

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use codis_bed::need;
+
 use super::{HOST, TlsProxy};
 use crate::clients::libraries;
 use crate::harness::{Server, Text};
@@ -25,7 +27,7 @@ fn run(client: impl FnOnce([&str; 4]) -> Command) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-fn script(program: &str, name: &str, args: [&str; 4]) -> Command {
+fn script(program: &Path, name: &str, args: [&str; 4]) -> Command {
     let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/clients");
     let mut command = Command::new(program);
     command
@@ -51,12 +53,12 @@ fn redis_cli_works() {
 
 #[test]
 fn redis_py_works() {
-    let printed = run(|args| script("python3", "redis_py_tls.py", args));
+    let printed = run(|args| script(&need::program("python3"), "redis_py_tls.py", args));
     assert_eq!(printed, "refused\n");
 }
 
 #[test]
 fn ioredis_works() {
-    let printed = run(|args| script("node", "ioredis_tls.mjs", args));
+    let printed = run(|args| script(&need::node(), "ioredis_tls.mjs", args));
     assert_eq!(printed, "TLSv1.2\nTLSv1.3\n");
 }

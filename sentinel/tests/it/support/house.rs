@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use codis_bed::need;
 use tempfile::TempDir;
 
 use super::{Process, script};
@@ -15,6 +16,7 @@ pub struct House {
 impl House {
     /// Creates an empty hosts file.
     pub fn new() -> Self {
+        need::mounts();
         let house = Self {
             dir: tempfile::tempdir().unwrap(),
         };
