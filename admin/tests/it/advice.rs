@@ -40,7 +40,7 @@ use super::tool::{stderr, stdout};
 
 /// Tests pass the name of an alert to `Alert` or `follow_alert`, which fail unless all of its
 /// commands are run.
-#[test]
+#[codis_bed::test]
 fn each_alert_with_a_command_is_followed_by_a_test() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let folders = ["admin/tests/it", "chaos-tests/tests/stories"];
@@ -52,7 +52,7 @@ fn each_alert_with_a_command_is_followed_by_a_test() {
     assert!(alerts.is_empty(), "no test runs {alerts:#?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn advice_about_servers_and_slots_works() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -136,7 +136,7 @@ async fn follow_memory_advice(board: &Dashboard, master: &Redis) {
     assert_eq!(master.info("maxmemory").await.unwrap(), "1073741824");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn removing_lost_sentinels_as_advised_restores_writes() {
     // The test waits for the lease to end.
     let builder = Product::groups(&[1]).settings("ha_lease = \"auto\"");
@@ -174,7 +174,7 @@ async fn removing_lost_sentinels_as_advised_restores_writes() {
     until_gone(board, "Writes are failing").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_loss_of_a_failover_is_reported_with_its_size() {
     let bed = Bed::with_settings("sentinel_master_wait = \"200ms\"\n");
     let board = bed.dashboard().await;

@@ -64,7 +64,7 @@ async fn assert_keys(proxy: &str) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_new_product_is_completed_after_a_kill_and_a_promotion_is_no_difference() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -124,7 +124,7 @@ async fn a_new_product_is_completed_after_a_kill_and_a_promotion_is_no_differenc
     assert_eq!(stats.pins.iter().count(), 2);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn groups_are_added_and_pruned_with_their_keys() {
     let product = Product::groups(&[0])
         .without_sentinels()
@@ -156,7 +156,7 @@ async fn groups_are_added_and_pruned_with_their_keys() {
     assert_eq!(stdout(&apply(board, &other, &["--prune"])), NO_CHANGE);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn all_obstacles_are_reported_before_any_change_and_keys_need_force() {
     let product = Product::groups(&[0]).without_sentinels().start().await;
     let (board, [a]) = (&product.board, product.masters::<1>());
@@ -185,7 +185,7 @@ async fn all_obstacles_are_reported_before_any_change_and_keys_need_force() {
     assert!(b.follows(a).await);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn wait_outlasts_the_start_of_the_dashboard_and_of_named_servers() {
     let bed = Bed::new();
     let (port, ports) = (free_port(), [free_port(), free_port()]);
@@ -211,7 +211,7 @@ async fn wait_outlasts_the_start_of_the_dashboard_and_of_named_servers() {
     assert_eq!(stdout(&apply(&board, &file, &[])), NO_CHANGE);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_new_server_with_a_password_needs_the_variable() {
     let bed = Bed::with_settings("product_auth = \"secret\"");
     let board = bed.dashboard().await;

@@ -55,7 +55,7 @@ async fn all_types_survive(version: &str) {
     assert_eq!(last.run(&["FCALL", "f", "0"]).text() == "7", has_functions);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make backups"]
 async fn all_types_survive_on_each_version() {
     for version in ["redis-6.2", "redis-7.0", "redis-8", "valkey-9"] {
@@ -63,7 +63,7 @@ async fn all_types_survive_on_each_version() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_full_server_that_cannot_save_is_saved_unless_it_needs_its_disk() {
     let server = Server::start(&[
         "--repl-diskless-sync",

@@ -81,7 +81,7 @@ const CALLS: &[(&str, &str)] = &[
     ("spare remove s:1", "spare/remove/X/s:1"),
 ];
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_change_is_one_call_and_prints_nothing() {
     let dashboard = MockDashboard::content().await;
     let option = dashboard.option();
@@ -96,7 +96,7 @@ async fn every_change_is_one_call_and_prints_nothing() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_warning_beside_the_answer_is_told() {
     let dashboard = MockDashboard::content().await;
     let words = [&dashboard.option(), "--group-add", "--gid=3", "--addr=s:1"];
@@ -105,7 +105,7 @@ async fn a_warning_beside_the_answer_is_told() {
     assert_eq!(stderr(&output), "codis-admin: warning: it holds 7 keys\n");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slots_are_assigned_only_when_confirmed() {
     let dashboard = MockDashboard::content().await;
     let option = dashboard.option();
@@ -138,7 +138,7 @@ async fn slots_are_assigned_only_when_confirmed() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plan_is_printed_as_the_original_prints_it() {
     let plan = |asked: &str| {
         let plan = json!({ "1": 2, "2": 2, "4": 2, "5": 1 }).to_string();
@@ -174,7 +174,7 @@ async fn a_plan_is_printed_as_the_original_prints_it() {
     assert_eq!(original.changes(), Vec::<String>::new());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_ends_when_the_slots_have_moved() {
     // The slot's state at each poll; the last state repeats.
     let slot = |group: u32, action| json!({ "id": 7, "group_id": group, "action": action });
@@ -220,7 +220,7 @@ async fn waiting_ends_when_the_slots_have_moved() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_first_dashboard_that_leads_is_asked() {
     let dead = "127.0.0.1:1";
     let idle = MockDashboard::start(|asked| {
@@ -247,7 +247,7 @@ async fn the_first_dashboard_that_leads_is_asked() {
     assert_eq!(leader.changes(), Vec::<String>::new(), "it was refused");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn proxies_are_found_by_address_id_and_token() {
     let proxy =
         |id: u32, token: &str| json!({ "id": id, "token": token, "admin_addr": format!("p:{id}") });
@@ -290,7 +290,7 @@ async fn proxies_are_found_by_address_id_and_token() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_that_the_dashboard_does_not_have_is_explained() {
     let dashboard = MockDashboard::start(|asked| {
         asked

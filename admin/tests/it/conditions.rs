@@ -12,7 +12,7 @@ fn pollers(client: &mut Client) -> Vec<String> {
     polls.map(id).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_busy_server_keeps_its_connection_and_is_added_later() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -38,7 +38,7 @@ async fn a_busy_server_keeps_its_connection_and_is_added_later() {
 }
 
 /// A full master refuses to queue any command, and a change of role is a transaction.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_that_refuses_writes_becomes_a_replica_and_saves_that() {
     let bed = Bed::new();
     let board = bed.dashboard().await;

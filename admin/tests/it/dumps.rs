@@ -130,19 +130,19 @@ async fn what_was_dumped_is_restored(name: &str, addr: &str) {
     assert!(message.contains("product demo is not empty"), "{message}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_is_restored() {
     let dir = tempfile::tempdir().unwrap();
     what_was_dumped_is_restored("filesystem", dir.path().to_str().unwrap()).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_is_restored() {
     let server = Store::start(Kind::Etcd);
     what_was_dumped_is_restored("etcd", &server.addr()).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn zookeeper_is_restored() {
     let server = Store::start(Kind::ZooKeeper);
     what_was_dumped_is_restored("zookeeper", &server.addr()).await;
@@ -152,7 +152,7 @@ async fn zookeeper_is_restored() {
 /// piece of the restore that holds the sentinels fails, after those of the slots.
 const OBSTACLE: &str = "/codis3/demo/sentinel/obstacle";
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_that_was_cut_short_is_finished_by_the_same_command() {
     let dir = tempfile::tempdir().unwrap();
     let coordinator = Coordinator::directory(&dir).await;
@@ -193,7 +193,7 @@ async fn a_restore_that_was_cut_short_is_finished_by_the_same_command() {
     assert_eq!(coordinator.record("/codis3/demo/ha/restore").await, None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_cut_restore_left_is_replaced_when_that_is_asked_for() {
     let dir = tempfile::tempdir().unwrap();
     let coordinator = Coordinator::directory(&dir).await;
@@ -222,7 +222,7 @@ async fn what_a_cut_restore_left_is_replaced_when_that_is_asked_for() {
     assert_eq!(coordinator.record(&paths::group("demo", 2)).await, None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dump_of_the_original_is_restored() {
     let dir = tempfile::tempdir().unwrap();
     let coordinator = Coordinator::directory(&dir).await;
@@ -240,7 +240,7 @@ async fn a_dump_of_the_original_is_restored() {
 }
 
 /// Notepad, a shell of Windows and a spreadsheet each save it in their own way.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dump_that_was_saved_on_windows_is_restored() {
     let text = serde_json::to_string_pretty(&full()).unwrap();
     let text = text.replace('\n', "\r\n");
@@ -257,7 +257,7 @@ async fn a_dump_that_was_saved_on_windows_is_restored() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_living_dashboard_is_not_written_below() {
     let dir = tempfile::tempdir().unwrap();
     let coordinator = Coordinator::directory(&dir).await;
@@ -286,7 +286,7 @@ async fn a_living_dashboard_is_not_written_below() {
     assert!(coordinator.record(&paths::group("demo", 1)).await.is_some());
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_dump_that_contradicts_itself_is_refused_as_a_whole() {
     let dir = tempfile::tempdir().unwrap();
     let coordinator = Coordinator::directory(&dir).await;
@@ -313,7 +313,7 @@ async fn a_dump_that_contradicts_itself_is_refused_as_a_whole() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_middle_of_an_edit_is_no_dump() {
     let dir = tempfile::tempdir().unwrap();
     let coordinator = Coordinator::directory(&dir).await;

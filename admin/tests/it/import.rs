@@ -23,7 +23,7 @@ async fn two_servers() -> Product {
 }
 
 /// The copy of the first one takes longer than a copy without slots would wait for some.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn several_servers_are_imported_together() {
     let product = two_groups().await;
     let board = &product.board;
@@ -40,7 +40,7 @@ async fn several_servers_are_imported_together() {
     assert!(!message.contains("retrying"), "{message}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_file_is_imported() {
     let product = two_groups().await;
     let board = &product.board;
@@ -99,7 +99,7 @@ async fn count(servers: &[&Redis], command: &[&str]) -> u64 {
     sum
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn all_masters_of_a_cluster_are_imported() {
     let product = two_groups().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -126,7 +126,7 @@ async fn all_masters_of_a_cluster_are_imported() {
     assert_eq!(count(&servers, &["STRLEN", "{a}large"]).await, 1_000_003);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_cluster_whose_slots_move_is_not_cut_over() {
     let product = two_groups().await;
     let board = &product.board;
@@ -140,7 +140,7 @@ async fn a_cluster_whose_slots_move_is_not_cut_over() {
     assert_eq!(nodes[0].run(&["SET", "b", "not paused"]).text(), "OK");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_key_that_is_deleted_between_two_tries_is_deleted_in_the_product() {
     let product = two_groups().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -158,7 +158,7 @@ async fn a_key_that_is_deleted_between_two_tries_is_deleted_in_the_product() {
     assert_eq!(count(&servers, &["EXISTS", "s:1", "h:2"]).await, 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_key_of_the_product_is_not_deleted_because_a_command_names_it() {
     let product = two_groups().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -176,7 +176,7 @@ async fn a_key_of_the_product_is_not_deleted_because_a_command_names_it() {
     assert_eq!(count(&servers, &["EXISTS", "s:2", "h:2"]).await, 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_source_that_restarts_empty_does_not_empty_the_product() {
     let product = two_groups().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -190,7 +190,7 @@ async fn a_source_that_restarts_empty_does_not_empty_the_product() {
     assert_eq!(count(&servers, &["DBSIZE"]).await, 902);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_cut_over_that_failed_needs_another_enter() {
     let product = two_groups().await;
     let board = &product.board;

@@ -51,7 +51,7 @@ async fn plant(store: &codis_coordinator::Shared) {
         .unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tree_of_codis_2_is_taken_over() {
     let server = Store::start(Kind::ZooKeeper);
     let store = codis_coordinator::open("zookeeper", &server.addr(), "")

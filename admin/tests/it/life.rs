@@ -37,7 +37,7 @@ async fn live(mut life: Life) {
 
 /// The tool knows two dashboards and asks the one first that does not lead. The leader is killed
 /// twice in this life, and at its end.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_lives_on_a_directory_though_its_leaders_die() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("store").display().to_string();
@@ -46,13 +46,13 @@ async fn a_cluster_lives_on_a_directory_though_its_leaders_die() {
     live(life).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_lives_on_etcd() {
     let server = Store::start(Kind::Etcd);
     live(Life::begin("etcd", server.addr()).await).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_lives_on_zookeeper() {
     let server = Store::start(Kind::ZooKeeper);
     live(Life::begin("zookeeper", server.addr()).await).await;

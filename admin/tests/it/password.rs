@@ -4,7 +4,7 @@ use codis_bed::product::{Bed, Dashboard, PRODUCT, free_port, until};
 
 use crate::tool::admin_in;
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_heading_names_a_missing_or_wrong_password_and_its_advice_works() {
     let bed = Bed::new();
     let spec = bed.dashboard_spec("127.0.0.1", free_port());

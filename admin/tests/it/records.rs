@@ -62,21 +62,21 @@ async fn the_store_is_read_and_the_lock_removed(name: &str, addr: &str, auth: &s
     assert_eq!(stdout(&again), "\"OK\"\n");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_directory_is_read() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().to_str().unwrap();
     the_store_is_read_and_the_lock_removed("filesystem", root, "").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn zookeeper_is_read() {
     let server = Store::start(Kind::ZooKeeper);
     the_store_is_read_and_the_lock_removed("zookeeper", &server.addr(), "u:secret").await;
 }
 
 /// A flag is shown by `ps`.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_password_need_not_be_on_the_command_line() {
     let server = Store::start(Kind::ZooKeeper);
     store_with_a_product("zookeeper", &server.addr(), "u:secret").await;
@@ -95,13 +95,13 @@ async fn the_password_need_not_be_on_the_command_line() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_is_read() {
     let server = Store::start(Kind::Etcd);
     the_store_is_read_and_the_lock_removed("etcd", &server.addr(), "").await;
 }
 
-#[test]
+#[codis_bed::test]
 fn an_unknown_product_is_an_error_with_a_next_step() {
     let dir = tempfile::tempdir().unwrap();
     let filesystem = format!("--filesystem={}", dir.path().display());

@@ -288,7 +288,7 @@ async fn operate(version: &str) -> BTreeSet<String> {
     used
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_shipped_rights_suffice_and_each_named_command_is_used() {
     let mut used = operate(DEBIAN).await;
     // The tests of the command table and of Valkey's replication need these.
@@ -300,7 +300,7 @@ async fn the_shipped_rights_suffice_and_each_named_command_is_used() {
     assert_eq!(granted.filter(is_unused).collect::<Vec<_>>(), [""; 0]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "needs scripts/peers: make versions"]
 async fn the_shipped_rights_suffice_on_other_versions() {
     for version in ["redis-6.2", "redis-8", "valkey-9"] {
@@ -309,7 +309,7 @@ async fn the_shipped_rights_suffice_on_other_versions() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn stock_sentinels_fail_over_as_their_user() {
     let bed = bed();
     let board = bed.dashboard().await;
@@ -322,7 +322,7 @@ async fn stock_sentinels_fail_over_as_their_user() {
 }
 
 /// With a plain `user default off`, Redis skips the transaction.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_restarted_server_loads_the_transactions_of_its_append_only_file() {
     let bed = bed();
     let mut server = Server::start(&bed, DEBIAN).await;
@@ -345,7 +345,7 @@ async fn a_restarted_server_loads_the_transactions_of_its_append_only_file() {
     assert!(server.process.log().contains(warning));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_missing_right_is_named_and_stops_what_would_be_unsafe() {
     let bed = bed();
     let board = bed.dashboard().await;

@@ -2,7 +2,7 @@
 
 use crate::tool::{admin, admin_with, refusal, stdout};
 
-#[test]
+#[codis_bed::test]
 fn nobody_listening_is_said_with_a_next_step() {
     let told = refusal(&admin(&["--dashboard=127.0.0.1:1", "--group-status"]));
     assert!(told.contains("is codis-dashboard running there?"), "{told}");
@@ -12,7 +12,7 @@ fn nobody_listening_is_said_with_a_next_step() {
     assert!(told.contains("is codis-proxy running"), "{told}");
 }
 
-#[test]
+#[codis_bed::test]
 fn usage_errors_exit_with_one_and_help_with_zero() {
     for words in [
         &["--group-status"][..],
@@ -30,7 +30,7 @@ fn usage_errors_exit_with_one_and_help_with_zero() {
     assert!(stdout(&admin(&["--version"])).contains("version"));
 }
 
-#[test]
+#[codis_bed::test]
 fn with_json_output_an_error_is_json_too() {
     let words = ["--dashboard=127.0.0.1:1", "--group-status", "--output=json"];
     let told = refusal(&admin(&words));
@@ -38,7 +38,7 @@ fn with_json_output_an_error_is_json_too() {
     assert!(told["error"].as_str().unwrap().contains("127.0.0.1:1"));
 }
 
-#[test]
+#[codis_bed::test]
 fn bash_completes_sub_commands_and_flags() {
     let script = stdout(&admin(&["completions", "bash"]));
     for (line, expected) in [("group pau", "pause"), ("--promote-s", "--promote-server")] {

@@ -5,7 +5,7 @@ use codis_bed::product::Bed;
 
 use crate::terminal::Terminal;
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn keys_bytes_rate_and_time_left_are_shown_whole() {
     let bed = Bed::with_settings("migration_keys_per_second = 100");
     let board = bed.dashboard().await;

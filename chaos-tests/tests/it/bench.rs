@@ -32,7 +32,7 @@ fn left_behind(state: &Path) -> Vec<PathBuf> {
 }
 
 /// Ctrl-C in the middle of a measurement stops every process that was started.
-#[test]
+#[codis_bed::test]
 fn an_interrupted_run_leaves_no_process_behind() {
     let dir = tempfile::tempdir().unwrap();
     let state = dir.path().join("bench");
@@ -53,7 +53,7 @@ fn an_interrupted_run_leaves_no_process_behind() {
 }
 
 /// A proxy that does not come up ends the run with what is known about it.
-#[test]
+#[codis_bed::test]
 fn a_proxy_that_ends_at_once_fails_the_run() {
     let dir = tempfile::tempdir().unwrap();
     let state = dir.path().join("bench");

@@ -56,7 +56,7 @@ async fn keys_in(servers: impl Iterator<Item = &Addr>) -> Vec<i64> {
     counts
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn it_serves_through_both_proxies_and_a_second_start_continues() {
     let _turn = ONE_AT_A_TIME.lock().await;
     let state = tempfile::tempdir().unwrap();
@@ -94,7 +94,7 @@ async fn it_serves_through_both_proxies_and_a_second_start_continues() {
     assert_eq!(read, redis::Value::BulkString(b"7".to_vec()));
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_start_after_a_failover_and_a_stop_keeps_the_new_master() {
     let _turn = ONE_AT_A_TIME.lock().await;
     let state = tempfile::tempdir().unwrap();
@@ -174,7 +174,7 @@ const DRILLS: [Scenario; 3] = [
     Scenario::FreezeDashboard,
 ];
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_drills_pass() {
     let _turn = ONE_AT_A_TIME.lock().await;
     for scenario in DRILLS {
@@ -261,7 +261,7 @@ fn status(net: Net) -> serde_json::Value {
     serde_json::from_slice(&asked.stdout).unwrap()
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn ctrl_c_stops_everything() {
     let _turn = ONE_AT_A_TIME.lock().await;
     let dir = tempfile::tempdir().unwrap();
@@ -295,7 +295,7 @@ async fn ctrl_c_stops_everything() {
     wait_until_none_is_left(&state).await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_killed_harness_leaves_nothing_behind() {
     let _turn = ONE_AT_A_TIME.lock().await;
     let dir = tempfile::tempdir().unwrap();
@@ -307,7 +307,7 @@ async fn a_killed_harness_leaves_nothing_behind() {
     wait_until_none_is_left(&state).await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_port_in_use_is_said_and_nothing_is_left() {
     let dir = tempfile::tempdir().unwrap();
     let (state, net) = (dir.path().join("state"), net(36));

@@ -39,7 +39,7 @@ fn wait_for(what: &str, is_so: impl Fn() -> bool) {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn some_seeds_and_scenarios_pass() {
     if !can_run() {
         return;
@@ -62,7 +62,7 @@ fn some_seeds_and_scenarios_pass() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_drill_that_is_killed_while_a_disk_is_frozen_leaves_nothing() {
     if !can_run() {
         return;
@@ -83,7 +83,7 @@ fn a_drill_that_is_killed_while_a_disk_is_frozen_leaves_nothing() {
     wait_for("all processes end", has_ended);
 }
 
-#[test]
+#[codis_bed::test]
 fn without_root_it_says_so_and_exits_with_2() {
     let mut command = drill(Path::new("unused"), "run pairs");
     if rustix::process::geteuid().is_root() {

@@ -33,7 +33,7 @@ fn check(program: &str, args: &[&str]) {
     assert!(done.status.success(), "{program} {args:?}\n{said}{errors}");
 }
 
-#[test]
+#[codis_bed::test]
 fn settings_are_valid_and_alerts_fire_when_they_should() {
     check(
         "promtool",
@@ -47,7 +47,7 @@ fn settings_are_valid_and_alerts_fire_when_they_should() {
 }
 
 /// The severities are those of the rules, and those of codis-alert.
-#[test]
+#[codis_bed::test]
 fn urgent_alerts_of_both_paths_reach_the_pager() {
     let file = format!("--config.file={}", path("prometheus/alertmanager.yml"));
     let urgent = ["page", "critical", "error"].map(|severity| (severity, "page"));
@@ -61,7 +61,7 @@ fn urgent_alerts_of_both_paths_reach_the_pager() {
 }
 
 /// `promtool` leaves out what a text asks for and the alert does not have.
-#[test]
+#[codis_bed::test]
 fn each_alert_is_tested_and_its_text_uses_labels_that_it_has() {
     let (rules, tests) = (shipped(RULES), std::fs::read_to_string(TESTS).unwrap());
     let alerts: Vec<_> = rules.split("- alert: ").skip(1).collect();
@@ -80,7 +80,7 @@ fn each_alert_is_tested_and_its_text_uses_labels_that_it_has() {
 }
 
 /// Every alert is on the page, with its severity.
-#[test]
+#[codis_bed::test]
 fn each_alert_is_explained() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/monitoring.md");
     let page = std::fs::read_to_string(page).unwrap();

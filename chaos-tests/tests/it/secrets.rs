@@ -39,7 +39,7 @@ fn reveals(output: &str, secret: &str) -> bool {
     })
 }
 
-#[test]
+#[codis_bed::test]
 fn the_search_finds_each_encoding() {
     let bytes = MARK.as_bytes();
     let percent: Vec<String> = bytes.iter().map(|byte| format!("%{byte:02X}")).collect();

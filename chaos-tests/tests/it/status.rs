@@ -22,7 +22,7 @@ fn status(net: &str, output: &str) -> (Option<i32>, String) {
     (asked.status.code(), said)
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn slots_that_are_offline_are_said_and_are_a_failure() {
     let _turn = ONE_AT_A_TIME.lock().await;
     let state = tempfile::tempdir().unwrap();

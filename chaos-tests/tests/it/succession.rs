@@ -161,7 +161,7 @@ impl Succession {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn every_successor_is_followed_whoever_chose_it() {
     let mut cluster = Succession::start().await;
     cluster.promotes_by_hand().await;

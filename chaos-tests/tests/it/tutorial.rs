@@ -124,7 +124,7 @@ impl Drop for Terminal<'_> {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn every_command_prints_what_the_page_shows() {
     let _turn = ONE_AT_A_TIME.lock().await;
     let (dir, net) = (tempfile::tempdir().unwrap(), net(39));
@@ -147,7 +147,7 @@ async fn every_command_prints_what_the_page_shows() {
     wait_until_none_is_left(dir.path()).await;
 }
 
-#[test]
+#[codis_bed::test]
 fn only_an_ellipsis_hides_output() {
     let expected = ["a ...".to_owned(), "d".to_owned()];
     assert!(shows(&expected, "a  b c\nd\n") && shows(&expected, "a d"));

@@ -96,6 +96,19 @@ fn unsafe_code_is_only_in_files_that_say_so() {
 }
 
 #[test]
+fn integration_tests_can_be_skipped() {
+    // The simulator needs nothing. The tests of the attribute must not depend on it.
+    const EXEMPT: [&str; 2] = ["chaos-tests/sim/", "chaos-tests/tests/it/skips.rs"];
+    let tree = Tree::read();
+    let plain = tree.lines(&["rs"]).filter_map(|(place, line)| {
+        let is_plain = line.contains("#[test]") || line.contains("#[tokio::test");
+        let is_exempt = EXEMPT.iter().any(|path| place.starts_with(path));
+        (is_plain && place.contains("/tests/it/") && !is_exempt).then_some(place)
+    });
+    fail_if_any("integration tests without #[codis_bed::test]", plain);
+}
+
+#[test]
 fn nothing_is_left_unfinished() {
     let tree = Tree::read();
     let words = texts::leftovers();

@@ -47,7 +47,7 @@ fn write_list(bed: &Bed, dashboard: &str) -> std::path::PathBuf {
 
 /// A page on a foreign host name that resolves to this host can neither change nor read anything.
 /// The operator's names still work.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn pages_of_strangers_are_not_obeyed() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -85,7 +85,7 @@ async fn pages_of_strangers_are_not_obeyed() {
 
 /// The one password goes the whole way: codis-admin and the page to the dashboard, that to the
 /// proxy, a standby to its leader.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn one_password_for_the_whole_product() {
     let setting = format!("admin_auth = \"{PASSWORD}\"\n");
     let mut bed = Bed::with_settings(&setting);
@@ -158,7 +158,7 @@ fn codis_admin(password: &str, words: &[&str]) -> String {
 }
 
 /// A new address receives the password only if it behaves like a server that requires one.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_new_address_is_told_no_password() {
     let settings = "product_auth = \"pass-of-servers\"\nsentinel_auth_pass = \"pass-of-watch\"\n";
     let bed = Bed::with_settings(settings);

@@ -72,23 +72,23 @@ async fn is_promoted(binary: &Path, replica: &str) {
     assert_eq!(bed.held().master, servers[1].addr);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn our_sentinels_promote_a_replica_of_two_addresses() {
     is_promoted(&neighbour("codis-sentinel"), "127.0.43.21").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn stock_sentinels_promote_a_replica_of_two_addresses() {
     is_promoted(Path::new("redis-sentinel"), "127.0.43.21").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_that_is_added_by_its_name_is_promoted() {
     is_promoted(Path::new("redis-sentinel"), "localhost").await;
 }
 
 /// The operator's choice is ordered by the address that the sentinels know.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_of_two_addresses_is_promoted_by_hand_there_and_back() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -109,7 +109,7 @@ async fn a_replica_of_two_addresses_is_promoted_by_hand_there_and_back() {
 }
 
 /// Dashboards that compared text have shielded replicas, and put on record what these had.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_priority_that_was_taken_by_mistake_is_given_back() {
     let bed = Bed::new();
     let mut board = bed.dashboard().await;
@@ -138,7 +138,7 @@ async fn a_priority_that_was_taken_by_mistake_is_given_back() {
 }
 
 /// Valkey has another name for the field that distinguishes a sentinel from a server.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_sentinel_of_valkey_is_no_server() {
     let Some(server) = peer("valkey-9") else {
         return;

@@ -38,7 +38,7 @@ async fn marked(dashboard: &Dashboard, out_of_sync: bool) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_higher_pair_is_stored_and_lower_ones_are_reported_and_not_followed() {
     let bed = Bed::new();
     let (dashboard, servers, sentinel, proxy) = at_epoch_five(&bed).await;
@@ -62,7 +62,7 @@ async fn a_higher_pair_is_stored_and_lower_ones_are_reported_and_not_followed() 
     marked(&dashboard, false).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_epoch_survives_a_crash() {
     let bed = Bed::new();
     let (mut dashboard, servers, sentinel, _proxy) = at_epoch_five(&bed).await;
@@ -82,7 +82,7 @@ async fn the_epoch_survives_a_crash() {
 }
 
 /// The pair was stored and the crash came before the group's record.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_crash_between_the_pair_and_the_group_is_put_right() {
     let bed = Bed::new();
     let mut dashboard = bed.dashboard().await;

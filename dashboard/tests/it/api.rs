@@ -2,7 +2,7 @@
 
 use codis_bed::product::{Bed, call};
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn errors_come_as_status_800_in_the_words_of_codis() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -45,7 +45,7 @@ async fn errors_come_as_status_800_in_the_words_of_codis() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn bodies_are_read_strictly_and_unknown_routes_are_404() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -92,7 +92,7 @@ async fn bodies_are_read_strictly_and_unknown_routes_are_404() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_overview_has_the_shape_of_codis_and_records_their_stored_form() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;

@@ -22,7 +22,7 @@ async fn of_callers(dashboard: &Dashboard) -> Vec<Value> {
     all
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn every_change_is_told_with_before_after_and_outcome() {
     let bed = Bed::new();
     let file = bed.path("audit/log.jsonl");
@@ -87,7 +87,7 @@ async fn every_change_is_told_with_before_after_and_outcome() {
     assert!(!text.contains(&secret), "the secret opens the API");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn origins_are_told_and_numbers_are_checked() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;

@@ -200,7 +200,7 @@ async fn start() -> (Product, ProxyDouble) {
     (product, proxy)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn no_parameter_of_any_route_is_taken_for_another() {
     let (product, proxy) = start().await;
     let (bed, dashboard) = (&product.bed, &product.board);
@@ -248,7 +248,7 @@ async fn no_parameter_of_any_route_is_taken_for_another() {
     assert_eq!(dashboard.stats().await.slots[5].group_id, 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn no_body_is_taken_for_another() {
     let (product, _proxy) = start().await;
     let (bed, dashboard) = (&product.bed, &product.board);
@@ -305,7 +305,7 @@ async fn no_body_is_taken_for_another() {
 
 /// An oversized body is refused by its declared length before it is sent, or cut off if it declares
 /// none.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn what_is_too_large_is_refused_on_every_route() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     let (product, _proxy) = start().await;

@@ -25,7 +25,7 @@ async fn set_priority(server: &Redis, priority: &str) {
     server.call(&set).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn each_condition_of_a_failover_is_looked_at() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -61,7 +61,7 @@ async fn each_condition_of_a_failover_is_looked_at() {
 }
 
 /// Stock sentinels promote in a transaction that a missing command spoils.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn renamed_commands_are_told_of() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -79,7 +79,7 @@ async fn renamed_commands_are_told_of() {
 }
 
 /// Without sentinels the dashboard promotes, which takes no more than SLAVEOF.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_server_without_config_is_promoted_by_the_dashboard() {
     let bed = Bed::new();
     let board = bed.dashboard().await;

@@ -25,7 +25,7 @@ async fn two_groups(bed: &Bed, dashboard: &Dashboard) -> (Vec<Redis>, Vec<Redis>
     (one, two)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_cluster_comes_up_loses_a_master_and_goes_on() {
     let bed = Bed::new();
     let mut dashboard = bed.dashboard().await;
@@ -64,7 +64,7 @@ async fn a_cluster_comes_up_loses_a_master_and_goes_on() {
     assert!(written(data).await);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_real_proxy_that_starts_anew_serves_again() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -86,7 +86,7 @@ async fn a_real_proxy_that_starts_anew_serves_again() {
 }
 
 /// A promotion by hand goes through the sentinels and comes back as a pair.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_promotion_goes_through_the_sentinels() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;

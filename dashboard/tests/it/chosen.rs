@@ -80,18 +80,18 @@ async fn promotes_whom_the_operator_chose(binary: &Path) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn stock_sentinels_promote_whom_the_operator_chose() {
     promotes_whom_the_operator_chose(Path::new("redis-sentinel")).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn our_sentinels_promote_whom_the_operator_chose() {
     promotes_whom_the_operator_chose(&neighbour("codis-sentinel")).await;
 }
 
 /// Redis 3.2 starts as a sentinel by its name.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn sentinels_of_the_age_of_codis_promote_whom_the_operator_chose() {
     let Some(server) = peer("redis-3.2") else {
         return;
@@ -103,7 +103,7 @@ async fn sentinels_of_the_age_of_codis_promote_whom_the_operator_chose() {
 }
 
 /// Clients write to the current master, and every acknowledged write is kept.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_promotion_through_our_sentinels_loses_no_write() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;

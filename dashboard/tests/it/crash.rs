@@ -184,12 +184,12 @@ fn is_quiet(stats: &Stats) -> bool {
         && slots.all(|slot| slot.action.state == ActionState::Nothing)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_restart_goes_on_with_a_move_in_a_directory() {
     moves::one_slot(Plan::restart()).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn what_stock_sentinels_were_told_for_a_promotion_is_taken_back() {
     let plan = Plan {
         points: &[AFTER],
@@ -199,7 +199,7 @@ async fn what_stock_sentinels_were_told_for_a_promotion_is_taken_back() {
 }
 
 /// A directory makes a commit in several steps, and the process may die between any two.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_commit_in_a_directory_is_whole_wherever_its_writer_dies() {
     let plan = Plan {
         points: &[
@@ -215,23 +215,23 @@ async fn a_commit_in_a_directory_is_whole_wherever_its_writer_dies() {
     groups::assign(plan).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_standby_goes_on_with_a_move_on_etcd() {
     moves::one_slot(Plan::sample(&Arc::new(Store::start(Kind::Etcd)))).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_standby_goes_on_with_a_move_on_zookeeper() {
     moves::one_slot(Plan::sample(&Arc::new(Store::start(Kind::ZooKeeper)))).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "minutes: make crashes"]
 async fn sentinels_come_and_go() {
     sentinels::come_and_go(Plan::restart()).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "minutes: make crashes"]
 async fn sentinels_promote() {
     sentinels::promote(Plan::restart()).await;

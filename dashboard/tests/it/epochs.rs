@@ -43,12 +43,12 @@ async fn are_followed(bed: &Bed, binary: &Path) {
     assert_eq!(bed.held().master, servers[0].addr);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn stock_sentinels_that_are_added_later_are_followed() {
     are_followed(&Bed::new(), Path::new("redis-sentinel")).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn sentinels_of_the_age_of_codis_that_are_added_later_are_followed() {
     let bed = Bed::new();
     let Some(binary) = old_sentinel(&bed) else {
@@ -57,7 +57,7 @@ async fn sentinels_of_the_age_of_codis_that_are_added_later_are_followed() {
     are_followed(&bed, &binary).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn stock_sentinels_that_replace_ours_are_followed() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -81,7 +81,7 @@ async fn stock_sentinels_that_replace_ours_are_followed() {
 }
 
 /// The sentinels elected a master while no dashboard was running to send them the epoch.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_that_was_elected_too_low_is_followed_when_it_leads() {
     let bed = Bed::new();
     let mut board = bed.dashboard().await;

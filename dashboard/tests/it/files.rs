@@ -70,7 +70,7 @@ fn dashboard(bed: &Bed, port: u16) -> Vec<String> {
     vec!["-c".to_owned(), settings(bed, port), host]
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_dashboard_takes_the_settings_that_the_original_takes_and_names_what_it_reads_over() {
     let bed = Bed::new();
     let port = free_port();
@@ -102,7 +102,7 @@ async fn a_dashboard_takes_the_settings_that_the_original_takes_and_names_what_i
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_check_of_the_settings_is_strict_and_starts_nothing() {
     let bed = Bed::new();
     let config = settings(&bed, free_port());
@@ -121,7 +121,7 @@ fn a_check_of_the_settings_is_strict_and_starts_nothing() {
     assert_eq!(checked.stdout, b"the settings are valid\n");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_start_that_fails_leaves_no_pid_file_and_takes_none() {
     let bed = Bed::new();
     let list = write(&bed.path("list.json"), "[]");
@@ -152,7 +152,7 @@ async fn a_start_that_fails_leaves_no_pid_file_and_takes_none() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_list_of_products_is_read_as_editors_save_it() {
     let bed = Bed::new();
     let (port, peer) = (free_port(), free_port());

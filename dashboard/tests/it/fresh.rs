@@ -44,18 +44,18 @@ async fn are_promoted_at_once(binary: &Path) {
     promoted(&board, &new).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn our_sentinels_promote_whoever_is_in_step_by_now() {
     are_promoted_at_once(&neighbour("codis-sentinel")).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn stock_sentinels_promote_whoever_is_in_step_by_now() {
     are_promoted_at_once(Path::new("redis-sentinel")).await;
 }
 
 /// The old master follows in the figures that are read next.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn figures_are_those_after_the_promotion() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -71,7 +71,7 @@ async fn figures_are_those_after_the_promotion() {
 }
 
 /// A replica that was started after its master had died has what was on its disk.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_without_the_data_is_not_promoted_over_one_that_has_it() {
     let bed = Bed::new();
     let board = bed.dashboard().await;

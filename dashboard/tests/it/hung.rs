@@ -38,7 +38,7 @@ async fn with_a_hung_proxy(bed: &Bed) -> (Dashboard, Vec<Redis>, ProxyDouble, Pr
     (dashboard, servers, good, bad)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn an_assignment_reaches_the_others_and_names_the_hung_one() {
     let bed = Bed::new();
     let (dashboard, servers, good, bad) = with_a_hung_proxy(&bed).await;
@@ -57,7 +57,7 @@ async fn an_assignment_reaches_the_others_and_names_the_hung_one() {
     leads(&bad, 99, &servers[0]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_failover_reaches_the_others_while_one_hangs() {
     let bed = Bed::new();
     let (dashboard, servers, good, bad) = with_a_hung_proxy(&bed).await;

@@ -134,7 +134,7 @@ async fn promotion_is_refused(world: &HungPeers) {
 }
 
 /// The clients of a proxy that is out of reach may reach it, so changes of their slots wait for it.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn nothing_waits_for_peers_whose_packets_are_dropped() {
     let world = HungPeers::new().await;
     let term = world.term().await;
@@ -152,7 +152,7 @@ async fn nothing_waits_for_peers_whose_packets_are_dropped() {
 }
 
 /// A stopped proxy holds its clients' requests when it resumes, so nothing waits for it.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn nothing_waits_for_peers_that_are_stopped() {
     let mut world = HungPeers::new().await;
     world.add_sentinels().await;

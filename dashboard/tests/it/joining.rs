@@ -35,7 +35,7 @@ async fn found(dashboard: &Dashboard, server: &str, words: &[&str], may_force: b
     assert!(dashboard.order(1).await.is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn what_is_no_server_of_the_group_is_refused_by_name() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -79,7 +79,7 @@ async fn what_is_no_server_of_the_group_is_refused_by_name() {
     found(&dashboard, &pair[0].addr, &words, true).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_server_is_known_by_any_of_its_addresses() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -119,7 +119,7 @@ async fn warning(dashboard: &Dashboard, server: &Redis) -> String {
     line.unwrap_or_default().to_owned()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn unexpected_keys_are_told_beside_the_answer() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -137,7 +137,7 @@ async fn unexpected_keys_are_told_beside_the_answer() {
 }
 
 /// A hung server times out after a second, and delays no other call.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_server_that_hangs_is_not_waited_for() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;

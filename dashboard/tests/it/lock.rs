@@ -11,7 +11,7 @@ use codis_bed::product::{Bed, free_port};
 
 const LOCK: &str = "/codis3/demo/topom";
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_second_dashboard_stands_by_and_leads_when_the_first_stops() {
     let bed = Bed::new();
     let mut first = bed.dashboard().await;
@@ -34,7 +34,7 @@ async fn a_second_dashboard_stands_by_and_leads_when_the_first_stops() {
     assert_eq!(held.admin_addr, second.addr);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_killed_dashboard_is_replaced_at_once_on_the_same_address() {
     // Longer than the test waits for anything.
     let bed = Bed::with_settings("leader_lease = \"300s\"\n");
@@ -50,7 +50,7 @@ async fn a_killed_dashboard_is_replaced_at_once_on_the_same_address() {
 }
 
 /// An original dashboard takes no lock of the operating system; its answer shows that it lives.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_record_of_a_living_original_is_respected() {
     let bed = Bed::new();
     let listener = http::bind("127.0.0.1:0").await.unwrap();
@@ -88,7 +88,7 @@ async fn the_record_of_a_living_original_is_respected() {
     until_leads(&dashboard).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn bad_settings_and_a_port_in_use_exit_with_1() {
     let bed = Bed::new();
     let first = bed.dashboard().await;

@@ -6,7 +6,7 @@ use codis_core::json;
 use codis_core::model::GroupServer;
 use redis::Value;
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_failover_that_only_the_proxies_remember_is_kept() {
     let (bed, binary) = (Bed::new(), neighbour("codis-sentinel"));
     let mut board = bed.dashboard().await;
@@ -37,7 +37,7 @@ async fn a_failover_that_only_the_proxies_remember_is_kept() {
     assert_eq!(found, Value::Int(1));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_loss_of_an_only_server_that_restarts_empty_is_reported() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -59,7 +59,7 @@ async fn the_loss_of_an_only_server_that_restarts_empty_is_reported() {
 }
 
 /// `codis-server-start` waits for the servers in this list before it opens an empty master.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_whose_name_does_not_resolve_stays_on_the_sentinels_list() {
     let bed = Bed::new();
     let board = bed.dashboard().await;

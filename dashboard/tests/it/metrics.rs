@@ -14,7 +14,7 @@ async fn scrape(dashboard: &Dashboard) -> String {
 }
 
 /// The document of the metrics names all of them, and no others.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn every_metric_is_explained() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -43,7 +43,7 @@ async fn every_metric_is_explained() {
     assert!(gone.is_empty(), "not exposed: {gone:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn figures_follow_the_cluster_and_its_requests() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -89,7 +89,7 @@ fn assert_down(text: &str, server: &str, proxy_up: &str) {
 }
 
 /// A server and a proxy that hang are shown as they were, with an age that grows; the rest is not.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn hung_peers_keep_their_last_figures_with_their_age() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -160,7 +160,7 @@ async fn hung_peers_keep_their_last_figures_with_their_age() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn ranges_tell_the_slots_in_a_few_lines() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;

@@ -25,7 +25,7 @@ async fn until_set(servers: &[Redis], wanted: &[&str]) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn servers_have_it_while_it_is_needed_and_then_what_they_had() {
     let mut bed = Bed::with_settings(ONE);
     let mut board = bed.dashboard().await;
@@ -53,7 +53,7 @@ async fn servers_have_it_while_it_is_needed_and_then_what_they_had() {
 }
 
 /// The new master refuses writes until the other replica has found it.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn clients_see_no_refusal_when_the_master_is_replaced() {
     let bed = Bed::with_settings(ONE);
     let board = bed.dashboard().await;

@@ -88,7 +88,7 @@ async fn fails_over(bed: &Bed, board: &Dashboard, old: &mut Redis, new: &Redis) 
     assert_eq!(held.master, new.addr);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn sentinels_of_all_kinds_serve_one_product() {
     let bed = Bed::new();
     let board = bed.dashboard().await;

@@ -245,12 +245,12 @@ async fn slots_move_under_load(settings: &str) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn slots_move_semi_asynchronously_under_load() {
     slots_move_under_load("migration_async_numkeys = 2\n").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn slots_move_synchronously_under_load() {
     slots_move_under_load("migration_method = \"sync\"\n").await;
 }

@@ -64,7 +64,7 @@ fn keys() -> impl Iterator<Item = String> {
     (0..100).map(|n| format!("key:{n}"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_pinned_database_stays_whole_through_migrations_and_a_new_leader() {
     let mut product = two_groups(1).start().await;
     assert_eq!(change(&product.board, "db/pin/X/3,4?slot=7").await, None);
@@ -109,7 +109,7 @@ async fn a_pinned_database_stays_whole_through_migrations_and_a_new_leader() {
 
 /// Each client writes a key and deletes it again, so the database is often empty at the first check
 /// and not at the second. A key that its own DEL does not find was lost.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn no_write_is_lost_while_pins_change() {
     let product = two_groups(1).start().await;
     // The clients pause longer after each refusal, so that the change succeeds on any machine.
@@ -150,7 +150,7 @@ async fn no_write_is_lost_while_pins_change() {
     assert_eq!(product.bed.record(&paths::ha_pins(PRODUCT)), None);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn programs_without_pins_are_refused_before_and_after_a_pin() {
     let product = two_groups(0).without_sentinels().start().await;
     let (bed, board, proxies) = (&product.bed, &product.board, &product.proxies);

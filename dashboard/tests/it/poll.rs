@@ -3,7 +3,7 @@
 use codis_bed::product::{Bed, until};
 
 /// A promotion cuts every connection of a server; the server is fine.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_cut_connection_is_no_error_of_the_server() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;

@@ -15,7 +15,7 @@ async fn follows(server: &Redis, master: &Redis) -> bool {
         && server.info("master_port").await == port
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_becomes_master_and_all_others_follow_it() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -80,7 +80,7 @@ async fn a_replica_becomes_master_and_all_others_follow_it() {
     assert_eq!(redis::from_redis_value::<String>(kept).unwrap(), "v");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_dead_candidate_is_refused_and_a_dead_master_replaced() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -147,7 +147,7 @@ async fn a_dead_candidate_is_refused_and_a_dead_master_replaced() {
 }
 
 /// A dashboard that dies in `prepared` leaves the slots held. The next one continues automatically.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_promotion_is_resumed_after_a_crash() {
     let bed = Bed::new();
     let mut dashboard = bed.dashboard().await;

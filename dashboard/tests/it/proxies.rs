@@ -4,7 +4,7 @@ use crate::doubles::ProxyDouble;
 
 use codis_bed::product::{Bed, call, until};
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn proxies_are_registered_once_and_leave_by_force_when_they_hang() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -55,7 +55,7 @@ async fn proxies_are_registered_once_and_leave_by_force_when_they_hang() {
     assert_eq!(bed.record("/codis3/demo/proxy/proxy-p"), None);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_that_starts_anew_is_filled_and_started() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -79,7 +79,7 @@ async fn a_proxy_that_starts_anew_is_filled_and_started() {
 }
 
 /// A reload shows what another program wrote to the store.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_reload_reads_the_records_anew() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -105,7 +105,7 @@ async fn a_reload_reads_the_records_anew() {
 
 /// A proxy that joins has the setting before it takes clients, and one that was there has it from
 /// the next dashboard.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn proxies_confirm_writes_as_the_product_says() {
     let bed = Bed::new();
     let needed = async |addr: &str| {

@@ -10,12 +10,12 @@ use codis_bed::product::{Bed, Redis, neighbour, until_within};
 /// Each of those that stay is reset in its turn, and learns the others before the next one is.
 const RECOUNT_MAX: Duration = Duration::from_secs(90);
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn sentinels_of_ours_count_one_that_was_removed_no_more() {
     is_not_counted(&neighbour("codis-sentinel")).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn stock_sentinels_count_one_that_was_removed_no_more() {
     is_not_counted(Path::new("redis-sentinel")).await;
 }

@@ -77,12 +77,12 @@ async fn a_dashboard_keeps_its_records_in(kind: Kind) {
     third.put("group/create/X/2").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_dashboard_keeps_its_records_in_etcd() {
     a_dashboard_keeps_its_records_in(Kind::Etcd).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_dashboard_keeps_its_records_in_zookeeper() {
     a_dashboard_keeps_its_records_in(Kind::ZooKeeper).await;
 }

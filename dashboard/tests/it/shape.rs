@@ -59,7 +59,7 @@ fn golden(mark: char) -> BTreeSet<String> {
     lines.map(|line| line.trim().to_owned()).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_members_of_the_overview_are_those_of_codis() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;

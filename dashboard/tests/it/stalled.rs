@@ -83,7 +83,7 @@ async fn holds(server: &Redis, key: &str) -> bool {
     found == 1
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_stopped_proxy_is_not_waited_for_and_goes_on_by_the_newest_routes() {
     let product = two_proxies().start().await;
     let slot = SlotId::of_key(b"k").get();
@@ -116,7 +116,7 @@ async fn a_stopped_proxy_is_not_waited_for_and_goes_on_by_the_newest_routes() {
     ask(&mut client, &["GET", "k"], "$3\r\nold\r\n").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_whose_dashboard_is_gone_serves_on_after_a_stop() {
     let product = two_proxies().start().await;
     let mut client = connect(&product.proxies[BAD]).await;
@@ -166,7 +166,7 @@ async fn a_proxy_whose_dashboard_is_gone_serves_on_after_a_stop() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_that_is_gone_is_not_waited_for() {
     let mut product = two_proxies().start().await;
     product.proxies[BAD].process.kill();
@@ -176,7 +176,7 @@ async fn a_proxy_that_is_gone_is_not_waited_for() {
     assert!(took < FILL_TIMEOUT, "no silence to wait for: {took:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_server_that_hangs_delays_no_fill_of_other_groups() {
     // A proxy waits for half of it.
     let builder = two_proxies().proxy_settings("ha_hold = \"20s\"");

@@ -6,7 +6,7 @@ use codis_core::epoch::Epoch;
 
 use codis_bed::product::{Bed, until};
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn stock_sentinels_are_followed_by_majority() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;

@@ -11,7 +11,7 @@ async fn state(dashboard: &Dashboard, group: u32, addr: &str) -> ActionState {
     found.unwrap().action.state
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_hung_server_holds_up_nobody_else() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -46,7 +46,7 @@ async fn a_hung_server_holds_up_nobody_else() {
 
 /// Each part of the order counts: a server that has no file to write must not hide that it refused
 /// to follow.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn an_order_that_was_refused_is_never_recorded_as_done() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -74,7 +74,7 @@ async fn an_order_that_was_refused_is_never_recorded_as_done() {
 }
 
 /// The whole transaction runs, and the part that fails is one in the middle.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_refusal_in_the_middle_of_the_transaction_counts() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;

@@ -76,18 +76,18 @@ async fn is_not_promoted(binary: &Path) {
     assert_eq!(redis::from_redis_value::<String>(kept).unwrap(), "v");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_that_was_taken_out_is_not_promoted_by_our_sentinels() {
     is_not_promoted(&neighbour("codis-sentinel")).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_that_was_taken_out_is_not_promoted_by_stock_sentinels() {
     is_not_promoted(Path::new("redis-sentinel")).await;
 }
 
 /// What an unlisted replica had is given back when it is unlisted no longer.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn its_priority_is_given_back_when_it_joins_or_leaves() {
     let bed = Bed::new();
     let (board, servers, sentinels) = taken_out(&bed, &neighbour("codis-sentinel")).await;

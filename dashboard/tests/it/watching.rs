@@ -112,18 +112,18 @@ async fn what_is_lost_comes_back(binary: PathBuf) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_stock_sentinel_that_loses_what_it_was_told_is_told_again() {
     what_is_lost_comes_back("redis-sentinel".into()).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn one_of_ours_that_loses_what_it_was_told_is_told_again() {
     what_is_lost_comes_back(neighbour("codis-sentinel")).await;
 }
 
 /// The option that stock sentinels do not have is set too, and put right after a change by hand.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn one_of_ours_is_told_how_long_a_master_may_refuse() {
     let bed = Bed::new();
     let (_dashboard, _servers, sentinel) = watched(&bed, &neighbour("codis-sentinel")).await;
@@ -136,7 +136,7 @@ async fn one_of_ours_is_told_how_long_a_master_may_refuse() {
 }
 
 /// A resync at any moment leaves no instant in which the group is not watched.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_resync_never_removes_a_monitor() {
     let bed = Bed::new();
     let (dashboard, _servers, sentinel) = watched(&bed, Path::new("redis-sentinel")).await;
@@ -164,7 +164,7 @@ async fn a_resync_never_removes_a_monitor() {
 }
 
 /// A sentinel that is dead keeps neither the mark nor the others.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_dead_sentinel_does_not_keep_the_mark() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -196,7 +196,7 @@ async fn a_dead_sentinel_does_not_keep_the_mark() {
 }
 
 /// Sentinels that ask for a user and a password of their own.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn sentinels_may_ask_for_a_password() {
     let bed = Bed::new();
     let settings = "sentinel_auth_user = \"codis\"\nsentinel_auth_pass = \"s3cret\"\n";
@@ -223,7 +223,7 @@ async fn sentinels_may_ask_for_a_password() {
 }
 
 /// Two products on the same sentinels see their own groups alone.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn two_products_share_a_sentinel() {
     let bed = Bed::new();
     let (one, servers, sentinel) = watched(&bed, Path::new("redis-sentinel")).await;
@@ -249,7 +249,7 @@ async fn two_products_share_a_sentinel() {
 }
 
 /// A sentinel that still lists a removed replica could promote it.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_that_left_its_group_is_forgotten() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;

@@ -12,7 +12,7 @@ fn run(flags: &[&str]) -> Output {
     command.args(flags).output().unwrap()
 }
 
-#[test]
+#[codis_bed::test]
 fn what_cannot_run_says_why_and_exits_1() {
     let bed = Bed::new();
     let empty = bed.path("");
@@ -50,7 +50,7 @@ fn what_cannot_run_says_why_and_exits_1() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn help_and_version_are_data() {
     for (flag, told) in [("--version", "version: "), ("--help", "--dashboard-list")] {
         let output = run(&[flag]);
@@ -60,7 +60,7 @@ fn help_and_version_are_data() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_flags_of_the_original_work_and_an_orderly_end_leaves_nothing() {
     let bed = Bed::new();
     let (list, pidfile, log) = (

@@ -105,7 +105,7 @@ fn has_finding(status: &Status, code: &str) -> bool {
     all.any(|it| it.code == code)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn every_dialog_works_with_its_defaults() {
     let bed = Bed::with_settings("migration_keys_per_second = 100\nha_replace_after = \"1s\"");
     let dashboard = bed.dashboard().await;

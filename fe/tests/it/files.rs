@@ -6,7 +6,7 @@ use super::{Fe, content_type, write_list};
 use codis_bed::need;
 use codis_bed::product::{Bed, call};
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_embedded_page_needs_nothing_from_elsewhere() {
     let bed = Bed::new();
     let file = bed.path("list.json");
@@ -45,7 +45,7 @@ async fn the_embedded_page_needs_nothing_from_elsewhere() {
     assert_eq!(put.status, 403);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_page_of_the_operators_replaces_it() {
     let bed = Bed::new();
     let (file, assets) = (bed.path("list.json"), bed.path("assets"));
@@ -74,7 +74,7 @@ async fn a_page_of_the_operators_replaces_it() {
 }
 
 /// The parts of the page that need no browser have tests of their own.
-#[test]
+#[codis_bed::test]
 fn the_modules_of_the_page_pass_their_tests() {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/ui");
     let tests = std::fs::read_dir(dir).unwrap();

@@ -20,7 +20,7 @@ async fn with_a_dashboard(bed: &Bed) -> (Dashboard, Fe, PathBuf) {
     (dashboard, fe, file)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_change_and_its_refusal_come_through() {
     let bed = Bed::new();
     let (dashboard, fe, _) = with_a_dashboard(&bed).await;
@@ -49,7 +49,7 @@ async fn a_change_and_its_refusal_come_through() {
     assert!(log.contains("127.0.0.1"), "{log}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn every_path_with_a_known_name_goes_on_as_it_is() {
     let bed = Bed::new();
     let (_dashboard, fe, _) = with_a_dashboard(&bed).await;
@@ -65,7 +65,7 @@ async fn every_path_with_a_known_name_goes_on_as_it_is() {
     assert_eq!(wrong.unwrap().status, 404);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_dashboard_sees_the_request_of_the_browser() {
     let bed = Bed::new();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -98,7 +98,7 @@ async fn the_dashboard_sees_the_request_of_the_browser() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn names_that_are_not_there_are_forbidden() {
     let bed = Bed::new();
     let file = bed.path("list.json");
@@ -116,7 +116,7 @@ async fn names_that_are_not_there_are_forbidden() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_dashboard_that_is_down_is_a_bad_gateway() {
     let bed = Bed::new();
     let file = bed.path("list.json");
@@ -134,7 +134,7 @@ async fn a_dashboard_that_is_down_is_a_bad_gateway() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_dashboard_that_moved_is_found_by_the_first_call() {
     let bed = Bed::new();
     let (mut dashboard, fe, file) = with_a_dashboard(&bed).await;
@@ -150,7 +150,7 @@ async fn a_dashboard_that_moved_is_found_by_the_first_call() {
     assert!(answer.body.contains(&moved.addr), "{}", answer.body);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_hung_dashboard_delays_its_own_callers_alone() {
     let bed = Bed::new();
     let (dashboard, fe, file) = with_a_dashboard(&bed).await;

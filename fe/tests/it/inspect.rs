@@ -25,7 +25,7 @@ async fn preview(page: &mut Browser, place: &str, title: &str, effect: &str) {
     page.eval("dialog.close()").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn keys_and_clients_are_shown_as_text_in_both_languages() {
     let product = Product::groups(&[1, 0])
         .without_sentinels()
@@ -86,7 +86,7 @@ async fn keys_and_clients_are_shown_as_text_in_both_languages() {
     page.check();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_viewer_sees_no_keys_and_no_clients() {
     let product = Product::groups(&[0])
         .without_sentinels()

@@ -10,7 +10,7 @@ async fn assert_page(page: &mut Browser, list: &str, range: &str, rows: u64) {
     assert_eq!(page.eval(&count).await, rows, "{list}: {range}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn slow_requests_and_history_are_paged() {
     let builder = Product::groups(&[0])
         .without_sentinels()

@@ -6,7 +6,7 @@ use codis_bed::product::{Bed, PRODUCT};
 
 const PASSWORD: &str = "open sesame";
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_password_is_asked_for_once_and_opens_the_page() {
     let bed = Bed::new();
     let setting = format!("admin_auth = \"{PASSWORD}\"\n");

@@ -78,7 +78,7 @@ fn content_type(answer: &Answer) -> &str {
     line.unwrap_or_default()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_list_is_sorted_text_and_follows_the_file() {
     let bed = Bed::new();
     let file = bed.path("list.json");
@@ -100,7 +100,7 @@ async fn the_list_is_sorted_text_and_follows_the_file() {
     assert_eq!(wrong.status, 404);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_list_that_cannot_be_read_keeps_the_last_one() {
     let bed = Bed::new();
     let file = bed.path("list.json");
@@ -152,7 +152,7 @@ async fn on_a_coordinator(bed: &Bed, store: (&str, &str), flags: &[&str]) {
     fe.lists(&[PRODUCT]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn products_come_from_a_directory() {
     let bed = Bed::new();
     let root = bed.path("store").display().to_string();
@@ -160,7 +160,7 @@ async fn products_come_from_a_directory() {
     on_a_coordinator(&bed, ("filesystem", &root), &[&flag]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn products_come_from_etcd() {
     let bed = Bed::new();
     let store = Store::start(Kind::Etcd);
@@ -168,7 +168,7 @@ async fn products_come_from_etcd() {
     on_a_coordinator(&bed, ("etcd", &store.addr()), &[&flag]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn products_come_from_zookeeper() {
     let bed = Bed::new();
     let store = Store::start(Kind::ZooKeeper);

@@ -13,7 +13,7 @@ pub async fn populate(server: &Redis) {
     server.call(&["EVAL", &script, "0"]).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_figures_agree_and_a_stalled_copy_has_no_time_left() {
     let bed = Bed::with_settings("migration_keys_per_second = 100");
     let dashboard = bed.dashboard().await;

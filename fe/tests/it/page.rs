@@ -23,7 +23,7 @@ pub async fn open(bed: &Bed, dashboard: &Dashboard, hash: &str) -> (Fe, Browser)
     (fe, page)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_failover_is_shown_from_the_start_page_to_its_timeline() {
     let builder = Product::groups(&[1])
         .settings("proxy_write_ack = \"sync\"")
@@ -98,7 +98,7 @@ async fn every_view_fits_a_phone(page: &mut Browser) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn changes_are_previewed_and_then_listed_in_the_history() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -187,7 +187,7 @@ async fn moved_by_keyboard(page: &mut Browser, dashboard: &Dashboard) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_page_keeps_the_last_state_until_a_standby_takes_over() {
     let bed = Bed::new();
     let store = bed.path("store").display().to_string();

@@ -18,7 +18,7 @@ async fn refreshed(page: &mut Browser) {
     page.until("the page is refreshed", reads).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn focus_selection_and_scroll_position_stay_among_120_groups() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -55,7 +55,7 @@ async fn focus_selection_and_scroll_position_stay_among_120_groups() {
     page.check();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn opened_details_and_typed_filters_stay() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;

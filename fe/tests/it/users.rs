@@ -54,7 +54,7 @@ async fn log_in(page: &mut Browser, name: &str, password: &str) {
     page.click("#main button", "Log in").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn an_operator_changes_and_is_named_and_a_viewer_only_reads() {
     let bed = Bed::new();
     let dashboard = bed.dashboard_with("admin_auth = \"secret\"\n").await;
@@ -85,7 +85,7 @@ async fn an_operator_changes_and_is_named_and_a_viewer_only_reads() {
     page.check();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn each_call_is_checked_against_the_current_file() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -117,7 +117,7 @@ async fn each_call_is_checked_against_the_current_file() {
     assert_eq!(dashboard.stats().await.group.models.len(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn only_a_trusted_proxy_can_name_the_user() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -142,7 +142,7 @@ async fn only_a_trusted_proxy_can_name_the_user() {
     assert_eq!(dashboard.audit("call").await.pop().unwrap()["user"], "ana");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_missing_password_for_the_dashboard_is_not_blamed_on_the_user() {
     let bed = Bed::new();
     let dashboard = bed.dashboard_with("admin_auth = \"secret\"\n").await;
@@ -174,7 +174,7 @@ async fn is_accepted(fe: String, from: [u8; 4], credentials: &str) -> bool {
     answer.contains(" 200 OK")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn guessing_delays_neither_another_address_nor_another_name() {
     /// `bo:first` in base64.
     const BO: &str = "Authorization: Basic Ym86Zmlyc3Q=\r\n";

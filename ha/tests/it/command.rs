@@ -13,7 +13,7 @@ fn run(flags: &[&str]) -> Output {
     command.args(flags).output().unwrap()
 }
 
-#[test]
+#[codis_bed::test]
 fn what_cannot_run_says_why_and_exits_1() {
     let cases: &[(&[&str], &str)] = &[
         (&[], "--dashboard"),
@@ -42,7 +42,7 @@ fn what_cannot_run_says_why_and_exits_1() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_first_dashboard_that_answers_is_asked_and_figures_are_served() {
     let bed = Watched::new().await;
     let port = free_port();

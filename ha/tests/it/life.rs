@@ -5,7 +5,7 @@ use rustix::process::Signal;
 use crate::bed::{Watched, says, sees, until};
 use codis_bed::process::free_port;
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_killed_master_is_replaced_and_follows_when_it_returns() {
     let bed = Watched::new().await;
     let [mut master, replica] = bed.pair().await;
@@ -37,7 +37,7 @@ async fn a_killed_master_is_replaced_and_follows_when_it_returns() {
     assert_eq!(order, [replica.addr.clone(), returned.addr.clone()]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_is_not_replaced_while_failover_is_paused() {
     let bed = Watched::new().await;
     let [mut master, replica] = bed.pair().await;
@@ -55,7 +55,7 @@ async fn a_master_is_not_replaced_while_failover_is_paused() {
 }
 
 /// A server whose SLAVEOF was renamed can be no master; the next best one can.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_that_cannot_be_ordered_is_passed_over() {
     let bed = Watched::new().await;
     let [mut master, replica] = bed.pair().await;
@@ -77,7 +77,7 @@ async fn a_replica_that_cannot_be_ordered_is_passed_over() {
     says(&ha, "refused or unanswered").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn an_old_master_with_data_follows_because_it_was_seen_before() {
     let bed = Watched::new().await;
     let [master, replica] = bed.pair().await;
@@ -96,7 +96,7 @@ async fn an_old_master_with_data_follows_because_it_was_seen_before() {
     assert_eq!(bed.order().await.len(), 2);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn nothing_is_done_for_a_product_with_sentinels() {
     let bed = Watched::new().await;
     let [mut master, replica] = bed.pair().await;
@@ -112,7 +112,7 @@ async fn nothing_is_done_for_a_product_with_sentinels() {
     assert_eq!(replica.info("role").await.as_deref(), Some("slave"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_and_a_replica_that_hang_stay() {
     let bed = Watched::new().await;
     let [master, replica] = bed.pair().await;
@@ -135,7 +135,7 @@ async fn a_proxy_and_a_replica_that_hang_stay() {
     assert!(!ha.log().contains("done act"), "{}", ha.log());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_dashboard_that_restarts_is_waited_for() {
     let mut bed = Watched::new().await;
     let [mut master, replica] = bed.pair().await;
@@ -158,7 +158,7 @@ async fn a_dashboard_that_restarts_is_waited_for() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn without_maintenance_it_only_tells() {
     let bed = Watched::new().await;
     let [mut master, replica] = bed.pair().await;

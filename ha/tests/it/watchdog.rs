@@ -132,7 +132,7 @@ fn daemons(dir: &Path) -> Vec<u32> {
 }
 
 /// With the command line of twemproxy's watchdog, the program returns and continues as a daemon.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_old_command_line_starts_a_daemon() {
     let kill = need::program("kill");
     let bed = ServerSet::new();
@@ -161,7 +161,7 @@ async fn the_old_command_line_starts_a_daemon() {
 }
 
 /// The servers have the shipped users. The default user stays on for the test's own commands.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_rights_of_its_user_suffice_for_a_hand_over() {
     let bed = ServerSet::new();
     let users = include_str!("../../../conf/server-users.acl").lines();
@@ -198,7 +198,7 @@ async fn the_rights_of_its_user_suffice_for_a_hand_over() {
 }
 
 /// Everything that can end ends once, and comes back.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_next_server_leads_when_one_dies_and_the_old_one_follows() {
     let bed = ServerSet::new();
     let [mut first, second] = bed.pair().await;
@@ -253,7 +253,7 @@ async fn the_next_server_leads_when_one_dies_and_the_old_one_follows() {
 }
 
 /// A supervisor starts the server again before anybody can say that it is dead.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_that_restarts_empty_does_not_empty_its_replica() {
     let bed = ServerSet::new();
     let [mut first, second] = bed.pair().await;
@@ -270,7 +270,7 @@ async fn a_master_that_restarts_empty_does_not_empty_its_replica() {
 }
 
 /// The watchdog of the replica is started first: it leads, with all data.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_first_registered_server_leads_whatever_it_was() {
     let bed = ServerSet::new();
     let [master, replica] = bed.pair().await;
@@ -281,7 +281,7 @@ async fn the_first_registered_server_leads_whatever_it_was() {
     assert!(has_key(&replica).await && has_key(&master).await);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn without_zookeeper_all_roles_stay() {
     let mut bed = ServerSet::new();
     let [first, second] = bed.pair().await;
@@ -314,7 +314,7 @@ async fn says_in_log(bed: &ServerSet, text: &str, times: usize) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn what_cannot_run_says_why() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("bad.conf"), "logLevel = DEBUG\n").unwrap();

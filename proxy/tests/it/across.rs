@@ -106,7 +106,7 @@ fn outcome(client: &mut Client, setup: &str, request: &str) -> Vec<Value> {
     seen
 }
 
-#[test]
+#[codis_bed::test]
 fn replies_and_effects_are_those_of_one_server() {
     let (servers, fixture) = start(patient());
     let single = Server::start(&[]);
@@ -124,7 +124,7 @@ fn replies_and_effects_are_those_of_one_server() {
     assert_no_temporary_keys(&servers);
 }
 
-#[test]
+#[codis_bed::test]
 fn what_writes_two_groups_or_has_patterns_is_refused() {
     let (_servers, fixture) = start(patient());
     let mut client = fixture.client();
@@ -137,7 +137,7 @@ fn what_writes_two_groups_or_has_patterns_is_refused() {
     assert_eq!(text(&mut client, "EXISTS A B C"), "1");
 }
 
-#[test]
+#[codis_bed::test]
 fn the_limit_applies_to_what_is_transferred_and_precedes_the_transfer() {
     let (servers, fixture) = start(Settings {
         proxy_cross_group_max_bytes: ByteSize::from_kib(64),
@@ -163,7 +163,7 @@ fn the_limit_applies_to_what_is_transferred_and_precedes_the_transfer() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_value_that_cannot_be_restored_leaves_the_destination_unchanged() {
     // This server fails each `RESTORE` inside the transaction, as it would for a newer format.
     let renamed = ["--rename-command", "RESTORE", ""];
@@ -206,7 +206,7 @@ fn while_writing(fixture: &Fixture, writes: &[&str], check: impl FnOnce()) {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn sources_are_those_of_one_instant() {
     let (_servers, fixture) = start(patient());
     let mut client = fixture.client();
@@ -221,7 +221,7 @@ fn sources_are_those_of_one_instant() {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn busy_keys_on_one_group_never_fail_a_request() {
     let (_servers, fixture) = start(patient());
     let mut client = fixture.client();
@@ -239,7 +239,7 @@ fn busy_keys_on_one_group_never_fail_a_request() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn concurrent_stores_into_a_source_lose_no_update() {
     let (_servers, fixture) = start(patient());
     run(&mut fixture.client(), "ZADD B 1 m");
@@ -258,7 +258,7 @@ fn concurrent_stores_into_a_source_lose_no_update() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_request_waits_for_a_held_slot_and_follows_it_to_another_group() {
     let (servers, fixture) = start(patient());
     let mut client = fixture.client();
@@ -281,7 +281,7 @@ fn a_request_waits_for_a_held_slot_and_follows_it_to_another_group() {
     assert_eq!(client.read().text(), "1");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_store_needs_the_write_acknowledgement_and_a_read_does_not() {
     let (servers, fixture) = start(Settings {
         proxy_write_ack: 1,
@@ -294,7 +294,7 @@ fn a_store_needs_the_write_acknowledgement_and_a_read_does_not() {
     assert_eq!(text(&mut client, "SUNION A B"), "1");
 }
 
-#[test]
+#[codis_bed::test]
 fn very_many_keys_are_refused_before_a_server_sees_them() {
     let servers = [(); 3].map(|()| Server::start(&[]));
     let process = Process::start(&spread(&servers.each_ref(), 0));

@@ -2,7 +2,7 @@
 
 use super::harness::{Fixture, Server, settings, spread, wait_for};
 
-#[test]
+#[codis_bed::test]
 fn a_dashboard_brings_a_proxy_online() {
     let server = Server::start(&[]);
     let fixture = Fixture::start(settings());
@@ -57,7 +57,7 @@ fn a_dashboard_brings_a_proxy_online() {
     assert!(fixture.proxy().control.shutdown.is_requested());
 }
 
-#[test]
+#[codis_bed::test]
 fn metrics_and_health_are_served() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);

@@ -42,7 +42,7 @@ const MODEL: &str = "token start_time admin_addr proto_type proxy_addr product_n
 const COMMAND: &str = "opstr calls usecs usecs_percall fails redis_errtype";
 
 /// The members of statistics, model and overview are those of the original, in its order.
-#[test]
+#[codis_bed::test]
 fn every_member_is_there_in_the_order_of_the_original() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -86,7 +86,7 @@ fn every_member_is_there_in_the_order_of_the_original() {
 }
 
 /// Bit 1 adds commands, bit 4 the runtime, bit 2 nothing here; what is no number is an error.
-#[test]
+#[codis_bed::test]
 fn flags_choose_the_parts_of_statistics() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -109,7 +109,7 @@ fn flags_choose_the_parts_of_statistics() {
 }
 
 /// Four spaces, escaped markup, one content type; errors are status 800 with cause and stack.
-#[test]
+#[codis_bed::test]
 fn answers_and_errors_have_the_form_of_codis() {
     let fixture = Fixture::start(codis_proxy::settings::Settings {
         proxy_datacenter: "<a&b>".to_owned(),
@@ -157,7 +157,7 @@ fn answers_and_errors_have_the_form_of_codis() {
 }
 
 /// Every route with a secret refuses a wrong one, and changes nothing.
-#[test]
+#[codis_bed::test]
 fn a_wrong_secret_opens_nothing() {
     let fixture = Fixture::start(settings());
     let gets = [
@@ -190,7 +190,7 @@ fn a_wrong_secret_opens_nothing() {
 }
 
 /// What anybody may read holds no password.
-#[test]
+#[codis_bed::test]
 fn passwords_never_appear() {
     let fixture = Fixture::start(codis_proxy::settings::Settings {
         product_auth: "product-secret".to_owned(),
@@ -213,7 +213,7 @@ fn passwords_never_appear() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn answers_are_compressed_for_those_who_take_it() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -233,7 +233,7 @@ fn answers_are_compressed_for_those_who_take_it() {
 }
 
 /// The original takes what it cannot read for an empty list and answers OK.
-#[test]
+#[codis_bed::test]
 fn a_fill_that_cannot_be_read_changes_nothing() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -258,7 +258,7 @@ fn a_fill_that_cannot_be_read_changes_nothing() {
     assert_eq!(put(&fixture, &path, b"[]").text(), "\"OK\"");
 }
 
-#[test]
+#[codis_bed::test]
 fn levels_of_the_log_are_named_as_in_codis() {
     let fixture = Fixture::start(settings());
     let level = |name: &str| {
@@ -272,7 +272,7 @@ fn levels_of_the_log_are_named_as_in_codis() {
 }
 
 /// A reset counts from now: open sessions stay counted, commands are gone.
-#[test]
+#[codis_bed::test]
 fn a_reset_starts_from_the_open_sessions() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -293,7 +293,7 @@ fn a_reset_starts_from_the_open_sessions() {
 }
 
 /// A slot without a server: requests fail, and all counters say so.
-#[test]
+#[codis_bed::test]
 fn failures_of_the_proxy_are_counted() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -310,7 +310,7 @@ fn failures_of_the_proxy_are_counted() {
 }
 
 /// CPU and requests of the last second show work, and its end.
-#[test]
+#[codis_bed::test]
 fn figures_of_the_last_second_follow_the_work() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -329,7 +329,7 @@ fn figures_of_the_last_second_follow_the_work() {
 }
 
 /// The sentinels of a product are set, kept and dropped by the body of the call.
-#[test]
+#[codis_bed::test]
 fn sentinels_are_watched_as_told() {
     let fixture = Fixture::start(settings());
     let nobody = format!("127.0.0.1:{}", free_port());
@@ -348,7 +348,7 @@ fn sentinels_are_watched_as_told() {
     assert!(fixture.stats().sentinels.servers.is_empty());
 }
 
-#[test]
+#[codis_bed::test]
 fn a_proxy_that_was_shut_down_takes_no_orders() {
     let fixture = Fixture::start(settings());
     fixture.put("shutdown").unwrap();

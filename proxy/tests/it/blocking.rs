@@ -27,7 +27,7 @@ pub fn send(fixture: &Fixture, line: &str) -> Client {
     client
 }
 
-#[test]
+#[codis_bed::test]
 fn the_clients_of_a_proxy_are_served_in_the_order_of_waiting() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(patient(), &[&server]);
@@ -60,7 +60,7 @@ fn the_clients_of_a_proxy_are_served_in_the_order_of_waiting() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_distant_proxy_is_not_starved() {
     let server = Server::start(&[]);
     let near = Fixture::online(patient(), &[&server]);
@@ -85,7 +85,7 @@ fn a_distant_proxy_is_not_starved() {
     assert_eq!(starved.read().text(), "q job");
 }
 
-#[test]
+#[codis_bed::test]
 fn only_a_pop_delivers_an_element_that_replicas_have_not_confirmed() {
     let (master, replicas) = group(1);
     let fixture = Fixture::online(acked(1, 300), &[&master]);
@@ -107,7 +107,7 @@ fn only_a_pop_delivers_an_element_that_replicas_have_not_confirmed() {
     assert_eq!(master.run(&["LRANGE", "taken", "0", "-1"]).text(), "1");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_key_of_another_type_ends_no_wait_and_a_lost_group_does() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(patient(), &[&server]);
@@ -136,7 +136,7 @@ fn a_key_of_another_type_ends_no_wait_and_a_lost_group_does() {
     assert_eq!(read.read().text(), "b 1-1 f v");
 }
 
-#[test]
+#[codis_bed::test]
 fn commands_that_arrive_at_a_frozen_master_continue_at_its_successor() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(patient(), &[&servers[0]]);
@@ -160,7 +160,7 @@ fn commands_that_arrive_at_a_frozen_master_continue_at_its_successor() {
     assert_eq!(read.read().text(), "s 1-1 f v");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_timeout_ends_the_wait_for_a_master_that_does_not_answer() {
     let server = Server::start(&[]);
     let mut settings = patient();
@@ -173,7 +173,7 @@ fn a_timeout_ends_the_wait_for_a_master_that_does_not_answer() {
     assert!(client.text(&["BLPOP", "q", "0.1"]).ends_with("i/o timeout"));
 }
 
-#[test]
+#[codis_bed::test]
 fn keys_on_two_groups_are_popped_one_at_a_time_in_their_order() {
     let servers = TWO_GROUPS.masters();
     let fixture = Fixture::online(patient(), &[&servers[0], &servers[1]]);
@@ -199,7 +199,7 @@ fn keys_on_two_groups_are_popped_one_at_a_time_in_their_order() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_move_that_a_full_server_refuses_does_not_stop_the_pops_behind_it() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(patient(), &[&server]);
@@ -214,7 +214,7 @@ fn a_move_that_a_full_server_refuses_does_not_stop_the_pops_behind_it() {
     assert_eq!(mover.read().text(), "b");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_frozen_group_does_not_hold_back_the_entries_of_another() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(patient(), &servers.each_ref());
@@ -230,7 +230,7 @@ fn a_frozen_group_does_not_hold_back_the_entries_of_another() {
     assert_eq!(reader.read().text(), format!("{a} 1-1 f v"));
 }
 
-#[test]
+#[codis_bed::test]
 fn an_entry_that_becomes_idle_is_claimed_without_a_write() {
     let Some(program) = peer("redis-8") else {
         return;
@@ -258,7 +258,7 @@ fn an_entry_that_becomes_idle_is_claimed_without_a_write() {
     assert!(claimed.starts_with(&format!("{b} 1-1 f v")), "{claimed}");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_wait_continues_through_a_migration_and_skips_no_entry() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(patient(), &[&servers[0]]);
@@ -278,7 +278,7 @@ fn a_wait_continues_through_a_migration_and_skips_no_entry() {
     assert_eq!(pop.read().text(), "{t}q fresh");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_wait_continues_at_the_successor_of_a_dead_or_frozen_master() {
     for signal in [Signal::KILL, Signal::STOP] {
         let servers = [Server::start(&[]), Server::start(&[])];
@@ -293,7 +293,7 @@ fn a_wait_continues_at_the_successor_of_a_dead_or_frozen_master() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn no_element_is_lost_or_doubled_by_holds_and_timeouts() {
     const ELEMENTS: usize = 300;
     let server = Server::start(&[]);
@@ -327,7 +327,7 @@ fn no_element_is_lost_or_doubled_by_holds_and_timeouts() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn an_element_waits_for_replicas_and_returns_if_its_client_has_gone() {
     let (master, replicas) = group(1);
     let fixture = Fixture::online(acked(1, 20_000), &[&master]);
@@ -345,7 +345,7 @@ fn an_element_waits_for_replicas_and_returns_if_its_client_has_gone() {
     assert_eq!(master.run(&["LRANGE", "q", "0", "-1"]).text(), "b c");
 }
 
-#[test]
+#[codis_bed::test]
 fn blocked_clients_are_limited_but_exempt_from_timeouts() {
     let [server] = ONE_GROUP.masters();
     let settings = Settings {
@@ -366,7 +366,7 @@ fn blocked_clients_are_limited_but_exempt_from_timeouts() {
     assert_eq!(server.run(&["LLEN", "q"]).text(), "1");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_proxy_that_stops_ends_busy_consumers_without_losing_an_element() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(patient(), &[&server]);

@@ -30,7 +30,7 @@ fn replies(client: &mut Client) -> usize {
     count
 }
 
-#[test]
+#[codis_bed::test]
 fn what_a_web_page_sends_runs_nothing() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -63,7 +63,7 @@ fn what_a_web_page_sends_runs_nothing() {
     assert_eq!(other.text(&["EXISTS", "k"]), "0");
 }
 
-#[test]
+#[codis_bed::test]
 fn the_log_tells_of_a_web_page_once() {
     let server = Server::start(&[]);
     let place = Place::new("session_auth = \"secret\"");

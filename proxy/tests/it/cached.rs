@@ -41,7 +41,7 @@ fn is_offline(place: &Place) -> bool {
 
 /// The proxy is down while the master is replaced: its routes name the old one, and the sentinels
 /// put that right before the first client is served.
-#[test]
+#[codis_bed::test]
 fn a_start_without_a_dashboard_serves_what_the_sentinels_confirm() {
     let (mut master, replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);
@@ -80,7 +80,7 @@ fn a_start_without_a_dashboard_serves_what_the_sentinels_confirm() {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn without_a_majority_of_sentinels_nothing_is_served() {
     let server = Server::start(&[]);
     let sentinel = Sentinel::start("t-1", &server);
@@ -103,7 +103,7 @@ fn without_a_majority_of_sentinels_nothing_is_served() {
     assert_eq!(place.client().text(&["SET", "k", "v"]), "OK");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_damaged_file_is_told_and_not_used() {
     let server = Server::start(&[]);
     let place = run_once(&server, &[]);
@@ -125,7 +125,7 @@ fn a_damaged_file_is_told_and_not_used() {
 }
 
 /// A fill with lower epochs than those of the last run cannot bring an old master back.
-#[test]
+#[codis_bed::test]
 fn epochs_do_not_fall_over_a_restart() {
     let (old, new) = (Server::start(&[]), Server::start(&[]));
     let place = Place::new(WITH_CACHE);

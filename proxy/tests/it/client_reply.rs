@@ -14,7 +14,7 @@ fn transcript(mut client: Client, lines: &[String]) -> String {
     String::from_utf8(bytes).unwrap()
 }
 
-#[test]
+#[codis_bed::test]
 fn random_sessions_get_the_replies_of_one_server() {
     let [first, second, reference] = [(); 3].map(|()| Server::start(&[]));
     let fixture = Fixture::online(settings(), &[&first, &second]);
@@ -46,7 +46,7 @@ fn random_sessions_get_the_replies_of_one_server() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn writes_without_replies_all_run_although_the_client_closes() {
     const WRITES: usize = 30_000;
     let [server] = ONE_GROUP.masters();
@@ -60,7 +60,7 @@ fn writes_without_replies_all_run_although_the_client_closes() {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn messages_arrive_while_replies_are_off() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);

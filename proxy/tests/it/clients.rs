@@ -69,7 +69,7 @@ fn run(script: &str, password: &str) {
 }
 
 /// It asks for RESP3 by default.
-#[test]
+#[codis_bed::test]
 fn redis_py_works() {
     for password in ["", "secret"] {
         run("redis_py.py", password);
@@ -77,13 +77,13 @@ fn redis_py_works() {
 }
 
 /// They load their scripts and call them by name.
-#[test]
+#[codis_bed::test]
 fn locks_and_scripts_of_redis_py_work() {
     run("redis_py_scripts.py", "");
 }
 
 /// It asks for RESP3 by default.
-#[test]
+#[codis_bed::test]
 fn node_redis_works() {
     for password in ["", "secret"] {
         run("node_redis.mjs", password);
@@ -91,7 +91,7 @@ fn node_redis_works() {
 }
 
 /// It asks for RESP3 by default.
-#[test]
+#[codis_bed::test]
 fn ioredis_works() {
     for password in ["", "secret"] {
         run("ioredis.mjs", password);

@@ -14,7 +14,7 @@ fn anonymous(client: &mut Client, request: &[&str]) -> String {
     reply.replace(&format!(":{port}\r"), ":PORT\r")
 }
 
-#[test]
+#[codis_bed::test]
 fn replies_are_those_of_a_cluster_of_one_node() {
     let bus = free_port().to_string();
     let node = Server::start(&["--cluster-enabled", "yes", "--cluster-port", &bus]);
@@ -66,7 +66,7 @@ fn replies_are_those_of_a_cluster_of_one_node() {
     assert!(ours.text(&["CLUSTER", "RESET"]).ends_with("is not allowed"));
 }
 
-#[test]
+#[codis_bed::test]
 fn by_default_the_error_is_that_of_a_single_server_and_the_log_names_the_setting() {
     let server = Server::start(&[]);
     let place = Place::new("");

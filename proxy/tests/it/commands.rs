@@ -57,7 +57,7 @@ const ON_PURPOSE_NOT_REFUSED: &[&str] = &["PFSELFTEST", "PFDEBUG"];
 /// Their keys are known here, where the server cannot say them in three numbers.
 const ON_PURPOSE_OTHER_KEYS: &[&str] = &["XGROUP", "XINFO"];
 
-#[test]
+#[codis_bed::test]
 fn the_table_agrees_with_a_real_server() {
     let server = Server::start(&[]);
     let real = entries(&mut server.client());
@@ -116,7 +116,7 @@ fn plain(keys: Keys) -> [i64; 3] {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn what_command_says_is_what_a_server_says() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -183,7 +183,7 @@ fn line(template: &str, a: &str, b: &str) -> Vec<String> {
     template.split(' ').map(word).collect()
 }
 
-#[test]
+#[codis_bed::test]
 fn keys_on_several_servers_are_refused_and_never_half_served() {
     let servers = TWO_GROUPS.masters();
     let mut with = settings();
@@ -218,7 +218,7 @@ fn keys_on_several_servers_are_refused_and_never_half_served() {
     assert!(told.starts_with("-ERR Unbalanced"), "{told}");
 }
 
-#[test]
+#[codis_bed::test]
 fn the_behaviour_of_the_original_can_be_kept() {
     let servers = TWO_GROUPS.masters();
     let mut with = settings();
@@ -234,7 +234,7 @@ fn the_behaviour_of_the_original_can_be_kept() {
     assert_eq!(client.text(&["ZUNIONSTORE", &a, "1", "none"]), "0");
 }
 
-#[test]
+#[codis_bed::test]
 fn keys_behind_options_and_sub_commands_are_found() {
     let servers = THREE_GROUPS.masters();
     let all: Vec<&Server> = servers.iter().collect();
@@ -310,7 +310,7 @@ const REFUSED: &[&str] = &[
     "FT.SEARCH i q",
 ];
 
-#[test]
+#[codis_bed::test]
 fn what_would_disturb_a_shared_connection_never_reaches_it() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -347,7 +347,7 @@ fn what_would_disturb_a_shared_connection_never_reaches_it() {
     assert!(calls.is_empty(), "{calls:?}");
 }
 
-#[test]
+#[codis_bed::test]
 fn parts_of_split_commands_report_the_first_failing_key() {
     let servers = [
         Server::start(&["--maxmemory", "1"]),
@@ -373,7 +373,7 @@ fn parts_of_split_commands_report_the_first_failing_key() {
     assert!(apart.starts_with("-CROSSSLOT"), "{apart}");
 }
 
-#[test]
+#[codis_bed::test]
 fn split_commands_count_and_check_their_arguments() {
     let servers = THREE_GROUPS.masters();
     let all: Vec<&Server> = servers.iter().collect();

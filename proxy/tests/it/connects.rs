@@ -40,7 +40,7 @@ const JEDIS: &[&str] = &[
     "PING",
 ];
 
-#[test]
+#[codis_bed::test]
 fn handshakes_of_go_and_java_lead_to_a_session_that_works() {
     for session_resp3 in [true, false] {
         let [server] = ONE_GROUP.masters();

@@ -61,7 +61,7 @@ impl Crowded {
 }
 
 /// Memory is taken for what has come, not for what was announced.
-#[test]
+#[codis_bed::test]
 fn announcements_of_giants_cost_nothing() {
     let mut scene = Crowded::start("");
     let mut clients = Vec::new();
@@ -96,7 +96,7 @@ fn announcements_of_giants_cost_nothing() {
 }
 
 /// An array as long as the limit is served; the keys of the second half are as good as the first.
-#[test]
+#[codis_bed::test]
 fn an_array_of_a_million_is_served() {
     const KEYS: usize = 1_000_000;
     let mut scene = Crowded::start("ha_hold = \"1s\"");
@@ -164,13 +164,13 @@ fn check_flood(hangs: bool, requests: impl Fn(&str, &str) -> String) {
     scene.check(PEAK_MIB);
 }
 
-#[test]
+#[codis_bed::test]
 fn clients_that_do_not_read_are_ended_at_the_limit() {
     check_flood(false, |_, big| format!("GET {big}\n").repeat(60));
 }
 
 /// What waits for the reply of a server that hangs counts as well.
-#[test]
+#[codis_bed::test]
 fn replies_behind_one_that_does_not_come_are_limited() {
     check_flood(true, |hung, big| {
         format!("GET {hung}\n") + &format!("GET {big}\n").repeat(60)
@@ -178,13 +178,13 @@ fn replies_behind_one_that_does_not_come_are_limited() {
 }
 
 /// And so does what waits for the part of its own command that does not come.
-#[test]
+#[codis_bed::test]
 fn parts_of_commands_whose_other_parts_do_not_come_are_limited() {
     check_flood(true, |hung, big| format!("MGET {hung} {big}\n").repeat(60));
 }
 
 /// The memory of a flood is freed although no request follows.
-#[test]
+#[codis_bed::test]
 fn a_proxy_that_idles_keeps_nothing_of_a_flood() {
     let scene = Crowded::start("");
     let mut clients: Vec<Client> = (0..10).map(|_| scene.client()).collect();
@@ -203,7 +203,7 @@ fn a_proxy_that_idles_keeps_nothing_of_a_flood() {
 }
 
 /// Bytes that come one at a time are requests like any others.
-#[test]
+#[codis_bed::test]
 fn requests_may_come_byte_by_byte() {
     let mut scene = Crowded::start("");
     let mut request = Vec::new();
@@ -266,7 +266,7 @@ impl Drop for Crowd {
 
 /// Twenty thousand clients connect with a limit of one thousand. That many are served, and the
 /// others get an error and use no memory. When all have left, new clients are accepted.
-#[test]
+#[codis_bed::test]
 fn twenty_thousand_connections_against_a_lower_limit() {
     const ALL: usize = 20_000;
     const PLACES: usize = 1_000;

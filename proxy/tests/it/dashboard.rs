@@ -53,7 +53,7 @@ fn give_all_slots_to(server: &Server, admin: &str) {
 
 /// Both ways to name a dashboard lead online, also when the proxy is there first; a dashboard of
 /// another product ends the proxy.
-#[test]
+#[codis_bed::test]
 fn a_dashboard_is_found_by_address_and_by_its_record() {
     let (bed, server) = (Bed::new(), Server::start(&[]));
     let root = bed.path("coordinator").display().to_string();
@@ -97,7 +97,7 @@ fn a_dashboard_is_found_by_address_and_by_its_record() {
 }
 
 /// The same through coordinators across the network, with a password where there are users.
-#[test]
+#[codis_bed::test]
 fn a_dashboard_is_found_in_etcd_and_in_zookeeper() {
     for (kind, auth) in [(Kind::Etcd, ""), (Kind::ZooKeeper, "codis:s3cret")] {
         let store = Store::start(kind);
@@ -122,7 +122,7 @@ fn a_dashboard_is_found_in_etcd_and_in_zookeeper() {
 }
 
 /// After hosts have swapped addresses, a cached name leads the dashboard to the wrong proxy.
-#[test]
+#[codis_bed::test]
 fn a_proxy_asks_again_if_the_dashboard_started_another_one() {
     let (bed, server) = (Bed::new(), Server::start(&[]));
     let root = format!("--filesystem={}", bed.path("coordinator").display());

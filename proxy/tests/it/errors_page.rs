@@ -71,7 +71,7 @@ fn collect_replies(path: &Path, replies: &mut BTreeSet<String>) {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn every_error_reply_is_on_the_troubleshooting_page() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(root.join("../docs/troubleshooting.md")).unwrap();

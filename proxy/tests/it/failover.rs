@@ -24,7 +24,7 @@ fn switch(fixture: &Fixture, server: &Server, epoch: u64) {
 const UNKNOWN: &str =
     "-ERR handle response, backend conn failure, outcome of the write is unknown: ";
 
-#[test]
+#[codis_bed::test]
 fn what_was_not_sent_waits_for_the_new_master() {
     let (mut old, new, other) = (Server::start(&[]), Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(patient(), &[&old, &other]);
@@ -55,7 +55,7 @@ fn what_was_not_sent_waits_for_the_new_master() {
     assert_eq!(new.run(&["DBSIZE"]).text(), "20");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_write_in_flight_is_unknown_and_a_read_in_flight_is_asked_again() {
     let (mut old, new) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(patient(), &[&old]);
@@ -79,7 +79,7 @@ fn a_write_in_flight_is_unknown_and_a_read_in_flight_is_asked_again() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_frozen_master_is_left_at_once() {
     let (old, new) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(longest_hold(), &[&old]);
@@ -107,7 +107,7 @@ fn a_frozen_master_is_left_at_once() {
 }
 
 /// The hold is longer than the default of 3 s, so a lower bound shows that the setting counts.
-#[test]
+#[codis_bed::test]
 fn the_hold_ends_with_an_error() {
     let mut server = Server::start(&[]);
     let mut with = settings();
@@ -130,7 +130,7 @@ fn the_hold_ends_with_an_error() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_restart_at_the_same_address_is_waited_for() {
     let mut server = Server::start(&[]);
     let fixture = Fixture::online(patient(), &[&server]);
@@ -145,7 +145,7 @@ fn a_restart_at_the_same_address_is_waited_for() {
     drop(again);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_demoted_master_that_refuses_writes_is_waited_out() {
     let (old, new) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(patient(), &[&old]);
@@ -168,7 +168,7 @@ fn a_demoted_master_that_refuses_writes_is_waited_out() {
     assert_eq!(new.run(&["GET", "k"]).text(), "held");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_master_that_stays_read_only_is_told_in_the_end() {
     let (old, new) = (Server::start(&[]), Server::start(&[]));
     let mut with = settings();
@@ -179,7 +179,7 @@ fn a_master_that_stays_read_only_is_told_in_the_end() {
     assert!(told.starts_with("-READONLY"), "{told}");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_lower_epoch_is_ignored_and_a_body_without_one_is_taken() {
     let (a, b) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(settings(), &[&a]);
@@ -202,7 +202,7 @@ fn a_lower_epoch_is_ignored_and_a_body_without_one_is_taken() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_split_command_waits_for_the_group_that_fails_over() {
     let (mut old, new, other) = (Server::start(&[]), Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(patient(), &[&old, &other]);
@@ -220,7 +220,7 @@ fn a_split_command_waits_for_the_group_that_fails_over() {
 
 /// What was sent to a frozen master within the first moments is unknown; what came later was
 /// never sent and loses nothing.
-#[test]
+#[codis_bed::test]
 fn a_frozen_master_swallows_only_the_first_moments() {
     let (old, new) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(patient(), &[&old]);
@@ -254,7 +254,7 @@ fn a_frozen_master_swallows_only_the_first_moments() {
 }
 
 /// The dashboard lists a frozen old master as a replica: reads must not get stuck on it.
-#[test]
+#[codis_bed::test]
 fn a_frozen_replica_is_read_around() {
     let (master, replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);
@@ -286,7 +286,7 @@ fn a_frozen_replica_is_read_around() {
 
 /// The master of many busy clients is killed and its replica promoted. The only errors are unknown
 /// outcomes, at most one for each request in flight, and all clients continue.
-#[test]
+#[codis_bed::test]
 fn busy_clients_get_through_a_failover() {
     const CLIENTS: usize = 8;
     const PIPELINE: usize = 10;
@@ -328,7 +328,7 @@ fn busy_clients_get_through_a_failover() {
 
 /// Links are cut again and again under load: no write runs twice, none that was acknowledged is
 /// missing, and no read fails.
-#[test]
+#[codis_bed::test]
 fn links_that_are_cut_run_no_write_twice() {
     const CLIENTS: usize = 4;
     const CUTS: usize = 25;

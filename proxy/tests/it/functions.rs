@@ -21,7 +21,7 @@ fn with_library(servers: &[Server; 2]) -> [bool; 2] {
     servers.each_ref().map(has)
 }
 
-#[test]
+#[codis_bed::test]
 fn functions_change_on_every_master() {
     let (servers, fixture) = start(&[]);
     let mut client = fixture.client();
@@ -51,7 +51,7 @@ fn functions_change_on_every_master() {
     assert_eq!(with_library(&servers), [false; 2]);
 }
 
-#[test]
+#[codis_bed::test]
 fn the_receipt_of_a_migration_is_neither_loaded_nor_restored() {
     let (servers, fixture) = start(&[]);
     let receipt = "#!lua name=codis_copy_receipt\n\
@@ -80,7 +80,7 @@ fn the_receipt_of_a_migration_is_neither_loaded_nor_restored() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn the_advice_after_a_partial_change_of_functions_works() {
     let (servers, fixture) = start(&[]);
     let mut client = fixture.client();
@@ -111,7 +111,7 @@ fn the_advice_after_a_partial_change_of_functions_works() {
     assert_eq!(with_library(&servers), [false; 2]);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_group_that_gets_its_first_slot_during_a_load_gets_the_library() {
     let servers = [(); 2].map(|()| Server::start(&[]));
     let fixture = Fixture::online(patient(), &[&servers[0]]);
@@ -126,7 +126,7 @@ fn a_group_that_gets_its_first_slot_during_a_load_gets_the_library() {
     assert_eq!(with_library(&servers), [true; 2]);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_script_of_eval_can_be_called_by_name_on_any_group() {
     let (servers, fixture) = start(&[]);
     let (here, there) = (key_on(0, 2, 0), key_on(1, 2, 0));
@@ -160,7 +160,7 @@ fn a_script_of_eval_can_be_called_by_name_on_any_group() {
     assert_eq!(fixture.client().text(&["SCRIPT", "EXISTS", NAME]), "1");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_script_is_killed_on_whichever_master_runs_it() {
     let (servers, fixture) = start(&["--busy-reply-threshold", "10"]);
     let (mut client, mut other) = (fixture.client(), fixture.client());

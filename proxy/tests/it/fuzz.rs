@@ -11,12 +11,12 @@ use super::mutated::requests;
 
 const ROUNDS: u32 = 15_000;
 
-#[test]
+#[codis_bed::test]
 fn mutated_requests_hold_what_must_hold() {
     run("client_bytes", fuzzing::client_bytes);
 }
 
-#[test]
+#[codis_bed::test]
 fn requests_with_mutated_words_have_one_reading() {
     let mut rng = SplitMix64::new(5);
     for round in 0..ROUNDS {
@@ -27,7 +27,7 @@ fn requests_with_mutated_words_have_one_reading() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn mutated_replies_hold_what_must_hold() {
     run("backend_bytes", fuzzing::backend_bytes);
 }

@@ -12,7 +12,7 @@ use super::harness::{
 };
 
 /// What a client may say that is no request. None of it may cost another client anything.
-#[test]
+#[codis_bed::test]
 fn what_is_no_request_is_told_so_and_ends_only_its_session() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -51,7 +51,7 @@ fn what_is_no_request_is_told_so_and_ends_only_its_session() {
 }
 
 /// Lengths that Codis takes and a server ends the connection over, which others share.
-#[test]
+#[codis_bed::test]
 fn lengths_that_servers_refuse_reach_none() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -83,7 +83,7 @@ fn lengths_that_servers_refuse_reach_none() {
 }
 
 /// Clients that send random changes of requests, and leave in the middle.
-#[test]
+#[codis_bed::test]
 fn random_bytes_of_clients_hurt_nobody_else() {
     const CLIENTS: usize = 400;
     let servers = [Server::start(&[]), Server::start(&[])];
@@ -203,7 +203,7 @@ fn only_its_own(say: fn(usize) -> Option<Vec<u8>>, rounds: usize) {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_backend_that_answers_garbage_hurts_only_its_own_requests() {
     only_its_own(|_| Some(b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec()), 3);
     only_its_own(
@@ -213,12 +213,12 @@ fn a_backend_that_answers_garbage_hurts_only_its_own_requests() {
     only_its_own(|_| Some(b"*2\r\n:1\r\n\xff\xff\xff\r\n".to_vec()), 3);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_backend_that_answers_too_much_hurts_only_its_own_requests() {
     only_its_own(|_| Some(b"+A\r\n+B\r\n+C\r\n+D\r\n".to_vec()), 10);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_backend_that_never_answers_hurts_only_its_own_requests() {
     only_its_own(|_| None, 2);
     // Half a reply is none.
@@ -226,7 +226,7 @@ fn a_backend_that_never_answers_hurts_only_its_own_requests() {
 }
 
 /// Lengths that no machine has, and depth without end.
-#[test]
+#[codis_bed::test]
 fn a_backend_that_announces_giants_hurts_only_its_own_requests() {
     only_its_own(|_| Some(b"$4294967295\r\nsome".to_vec()), 2);
     only_its_own(|_| Some(b"*4294967295\r\n:1\r\n".to_vec()), 2);
@@ -236,7 +236,7 @@ fn a_backend_that_announces_giants_hurts_only_its_own_requests() {
 }
 
 /// Replies with random damage, the same ones in every run.
-#[test]
+#[codis_bed::test]
 fn random_bytes_of_backends_hurt_only_their_own_requests() {
     let damaged = |n: usize| {
         let mut rng = SplitMix64::new(n as u64);

@@ -44,7 +44,7 @@ const GETKEYS: &[&str] = &[
     "ZRANGESTORE a b 0 1",
 ];
 
-#[test]
+#[codis_bed::test]
 fn getkeys_answers_as_a_server_does() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -86,7 +86,7 @@ const WORDS: &[&str] = &[
 ];
 
 /// Whatever a request looks like: where the server finds keys, the table finds the same.
-#[test]
+#[codis_bed::test]
 fn random_requests_have_the_keys_that_a_server_finds() {
     const ROUNDS: u64 = 150;
     const SEED: u64 = 0x0c0d_15ca;
@@ -136,7 +136,7 @@ const VARIABLE: &[&str] = &[
     "",
 ];
 
-#[test]
+#[codis_bed::test]
 fn keys_have_the_flags_of_redis_8() {
     let Some(program) = peer("redis-8") else {
         return;
@@ -165,7 +165,7 @@ fn keys_have_the_flags_of_redis_8() {
     assert!(compared > 500, "{compared}");
 }
 
-#[test]
+#[codis_bed::test]
 fn command_list_is_filtered_as_by_a_server() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -208,7 +208,7 @@ fn command_list_is_filtered_as_by_a_server() {
 }
 
 /// An unknown command is forwarded as a write to its first argument, on a shared connection.
-#[test]
+#[codis_bed::test]
 fn the_proxy_knows_the_commands_of_other_servers() {
     for program in ["redis-6.2", "redis-8", "valkey-9"]
         .into_iter()

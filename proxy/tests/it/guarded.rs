@@ -43,7 +43,7 @@ fn followed(fixture: &Fixture) -> bool {
 
 /// Clients are served, so a balancer must not take the proxy out: all of them lose their sentinels
 /// at the same time. A person must see it all the same.
-#[test]
+#[codis_bed::test]
 fn a_proxy_that_follows_no_sentinel_serves_and_says_so() {
     let server = Server::start(&[]);
     let sentinel = Sentinel::start_with(GROUP, &server, "requirepass s3cret");
@@ -72,7 +72,7 @@ fn a_proxy_that_follows_no_sentinel_serves_and_says_so() {
 
 /// The failover of a guarded sentinel reaches a proxy that has no more rights than it needs: as
 /// everybody, with a password, or as a user of its own.
-#[test]
+#[codis_bed::test]
 fn a_new_master_comes_from_a_guarded_sentinel() {
     type Start = fn(&str, &Server, &str) -> Sentinel;
     let stock: (Start, &str) = (Sentinel::start_with, "");
@@ -107,7 +107,7 @@ fn a_new_master_comes_from_a_guarded_sentinel() {
 }
 
 /// So that the password can be given to proxies first, and then to one sentinel after the other.
-#[test]
+#[codis_bed::test]
 fn a_sentinel_without_a_password_yet_is_followed() {
     let server = Server::start(&[]);
     let sentinel = Sentinel::start(GROUP, &server);

@@ -54,7 +54,7 @@ fn told(client: &mut Client, words: &[&str]) -> String {
     format!("{:?}", client.run(words))
 }
 
-#[test]
+#[codis_bed::test]
 fn handshakes_are_answered_as_by_a_server() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -75,7 +75,7 @@ fn handshakes_are_answered_as_by_a_server() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn hello_three_is_declined_and_the_session_goes_on() {
     let [server] = ONE_GROUP.masters();
     let mut with = settings();
@@ -100,7 +100,7 @@ fn hello_three_is_declined_and_the_session_goes_on() {
     assert_eq!(client.text(&["SET", "k", "v"]), "OK");
 }
 
-#[test]
+#[codis_bed::test]
 fn the_previous_password_is_accepted_only_while_it_is_set() {
     let [server] = ONE_GROUP.masters();
     for previous in ["old", ""] {
@@ -119,7 +119,7 @@ fn the_previous_password_is_accepted_only_while_it_is_set() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn passwords_are_taken_in_every_form() {
     let [server] = ONE_GROUP.masters();
     let mut with = settings();
@@ -181,7 +181,7 @@ fn passwords_are_taken_in_every_form() {
     assert_eq!(client.text(&["CLIENT", "GETNAME"]), "me");
 }
 
-#[test]
+#[codis_bed::test]
 fn reset_makes_a_connection_new() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -195,7 +195,7 @@ fn reset_makes_a_connection_new() {
     assert_eq!(client.text(&["CLIENT", "GETNAME"]), "(nil)");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_client_learns_about_itself_and_the_others() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -266,7 +266,7 @@ fn a_client_learns_about_itself_and_the_others() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn what_any_server_would_say_the_proxy_says() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);

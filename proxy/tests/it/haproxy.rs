@@ -118,7 +118,7 @@ fn assert_only_the_second_serves(clients: Vec<(String, Client)>) {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn clients_of_a_killed_proxy_reconnect_at_once() {
     let (mut backends, balancer, clients) = serving();
     backends[0].daemon.0.kill();
@@ -126,7 +126,7 @@ fn clients_of_a_killed_proxy_reconnect_at_once() {
     assert_eq!(names(&balancer.clients()), ["proxy2"]);
 }
 
-#[test]
+#[codis_bed::test]
 fn clients_of_a_frozen_proxy_are_disconnected() {
     let (backends, balancer, clients) = serving();
     backends[0].daemon.signal(Signal::STOP);
@@ -135,7 +135,7 @@ fn clients_of_a_frozen_proxy_are_disconnected() {
     assert_eq!(names(&balancer.clients()), ["proxy2"]);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_draining_proxy_keeps_its_clients_and_gets_no_new_ones() {
     let (backends, balancer, clients) = serving();
     backends[0].daemon.signal(Signal::TERM);
@@ -146,7 +146,7 @@ fn a_draining_proxy_keeps_its_clients_and_gets_no_new_ones() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_proxy_gets_clients_only_when_it_is_ready() {
     let backends = [Backend::offline("proxy1"), Backend::online("proxy2")];
     let balancer = Balancer::start(&backends);

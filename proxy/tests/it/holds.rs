@@ -16,7 +16,7 @@ fn hold_is(fixture: &Fixture, seconds: &str) -> bool {
 
 /// Sentinels that wait for 2 s before they do anything have replaced a master after 7 s at the
 /// latest.
-#[test]
+#[codis_bed::test]
 fn a_request_waits_for_as_long_as_the_sentinels_of_the_product_need() {
     let mut server = Server::start(&[]);
     let sentinel = Sentinel::start("codis-demo-1", &server);
@@ -43,7 +43,7 @@ fn a_request_waits_for_as_long_as_the_sentinels_of_the_product_need() {
 }
 
 /// A dashboard sets down-after just after `SENTINEL MONITOR`.
-#[test]
+#[codis_bed::test]
 fn a_new_down_after_is_read_again_before_the_next_regular_poll() {
     let server = Server::start(&[]);
     let sentinel = Sentinel::start("codis-demo-1", &server);
@@ -92,7 +92,7 @@ fn late(fixture: &Fixture) -> Client {
     client
 }
 
-#[test]
+#[codis_bed::test]
 fn a_client_that_found_no_room_goes_on_when_the_server_is_back() {
     let mut server = Server::start(&[]);
     let (fixture, mut first) = full(&mut server);
@@ -102,7 +102,7 @@ fn a_client_that_found_no_room_goes_on_when_the_server_is_back() {
     assert_eq!(first.read().text(), "OK");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_client_that_found_no_room_goes_on_with_the_next_master() {
     let (mut server, next) = (Server::start(&[]), Server::start(&[]));
     let (fixture, mut first) = full(&mut server);
@@ -113,7 +113,7 @@ fn a_client_that_found_no_room_goes_on_with_the_next_master() {
 }
 
 /// Clients that would take more memory than all may have wait to be read, and get no error.
-#[test]
+#[codis_bed::test]
 fn the_memory_of_waiting_requests_is_bounded() {
     const LIMIT: u64 = 1024 * 1024;
     const CLIENTS: usize = 16;

@@ -14,7 +14,7 @@ use super::harness::{
 use super::process::Process;
 
 /// What was taken in is answered to the end, even when the replies do not fit at once.
-#[test]
+#[codis_bed::test]
 fn a_half_closed_client_gets_large_replies_too() {
     const REQUESTS: usize = 200;
     let server = Server::start(&[]);
@@ -31,7 +31,7 @@ fn a_half_closed_client_gets_large_replies_too() {
 
 /// The first write waits because the server is read-only; the second one comes when the server is
 /// writable again. Running the first one after it would leave the older value.
-#[test]
+#[codis_bed::test]
 fn a_write_that_was_refused_does_not_overtake_a_later_one() {
     let (server, master) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(settings(), &[&server]);
@@ -59,7 +59,7 @@ fn a_write_that_was_refused_does_not_overtake_a_later_one() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_script_that_pretends_to_be_refused_runs_once() {
     let [server] = ONE_GROUP.masters();
     let mut with = settings();
@@ -76,7 +76,7 @@ fn a_script_that_pretends_to_be_refused_runs_once() {
 }
 
 /// A server that closes the link in the middle of a request would do so again.
-#[test]
+#[codis_bed::test]
 fn a_request_that_breaks_its_link_is_not_sent_for_ever() {
     let server = Server::start(&["--proto-max-bulk-len", "1mb"]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -90,7 +90,7 @@ fn a_request_that_breaks_its_link_is_not_sent_for_ever() {
     assert_eq!(fixture.client().text(&["SET", "k", "w"]), "OK");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_deeply_nested_reply_costs_nobody_the_link() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -108,7 +108,7 @@ fn a_deeply_nested_reply_costs_nobody_the_link() {
 }
 
 /// Refused clients stay connected and retry. A free place still goes to the next client.
-#[test]
+#[codis_bed::test]
 fn refused_clients_take_no_place() {
     let server = Server::start(&[]);
     let mut with = settings();
@@ -135,7 +135,7 @@ fn refused_clients_take_no_place() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn nothing_runs_after_a_failure_that_breaks_the_session() {
     let [server] = ONE_GROUP.masters();
     let mut with = settings();
@@ -150,7 +150,7 @@ fn nothing_runs_after_a_failure_that_breaks_the_session() {
 }
 
 /// The part that fails decides, whichever part is answered last.
-#[test]
+#[codis_bed::test]
 fn a_split_command_that_fails_breaks_the_session() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let mut with = settings();
@@ -173,7 +173,7 @@ fn a_split_command_that_fails_breaks_the_session() {
 }
 
 /// Another master would fix neither error, so requests are not held.
-#[test]
+#[codis_bed::test]
 fn a_backend_that_refuses_password_or_database_is_named_at_once() {
     let server = Server::start(&["--requirepass", "inside", "--databases", "2"]);
     for (password, told) in [
@@ -197,7 +197,7 @@ fn a_backend_that_refuses_password_or_database_is_named_at_once() {
 
 /// The memory of a large request or reply is given back when it is done, not when the next large
 /// one comes.
-#[test]
+#[codis_bed::test]
 fn idle_sessions_keep_no_memory_of_large_requests() {
     const CLIENTS: usize = 48;
     let server = Server::start(&[]);
@@ -216,7 +216,7 @@ fn idle_sessions_keep_no_memory_of_large_requests() {
     wait_for("the memory is free", || process.resident_mib() < 150);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_client_without_the_password_cannot_fill_the_memory() {
     let server = Server::start(&[]);
     let mut with = settings();
@@ -234,7 +234,7 @@ fn a_client_without_the_password_cannot_fill_the_memory() {
     assert_eq!(client.text(&["SET", "k", &value]), "OK");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_new_link_selects_its_database() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -253,7 +253,7 @@ fn a_new_link_selects_its_database() {
 }
 
 /// A client that never reads is cut off; what it asked for is dropped with it.
-#[test]
+#[codis_bed::test]
 fn a_client_that_never_reads_is_cut_off() {
     let server = Server::start(&[]);
     let mut with = settings();
@@ -271,7 +271,7 @@ fn a_client_that_never_reads_is_cut_off() {
 
 /// A session ends with writes in flight to a hung server. They run once, and their discarded
 /// replies do not shift those of other clients.
-#[test]
+#[codis_bed::test]
 fn writes_of_a_client_that_left_run_once() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);

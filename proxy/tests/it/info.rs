@@ -7,7 +7,7 @@ use super::harness::{
 };
 
 /// A client reads the state of the proxy as it reads that of a server.
-#[test]
+#[codis_bed::test]
 fn info_proxy_tells_of_the_proxy() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(settings(), &[&servers[0], &servers[1]]);
@@ -45,7 +45,7 @@ fn info_proxy_tells_of_the_proxy() {
 }
 
 /// What looks like an address is one; everything else is for a server as it stands.
-#[test]
+#[codis_bed::test]
 fn sections_and_addresses_are_told_apart() {
     let servers = TWO_GROUPS.masters();
     let fixture = Fixture::online(settings(), &[&servers[0], &servers[1]]);
@@ -95,7 +95,7 @@ fn sections_and_addresses_are_told_apart() {
 }
 
 /// A health check is about the proxy, which works while one of its groups does not.
-#[test]
+#[codis_bed::test]
 fn a_group_that_is_down_answers_no_info() {
     let mut servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(patient(), &[&servers[0], &servers[1]]);
@@ -127,7 +127,7 @@ fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }
 
-#[test]
+#[codis_bed::test]
 fn info_sums_the_groups_that_answer() {
     let servers = [(); 2].map(|()| Server::start(&["--maxmemory", "64mb"]));
     let fixture = Fixture::online(patient(), &servers.each_ref());
@@ -168,7 +168,7 @@ fn info_sums_the_groups_that_answer() {
     servers[0].signal(Signal::CONT);
 }
 
-#[test]
+#[codis_bed::test]
 fn config_get_shows_only_listed_parameters() {
     let args = [
         "--maxmemory",
@@ -207,7 +207,7 @@ fn config_get_shows_only_listed_parameters() {
 }
 
 /// A library that looks for replicas would connect to one, and find only the keys of its group.
-#[test]
+#[codis_bed::test]
 fn no_reply_about_the_product_names_a_replica() {
     let (master, replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);

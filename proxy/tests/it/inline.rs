@@ -16,7 +16,7 @@ fn typed(client: &mut Client, line: &str) -> Option<String> {
     client.try_read().map(|reply| reply.text())
 }
 
-#[test]
+#[codis_bed::test]
 fn a_value_between_quotes_is_stored_without_them() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -40,7 +40,7 @@ fn a_value_between_quotes_is_stored_without_them() {
 }
 
 /// The script returns its arguments, which shows how the server splits a line.
-#[test]
+#[codis_bed::test]
 fn random_lines_are_cut_as_the_server_cuts_them() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);

@@ -166,18 +166,18 @@ fn a_record_lives_as_long_as_its_proxy(kind: Kind) {
     wait(|| look.is_missing(&path).then_some(()));
 }
 
-#[test]
+#[codis_bed::test]
 fn a_record_in_etcd_lives_as_long_as_its_proxy() {
     a_record_lives_as_long_as_its_proxy(Kind::Etcd);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_record_in_zookeeper_lives_as_long_as_its_proxy() {
     a_record_lives_as_long_as_its_proxy(Kind::ZooKeeper);
 }
 
 /// The path of old clients, and a user.
-#[test]
+#[codis_bed::test]
 fn old_clients_and_passwords_are_served() {
     let store = Store::start(Kind::ZooKeeper);
     let compatible = "jodis_compatible = true\njodis_auth = \"codis:s3cret\"\n";
@@ -193,7 +193,7 @@ fn old_clients_and_passwords_are_served() {
 }
 
 /// The name of the node is the address, and the node goes with the proxy.
-#[test]
+#[codis_bed::test]
 fn clients_of_twemproxy_find_a_proxy() {
     let store = Store::start(Kind::ZooKeeper);
     let look = Look::at(&store, "");
@@ -208,7 +208,7 @@ fn clients_of_twemproxy_find_a_proxy() {
 }
 
 /// The record changes hands with the sockets, and the predecessor does not take it along.
-#[test]
+#[codis_bed::test]
 fn a_successor_has_the_record() {
     for kind in [Kind::Etcd, Kind::ZooKeeper] {
         let store = Store::start(kind);
@@ -230,7 +230,7 @@ fn a_successor_has_the_record() {
 }
 
 /// A coordinator that hangs or is not there delays neither clients nor the end.
-#[test]
+#[codis_bed::test]
 fn a_proxy_serves_and_stops_without_its_coordinator() {
     let store = Store::start(Kind::Etcd);
     store.signal(Signal::STOP);
@@ -253,7 +253,7 @@ fn a_proxy_serves_and_stops_without_its_coordinator() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn what_cannot_register_is_refused_at_the_start() {
     let dir = tempfile::tempdir().unwrap();
     for (jodis, part) in [

@@ -169,7 +169,7 @@ fn flushing() -> Settings {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn the_keys_of_all_groups_are_listed_once_and_copies_are_hidden() {
     let mut product = Keyspace::start(&patient(), 1);
     let mut client = product.client(0);
@@ -206,7 +206,7 @@ fn the_keys_of_all_groups_are_listed_once_and_copies_are_hidden() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_scan_misses_no_key_when_slots_migrate_behind_it_and_a_master_changes() {
     for arrival in [1, 0] {
         let (mut product, replica) = (Keyspace::start(&patient(), arrival), Server::start(&[]));
@@ -232,7 +232,7 @@ fn a_scan_misses_no_key_when_slots_migrate_behind_it_and_a_master_changes() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn keys_and_scan_wait_for_a_change_of_owner() {
     let mut product = Keyspace::start(&patient(), 1);
     product.hold(&half_of(2), 0);
@@ -245,7 +245,7 @@ fn keys_and_scan_wait_for_a_change_of_owner() {
     assert_eq!(sorted(&scan.read().as_array().unwrap()[1]), all_keys());
 }
 
-#[test]
+#[codis_bed::test]
 fn a_slot_that_cannot_be_read_fails_the_command() {
     let settings = Settings {
         slot_wait_timeout: TimeSpan::from_secs(1),
@@ -278,7 +278,7 @@ fn a_slot_that_cannot_be_read_fails_the_command() {
     assert_eq!(product.client(1).text(&["SCAN", "0"]), "0 ", "pinned");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_pinned_database_is_that_of_its_owner() {
     let product = Keyspace::start(&flushing(), 1);
     let (mut client, mut other) = (product.client(1), product.servers[0].client());
@@ -297,7 +297,7 @@ fn a_pinned_database_is_that_of_its_owner() {
     assert_eq!(product.client(0).text(&["DBSIZE"]), KEYS.to_string());
 }
 
-#[test]
+#[codis_bed::test]
 fn a_random_key_comes_from_any_group_and_is_never_a_copy() {
     let product = Keyspace::start(&patient(), 1);
     let mut client = product.client(0);
@@ -320,7 +320,7 @@ fn a_random_key_comes_from_any_group_and_is_never_a_copy() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_flush_needs_its_setting() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(patient(), &[&server]);
@@ -335,7 +335,7 @@ fn a_flush_needs_its_setting() {
     assert_eq!(server.run(&["DBSIZE"]).text(), "1");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_flush_reaches_every_group_and_follows_a_held_slot() {
     let mut product = Keyspace::start(&flushing(), 1);
     let (mut client, mut pinned) = (product.client(0), product.client(1));
@@ -364,7 +364,7 @@ fn a_flush_reaches_every_group_and_follows_a_held_slot() {
 }
 
 /// Spring Session sets these flags when it starts.
-#[test]
+#[codis_bed::test]
 fn config_set_confirms_notifications_that_are_in_force() {
     let servers = [
         Server::start(&["--notify-keyspace-events", "EA"]),

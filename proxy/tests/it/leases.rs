@@ -57,7 +57,7 @@ fn lease_is(fixture: &Fixture, word: &str) -> bool {
     known == Some(word) || known.is_none() && word == "off"
 }
 
-#[test]
+#[codis_bed::test]
 fn without_a_majority_reads_go_on_and_writes_wait_and_fail() {
     let server = Server::start(&[]);
     let sentinels = sentinels_with_short_lease(&server);
@@ -85,7 +85,7 @@ fn without_a_majority_reads_go_on_and_writes_wait_and_fail() {
     assert_eq!(reader.text(&["GET", "k"]), "3");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_write_that_waits_for_its_lease_survives_a_change_of_the_table() {
     let server = Server::start(&[]);
     let sentinels = sentinels_with_short_lease(&server);
@@ -112,7 +112,7 @@ fn a_write_that_waits_for_its_lease_survives_a_change_of_the_table() {
 }
 
 /// A live master is replaced by order. A client that writes continuously sees only a short pause.
-#[test]
+#[codis_bed::test]
 fn a_planned_failover_costs_no_write_and_no_error() {
     let (master, replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);
@@ -166,7 +166,7 @@ fn older_sentinel(refused: Arc<AtomicUsize>) -> Fake {
 }
 
 /// Otherwise the first report would end the fence for a moment.
-#[test]
+#[codis_bed::test]
 fn leases_last_where_reports_are_refused() {
     let server = Server::start(&[]);
     let refused = Arc::new(AtomicUsize::new(0));
@@ -205,7 +205,7 @@ fn cut_off(server: &Server) {
 }
 
 /// With this down-after a sentinel sends PING once a second.
-#[test]
+#[codis_bed::test]
 fn a_sentinel_looks_at_a_master_when_a_proxy_loses_its_connection() {
     let server = Server::start(&[]);
     let patient = format!("sentinel down-after-milliseconds {NAME} 30000");

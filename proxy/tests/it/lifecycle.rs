@@ -80,7 +80,7 @@ pub fn without_a_failure(
     assert_eq!(wrong, Vec::<String>::new(), "of {served:?}");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_successor_takes_over_without_a_refused_client() {
     let server = Server::start(&[]);
     let place = Place::new("proxy_handover = \"handover.sock\"\nha_cache = \"routes\"");
@@ -114,7 +114,7 @@ fn a_successor_takes_over_without_a_refused_client() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_successor_that_fails_leaves_everything_as_it_was() {
     let server = Server::start(&[]);
     let place = Place::new("proxy_handover = \"handover.sock\"");
@@ -163,7 +163,7 @@ pub fn activated(place: &Place, sockets: &[&std::net::TcpListener], notify: &str
     Daemon::of(command, &place.path("err.log"))
 }
 
-#[test]
+#[codis_bed::test]
 fn sockets_of_systemd_outlive_the_process() {
     let server = Server::start(&[]);
     let clients = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -206,7 +206,7 @@ fn sockets_of_systemd_outlive_the_process() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_drain_is_told_first_and_ends_at_its_deadline() {
     let server = Server::start(&[]);
     let place = Place::new("drain_delay = \"10s\"\ndrain_timeout = \"4s\"");
@@ -244,7 +244,7 @@ fn a_drain_is_told_first_and_ends_at_its_deadline() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_second_signal_ends_at_once() {
     let server = Server::start(&[]);
     let place = Place::new("drain_delay = \"60s\"");
@@ -258,7 +258,7 @@ fn a_second_signal_ends_at_once() {
     assert_eq!(running.wait(), Some(130));
 }
 
-#[test]
+#[codis_bed::test]
 fn what_waits_in_the_queue_is_served_before_the_end() {
     let server = Server::start(&[]);
     let place = Place::new("");

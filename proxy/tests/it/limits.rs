@@ -12,7 +12,7 @@ use super::harness::{Client, Fixture, Server, Text, key_on, settings, spread, wa
 
 /// Half requests of many clients together are limited, whatever each may send; clients that ask
 /// for little notice nothing.
-#[test]
+#[codis_bed::test]
 fn unfinished_requests_of_all_clients_are_limited() {
     const CLIENTS: usize = 24;
     const SENT: usize = 4 * 1024 * 1024;
@@ -49,7 +49,7 @@ fn unfinished_requests_of_all_clients_are_limited() {
 }
 
 /// What is announced and not sent takes nothing.
-#[test]
+#[codis_bed::test]
 fn announcements_take_no_memory() {
     let server = Server::start(&[]);
     let place = Place::new("");
@@ -79,7 +79,7 @@ fn announcements_take_no_memory() {
 
 /// When the queue of a hung server is full, a session with few requests in flight is still read.
 /// Its requests to other servers run, and are answered as far as the order permits.
-#[test]
+#[codis_bed::test]
 fn a_full_queue_does_not_keep_a_session_from_other_servers() {
     const FLOOD: usize = 20;
     let servers = [Server::start(&[]), Server::start(&[])];
@@ -122,7 +122,7 @@ fn a_full_queue_does_not_keep_a_session_from_other_servers() {
 }
 
 /// A client that leaves its replies unread is cut off when memory is short.
-#[test]
+#[codis_bed::test]
 fn unread_replies_are_limited() {
     let server = Server::start(&[]);
     let mut with = settings();
@@ -146,7 +146,7 @@ fn unread_replies_are_limited() {
 }
 
 /// Connections are opened when they are used, up to the number that belongs to the role.
-#[test]
+#[codis_bed::test]
 fn parallel_connections_come_on_demand() {
     let (master, replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use super::harness::{Fixture, Server, settings};
 
-#[test]
+#[codis_bed::test]
 fn redis_benchmark_ends_without_an_error() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(settings(), &[&servers[0], &servers[1]]);

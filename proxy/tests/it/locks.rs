@@ -37,7 +37,7 @@ pub fn metric(fixture: &Fixture, name: &str) -> u64 {
     line.rsplit(' ').next().unwrap().parse().unwrap()
 }
 
-#[test]
+#[codis_bed::test]
 fn a_hung_server_delays_no_other_fill_and_no_admin_call() {
     let (hung, well) = (Server::start(&[]), Server::start(&[]));
     let mut with = settings();
@@ -84,7 +84,7 @@ fn a_hung_server_delays_no_other_fill_and_no_admin_call() {
     hung.signal(Signal::CONT);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_session_goes_on_behind_a_locked_slot() {
     let (a, b) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(settings(), &[&a, &b]);
@@ -115,7 +115,7 @@ fn a_session_goes_on_behind_a_locked_slot() {
 }
 
 /// Each slot of a command that waits for two locks goes its way when its own lock ends.
-#[test]
+#[codis_bed::test]
 fn a_command_over_two_locks_keeps_the_order_of_each() {
     let (a, b) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(settings(), &[&a, &b]);
@@ -149,7 +149,7 @@ fn a_command_over_two_locks_keeps_the_order_of_each() {
     assert_eq!(b.run(&["GET", &second]).text(), "12");
 }
 
-#[test]
+#[codis_bed::test]
 fn what_waits_for_a_lock_is_bounded_in_memory_and_in_time() {
     let server = Server::start(&[]);
     let mut with = settings();
@@ -180,7 +180,7 @@ fn what_waits_for_a_lock_is_bounded_in_memory_and_in_time() {
     assert_eq!(server.run(&["EXISTS", "k"]).text(), "0");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_lock_of_one_database_holds_only_the_requests_that_touch_it() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -213,7 +213,7 @@ fn a_lock_of_one_database_holds_only_the_requests_that_touch_it() {
     wait_for("they run", || keyspace().contains("db3:keys=3"));
 }
 
-#[test]
+#[codis_bed::test]
 fn a_held_request_follows_its_database_to_the_pinned_slot() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(settings(), &servers.each_ref());
@@ -235,7 +235,7 @@ fn a_held_request_follows_its_database_to_the_pinned_slot() {
     assert!(keyspace.contains("db3:keys=20,"), "{keyspace}");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_write_that_a_hold_abandons_is_not_delivered_later() {
     let server = Server::start(&[]);
     let mut with = settings();

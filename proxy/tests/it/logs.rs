@@ -22,7 +22,7 @@ fn log(dir: &Path) -> (String, String) {
 
 /// A file of today, lines with time, level and place; the level can be changed, and the secret of
 /// the calls that do it is not in there.
-#[test]
+#[codis_bed::test]
 fn the_log_is_a_daily_file_whose_level_can_be_changed() {
     let place = Place::new("");
     let _running = place.start(&["-l", "logs/p.log", "--ncpu=1"]);

@@ -51,7 +51,7 @@ fn matched_marks(client: &mut Client, master: &Server, replica: &Server) -> usiz
     messages(&mut listener).len()
 }
 
-#[test]
+#[codis_bed::test]
 fn sync_marks_match_no_pattern_and_pass_full_servers() {
     let (master, replicas) = group(1);
     let (fixture, sentinels) = in_sync(&master, &replicas[0]);
@@ -76,7 +76,7 @@ fn sync_marks_match_no_pattern_and_pass_full_servers() {
     assert!(sets.filter(|it| it.contains(&member)).count() < 2);
 }
 
-#[test]
+#[codis_bed::test]
 fn sync_marks_reach_a_member_from_a_master_without_shard_channels() {
     let master = match peer("redis-6.2") {
         Some(program) => Server::start_program(&program, free_port(), &[]),
@@ -88,7 +88,7 @@ fn sync_marks_reach_a_member_from_a_master_without_shard_channels() {
     assert!(matched_marks(&mut fixture.client(), &master, &replica) >= 20);
 }
 
-#[test]
+#[codis_bed::test]
 fn marks_for_a_number_of_replicas_match_patterns_only_without_the_right_to_spublish() {
     let (master, replicas) = group(1);
     for (right, expected) in [("+spublish", 0), ("-spublish", 20)] {

@@ -26,7 +26,7 @@ fn page(client: &mut Client, name: &str, cursor: u64, is_queued: bool) -> (u64, 
     (page[0].text().parse().unwrap(), elements.collect())
 }
 
-#[test]
+#[codis_bed::test]
 fn a_scan_misses_no_element_at_another_process_or_proxy() {
     let servers = [(); 2].map(|()| Server::start(&[]));
     for server in &servers {
@@ -56,7 +56,7 @@ fn a_scan_misses_no_element_at_another_process_or_proxy() {
     assert_eq!(invalid, "-ERR invalid cursor");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_scan_follows_its_key_through_a_migration_key_by_key() {
     let m = Migration::begin(0, patient());
     let fill = "for n = 1, 2000 do redis.call('SADD', KEYS[1], 'm' .. n) end";

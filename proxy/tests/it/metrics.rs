@@ -25,7 +25,7 @@ fn class_count(samples: &BTreeMap<String, f64>, class: &str) -> f64 {
 }
 
 /// Each class of command has its histogram, which counts each request once.
-#[test]
+#[codis_bed::test]
 fn requests_are_timed_by_class() {
     let servers = TWO_GROUPS.masters();
     let fixture = Fixture::online(settings(), &[&servers[0], &servers[1]]);
@@ -76,7 +76,7 @@ fn requests_are_timed_by_class() {
 }
 
 /// A request that took half a second is in a bucket that says so.
-#[test]
+#[codis_bed::test]
 fn a_slow_request_is_in_a_late_bucket() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -101,7 +101,7 @@ fn a_slow_request_is_in_a_late_bucket() {
 }
 
 /// A frozen server shows by its address: what waits for it, and that its link is up or lost.
-#[test]
+#[codis_bed::test]
 fn backends_show_what_waits_for_them() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(settings(), &[&servers[0], &servers[1]]);
@@ -134,7 +134,7 @@ fn backends_show_what_waits_for_them() {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn slots_and_epochs_are_counted() {
     let server = Server::start(&[]);
     let fixture = Fixture::start(settings());
@@ -151,7 +151,7 @@ fn slots_and_epochs_are_counted() {
 }
 
 /// Not ready with the reason until every slot can be served; alive all the time.
-#[test]
+#[codis_bed::test]
 fn readiness_says_what_is_missing() {
     let server = Server::start(&[]);
     let fixture = Fixture::start(settings());
@@ -180,7 +180,7 @@ fn readiness_says_what_is_missing() {
 }
 
 /// The document of the metrics names all of them, and no others.
-#[test]
+#[codis_bed::test]
 fn every_metric_is_explained() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);

@@ -74,7 +74,7 @@ impl Migration {
 }
 
 /// Section 5.4 of the reference, row by row.
-#[test]
+#[codis_bed::test]
 fn sync_moves_the_key_and_its_mates_first() {
     let m = Migration::sync();
     m.at_old(&["SET", "{t}a", "1"]);
@@ -90,7 +90,7 @@ fn sync_moves_the_key_and_its_mates_first() {
     assert_eq!(m.old.knobs().seen("SLOTSMGRTTAGONE"), 3);
 }
 
-#[test]
+#[codis_bed::test]
 fn sync_tells_what_the_old_owner_says() {
     let m = Migration::sync();
     let mut client = m.client();
@@ -123,7 +123,7 @@ fn sync_tells_what_the_old_owner_says() {
 }
 
 /// Section 5.5 of the reference, row by row.
-#[test]
+#[codis_bed::test]
 fn semi_async_runs_where_the_key_is() {
     let m = Migration::semi_async();
     m.at_old(&["SET", "{t}a", "1"]);
@@ -144,7 +144,7 @@ fn semi_async_runs_where_the_key_is() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn semi_async_tells_what_the_old_owner_says() {
     let m = Migration::semi_async();
     let mut client = m.client();
@@ -185,7 +185,7 @@ fn during_a_batch<T>(m: &Migration, test: impl FnOnce() -> T) -> T {
     })
 }
 
-#[test]
+#[codis_bed::test]
 fn a_write_of_a_key_that_is_being_moved_waits_and_a_read_does_not() {
     let m = Migration::semi_async();
     m.at_old(&["SET", "{t}a", "1"]);
@@ -212,7 +212,7 @@ fn migrate_some(m: &Migration, db: u32, count: u32) -> String {
     mover.text(&[name, host, port, "3000", "200", "1000000", &slot, &count])
 }
 
-#[test]
+#[codis_bed::test]
 fn keys_of_one_command_are_brought_together() {
     let m = Migration::semi_async();
     m.at_old(&["SADD", "{t}a", "1"]);
@@ -228,7 +228,7 @@ fn keys_of_one_command_are_brought_together() {
     assert_eq!(m.at_old(&["DBSIZE"]), "0");
 }
 
-#[test]
+#[codis_bed::test]
 fn an_empty_key_is_moved_like_any_other() {
     for method in [0, 1] {
         let m = Migration::begin(method, settings());
@@ -243,7 +243,7 @@ fn an_empty_key_is_moved_like_any_other() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_split_command_gathers_from_both_sides() {
     for method in [0, 1] {
         let m = Migration::begin(method, settings());
@@ -263,7 +263,7 @@ fn a_split_command_gathers_from_both_sides() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_full_old_owner_is_still_read() {
     let m = Migration::semi_async();
     m.at_old(&["MSET", "{t}a", "1", "{t}b", "2"]);
@@ -281,7 +281,7 @@ fn a_full_old_owner_is_still_read() {
 }
 
 /// One session's requests for a slot run in order, and those for other slots do not wait for them.
-#[test]
+#[codis_bed::test]
 fn a_key_that_is_being_moved_delays_its_slot_only() {
     let m = Migration::semi_async();
     m.at_old(&["SET", "{t}a", "1"]);
@@ -301,7 +301,7 @@ fn a_key_that_is_being_moved_delays_its_slot_only() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn the_wait_for_a_key_is_bounded() {
     let mut with = settings();
     with.slot_wait_timeout = TimeSpan::from_millis(400);
@@ -317,7 +317,7 @@ fn the_wait_for_a_key_is_bounded() {
     assert_eq!(m.at_new(&["GET", "{t}a"]), "1");
 }
 
-#[test]
+#[codis_bed::test]
 fn the_wait_for_a_key_ends_with_its_client() {
     let m = Migration::semi_async();
     m.at_old(&["SET", "{t}a", "1"]);
@@ -338,7 +338,7 @@ fn the_wait_for_a_key_ends_with_its_client() {
     assert_eq!(m.at_new(&["GET", "{t}a"]), "1", "its write never ran");
 }
 
-#[test]
+#[codis_bed::test]
 fn what_waits_for_keys_is_bounded_in_memory() {
     let mut with = settings();
     with.slot_wait_max_bytes = ByteSize::from_kib(64);
@@ -362,7 +362,7 @@ fn what_waits_for_keys_is_bounded_in_memory() {
     assert_eq!(client.read().text(), "OK");
 }
 
-#[test]
+#[codis_bed::test]
 fn slots_commands_reach_the_servers_that_they_name() {
     let m = Migration::semi_async();
     m.at_old(&["SET", "{t}a", "1"]);
@@ -388,7 +388,7 @@ fn slots_commands_reach_the_servers_that_they_name() {
 }
 
 /// More keys than travel one by one, some of them twice, and all of one slot.
-#[test]
+#[codis_bed::test]
 fn a_command_with_many_keys_finds_all_of_them() {
     for method in [0, 1] {
         let m = Migration::begin(method, settings());

@@ -9,7 +9,7 @@ use super::harness::{Text, elected, settings, slot, wait_for};
 use super::migrating::{Migration, tagged};
 use codis_bed::double::Double;
 
-#[test]
+#[codis_bed::test]
 fn a_failover_of_the_old_owner_re_points_what_waits() {
     for method in [0, 1] {
         let m = Migration::begin(method, settings());
@@ -28,7 +28,7 @@ fn a_failover_of_the_old_owner_re_points_what_waits() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_failover_of_the_new_owner_re_points_what_waits() {
     for method in [0, 1] {
         let m = Migration::begin(method, settings());
@@ -47,7 +47,7 @@ fn a_failover_of_the_new_owner_re_points_what_waits() {
 }
 
 /// A wrapped write that was sent to an owner which then died may have run.
-#[test]
+#[codis_bed::test]
 fn a_wrapped_write_without_an_answer_is_never_sent_again() {
     let m = Migration::semi_async();
     m.at_old(&["SET", "{t}a", "1"]);
@@ -67,7 +67,7 @@ fn a_wrapped_write_without_an_answer_is_never_sent_again() {
     assert_eq!(client.text(&["GET", "{t}a"]), "1", "a new request goes on");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_move_that_is_rolled_back_sends_what_waits_to_the_old_owner() {
     for method in [0, 1] {
         let m = Migration::begin(method, settings());

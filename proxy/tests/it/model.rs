@@ -25,7 +25,7 @@ const CASES: u32 = 25;
 /// Makes the keys of each run of each client its own.
 static RUNS: AtomicU64 = AtomicU64::new(0);
 
-#[test]
+#[codis_bed::test]
 fn a_proxy_over_three_servers_is_one_redis() {
     let direct = Server::start(&[]);
     let servers = THREE_GROUPS.masters();

@@ -274,12 +274,12 @@ fn a_slot_moves_under_load(method: u8) {
     assert_eq!(moved > 0, method == 0);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_slot_moves_under_load_by_the_sync_method() {
     a_slot_moves_under_load(0);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_slot_moves_under_load_by_the_semi_async_method() {
     a_slot_moves_under_load(1);
 }
@@ -309,12 +309,12 @@ fn an_old_owner_dies_under_load(method: u8) {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn an_old_owner_dies_under_load_by_the_sync_method() {
     an_old_owner_dies_under_load(0);
 }
 
-#[test]
+#[codis_bed::test]
 fn an_old_owner_dies_under_load_by_the_semi_async_method() {
     an_old_owner_dies_under_load(1);
 }
@@ -347,12 +347,12 @@ fn a_new_owner_dies_under_load(method: u8) {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn a_new_owner_dies_under_load_by_the_sync_method() {
     a_new_owner_dies_under_load(0);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_new_owner_dies_under_load_by_the_semi_async_method() {
     a_new_owner_dies_under_load(1);
 }

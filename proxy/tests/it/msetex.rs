@@ -5,7 +5,7 @@ use codis_proxy::settings::{Multi, Settings};
 
 use super::harness::{Fixture, Server, Text, free_port, key_on, patient, pipeline};
 
-#[test]
+#[codis_bed::test]
 fn msetex_is_split_unless_it_has_a_condition() {
     for program in ["redis-8", "valkey-9"].into_iter().filter_map(peer) {
         let servers = [(); 2].map(|()| Server::start_program(&program, free_port(), &[]));

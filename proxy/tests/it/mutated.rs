@@ -41,22 +41,22 @@ const REFUSED: [&str; 6] = [
 /// Enough clients that each worker of the proxy has some.
 const BYSTANDERS: usize = 8;
 
-#[test]
+#[codis_bed::test]
 fn redis_6_reads_requests_as_the_proxy_does() {
     peer("redis-6.2").inspect(|program| run(program));
 }
 
-#[test]
+#[codis_bed::test]
 fn redis_7_reads_requests_as_the_proxy_does() {
     run(Path::new("redis-server"));
 }
 
-#[test]
+#[codis_bed::test]
 fn redis_8_reads_requests_as_the_proxy_does() {
     peer("redis-8").inspect(|program| run(program));
 }
 
-#[test]
+#[codis_bed::test]
 fn valkey_reads_requests_as_the_proxy_does() {
     peer("valkey-9").inspect(|program| run(program));
 }
@@ -308,7 +308,7 @@ impl Observed {
 }
 
 /// A server takes about one in 200 of these names for the command before the zero byte.
-#[test]
+#[codis_bed::test]
 fn no_name_with_a_zero_byte_reaches_a_server() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(patient(), &[&server]);

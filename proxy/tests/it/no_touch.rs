@@ -9,7 +9,7 @@ fn run(client: &mut Client, lines: &str) -> String {
     lines.split("; ").map(run).last().unwrap()
 }
 
-#[test]
+#[codis_bed::test]
 fn only_the_reads_of_that_client_are_not_counted() {
     let Some(program) = peer("redis-8") else {
         return;
@@ -44,7 +44,7 @@ fn only_the_reads_of_that_client_are_not_counted() {
     assert_eq!(uses(), before + 6);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_server_without_the_command_refuses_it() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(patient(), &[&server]);

@@ -95,7 +95,7 @@ fn write_in_background<'scope>(
 }
 
 /// A session that does not use the failing server gets replies in each of that server's states.
-#[test]
+#[codis_bed::test]
 fn a_server_that_hangs_dies_and_returns_hurts_only_its_own_requests() {
     let mut servers = [Server::start(&[]), Server::start(&[]), Server::start(&[])];
     let mut with = settings();
@@ -146,7 +146,7 @@ fn a_server_that_hangs_dies_and_returns_hurts_only_its_own_requests() {
 }
 
 /// Not one request fails on a server that is only slow.
-#[test]
+#[codis_bed::test]
 fn a_slow_server_delays_and_fails_nothing() {
     let servers = [Server::start(&[]), Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(settings(), &[&servers[0], &servers[1], &servers[2]]);
@@ -179,7 +179,7 @@ fn a_slow_server_delays_and_fails_nothing() {
 }
 
 /// Servers die and come back again and again under the pipelines of clients that come and go.
-#[test]
+#[codis_bed::test]
 fn clients_that_leave_take_no_replies_of_others_with_them() {
     let mut servers = [Server::start(&[]), Server::start(&[]), Server::start(&[])];
     let mut with = settings();

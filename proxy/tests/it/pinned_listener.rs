@@ -41,7 +41,7 @@ fn get(server: &Server, db: &str, key: &str) -> String {
     client.text(&["GET", key])
 }
 
-#[test]
+#[codis_bed::test]
 fn database_0_is_the_pinned_database() {
     let servers = [&Server::start(&[]), &Server::start(&[])];
     let (fixture, mut client) = start(&servers);
@@ -64,7 +64,7 @@ fn database_0_is_the_pinned_database() {
     assert_eq!(plain.text(&["GET", &key]), "3");
 }
 
-#[test]
+#[codis_bed::test]
 fn requests_are_refused_while_the_database_is_not_pinned() {
     let servers = [&Server::start(&[]), &Server::start(&[])];
     let (fixture, mut client) = start(&servers);
@@ -89,7 +89,7 @@ fn requests_are_refused_while_the_database_is_not_pinned() {
     is_refused(&mut client, &["GET", "k"]);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_successor_opens_takes_over_and_closes_the_listener() {
     let server = Server::start(&[]);
     let place = Place::new(HANDOVER);
@@ -122,7 +122,7 @@ fn a_successor_opens_takes_over_and_closes_the_listener() {
     assert!(TcpStream::connect(&addr).is_err());
 }
 
-#[test]
+#[codis_bed::test]
 fn its_socket_file_is_removed_at_the_end() {
     let mut place = Place::new("");
     place.addr = place.path("clients.sock").display().to_string();
@@ -136,7 +136,7 @@ fn its_socket_file_is_removed_at_the_end() {
     assert!(!path.exists());
 }
 
-#[test]
+#[codis_bed::test]
 fn wrong_settings_end_the_start() {
     let place = Place::new("");
     let free = format!("127.0.0.1:{}", free_port());

@@ -55,7 +55,7 @@ impl Process {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn information_is_printed_and_mistakes_exit_with_one() {
     let version = String::from_utf8(run(&["--version"]).stdout).unwrap();
     assert!(
@@ -77,7 +77,7 @@ fn information_is_printed_and_mistakes_exit_with_one() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_port_in_use_is_said() {
     let server = Server::start(&[]);
     let process = Process::start(&spread(&[&server], 0));
@@ -91,7 +91,7 @@ fn a_port_in_use_is_said() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn sigterm_lets_requests_in_flight_end() {
     let server = Server::start(&[]);
     let mut process = Process::start(&spread(&[&server], 0));
@@ -115,7 +115,7 @@ fn sigterm_lets_requests_in_flight_end() {
 }
 
 /// What will not change by waiting is said at once.
-#[test]
+#[codis_bed::test]
 fn a_coordinator_without_a_valid_address_ends_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let config = "proxy_addr = \"127.0.0.1:0\"\nadmin_addr = \"127.0.0.1:0\"\n";

@@ -23,7 +23,7 @@ enum Manner {
 
 const MANNERS: [Manner; 3] = [Manner::OneByOne, Manner::Pipelined, Manner::InPieces];
 
-#[test]
+#[codis_bed::test]
 fn every_command_of_the_table_has_a_script() {
     let scripts = script::all();
     let lacking: Vec<_> = command::names()
@@ -40,7 +40,7 @@ fn every_command_of_the_table_has_a_script() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn the_proxy_answers_as_a_direct_server_does() {
     let direct = Server::start(&[]);
     let servers = [(); 3].map(|()| Server::start(&[]));
@@ -126,7 +126,7 @@ fn send(client: &mut Client, manner: Manner, requests: &[Vec<u8>]) {
 }
 
 /// A request with too few arguments goes where there is no key, and the server judges it.
-#[test]
+#[codis_bed::test]
 fn requests_without_arguments_are_judged_by_the_server() {
     let direct = Server::start(&[]);
     let servers = THREE_GROUPS.masters();

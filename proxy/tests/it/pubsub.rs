@@ -55,7 +55,7 @@ fn received(client: &mut Client) -> Vec<String> {
     all
 }
 
-#[test]
+#[codis_bed::test]
 fn clients_receive_the_bytes_of_one_server() {
     let (direct, servers) = (Server::start(&[]), [(); 2].map(|()| Server::start(&[])));
     let fixture = Fixture::online(patient(), &[&servers[0], &servers[1]]);
@@ -103,7 +103,7 @@ fn clients_receive_the_bytes_of_one_server() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn messages_and_counts_cross_proxies() {
     let servers = TWO_GROUPS.masters();
     let [near, far] = [(); 2].map(|()| Fixture::online(patient(), &[&servers[0], &servers[1]]));
@@ -135,7 +135,7 @@ fn messages_and_counts_cross_proxies() {
     assert_eq!(client.text(&["PUBSUB", "NUMSUB", "news"]), "news 5");
 }
 
-#[test]
+#[codis_bed::test]
 fn pipelined_messages_share_a_round_trip_and_follow_earlier_writes() {
     let mut count = 0;
     let home = Fake::start(move |words, proxy| match words {
@@ -164,7 +164,7 @@ fn pipelined_messages_share_a_round_trip_and_follow_earlier_writes() {
     assert_eq!(other.run(&["GET", "k"]).text(), "v");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_transaction_publishes_at_the_group_of_its_keys() {
     let servers = TWO_GROUPS.masters();
     let fixture = Fixture::online(patient(), &[&servers[0], &servers[1]]);
@@ -189,7 +189,7 @@ fn a_transaction_publishes_at_the_group_of_its_keys() {
     assert_eq!(client.text(&["PUBLISH", "d", "m"]), "0");
 }
 
-#[test]
+#[codis_bed::test]
 fn proxies_share_and_flush_their_scripts() {
     let [server] = ONE_GROUP.masters();
     let proxies = [(); 3].map(|()| Fixture::online(patient(), &[&server]));
@@ -210,7 +210,7 @@ fn proxies_share_and_flush_their_scripts() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_pattern_is_limited_behind_its_first_star() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(patient(), &[&server]);
@@ -227,7 +227,7 @@ fn a_pattern_is_limited_behind_its_first_star() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn the_channels_of_the_cluster_are_hidden() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(patient(), &[&server]);
@@ -256,7 +256,7 @@ fn the_channels_of_the_cluster_are_hidden() {
     assert_eq!(messages(&mut all), ["pmessage * codis:news x"]);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_refusal_of_a_server_reaches_the_client() {
     let server = Server::start(&[]);
     let rights = ["resetchannels", "&codis:*", "&codis-transfer:*", "&open"];
@@ -268,7 +268,7 @@ fn a_refusal_of_a_server_reaches_the_client() {
     assert_eq!(client.text(&["SUBSCRIBE", "open"]), "subscribe open 1");
 }
 
-#[test]
+#[codis_bed::test]
 fn subscribers_are_limited_may_be_silent_and_end_with_the_proxy() {
     let server = Server::start(&[]);
     let mut with = patient();
@@ -299,7 +299,7 @@ fn subscribers_are_limited_may_be_silent_and_end_with_the_proxy() {
     assert_eq!(silent.read().text(), "message c late");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_subscriber_that_does_not_read_is_dropped_alone() {
     let server = Server::start(&[]);
     let mut with = patient();

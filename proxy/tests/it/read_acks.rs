@@ -22,7 +22,7 @@ fn confirmed() -> Settings {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_read_that_the_member_has_not_confirmed_is_repeated_at_the_next_master() {
     let (mut master, replicas) = group(1);
     let (fixture, sentinels) = in_sync_with(confirmed(), &master, &replicas[0]);
@@ -64,7 +64,7 @@ fn a_read_that_the_member_has_not_confirmed_is_repeated_at_the_next_master() {
     assert!(write.contains("outcome of the write is unknown"), "{write}");
 }
 
-#[test]
+#[codis_bed::test]
 fn confirmed_reads_fail_without_a_set_and_name_the_remedy() {
     let server = Server::start(&[]);
     let settings = Settings {
@@ -82,7 +82,7 @@ fn confirmed_reads_fail_without_a_set_and_name_the_remedy() {
     assert!(reason.contains("codis-admin write-ack sync"), "{reason}");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_lost_read_is_not_repeated_behind_a_later_write_of_its_client() {
     let server = Server::start(&[]);
     let settings = Settings {
@@ -110,7 +110,7 @@ fn a_lost_read_is_not_repeated_behind_a_later_write_of_its_client() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_missing_lease_flushes_caches_and_with_read_leases_closes_subscribers() {
     let server = Server::start(&[]);
     let sentinels = sentinels_with_short_lease(&server);

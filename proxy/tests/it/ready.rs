@@ -15,7 +15,7 @@ fn says(fixture: &Fixture, path: &str, status: u16, text: &str) -> bool {
     answer.status == status && answer.text().contains(text)
 }
 
-#[test]
+#[codis_bed::test]
 fn without_a_lease_only_reads_are_ready() {
     let server = Server::start(&[]);
     let sentinels = sentinels(&server, 0);
@@ -36,7 +36,7 @@ fn without_a_lease_only_reads_are_ready() {
     wait_for("it is ready", || says(&fixture, "/ready", 200, "ready"));
 }
 
-#[test]
+#[codis_bed::test]
 fn an_idle_proxy_is_not_ready_while_only_the_sentinels_reach_a_master() {
     let server = Server::start(&[]);
     let (sentinels, front) = (sentinels(&server, 0), Double::before(&server));
@@ -55,7 +55,7 @@ fn an_idle_proxy_is_not_ready_while_only_the_sentinels_reach_a_master() {
     wait_for("it is ready", || says(&fixture, "/ready", 200, "ready"));
 }
 
-#[test]
+#[codis_bed::test]
 fn a_group_that_is_down_for_all_is_reported_and_the_proxy_stays_ready() {
     let mut server = Server::start(&[]);
     let sentinels = sentinels(&server, 0);
@@ -70,7 +70,7 @@ fn a_group_that_is_down_for_all_is_reported_and_the_proxy_stays_ready() {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn a_proxy_that_refuses_new_clients_is_not_ready() {
     let server = Server::start(&[]);
     let mut settings = settings();
@@ -84,7 +84,7 @@ fn a_proxy_that_refuses_new_clients_is_not_ready() {
     wait_for("it has room", || says(&fixture, "/ready", 200, "ready"));
 }
 
-#[test]
+#[codis_bed::test]
 fn a_full_master_is_reported() {
     let server = Server::start(&["--maxmemory", "1"]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -95,7 +95,7 @@ fn a_full_master_is_reported() {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn a_read_that_blocks_its_master_is_not_sent_to_the_next_one() {
     let (old, new) = (Server::start(&[]), Server::start(&[]));
     new.run(&["SET", "k", "new"]);
@@ -118,7 +118,7 @@ fn a_read_that_blocks_its_master_is_not_sent_to_the_next_one() {
 
 /// A stopped server's receive buffer is too small for the request, so its host does not acknowledge
 /// all of it, like one that is lost.
-#[test]
+#[codis_bed::test]
 fn a_read_that_has_not_reached_its_master_is_sent_to_the_next_one() {
     let (old, new) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(patient(), &[&old]);

@@ -39,7 +39,7 @@ fn wait_until_read(client: &mut Client, name: &str) {
     wait_for(name, || client.text(&["GET", "k"]) == name);
 }
 
-#[test]
+#[codis_bed::test]
 fn the_first_group_with_a_live_replica_is_read() {
     let master = server("master");
     let (mut near, far) = (server("near"), server("far"));
@@ -64,7 +64,7 @@ fn the_first_group_with_a_live_replica_is_read() {
     wait_until_read(&mut client, "near");
 }
 
-#[test]
+#[codis_bed::test]
 fn the_members_of_a_group_share_its_reads() {
     let master = server("master");
     let (one, two) = (server("one"), server("two"));
@@ -85,7 +85,7 @@ fn the_members_of_a_group_share_its_reads() {
     assert!(seen.iter().all(|count| *count > 20), "{seen:?}");
 }
 
-#[test]
+#[codis_bed::test]
 fn primary_only_reads_no_replica() {
     let (master, replica) = (server("master"), server("replica"));
     let mut with = quick();
@@ -101,7 +101,7 @@ fn primary_only_reads_no_replica() {
     assert_eq!(shown.len(), 1, "the slot shows what was pushed");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_migrating_slot_reads_no_replica() {
     let (old, new) = (server("old"), Server::start(&[]));
     let replica = server("replica");
@@ -122,7 +122,7 @@ fn a_migrating_slot_reads_no_replica() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_replica_that_lost_its_master_is_left_until_it_is_well() {
     let master = server("master");
     let mut gone = Server::start(&[]);
@@ -146,7 +146,7 @@ fn a_replica_that_lost_its_master_is_left_until_it_is_well() {
     wait_until_read(&mut client, "replica");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_replica_that_loads_is_left_until_it_has() {
     let (master, replica) = (server("master"), server("replica"));
     let front = Double::before(&replica);
@@ -167,7 +167,7 @@ fn connections(server: &Server) -> usize {
     server.run(&["CLIENT", "LIST"]).text().lines().count() - 1
 }
 
-#[test]
+#[codis_bed::test]
 fn masters_and_replicas_have_their_own_number_of_connections() {
     for (primary, replicas) in [(1, 3), (3, 1)] {
         let (master, replica) = (server("master"), server("replica"));

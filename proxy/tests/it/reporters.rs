@@ -130,7 +130,7 @@ fn proxy(settings: Settings) -> (Server, Fixture) {
     (server, fixture)
 }
 
-#[test]
+#[codis_bed::test]
 fn the_overview_is_posted_as_json() {
     let listener = Listener::start(Some(200));
     let url = format!("http://user:secret@{}/in/here?x=1", listener.addr);
@@ -186,7 +186,7 @@ fn point(line: &str) -> (Pairs, Pairs, u64) {
     (pairs(tags), pairs(fields), nanos.parse().unwrap())
 }
 
-#[test]
+#[codis_bed::test]
 fn influxdb_gets_points_in_line_protocol() {
     let listener = Listener::start(Some(204));
     let (_server, fixture) = proxy(Settings {
@@ -243,7 +243,7 @@ fn influxdb_gets_points_in_line_protocol() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn statsd_gets_gauges() {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.set_read_timeout(Some(SOON)).unwrap();
@@ -281,7 +281,7 @@ fn statsd_gets_gauges() {
 
 /// Sinks that hang, refuse, answer errors or are not there: clients and the API notice nothing,
 /// and the sinks are tried again.
-#[test]
+#[codis_bed::test]
 fn broken_sinks_harm_nobody() {
     let hangs = Listener::start(None);
     let fails = Listener::start(Some(500));
@@ -311,7 +311,7 @@ fn broken_sinks_harm_nobody() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_period_is_kept() {
     let listener = Listener::start(Some(200));
     let (_server, _fixture) = proxy(Settings {

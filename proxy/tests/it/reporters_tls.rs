@@ -45,7 +45,7 @@ fn secure() -> (String, String, Receiver<(String, String)>) {
     (url, named.cert.pem(), reports)
 }
 
-#[test]
+#[codis_bed::test]
 fn a_report_goes_over_tls_to_a_server_that_this_host_trusts() {
     let (url, certificate, reports) = secure();
     let place = Place::new(&format!("metrics_report_influxdb_server = \"{url}\""));
@@ -59,7 +59,7 @@ fn a_report_goes_over_tls_to_a_server_that_this_host_trusts() {
 }
 
 /// Reports are for looking back; clients are served without them.
-#[test]
+#[codis_bed::test]
 fn a_server_that_cannot_be_reported_to_keeps_no_proxy_down() {
     let (url, _, _reports) = secure();
     let server = Server::start(&[]);

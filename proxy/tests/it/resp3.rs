@@ -43,7 +43,7 @@ const BOTH: &[(&str, &str, &str)] = &[
     ("PING", "+PONG\r\n", "+PONG\r\n"),
 ];
 
-#[test]
+#[codis_bed::test]
 fn two_sessions_get_the_same_in_their_own_protocols() {
     let server = Server::start(&["--requirepass", "inner"]);
     let with = codis_proxy::settings::Settings {
@@ -78,7 +78,7 @@ fn two_sessions_get_the_same_in_their_own_protocols() {
     assert_eq!(raw(&mut three, "GET missing"), "$-1\r\n");
 }
 
-#[test]
+#[codis_bed::test]
 fn split_commands_are_merged_in_resp3() {
     let servers = [Server::start(&[]), Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(settings(), &[&servers[0], &servers[1], &servers[2]]);
@@ -97,7 +97,7 @@ fn split_commands_are_merged_in_resp3() {
     assert!(full.starts_with("-OOM "), "{full}");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_change_of_protocol_does_not_overtake_what_is_under_way() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -117,7 +117,7 @@ fn a_change_of_protocol_does_not_overtake_what_is_under_way() {
 }
 
 /// What a slot's way to another server does to a request keeps its protocol.
-#[test]
+#[codis_bed::test]
 fn requests_of_migrating_slots_keep_their_protocol() {
     for method in [0, 1] {
         let m = Migration::begin(method, settings());
@@ -132,7 +132,7 @@ fn requests_of_migrating_slots_keep_their_protocol() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_link_that_was_lost_comes_back_in_its_protocol() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -160,7 +160,7 @@ fn assert_nobody_dials(server: &Server) {
 }
 
 /// Servers of before Redis 6: the first client that asks waits for what they say.
-#[test]
+#[codis_bed::test]
 fn servers_that_do_not_know_resp3_are_asked_first() {
     let old = Server::start(&["--rename-command", "HELLO", ""]);
     let fixture = Fixture::online(settings(), &[&old]);
@@ -175,7 +175,7 @@ fn servers_that_do_not_know_resp3_are_asked_first() {
 
 /// One server is too old. The first client that reaches it gets an error and is disconnected; later
 /// clients are refused immediately.
-#[test]
+#[codis_bed::test]
 fn one_server_that_does_not_know_resp3_ends_it() {
     let new = Server::start(&[]);
     let old = Server::start(&["--rename-command", "HELLO", ""]);
@@ -202,7 +202,7 @@ fn one_server_that_does_not_know_resp3_ends_it() {
 }
 
 /// An unreachable server does not prevent RESP3.
-#[test]
+#[codis_bed::test]
 fn hello_is_answered_while_the_servers_are_down() {
     let mut server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -213,7 +213,7 @@ fn hello_is_answered_while_the_servers_are_down() {
     assert_eq!(raw(&mut client, "CLIENT GETNAME"), "_\r\n");
 }
 
-#[test]
+#[codis_bed::test]
 fn resp3_can_be_turned_off() {
     let [server] = ONE_GROUP.masters();
     let mut with = settings();

@@ -6,7 +6,7 @@ use super::harness::{
     Fixture, ONE_GROUP, Server, THREE_GROUPS, Text, key_on, settings, slot, spread,
 };
 
-#[test]
+#[codis_bed::test]
 fn keys_go_to_the_server_of_their_slot() {
     let servers = THREE_GROUPS.masters();
     let all: Vec<&Server> = servers.iter().collect();
@@ -32,7 +32,7 @@ fn keys_go_to_the_server_of_their_slot() {
     assert!(sizes.iter().all(|size| *size > 50), "{sizes:?}");
 }
 
-#[test]
+#[codis_bed::test]
 fn commands_of_many_keys_are_split_and_merged_in_key_order() {
     let servers = [Server::start(&[]), Server::start(&[]), Server::start(&[])];
     let all: Vec<&Server> = servers.iter().collect();
@@ -82,7 +82,7 @@ fn commands_of_many_keys_are_split_and_merged_in_key_order() {
     assert_eq!(client.read().text(), "x y");
 }
 
-#[test]
+#[codis_bed::test]
 fn an_error_of_a_backend_comes_back_in_its_own_words() {
     let servers = [Server::start(&[]), Server::start(&["--maxmemory", "1"])];
     let fixture = Fixture::online(settings(), &[&servers[0], &servers[1]]);
@@ -170,7 +170,7 @@ const TEXTS: &[(&[&str], &str)] = &[
     (&["CLIENT", "GETNAME"], "me"),
 ];
 
-#[test]
+#[codis_bed::test]
 fn texts_of_the_proxy_are_those_of_codis() {
     let server = Server::start(&[]);
     let fixture = Fixture::start(settings());
@@ -214,7 +214,7 @@ fn texts_of_the_proxy_are_those_of_codis() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn databases_are_kept_apart() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -229,7 +229,7 @@ fn databases_are_kept_apart() {
     assert_eq!(direct.text(&["GET", "k"]), "five");
 }
 
-#[test]
+#[codis_bed::test]
 fn passwords_of_clients_and_of_backends_are_two_things() {
     let server = Server::start(&["--requirepass", "inside"]);
     let mut with = settings();
@@ -261,7 +261,7 @@ fn passwords_of_clients_and_of_backends_are_two_things() {
     assert!(client.try_read().is_none(), "QUIT closes");
 }
 
-#[test]
+#[codis_bed::test]
 fn reads_go_to_replicas_and_back_to_the_master_when_they_are_gone() {
     let (master, mut replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);

@@ -23,7 +23,7 @@ fn has(server: &Server, name: &str) -> bool {
     server.run(&["SCRIPT", "EXISTS", name]).text() == "1"
 }
 
-#[test]
+#[codis_bed::test]
 fn a_script_is_loaded_on_every_master_and_works_through_any_proxy() {
     let servers = THREE_GROUPS.masters();
     let all: Vec<&Server> = servers.iter().collect();
@@ -54,7 +54,7 @@ fn a_script_is_loaded_on_every_master_and_works_through_any_proxy() {
 }
 
 /// In one pipeline: nothing waits for the name, which the client can compute.
-#[test]
+#[codis_bed::test]
 fn a_script_may_be_called_right_behind_its_load() {
     let servers = TWO_GROUPS.masters();
     let fixture = Fixture::online(settings(), &[&servers[0], &servers[1]]);
@@ -81,7 +81,7 @@ fn moved(slots: &mut [Slot], from: &str, to: &str, epoch: u64) {
 }
 
 /// Another proxy may have clients that call a script, so servers get it before anybody does.
-#[test]
+#[codis_bed::test]
 fn new_masters_get_the_scripts_at_once() {
     let mut servers = [Server::start(&[]), Server::start(&[])];
     let next = Server::start(&[]);
@@ -105,7 +105,7 @@ fn new_masters_get_the_scripts_at_once() {
 
 /// A server can lose its scripts without the proxy's knowledge. Nothing has run then, so the proxy
 /// loads the script and retries, unless no client has loaded that script.
-#[test]
+#[codis_bed::test]
 fn a_script_that_a_server_lost_is_loaded_for_its_call() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(patient(), &[&server]);
@@ -129,7 +129,7 @@ fn a_script_that_a_server_lost_is_loaded_for_its_call() {
 }
 
 /// Many wait for a server that lost its scripts, and all of them call the same one.
-#[test]
+#[codis_bed::test]
 fn a_script_is_brought_once_for_all_that_call_it() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(patient(), &[&server]);
@@ -157,7 +157,7 @@ fn a_script_is_brought_once_for_all_that_call_it() {
 
 /// One that loads its data takes no scripts, and clients of another proxy may be the first to call
 /// them.
-#[test]
+#[codis_bed::test]
 fn a_server_gets_the_scripts_as_soon_as_it_takes_them() {
     let (first, next) = (Server::start(&[]), Server::start(&[]));
     let front = Double::before(&next);
@@ -174,7 +174,7 @@ fn a_server_gets_the_scripts_as_soon_as_it_takes_them() {
 }
 
 /// Locks and job queues keep working on the healthy groups.
-#[test]
+#[codis_bed::test]
 fn a_dead_master_keeps_no_script_from_the_others() {
     let mut servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(patient(), &[&servers[0], &servers[1]]);
@@ -200,7 +200,7 @@ fn a_dead_master_keeps_no_script_from_the_others() {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn what_is_wrong_with_a_script_is_told() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(settings(), &[&servers[0], &servers[1]]);

@@ -3,7 +3,7 @@
 use super::daemon::{Daemon, Place};
 use super::harness::{Server, Text, spread, wait_for};
 
-#[test]
+#[codis_bed::test]
 fn passwords_come_from_the_environment_and_from_files() {
     let server = Server::start(&["--requirepass", "s3rver"]);
     let place = Place::new("");

@@ -55,7 +55,7 @@ impl Sentinel {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn stock_sentinels_are_followed_by_majority() {
     let (mut master, replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);
@@ -124,7 +124,7 @@ fn record(master: &Server, epoch: u64) -> String {
     .to_string()
 }
 
-#[test]
+#[codis_bed::test]
 fn one_topology_message_moves_the_group() {
     let (old, new) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(settings(), &[&old]);

@@ -9,7 +9,7 @@ use codis_core::resp::encode_command;
 
 use super::harness::{Fixture, ONE_GROUP, Server, Text, key_on, settings, wait_for};
 
-#[test]
+#[codis_bed::test]
 fn replies_come_in_the_order_of_requests() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(settings(), &[&servers[0], &servers[1]]);
@@ -34,7 +34,7 @@ fn replies_come_in_the_order_of_requests() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_pipeline_deeper_than_the_limit_is_slowed_and_not_cut() {
     let [server] = ONE_GROUP.masters();
     let mut with = settings();
@@ -60,7 +60,7 @@ fn a_pipeline_deeper_than_the_limit_is_slowed_and_not_cut() {
     assert_eq!(fixture.stats().ops.fails, 0);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_client_that_does_not_read_stops_only_itself() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -79,7 +79,7 @@ fn a_client_that_does_not_read_stops_only_itself() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn big_values_pass_whole() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -93,7 +93,7 @@ fn big_values_pass_whole() {
     assert!(client.text(&["MGET", "small", "big", "none"]) == format!("s {value} (nil)"));
 }
 
-#[test]
+#[codis_bed::test]
 fn a_protocol_error_is_said_and_closes() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -118,7 +118,7 @@ fn a_protocol_error_is_said_and_closes() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_half_closed_client_gets_its_replies() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -134,7 +134,7 @@ fn a_half_closed_client_gets_its_replies() {
     assert_eq!(last, "4950");
 }
 
-#[test]
+#[codis_bed::test]
 fn too_many_clients_are_told_so() {
     let server = Server::start(&[]);
     let mut with = settings();
@@ -154,7 +154,7 @@ fn too_many_clients_are_told_so() {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn idle_sessions_end_and_failures_break_sessions_if_wanted() {
     let [server] = ONE_GROUP.masters();
     let mut with = settings();
@@ -175,7 +175,7 @@ fn idle_sessions_end_and_failures_break_sessions_if_wanted() {
 
 /// A flood towards a hung backend fills bounded queues and then blocks the clients. When the
 /// backend resumes, every request is answered.
-#[test]
+#[codis_bed::test]
 fn a_hung_backend_stops_the_clients_that_feed_it() {
     const REQUESTS: usize = 1500;
     let servers = [Server::start(&[]), Server::start(&[])];

@@ -27,7 +27,7 @@ fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-#[test]
+#[codis_bed::test]
 fn a_proxy_reads_over_keys_of_other_versions_and_leaves_the_pid_file_of_another() {
     let dir = tempfile::tempdir().unwrap();
     let (port, admin) = (free_port(), free_port());
@@ -85,7 +85,7 @@ fn defaults() -> BTreeMap<String, String> {
 }
 
 /// The shipped file has a line for each key, the page a row: `| `key` | `default` | ...`.
-#[test]
+#[codis_bed::test]
 fn the_shipped_file_and_the_page_have_every_key_with_its_default() {
     let shipped = include_str!("../../../conf/proxy.toml").lines();
     let shipped = shipped.filter(|line| !line.starts_with('#'));

@@ -19,7 +19,7 @@ fn send_in_flight(fixture: &Fixture, client: &mut Client, args: &[&str]) {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn a_move_waits_for_what_is_in_flight() {
     let (a, b) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(patient(), &[&a]);
@@ -50,7 +50,7 @@ fn a_move_waits_for_what_is_in_flight() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_hung_backend_does_not_keep_a_fill() {
     let (a, b) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(settings(), &[&a]);
@@ -85,7 +85,7 @@ fn a_hung_backend_does_not_keep_a_fill() {
     a.signal(Signal::CONT);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_locked_slot_holds_its_requests_and_no_others() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -102,7 +102,7 @@ fn a_locked_slot_holds_its_requests_and_no_others() {
     assert_eq!(held.read().text(), "OK");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_lock_that_stays_fails_requests_after_the_wait() {
     let server = Server::start(&[]);
     let mut with = settings();
@@ -117,7 +117,7 @@ fn a_lock_that_stays_fails_requests_after_the_wait() {
     assert_eq!(told, "-ERR handle request, slot is locked for too long");
 }
 
-#[test]
+#[codis_bed::test]
 fn what_cannot_be_routed_is_refused_and_nothing_is_applied() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -140,7 +140,7 @@ fn what_cannot_be_routed_is_refused_and_nothing_is_applied() {
 
 /// A barrier has nothing to wait for at a server that is gone; what waits for it moves along,
 /// through a lock too, and runs once and in order.
-#[test]
+#[codis_bed::test]
 fn a_move_takes_along_what_waits_for_a_dead_server() {
     let (mut a, b) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(longest_hold(), &[&a]);

@@ -43,7 +43,7 @@ fn entries(value: &Value) -> Vec<Vec<Value>> {
 
 /// A server that sleeps delays the requests of its keys: they, and they alone, are kept, with who
 /// sent them.
-#[test]
+#[codis_bed::test]
 fn slow_requests_are_kept_with_their_arguments() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(keeping_from(SLOW), &[&servers[0], &servers[1]]);
@@ -81,7 +81,7 @@ fn slow_requests_are_kept_with_their_arguments() {
 }
 
 /// The request of a client that did not want to wait is the one that an operator looks for.
-#[test]
+#[codis_bed::test]
 fn the_request_of_a_client_that_left_is_kept() {
     // Shorter than `backend_ping_period`, so that no timer of the link ends during the stall.
     const SLOW: TimeSpan = TimeSpan::from_secs(1);
@@ -102,7 +102,7 @@ fn the_request_of_a_client_that_left_is_kept() {
     assert!(client.text(&["SLOWLOG", "GET"]).contains("SET k w"));
 }
 
-#[test]
+#[codis_bed::test]
 fn a_limit_of_zero_keeps_everything_but_passwords_and_a_negative_one_nothing() {
     let server = Server::start(&[]);
     let all = Settings {
@@ -129,7 +129,7 @@ fn a_limit_of_zero_keeps_everything_but_passwords_and_a_negative_one_nothing() {
     assert_eq!(client.text(&["SLOWLOG", "LEN"]), "0");
 }
 
-#[test]
+#[codis_bed::test]
 fn no_log_has_the_secret_of_a_refused_or_unknown_command() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("users.acl").display().to_string();
@@ -168,7 +168,7 @@ fn no_log_has_the_secret_of_a_refused_or_unknown_command() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn slowlog_answers_what_redis_answers_to_bad_calls() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);
@@ -192,7 +192,7 @@ fn slowlog_answers_what_redis_answers_to_bad_calls() {
 }
 
 /// Over HTTP an entry also names the server that answered.
-#[test]
+#[codis_bed::test]
 fn the_slow_log_is_served_over_http() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(keeping_from(TimeSpan::from_secs(0)), &[&server]);

@@ -27,7 +27,7 @@ fn unix_place(proto: &str) -> (Place, std::path::PathBuf) {
     (place, path)
 }
 
-#[test]
+#[codis_bed::test]
 fn clients_come_over_a_path() {
     let server = Server::start(&[]);
     let (place, path) = unix_place("unix");
@@ -62,7 +62,7 @@ fn clients_come_over_a_path() {
     assert!(!path.exists(), "removed at the end");
 }
 
-#[test]
+#[codis_bed::test]
 fn clients_send_packets() {
     let server = Server::start(&[]);
     let (place, path) = unix_place("unixpacket");
@@ -107,7 +107,7 @@ fn clients_send_packets() {
     assert_eq!(client.read(&mut packet).unwrap(), 0, "the end");
 }
 
-#[test]
+#[codis_bed::test]
 fn servers_are_reached_over_a_path() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("redis.sock").display().to_string();

@@ -8,7 +8,7 @@ const OF_CODIS_3_0: &str = "jodis_timeout = 10\nbackend_ping_period = 5\n\
                             session_max_timeout = 1800\nsession_max_bufsize = 131072\n\
                             session_max_pipeline = 1024\nsession_keepalive_period = 60";
 
-#[test]
+#[codis_bed::test]
 fn keys_of_older_versions_are_read_over_with_a_warning() {
     let server = Server::start(&[]);
     let place = Place::new(OF_CODIS_3_0);
@@ -27,7 +27,7 @@ fn keys_of_older_versions_are_read_over_with_a_warning() {
 }
 
 /// Scripts take the file for a proxy that runs.
-#[test]
+#[codis_bed::test]
 fn a_start_that_fails_leaves_no_pid_file() {
     let place = Place::new("");
     let _taken = std::net::TcpListener::bind(&place.addr).unwrap();

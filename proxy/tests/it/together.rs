@@ -19,7 +19,7 @@ fn crossing(fixture: &Fixture) -> String {
     line.unwrap().to_owned()
 }
 
-#[test]
+#[codis_bed::test]
 fn a_product_of_one_group_needs_no_tags() {
     let [server] = ONE_GROUP.masters();
     let fixture = Fixture::online(settings(), &[&server]);
@@ -42,7 +42,7 @@ fn a_product_of_one_group_needs_no_tags() {
 }
 
 /// Each of the slots of such a request counts when routes change.
-#[test]
+#[codis_bed::test]
 fn a_slot_that_leaves_ends_it() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(patient(), &[&servers[0]]);
@@ -81,7 +81,7 @@ fn a_slot_that_leaves_ends_it() {
 }
 
 /// Of two groups, each has pairs of slots that work together.
-#[test]
+#[codis_bed::test]
 fn keys_of_one_group_work_together() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let fixture = Fixture::online(settings(), &[&servers[0], &servers[1]]);
@@ -121,7 +121,7 @@ fn slot_of(key: &str, server: &Server, locked: bool) -> Slot {
 
 const PIPELINE: &[u8] = b"LMOVE a b LEFT LEFT\r\nRPUSH a late\r\n";
 
-#[test]
+#[codis_bed::test]
 fn a_request_that_waits_for_one_slot_is_not_overtaken_on_its_other_slot() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(patient(), &[&server]);
@@ -135,7 +135,7 @@ fn a_request_that_waits_for_one_slot_is_not_overtaken_on_its_other_slot() {
     assert_eq!(client.read().text(), "1");
 }
 
-#[test]
+#[codis_bed::test]
 fn requests_that_were_queued_before_a_hold_keep_their_order() {
     for is_released in [true, false] {
         let mut server = Server::start(&[]);

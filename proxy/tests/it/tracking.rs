@@ -105,7 +105,7 @@ fn transcript(session: &str, mut client: Client, mut writer: Client) -> Vec<(&st
     seen
 }
 
-#[test]
+#[codis_bed::test]
 fn replies_and_invalidations_are_those_of_one_server() {
     let (_servers, fixture) = start(patient());
     let single = Server::start(&[]);
@@ -139,7 +139,7 @@ fn redirected(session: &str, protocol: u8, connect: impl Fn() -> Client) -> Vec<
     session.split("; ").map(step).collect()
 }
 
-#[test]
+#[codis_bed::test]
 fn redirected_invalidations_are_those_of_one_server() {
     let (_servers, fixture) = start(patient());
     let single = Server::start(&[]);
@@ -151,7 +151,7 @@ fn redirected_invalidations_are_those_of_one_server() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn resp2_without_redirect_is_refused_with_the_remedy() {
     let (_servers, fixture) = start(patient());
     let error = run(&mut fixture.client(), "CLIENT TRACKING ON");
@@ -165,7 +165,7 @@ fn resp2_without_redirect_is_refused_with_the_remedy() {
     assert_eq!(run(&mut client, "CLIENT GETREDIR"), "-1");
 }
 
-#[test]
+#[codis_bed::test]
 fn an_invalidation_follows_the_reply_that_it_concerns() {
     for options in ["ON", "ON BCAST"] {
         let (servers, fixture) = start(patient());
@@ -190,7 +190,7 @@ fn an_invalidation_follows_the_reply_that_it_concerns() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_change_between_a_queued_read_and_exec_is_not_lost() {
     let (servers, fixture) = start(patient());
     let (a, marker) = (key_on(0, 2, 0), key_on(0, 2, 1));
@@ -205,7 +205,7 @@ fn a_change_between_a_queued_read_and_exec_is_not_lost() {
     expect(&mut client, "invalidate A");
 }
 
-#[test]
+#[codis_bed::test]
 fn everything_is_invalidated_when_notices_may_be_missing() {
     let (servers, fixture) = start(patient());
     let id = SlotId::of_key(named("A").as_bytes()).get();
@@ -229,7 +229,7 @@ fn everything_is_invalidated_when_notices_may_be_missing() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_broadcast_continues_at_a_new_master_and_hides_temporary_keys() {
     let (servers, fixture) = start(patient());
     let mut client = tracking(fixture.client(), "ON BCAST");
@@ -247,7 +247,7 @@ fn a_broadcast_continues_at_a_new_master_and_hides_temporary_keys() {
     expect(&mut client, "invalidate B");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_key_that_cannot_be_tracked_is_invalidated_after_each_read() {
     let (servers, fixture) = start(patient());
     servers[0].run(&["ACL", "SETUSER", "default", "-client|tracking"]);
@@ -259,7 +259,7 @@ fn a_key_that_cannot_be_tracked_is_invalidated_after_each_read() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn keys_beyond_the_limit_are_invalidated_and_reads_go_to_the_master() {
     let (servers, fixture) = start(Settings {
         proxy_max_tracking_bytes: ByteSize::from_kib(16),

@@ -32,7 +32,7 @@ fn exec(client: &mut Client, commands: &[&str]) -> String {
     pipeline(client, &lines).pop().unwrap()
 }
 
-#[test]
+#[codis_bed::test]
 fn keys_on_two_groups_are_refused_and_the_remedies_work() {
     let (servers, fixture, [a, b]) = two_groups(patient());
     let mut client = fixture.client();
@@ -76,7 +76,7 @@ fn keys_on_two_groups_are_refused_and_the_remedies_work() {
     assert!(!servers[0].run(&["INFO", "keyspace"]).text().contains("db1"));
 }
 
-#[test]
+#[codis_bed::test]
 fn a_split_transaction_has_its_replies_in_order() {
     let (servers, fixture, [a, b]) = two_groups(Settings {
         proxy_multi: Multi::Split,
@@ -101,7 +101,7 @@ fn a_split_transaction_has_its_replies_in_order() {
     assert_eq!(exec(&mut client, &commands), PREVIOUS_ERRORS);
 }
 
-#[test]
+#[codis_bed::test]
 fn clients_of_one_connection_never_see_half_a_transaction() {
     let (_servers, fixture, _) = two_groups(patient());
     std::thread::scope(|scope| {
@@ -125,7 +125,7 @@ fn clients_of_one_connection_never_see_half_a_transaction() {
     assert_eq!(fixture.client().text(&["MGET", "{t}a", "{t}b"]), "200 200");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_transaction_waits_for_a_held_slot_and_an_old_watch_is_a_conflict() {
     let (servers, fixture, [a, _]) = two_groups(patient());
     let (mut plain, mut watcher) = (fixture.client(), fixture.client());
@@ -147,7 +147,7 @@ fn a_transaction_waits_for_a_held_slot_and_an_old_watch_is_a_conflict() {
 }
 
 /// The grace period is 50 s here, so that the order of the steps does not depend on the machine.
-#[test]
+#[codis_bed::test]
 fn a_hold_lets_a_watch_finish_that_has_just_begun() {
     let server = Server::start(&[]);
     let place = Place::new("ha_hold = \"60s\"");
@@ -188,7 +188,7 @@ fn a_hold_lets_a_watch_finish_that_has_just_begun() {
     assert!(quiet(&mut client), "the next request is held");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_watch_whose_connection_was_lost_reports_a_conflict() {
     let (servers, fixture, [a, _]) = two_groups(patient());
     let mut client = fixture.client();
@@ -216,7 +216,7 @@ fn refused_transaction(fixture: &Fixture, demoted: &Server, key: &str) -> Client
     client
 }
 
-#[test]
+#[codis_bed::test]
 fn a_demoted_master_runs_nothing_and_its_successor_runs_it_once() {
     let (servers, fixture, [a, _]) = two_groups(patient());
     let mut client = refused_transaction(&fixture, &servers[0], &a);
@@ -234,7 +234,7 @@ fn a_demoted_master_runs_nothing_and_its_successor_runs_it_once() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_transaction_without_a_reply_is_not_repeated_at_the_successor() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -252,7 +252,7 @@ fn a_transaction_without_a_reply_is_not_repeated_at_the_successor() {
     assert_eq!(client.text(&["EXISTS", "k"]), "0");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_transaction_is_confirmed_only_when_replicas_have_it() {
     let (master, replicas) = group(1);
     let fixture = Fixture::online(acked(1, 20_000), &[&master]);
@@ -274,7 +274,7 @@ fn a_transaction_is_confirmed_only_when_replicas_have_it() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_transaction_brings_its_scripts() {
     let (servers, fixture, [a, _]) = two_groups(patient());
     let mut client = fixture.client();
@@ -284,7 +284,7 @@ fn a_transaction_brings_its_scripts() {
     assert_eq!(exec(&mut client, &commands), "1 7");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_transaction_runs_only_with_all_of_its_code() {
     const LIBRARY: &str = "#!lua name=l\nredis.register_function('f', function() return 8 end)";
     let (servers, fixture, [a, b]) = two_groups(Settings {
@@ -333,7 +333,7 @@ fn a_transaction_runs_only_with_all_of_its_code() {
     assert_eq!(client.text(&["GET", &a]), "3");
 }
 
-#[test]
+#[codis_bed::test]
 fn watches_share_a_bounded_pool() {
     let [server] = ONE_GROUP.masters();
     let settings = Settings {

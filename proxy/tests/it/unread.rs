@@ -29,7 +29,7 @@ fn write_then_read(fixture: &Fixture, count: usize) -> Client {
     client
 }
 
-#[test]
+#[codis_bed::test]
 fn a_batch_may_be_as_long_as_the_pipeline() {
     const COUNT: usize = 300_000;
     let server = Server::start(&[]);
@@ -42,7 +42,7 @@ fn a_batch_may_be_as_long_as_the_pipeline() {
 }
 
 /// Ten thousand replies of 10 KiB are within the limits of the settings that are shipped.
-#[test]
+#[codis_bed::test]
 fn a_batch_of_large_replies_is_read_in_the_end() {
     const COUNT: usize = 9_000;
     let server = Server::start(&[]);

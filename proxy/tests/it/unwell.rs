@@ -14,7 +14,7 @@ use codis_bed::fake::Fake;
 
 /// A server whose snapshots fail refuses writes and `PING`, and serves reads. So does the proxy,
 /// over connections that are opened then.
-#[test]
+#[codis_bed::test]
 fn a_server_that_cannot_save_is_read() {
     let server = Server::start(&[]);
     server.run(&["SET", "k", "v"]);
@@ -28,7 +28,7 @@ fn a_server_that_cannot_save_is_read() {
 }
 
 /// Whatever a server answers to `PING`, it is there.
-#[test]
+#[codis_bed::test]
 fn any_answer_is_a_sign_of_life() {
     for refusal in [
         "-BUSY Redis is busy running a script.",
@@ -69,7 +69,7 @@ fn forgetful_server(silenced: &'static str, closed: Sender<()>) -> Fake {
     })
 }
 
-#[test]
+#[codis_bed::test]
 fn a_half_open_connection_is_noticed_without_a_timeout() {
     for (silenced, write_ack) in [("SET\r\n", 0), ("WAIT", 1)] {
         let (closed, has_closed) = channel();
@@ -86,7 +86,7 @@ fn a_half_open_connection_is_noticed_without_a_timeout() {
 }
 
 /// A read that is too slow has had its time on the server; it would take as long again.
-#[test]
+#[codis_bed::test]
 fn a_read_that_takes_too_long_runs_once() {
     let server = Server::start(&[]);
     let mut with = settings();
@@ -113,7 +113,7 @@ fn a_read_that_takes_too_long_runs_once() {
 
 /// A read that a replica does not answer goes to the master, and not to one replica after the
 /// other.
-#[test]
+#[codis_bed::test]
 fn a_read_that_a_replica_does_not_answer_is_asked_once_more() {
     let servers = ["master", "replica", "replica"].map(|name| {
         let server = Server::start(&[]);

@@ -142,7 +142,7 @@ impl Session<'_> {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn random_users_get_the_verdicts_of_a_server() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("users.acl").display().to_string();
@@ -180,7 +180,7 @@ fn random_users_get_the_verdicts_of_a_server() {
     assert!(counts.len() > 2, "the requests are too alike: {counts:?}");
 }
 
-#[test]
+#[codis_bed::test]
 fn the_server_decides_whether_zrank_takes_withscore() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("users.acl").display().to_string();

@@ -20,7 +20,7 @@ fn start() -> ([Server; 2], [Server; 2], Vec<Slot>, Fixture) {
     (masters, replicas, slots, fixture)
 }
 
-#[test]
+#[codis_bed::test]
 fn wait_counts_the_replicas_of_the_slowest_group() {
     let (masters, replicas, _, fixture) = start();
     let (mut client, mut pinned) = (fixture.client(), fixture.client());
@@ -61,7 +61,7 @@ fn wait_counts_the_replicas_of_the_slowest_group() {
     assert_eq!(client.read().text(), "1");
 }
 
-#[test]
+#[codis_bed::test]
 fn wait_delays_no_failover_and_confirms_no_write_to_the_old_master() {
     let (masters, replicas, mut slots, fixture) = start();
     let [mut confirmed, mut waiting, mut late] = [(); 3].map(|()| fixture.client());

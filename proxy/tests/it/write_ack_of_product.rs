@@ -24,7 +24,7 @@ fn confirmed(fixture: &Fixture) -> f64 {
     metric(fixture, "codis_proxy_write_ack_confirmed_total")
 }
 
-#[test]
+#[codis_bed::test]
 fn writes_begin_and_cease_to_wait_without_an_error() {
     let (master, _replicas) = group(2);
     let fixture = Fixture::online(acked(0, LONG), &[&master]);
@@ -47,7 +47,7 @@ fn writes_begin_and_cease_to_wait_without_an_error() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_write_that_waits_is_answered_when_it_need_not_any_more() {
     let (master, servers) = group(1);
     let fixture = Fixture::online(acked(0, LONG), &[&master]);
@@ -68,7 +68,7 @@ fn a_write_that_waits_is_answered_when_it_need_not_any_more() {
 }
 
 /// What one proxy has in its own settings is the least that counts there.
-#[test]
+#[codis_bed::test]
 fn the_higher_number_counts_and_nonsense_is_refused() {
     let (master, _replicas) = group(1);
     let fixture = Fixture::online(acked(2, 300), &[&master]);
@@ -93,7 +93,7 @@ fn the_higher_number_counts_and_nonsense_is_refused() {
 }
 
 /// A dashboard that came first is newer than the file of routes that a proxy starts from.
-#[test]
+#[codis_bed::test]
 fn routes_from_a_file_do_not_replace_what_a_dashboard_has_set() {
     let (master, _replicas) = group(1);
     let fixture = Fixture::online(acked(0, LONG), &[&master]);

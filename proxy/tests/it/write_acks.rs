@@ -59,7 +59,7 @@ pub fn quiet(client: &mut Client) -> bool {
 
 /// Whatever a client has in flight: its replies come in order, and a write that replicas do not
 /// have holds back only its own client.
-#[test]
+#[codis_bed::test]
 fn a_reply_waits_for_the_replica_and_reads_of_others_do_not() {
     let (master, replicas) = group(1);
     let fixture = Fixture::online(acked(1, LONG), &[&master]);
@@ -120,7 +120,7 @@ fn a_reply_waits_for_the_replica_and_reads_of_others_do_not() {
 }
 
 /// The writes of a pipeline, and of all clients at that moment, share one `WAIT`.
-#[test]
+#[codis_bed::test]
 fn one_wait_serves_many_writes() {
     let (master, _replicas) = group(1);
     let fixture = Fixture::online(acked(1, LONG), &[&master]);
@@ -139,7 +139,7 @@ fn one_wait_serves_many_writes() {
     assert_eq!(client.text(&["GETDEL", "long"]), long);
 }
 
-#[test]
+#[codis_bed::test]
 fn too_few_replicas_are_an_error_and_the_master_has_the_write() {
     let (master, _replicas) = group(1);
     let fixture = Fixture::online(acked(2, 300), &[&master]);
@@ -183,7 +183,7 @@ fn too_few_replicas_are_an_error_and_the_master_has_the_write() {
 }
 
 /// Scripts, commands that may write, commands over several servers, RESP3.
-#[test]
+#[codis_bed::test]
 fn every_kind_of_write_waits() {
     let ((one, ones), (two, twos)) = (group(1), group(1));
     let fixture = Fixture::online(acked(1, 1500), &[&one, &two]);
@@ -232,7 +232,7 @@ fn switch(fixture: &Fixture, server: &Server, epoch: u64) {
     fixture.fill(&spread(&[server], epoch)).unwrap();
 }
 
-#[test]
+#[codis_bed::test]
 fn a_write_that_waits_during_a_failover_has_an_unknown_outcome() {
     let (mut old, mut replicas) = group(2);
     let fixture = Fixture::online(acked(2, LONG), &[&old]);
@@ -263,7 +263,7 @@ fn a_write_that_waits_during_a_failover_has_an_unknown_outcome() {
 }
 
 /// The replicas of a master that comes back empty would confirm a write that it has lost.
-#[test]
+#[codis_bed::test]
 fn a_master_that_restarts_empty_confirms_nothing_of_before() {
     let (mut master, replicas) = group(1);
     let port = master.port;
@@ -293,7 +293,7 @@ fn a_master_that_restarts_empty_confirms_nothing_of_before() {
 
 /// A slot that is held counts as busy until its writes are confirmed, so that a planned change of
 /// the master cuts none of them off.
-#[test]
+#[codis_bed::test]
 fn a_held_slot_is_drained_when_its_writes_are_confirmed() {
     let (master, replicas) = group(1);
     let fixture = Fixture::online(acked(1, LONG), &[&master]);
@@ -315,7 +315,7 @@ fn a_held_slot_is_drained_when_its_writes_are_confirmed() {
     assert_eq!(client.read().text(), "OK");
 }
 
-#[test]
+#[codis_bed::test]
 fn writes_of_a_migrating_slot_wait_for_the_replicas_of_the_server_that_ran_them() {
     let m = Migration::begin(1, acked(1, 1500));
     m.at_old(&["SET", "{t}old", "1"]);
@@ -433,7 +433,7 @@ fn lost_writes(with: Settings, late: usize) -> (usize, usize) {
     (confirmed.len(), lost)
 }
 
-#[test]
+#[codis_bed::test]
 fn no_confirmed_write_is_lost_with_a_master_under_load() {
     for late in [0, 1, 0] {
         let (confirmed, lost) = lost_writes(acked(1, LONG), late);
@@ -448,7 +448,7 @@ fn no_confirmed_write_is_lost_with_a_master_under_load() {
 }
 
 /// Off is off: no further connection, no `WAIT`.
-#[test]
+#[codis_bed::test]
 fn without_the_setting_nothing_waits() {
     let master = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&master]);
@@ -463,7 +463,7 @@ fn without_the_setting_nothing_waits() {
 }
 
 /// A replica that was promoted refuses writes until others follow it.
-#[test]
+#[codis_bed::test]
 fn a_new_master_that_lacks_replicas_gets_time_to_find_them() {
     let (old, next) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(patient(), &[&old]);

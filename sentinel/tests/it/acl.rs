@@ -43,7 +43,7 @@ fn compare(lines: &str, requests: &[&str]) {
     assert!(differences.is_empty(), "\n{}", differences.join("\n"));
 }
 
-#[test]
+#[codis_bed::test]
 fn replies_are_those_of_a_stock_sentinel() {
     compare(
         "",
@@ -113,7 +113,7 @@ fn replies_are_those_of_a_stock_sentinel() {
 }
 
 /// The replies also match when a password is required.
-#[test]
+#[codis_bed::test]
 fn a_password_is_asked_for_as_by_a_stock_sentinel() {
     compare(
         "requirepass passw\n",
@@ -139,7 +139,7 @@ fn a_password_is_asked_for_as_by_a_stock_sentinel() {
 }
 
 /// ACL LOG counts refusals, with the user and the client.
-#[test]
+#[codis_bed::test]
 fn refusals_are_logged() {
     let sentinel = Sentinel::ours("user bob on >pw +ping\nacllog-max-len 3\n");
     let mut admin = sentinel.client();
@@ -184,7 +184,7 @@ fn refusals_are_logged() {
 }
 
 /// A session is closed when its user is deleted or loses a subscribed channel.
-#[test]
+#[codis_bed::test]
 fn revoked_permissions_end_sessions() {
     let sentinel = Sentinel::ours("");
     let mut admin = sentinel.client();
@@ -213,7 +213,7 @@ fn revoked_permissions_end_sessions() {
 }
 
 /// Users are written back to the config file in a form that a stock sentinel can take over.
-#[test]
+#[codis_bed::test]
 fn users_survive_a_restart_in_the_config_file() {
     let lines = "user alice on >pw ~* +ping (+role)\nsentinel monitor m 127.0.0.1 30 2\n";
     let mut sentinel = Sentinel::ours(lines);
@@ -260,7 +260,7 @@ fn users_survive_a_restart_in_the_config_file() {
 }
 
 /// With `--state-dir` the operator's file is untouched, and changed users are still kept.
-#[test]
+#[codis_bed::test]
 fn users_survive_a_restart_in_a_state_dir() {
     let lines = "user alice on >pw +ping\n";
     let mut sentinel = Sentinel::ours_with_state_dir(lines);
@@ -279,7 +279,7 @@ fn users_survive_a_restart_in_a_state_dir() {
 }
 
 /// ACL SAVE replaces the file atomically, and ACL LOAD of an invalid file changes nothing.
-#[test]
+#[codis_bed::test]
 fn users_are_saved_to_their_file_and_loaded_from_it() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "user alice on >pw +ping &a\n").unwrap();
@@ -340,7 +340,7 @@ fn users_are_saved_to_their_file_and_loaded_from_it() {
 }
 
 /// Invalid users prevent the start, and the error shows no password.
-#[test]
+#[codis_bed::test]
 fn a_start_with_wrong_users_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let acl = dir.path().join("users.acl");
@@ -374,7 +374,7 @@ fn a_start_with_wrong_users_is_refused() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn an_emptied_file_does_not_open_the_port() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "user default off\nuser alice on >pw +@all\n").unwrap();
@@ -403,7 +403,7 @@ fn refused(dir: &Path, lines: &str) -> String {
 }
 
 /// Refused requests are answered immediately, and cause no work that delays other clients.
-#[test]
+#[codis_bed::test]
 fn a_user_without_permission_is_refused_at_once() {
     let sentinel = Sentinel::ours("user bob on nopass +sentinel|masters\n");
     let mut bob = client_as(&sentinel, "bob x");

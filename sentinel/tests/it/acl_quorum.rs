@@ -35,7 +35,7 @@ fn fails_over(mut quorum: Quorum) {
 }
 
 /// All sentinels share a `requirepass`, which each also uses to connect to the others.
-#[test]
+#[codis_bed::test]
 fn sentinels_with_a_password_fail_over() {
     let lines = "requirepass secret\n";
     fails_over(Quorum::start(&[Kind::Ours; 3], 2, lines));
@@ -44,13 +44,13 @@ fn sentinels_with_a_password_fail_over() {
 }
 
 /// Peers connect as a user with minimal permissions.
-#[test]
+#[codis_bed::test]
 fn sentinels_with_a_user_of_minimal_permissions_fail_over() {
     fails_over(Quorum::start(&[Kind::Ours; 3], 2, PEER));
 }
 
 /// Minimal permissions also suffice in mixed quorums, with either kind in the majority.
-#[test]
+#[codis_bed::test]
 fn mixed_sentinels_with_a_user_of_minimal_permissions_fail_over() {
     for mixed in [
         [Kind::Ours, Kind::Ours, Kind::Stock],
@@ -61,7 +61,7 @@ fn mixed_sentinels_with_a_user_of_minimal_permissions_fail_over() {
 }
 
 /// Sentinels connect to data servers as a user with minimal permissions.
-#[test]
+#[codis_bed::test]
 fn servers_with_a_user_of_minimal_permissions_are_failed_over() {
     let lines = "sentinel auth-user m watcher\nsentinel auth-pass m watcherpw\n";
     let master = Server::with(WATCHER);
@@ -71,7 +71,7 @@ fn servers_with_a_user_of_minimal_permissions_are_failed_over() {
 }
 
 /// A sentinel that rejects a peer's PING is down for that peer, because it could not vote.
-#[test]
+#[codis_bed::test]
 fn a_sentinel_that_rejects_its_peers_is_down() {
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, "requirepass secret\n");
     let mut closed = quorum.sentinels[0].client();

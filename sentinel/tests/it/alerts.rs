@@ -55,7 +55,7 @@ fn test_message(sentinel: &Sentinel, lines: &str) -> (String, Option<i32>) {
 }
 
 /// `--test` reaches each receiver in its own format, and leaves no alert firing.
-#[test]
+#[codis_bed::test]
 fn every_receiver_gets_the_test_message() {
     let server = Server::start();
     let sentinel = sentinel(&server, "");
@@ -105,7 +105,7 @@ fn every_receiver_gets_the_test_message() {
 }
 
 /// The sendmail program gets the mail on standard input, and its recipients not as arguments.
-#[test]
+#[codis_bed::test]
 fn the_sendmail_program_gets_the_mail() {
     let server = Server::start();
     let sentinel = sentinel(&server, "");
@@ -131,7 +131,7 @@ fn the_sendmail_program_gets_the_mail() {
 }
 
 /// Exit code 1 makes a sentinel retry; 2 does not, because a retry would fail too.
-#[test]
+#[codis_bed::test]
 fn exit_codes_say_whether_another_run_helps() {
     let server = Server::start();
     let sentinel = sentinel(&server, "");
@@ -170,7 +170,7 @@ fn exit_codes_say_whether_another_run_helps() {
 }
 
 /// A settings file is accepted in the forms in which editors save it.
-#[test]
+#[codis_bed::test]
 fn settings_are_read_as_people_save_them() {
     let server = Server::start();
     let sentinel = sentinel(&server, "");
@@ -219,7 +219,7 @@ fn settings_are_read_as_people_save_them() {
 
 /// The message is sent even if the sentinel cannot be queried, and event text never reaches a
 /// shell.
-#[test]
+#[codis_bed::test]
 fn an_event_is_passed_on_as_it_is_if_the_sentinel_cannot_be_read() {
     let server = Server::start();
     let sentinel = sentinel(&server, "requirepass secret\n");
@@ -242,12 +242,12 @@ fn an_event_is_passed_on_as_it_is_if_the_sentinel_cannot_be_read() {
 }
 
 /// Which sentinel sends, and what is merged: see `alerts/rules.py`.
-#[test]
+#[codis_bed::test]
 fn one_sentinel_sends_and_storms_are_merged() {
     run_python("rules.py");
 }
 
-#[test]
+#[codis_bed::test]
 fn senders_cope_with_clocks_refused_recipients_and_private_authorities() {
     run_python("senders.py");
 }
@@ -354,12 +354,12 @@ fn one_message_for_one_incident(kind: Kind) {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn one_message_for_one_incident_of_our_sentinels() {
     one_message_for_one_incident(Kind::Ours);
 }
 
-#[test]
+#[codis_bed::test]
 fn one_message_for_one_incident_of_stock_sentinels() {
     one_message_for_one_incident(Kind::Stock);
 }

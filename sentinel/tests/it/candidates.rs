@@ -4,7 +4,7 @@ use crate::support::{Kind, Quorum, field, show, wait_for};
 
 /// Replicas are listed in promotion order. One that a failover refused shows the reason and the
 /// epoch.
-#[test]
+#[codis_bed::test]
 fn candidates_have_ranks_and_reasons() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 2, "");
     let sentinel = &quorum.sentinels[0];
@@ -44,7 +44,7 @@ fn candidates_have_ranks_and_reasons() {
 }
 
 /// In RESP3 each candidate is a map, and the best one comes first.
-#[test]
+#[codis_bed::test]
 fn the_best_candidate_is_first() {
     let quorum = Quorum::start(&[Kind::Ours; 1], 2, "");
     let best = quorum.servers[2].words();

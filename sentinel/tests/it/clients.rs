@@ -25,7 +25,7 @@ fn ids(sentinel: &Sentinel, part: &str) -> Vec<String> {
 }
 
 /// KILL closes exactly the connections that its filters select.
-#[test]
+#[codis_bed::test]
 fn connections_are_ended_by_every_filter() {
     let sentinel = Sentinel::ours("");
     let mut killer = sentinel.client();
@@ -71,7 +71,7 @@ fn connections_are_ended_by_every_filter() {
 }
 
 /// PAUSE delays commands until it expires or, in WRITE mode, is lifted.
-#[test]
+#[codis_bed::test]
 fn commands_wait_for_the_end_of_a_pause() {
     let sentinel = Sentinel::ours("");
     let (mut one, mut other) = (sentinel.client(), sentinel.client());
@@ -92,7 +92,7 @@ fn commands_wait_for_the_end_of_a_pause() {
 
 /// Changing `sentinel-pass` reconnects the links to sentinels, and changing a master's `auth-pass`
 /// those to its servers.
-#[test]
+#[codis_bed::test]
 fn links_reconnect_after_a_password_change() {
     let quorum = Quorum::start(&[Kind::Ours, Kind::Ours], 1, "");
     let [one, other] = &quorum.sentinels[..] else {
@@ -136,7 +136,7 @@ fn links_reconnect_after_a_password_change() {
 
 /// A subscriber that does not read is closed before its backlog exhausts memory, and does not delay
 /// other subscribers.
-#[test]
+#[codis_bed::test]
 fn a_subscriber_that_does_not_read_is_closed() {
     let sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\n");
     let mut deaf = TcpStream::connect((sentinel.host.as_str(), sentinel.port)).unwrap();
@@ -168,7 +168,7 @@ fn a_subscriber_that_does_not_read_is_closed() {
 }
 
 /// A request that is too long closes its connection and no other.
-#[test]
+#[codis_bed::test]
 fn a_request_that_is_too_long_is_refused() {
     let sentinel = Sentinel::ours("");
     let mut client = sentinel.client();

@@ -63,7 +63,7 @@ fn name_of(row: &Value) -> String {
 }
 
 /// Commands, flags, categories, keys and subcommands match a stock sentinel, in RESP2 and RESP3.
-#[test]
+#[codis_bed::test]
 fn rows_are_those_of_a_stock_sentinel() {
     let (ours, stock) = pair();
     for hello in ["HELLO 2", "HELLO 3"] {
@@ -92,7 +92,7 @@ fn compare_rows(to_ours: &mut Client, to_stock: &mut Client) {
 }
 
 /// These replies are equal after sorting their elements.
-#[test]
+#[codis_bed::test]
 fn lists_and_errors_are_those_of_a_stock_sentinel() {
     let (ours, stock) = pair();
     let (mut to_ours, mut to_stock) = (ours.client(), stock.client());
@@ -138,7 +138,7 @@ fn lists_and_errors_are_those_of_a_stock_sentinel() {
 }
 
 /// The `since` and `group` fields match; the descriptions are from a newer version.
-#[test]
+#[codis_bed::test]
 fn documentation_has_the_shape_of_a_stock_sentinel() {
     let (ours, stock) = pair();
     let (mut to_ours, mut to_stock) = (ours.client(), stock.client());
@@ -161,7 +161,7 @@ fn documentation_has_the_shape_of_a_stock_sentinel() {
 }
 
 /// Our extensions are not listed, but can be queried by name.
-#[test]
+#[codis_bed::test]
 fn extensions_answer_by_name() {
     let ours = Sentinel::ours("");
     let reply = show(&ours.call("COMMAND INFO sentinel|topology"));

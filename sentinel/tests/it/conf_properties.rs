@@ -104,7 +104,7 @@ fn file() -> impl Strategy<Value = String> {
 proptest! {
     #![proptest_config(config())]
 
-    #[test]
+    #[codis_bed::test]
     fn a_file_is_read_and_survives_rewrites(text in file()) {
         let mut loader = codis_sentinel::conf::load::Loader::default();
         loader.lines("a file", &text);
@@ -114,7 +114,7 @@ proptest! {
     }
 
     /// Corrupts files: misplaced words, and truncated or joined lines.
-    #[test]
+    #[codis_bed::test]
     fn nothing_that_can_be_read_is_lost(
         text in file(),
         cuts in vec(any::<prop::sample::Index>(), 1..6),

@@ -7,7 +7,7 @@ use codis_bed::process::Signal;
 
 /// A stock sentinel takes over a file that ours has rewritten, and ours takes it back, with the
 /// same id, epochs, servers and settings.
-#[test]
+#[codis_bed::test]
 fn ours_and_stock_take_over_each_others_files() {
     let mut quorum = Quorum::start(
         &[Kind::Ours; 3],
@@ -54,7 +54,7 @@ fn ours_and_stock_take_over_each_others_files() {
 }
 
 /// A bad file is refused with every problem and its line, before the port is opened.
-#[test]
+#[codis_bed::test]
 fn a_bad_file_is_refused_with_line_numbers() {
     let dir = tempfile::tempdir().unwrap();
     let config = dir.path().join("bad.conf");
@@ -78,7 +78,7 @@ fn a_bad_file_is_refused_with_line_numbers() {
 }
 
 /// A missing file and a port in use are reported on standard error.
-#[test]
+#[codis_bed::test]
 fn what_prevents_a_start_is_said() {
     let dir = tempfile::tempdir().unwrap();
     let run = |name: &str, args: &[&str]| {
@@ -114,7 +114,7 @@ fn what_prevents_a_start_is_said() {
 }
 
 /// The shipped config file works, with command-line options on top.
-#[test]
+#[codis_bed::test]
 fn the_shipped_file_is_loaded() {
     let shipped = Path::new(env!("CARGO_MANIFEST_DIR")).join("../conf/sentinel.conf");
     let text = std::fs::read_to_string(shipped).unwrap();
@@ -153,7 +153,7 @@ fn the_shipped_file_is_loaded() {
 
 /// A daemon detaches and keeps a PID file while it runs. The path of its config file may be
 /// relative to the original directory rather than to `dir`.
-#[test]
+#[codis_bed::test]
 fn a_daemon_runs_in_the_background() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("home")).unwrap();
@@ -188,7 +188,7 @@ fn a_daemon_runs_in_the_background() {
 }
 
 /// systemd is notified when the sentinel is ready.
-#[test]
+#[codis_bed::test]
 fn a_supervisor_is_notified_of_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let socket = std::os::unix::net::UnixDatagram::bind(dir.path().join("notify")).unwrap();

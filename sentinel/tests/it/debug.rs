@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::support::{Sentinel, Server, show, wait_for};
 
 /// The same arguments produce the same replies and the same resulting values.
-#[test]
+#[codis_bed::test]
 fn every_answer_is_that_of_a_stock_sentinel() {
     let server = Server::start();
     let lines = format!("sentinel monitor m {} 1\n", server.words());
@@ -42,7 +42,7 @@ fn every_answer_is_that_of_a_stock_sentinel() {
 }
 
 /// A new info-period takes effect immediately.
-#[test]
+#[codis_bed::test]
 fn a_new_info_period_counts_at_once() {
     let master = Server::start();
     let replica = Server::replica_of(&master);

@@ -179,37 +179,37 @@ fn run(steps: &[Step]) {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn replies_are_those_of_a_stock_sentinel() {
     run(&requests::all());
 }
 
 /// Arity errors match those of a stock sentinel.
-#[test]
+#[codis_bed::test]
 fn arity_errors_are_those_of_a_stock_sentinel() {
     run(&arity::all());
 }
 
 /// Malformed input, inline requests and pipelines get the replies of a stock sentinel.
-#[test]
+#[codis_bed::test]
 fn bytes_are_taken_as_by_a_stock_sentinel() {
     run(&script::bytes());
 }
 
 /// Unauthenticated clients get the replies of a stock sentinel.
-#[test]
+#[codis_bed::test]
 fn unauthenticated_clients_get_the_replies_of_a_stock_sentinel() {
     secured::check();
 }
 
 /// Every listed difference still exists, so the list cannot go stale.
-#[test]
+#[codis_bed::test]
 fn the_known_differences_are_there() {
     known::assert_used(&Bed::start());
 }
 
 /// `INFO` has a stock sentinel's fields in the same order, and an equal Sentinel section.
-#[test]
+#[codis_bed::test]
 fn info_is_that_of_a_stock_sentinel() {
     info::check(&Bed::start());
 }

@@ -69,7 +69,7 @@ fn on(disk: &Disk) -> Sentinel {
 }
 
 /// ENOSPC.
-#[test]
+#[codis_bed::test]
 fn a_full_disk_stops_votes_and_orders_until_there_is_room() {
     let disk = Disk::mount();
     let mut sentinel = on(&disk);
@@ -77,7 +77,7 @@ fn a_full_disk_stops_votes_and_orders_until_there_is_room() {
 }
 
 /// EROFS, as after a device error.
-#[test]
+#[codis_bed::test]
 fn a_read_only_disk_stops_votes_and_orders_until_it_can_be_written() {
     let disk = Disk::mount();
     let mut sentinel = on(&disk);
@@ -85,7 +85,7 @@ fn a_read_only_disk_stops_votes_and_orders_until_it_can_be_written() {
 }
 
 /// A deleted config file is recreated with the sentinel's full state.
-#[test]
+#[codis_bed::test]
 fn a_deleted_file_is_written_again() {
     let mut sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\nmaxclients 77\n");
     assert!(vote(&sentinel, 5, "1").ends_with("1111, :5]"));
@@ -99,7 +99,7 @@ fn a_deleted_file_is_written_again() {
 }
 
 /// Removing the state directory stops all votes until it is restored.
-#[test]
+#[codis_bed::test]
 fn a_removed_state_directory_stops_votes() {
     let sentinel = Sentinel::ours_with_state_dir("sentinel monitor m 127.0.0.1 30 1\n");
     let dir = sentinel.dir.path().join("state");
@@ -130,7 +130,7 @@ fn voted() -> Sentinel {
 }
 
 /// Wherever a state file is truncated, no second vote is cast in an epoch.
-#[test]
+#[codis_bed::test]
 fn a_torn_state_file_costs_no_second_vote() {
     let mut sentinel = voted();
     sentinel.process.kill();
@@ -157,7 +157,7 @@ fn a_torn_state_file_costs_no_second_vote() {
 }
 
 /// Without an intact version the start is refused, and the error says what to do.
-#[test]
+#[codis_bed::test]
 fn a_state_that_cannot_be_used_is_refused() {
     let mut sentinel = Sentinel::ours_with_state_dir("sentinel monitor m 127.0.0.1 30 1\n");
     assert!(sentinel.process.stop().success());
@@ -175,7 +175,7 @@ fn a_state_that_cannot_be_used_is_refused() {
 }
 
 /// Two sentinels cannot share a config file or a state directory.
-#[test]
+#[codis_bed::test]
 fn a_second_sentinel_is_kept_away() {
     for first in [
         Sentinel::ours("sentinel monitor m 127.0.0.1 30 1\n"),
@@ -212,7 +212,7 @@ fn quorum(disks: &[Disk]) -> Quorum {
 }
 
 /// One full disk out of three does not prevent a failover. Two do, until one has room again.
-#[test]
+#[codis_bed::test]
 fn one_full_disk_is_no_obstacle_and_two_are() {
     let disks = [Disk::mount(), Disk::mount(), Disk::mount()];
     let mut quorum = quorum(&disks);

@@ -42,13 +42,13 @@ fn survives_a_kill(mut sentinel: Sentinel) {
 }
 
 /// Changes in the config file survive `kill -9` right after the reply.
-#[test]
+#[codis_bed::test]
 fn orders_survive_a_kill() {
     survives_a_kill(Sentinel::ours(""));
 }
 
 /// Changes also survive in a state directory, and the operator's file is untouched.
-#[test]
+#[codis_bed::test]
 fn orders_survive_a_kill_in_a_state_directory() {
     let sentinel = Sentinel::ours_with_state_dir("sentinel monitor c 127.0.0.1 30 1\n");
     let before = sentinel.config();
@@ -60,7 +60,7 @@ fn orders_survive_a_kill_in_a_state_directory() {
 }
 
 /// A master in the operator's file that was removed by a command does not return.
-#[test]
+#[codis_bed::test]
 fn a_removed_master_stays_removed_with_a_state_directory() {
     let mut sentinel = Sentinel::ours_with_state_dir("sentinel monitor m 127.0.0.1 30 1\n");
     let before = sentinel.config();
@@ -83,7 +83,7 @@ fn ask(sentinel: &Sentinel, epoch: u64, id: &str) -> Value {
 
 /// A vote is in the file when its reply arrives. It is never cast twice, even after a crash or
 /// after the master was removed and added again.
-#[test]
+#[codis_bed::test]
 fn a_vote_is_durable_before_it_is_sent() {
     let (one, other) = ("1".repeat(40), "2".repeat(40));
     let mut sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\n");
@@ -118,7 +118,7 @@ fn a_vote_is_durable_before_it_is_sent() {
 }
 
 /// A sentinel that cannot write its state reports that, and does not vote.
-#[test]
+#[codis_bed::test]
 fn without_a_disk_there_is_no_vote() {
     let mut sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\n");
     let path = sentinel.dir.path().to_owned();

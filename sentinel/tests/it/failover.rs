@@ -9,7 +9,7 @@ use crate::support::{Client, Kind, Quorum, Sentinel, Server, show, wait_for};
 
 /// Three sentinels promote the replica of a killed master, publish the topology before the failover
 /// ends, and convert the old master when it returns. The pure tests bound the time.
-#[test]
+#[codis_bed::test]
 fn a_killed_master_is_replaced_and_returns_as_a_replica() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 2, "");
     let mut watchers: Vec<_> = quorum.sentinels.iter().map(|s| s.client()).collect();
@@ -92,7 +92,7 @@ fn watch_switch(watcher: &mut Client, to: &str, begin: Instant) {
 
 /// A frozen master does not refuse connections, but is still replaced, and is demoted when it
 /// resumes.
-#[test]
+#[codis_bed::test]
 fn a_frozen_master_is_replaced() {
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, "");
     let begin = Instant::now();
@@ -107,7 +107,7 @@ fn a_frozen_master_is_replaced() {
 }
 
 /// `SENTINEL FAILOVER` promotes the named replica, and refuses an unsuitable one with a reason.
-#[test]
+#[codis_bed::test]
 fn a_failover_can_be_ordered_to_a_chosen_replica() {
     // No server counts as down because it waits for the processor.
     let lines = "sentinel down-after-milliseconds m 30000\n";
@@ -136,7 +136,7 @@ fn a_failover_can_be_ordered_to_a_chosen_replica() {
 }
 
 /// Servers with a password and a renamed command are monitored, promoted and reconfigured.
-#[test]
+#[codis_bed::test]
 fn passwords_and_renamed_commands_are_used() {
     let server = "requirepass secret\nmasterauth secret\nrename-command CONFIG my-config\n";
     let lines = "sentinel auth-pass m secret\nsentinel rename-command m CONFIG my-config\n";

@@ -9,7 +9,7 @@ fn counts(sentinel: &Sentinel) -> (String, String) {
 
 /// One of three sentinels and one of two replicas die. The other sentinels forget them, and remove
 /// them from the lines that a stock sentinel reads. Both are rediscovered when they return.
-#[test]
+#[codis_bed::test]
 fn the_dead_are_forgotten_and_found_again() {
     let lines = "sentinel forget-after m 4000\n";
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 2, lines);
@@ -53,7 +53,7 @@ fn the_dead_are_forgotten_and_found_again() {
 }
 
 /// The option can be set at any time, and is written so that a stock sentinel can read the file.
-#[test]
+#[codis_bed::test]
 fn the_option_can_be_set_and_is_kept() {
     let server = crate::support::Server::start();
     let mut sentinel = Sentinel::ours(&format!("sentinel monitor m {} 1\n", server.words()));

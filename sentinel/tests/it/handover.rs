@@ -60,7 +60,7 @@ fn assert_nothing_lost(quorum: &Quorum, written: &Written) {
 
 /// Three hand-overs under writes, requested at each sentinel in turn. Each changes the master
 /// without losing an acknowledged write, and no pause runs into its timeout.
-#[test]
+#[codis_bed::test]
 fn no_acknowledged_write_is_lost() {
     let lines = "sentinel down-after-milliseconds m 5000\n";
     let quorum = Quorum::start(&[Kind::Ours; 3], 2, lines);
@@ -102,7 +102,7 @@ fn no_acknowledged_write_is_lost() {
 }
 
 /// If the replica hangs, the master stays and its writes are paused only briefly.
-#[test]
+#[codis_bed::test]
 fn a_replica_that_hangs_costs_a_short_pause_and_nothing_else() {
     let lines = "sentinel down-after-milliseconds m 3000\n";
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, lines);
@@ -139,7 +139,7 @@ fn a_replica_that_hangs_costs_a_short_pause_and_nothing_else() {
 }
 
 /// The operator may name the replica. The master refuses if our user may not run FAILOVER.
-#[test]
+#[codis_bed::test]
 fn the_replica_can_be_named_and_a_refusal_is_reported() {
     // The master pauses writes for half of down-after, and then aborts the hand-over.
     let lines = "sentinel auth-user m watch\nsentinel auth-pass m secret\n\
@@ -173,7 +173,7 @@ fn the_replica_can_be_named_and_a_refusal_is_reported() {
 }
 
 /// Stock sentinels vote for a hand-over and adopt its result.
-#[test]
+#[codis_bed::test]
 fn a_mixed_quorum_hands_over() {
     let lines = "sentinel down-after-milliseconds m 5000\n";
     let quorum = Quorum::start(&[Kind::Ours, Kind::Stock, Kind::Stock], 1, lines);
@@ -193,7 +193,7 @@ fn a_mixed_quorum_hands_over() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn wrong_arguments_get_the_errors_of_valkey() {
     let server = Server::start();
     let lines = format!("sentinel monitor m {} 1\n", server.words());

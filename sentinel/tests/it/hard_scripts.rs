@@ -16,7 +16,7 @@ fn lines_of(path: &Path) -> Vec<String> {
 
 /// A script inherits the sentinel's environment and working directory, and its path is relative to
 /// that directory. It gets only the three standard descriptors, whatever the sentinel has open.
-#[test]
+#[codis_bed::test]
 fn a_script_inherits_the_environment_and_three_descriptors() {
     let server = Server::start();
     let dir = tempfile::tempdir().unwrap();
@@ -72,7 +72,7 @@ fn script_log(body: &str, done: &str) -> (Vec<String>, usize, String) {
     (short.collect(), lines_of(&runs).len(), path.to_owned())
 }
 
-#[test]
+#[codis_bed::test]
 fn exit_code_one_is_tried_ten_times_and_three_once() {
     let (told, runs, path) = script_log("exit 1", "-script-error");
     assert_eq!(runs, 10);
@@ -85,7 +85,7 @@ fn exit_code_one_is_tried_ten_times_and_three_once() {
     assert_eq!(told.last().unwrap(), &format!("-script-error {path} 0 3"));
 }
 
-#[test]
+#[codis_bed::test]
 fn a_script_that_hangs_is_killed_and_its_children_with_it() {
     let nap = nap(611);
     let body = format!("trap '' TERM INT HUP\nsleep {nap} &\nwait");
@@ -110,7 +110,7 @@ fn sleepers(nap: &str) -> usize {
     lines.filter(|line| *line == command).count()
 }
 
-#[test]
+#[codis_bed::test]
 fn pending_scripts_lists_what_runs_and_what_waits() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s.sh");
@@ -146,7 +146,7 @@ fn pending_scripts_lists_what_runs_and_what_waits() {
 }
 
 /// Misbehaving scripts on every sentinel do not slow a failover.
-#[test]
+#[codis_bed::test]
 fn scripts_of_the_worst_kind_delay_no_failover() {
     let mut plain = Quorum::start(&[Kind::Ours; 3], 1, "");
     plain.servers[0].process.kill();
@@ -206,7 +206,7 @@ fn scripts_of_the_worst_kind_delay_no_failover() {
 
 /// With `script-stdin-json` each script receives a record of the event; without it, its input is
 /// empty.
-#[test]
+#[codis_bed::test]
 fn scripts_can_read_a_record_of_what_happened() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s.sh");

@@ -3,7 +3,7 @@
 use crate::support::{Kind, Quorum, Sentinel, Server, field, show, wait_for};
 
 /// `CONFIG` and `CLIENT` are disabled; the role change alone is enough.
-#[test]
+#[codis_bed::test]
 fn servers_without_config_are_promoted() {
     let lines = "rename-command CONFIG \"\"\nrename-command CLIENT \"\"\n";
     let master = Server::with(lines);
@@ -19,7 +19,7 @@ fn servers_without_config_are_promoted() {
 
 /// `SLAVEOF` is renamed without the sentinel's knowledge. The sentinel reports that while the
 /// master is up, and uses the new name once it is configured.
-#[test]
+#[codis_bed::test]
 fn a_renamed_slaveof_is_reported_before_it_is_needed() {
     let mut master = Server::start();
     let lines = format!(
@@ -67,7 +67,7 @@ fn a_renamed_slaveof_is_reported_before_it_is_needed() {
 
 /// A wrong password shows as it does in a stock sentinel, and all servers are reached once it is
 /// corrected.
-#[test]
+#[codis_bed::test]
 fn a_wrong_password_is_shown_until_it_is_corrected() {
     let master = Server::with("requirepass secret\nmasterauth secret\n");
     let _replica = Server::replica_of(&master);
@@ -91,7 +91,7 @@ fn a_wrong_password_is_shown_until_it_is_corrected() {
 
 /// A new user in Redis 7 has no channel permissions, so sentinels cannot exchange hellos through
 /// such a server. It is still monitored.
-#[test]
+#[codis_bed::test]
 fn a_server_that_refuses_subscriptions_is_connected() {
     let master = Server::with("user watch on >secret resetchannels +@all\n");
     let sentinel = Sentinel::ours(&format!(
@@ -108,7 +108,7 @@ fn a_server_that_refuses_subscriptions_is_connected() {
 
 /// An idle server's INFO is up to ten seconds old. A failover to a replica that was added since
 /// then still succeeds.
-#[test]
+#[codis_bed::test]
 fn a_replica_that_was_just_added_can_be_promoted_at_once() {
     let master = Server::start();
     let _first = Server::replica_of(&master);

@@ -14,7 +14,7 @@ fn records(sentinel: &Sentinel, name: &str) -> Vec<Value> {
 
 /// Every sentinel records the failover: the leader with all stages, the others with what they
 /// observed. The records survive a restart, even if the file's last line is truncated.
-#[test]
+#[codis_bed::test]
 fn a_failover_is_remembered_over_a_restart() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 2, "");
     let old = quorum.servers[0].words().replace(' ', ":");
@@ -78,7 +78,7 @@ fn a_failover_is_remembered_over_a_restart() {
 }
 
 /// With a state directory the history is stored there. An unwritable history delays nothing.
-#[test]
+#[codis_bed::test]
 fn the_history_is_in_the_state_directory_and_delays_nothing() {
     let server = crate::support::Server::start();
     let replica = crate::support::Server::replica_of(&server);

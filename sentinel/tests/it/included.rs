@@ -2,7 +2,7 @@
 
 use crate::support::{Sentinel, Server, show, wait_for};
 
-#[test]
+#[codis_bed::test]
 fn a_sentinel_starts_again_with_what_it_had() {
     let dir = tempfile::tempdir().unwrap();
     let (master, other) = (Server::start(), Server::start());

@@ -116,7 +116,7 @@ fn check_failover(port: u16) {
 }
 
 /// A scrape has both redis_exporter's metrics and ours, and shows each stage of a failover.
-#[test]
+#[codis_bed::test]
 fn a_scrape_shows_what_happens() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 1, "");
     let port = free_port("127.0.0.1");
@@ -150,7 +150,7 @@ fn a_scrape_shows_what_happens() {
 }
 
 /// The directives survive a rewrite, in a form that a stock sentinel ignores.
-#[test]
+#[codis_bed::test]
 fn the_port_is_kept_in_the_file() {
     let port = free_port("127.0.0.1");
     let lines = format!("sentinel metrics-port {port}\nsentinel metrics-bind 127.0.0.1\n");
@@ -173,7 +173,7 @@ fn the_port_is_kept_in_the_file() {
     assert_eq!(scrape(port)["redis_up"], 1.0);
 }
 
-#[test]
+#[codis_bed::test]
 fn the_certificate_of_the_redis_port_has_an_expiry_time() {
     let (port, certs) = (free_port("127.0.0.1"), Certs::new());
     let _sentinel = Sentinel::ours(&format!(
@@ -183,7 +183,7 @@ fn the_certificate_of_the_redis_port_has_an_expiry_time() {
     assert!(scrape(port)["codis_sentinel_tls_expiry_timestamp_seconds"] > 0.0);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_wrong_address_is_reported_at_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s.conf");

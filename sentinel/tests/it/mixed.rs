@@ -33,12 +33,12 @@ fn fails_over(kinds: [Kind; 3]) {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn two_of_ours_and_one_stock_fail_over() {
     fails_over([Kind::Ours, Kind::Ours, Kind::Stock]);
 }
 
-#[test]
+#[codis_bed::test]
 fn one_of_ours_and_two_stock_fail_over() {
     fails_over([Kind::Ours, Kind::Stock, Kind::Stock]);
 }

@@ -71,7 +71,7 @@ impl Named {
 }
 
 /// Without `announce-hostnames`, both kinds of sentinel report the IP address of a named master.
-#[test]
+#[codis_bed::test]
 fn a_mixed_quorum_that_knows_the_master_by_name_fails_over() {
     let mut named = Named::start([Kind::Ours, Kind::Ours, Kind::Stock], false, 1000);
     let port = named.servers[0].port;
@@ -90,7 +90,7 @@ fn a_mixed_quorum_that_knows_the_master_by_name_fails_over() {
 }
 
 /// With `announce-hostnames`, servers and sentinels announce names to each other and to clients.
-#[test]
+#[codis_bed::test]
 fn a_mixed_quorum_announces_names() {
     let mut named = Named::start([Kind::Ours, Kind::Stock, Kind::Ours], true, 1000);
     let port = named.servers[0].port;
@@ -120,7 +120,7 @@ fn a_mixed_quorum_announces_names() {
 }
 
 /// A master that restarts at another IP address is found there, without a failover.
-#[test]
+#[codis_bed::test]
 fn a_master_that_moves_is_followed() {
     let mut named = Named::start([Kind::Ours, Kind::Ours, Kind::Stock], false, 20_000);
     let port = named.servers[0].port;
@@ -147,7 +147,7 @@ fn a_master_that_moves_is_followed() {
 
 /// A resolver that starts to hang does not delay the failover of servers whose names are already
 /// resolved.
-#[test]
+#[codis_bed::test]
 fn a_hung_resolver_delays_no_failover() {
     let mut named = Named::start([Kind::Ours; 3], true, 1000);
     for sentinel in &named.sentinels {
@@ -174,7 +174,7 @@ fn a_hung_resolver_delays_no_failover() {
 }
 
 /// A sentinel starts even if its resolver hangs or does not know the name.
-#[test]
+#[codis_bed::test]
 fn a_start_does_not_depend_on_the_resolver() {
     let house = House::new();
     let lines = "sentinel resolve-hostnames yes\nsentinel monitor m db-1 30 2\n\

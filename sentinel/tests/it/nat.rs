@@ -8,7 +8,7 @@ use crate::support::{Kind, Sentinel, Server, field, own_host, show, wait_for};
 
 /// Sentinels that are reachable only at their announced addresses discover each other and agree on
 /// a failover.
-#[test]
+#[codis_bed::test]
 fn sentinels_behind_nat_fail_over() {
     let mut master = Server::start();
     let replica = Server::replica_of(&master);
@@ -59,7 +59,7 @@ fn sentinels_behind_nat_fail_over() {
 }
 
 /// A peer that moves, or replaces another, causes the same events as in a stock sentinel.
-#[test]
+#[codis_bed::test]
 fn peers_that_move_are_reported_as_by_a_stock_sentinel() {
     let master = Server::start();
     let lines = format!(
@@ -119,7 +119,7 @@ fn peers_that_move_are_reported_as_by_a_stock_sentinel() {
 }
 
 /// Outgoing connections use `bind-source-addr`.
-#[test]
+#[codis_bed::test]
 fn links_leave_from_the_configured_address() {
     let (master, source) = (Server::start(), own_host());
     let lines = format!(

@@ -24,7 +24,7 @@ fn noise(seed: u64, len: usize) -> Vec<u8> {
 }
 
 /// Garbage on many connections neither crashes the process nor blocks other clients.
-#[test]
+#[codis_bed::test]
 fn garbage_does_no_harm() {
     let mut sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\n");
     for seed in 0..300 {
@@ -72,7 +72,7 @@ fn garbage_does_no_harm() {
 }
 
 /// Inline commands, pipelines and fragmented commands get their replies in order.
-#[test]
+#[codis_bed::test]
 fn requests_are_answered_in_order() {
     let sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\n");
     let mut client = sentinel.client();
@@ -101,7 +101,7 @@ fn requests_are_answered_in_order() {
 }
 
 /// With a password nothing is answered before AUTH, and peers use it to reach each other.
-#[test]
+#[codis_bed::test]
 fn a_password_is_asked_for() {
     let master = Server::start();
     let lines = format!(
@@ -127,7 +127,7 @@ fn a_password_is_asked_for() {
 }
 
 /// Clients over the limit get an error.
-#[test]
+#[codis_bed::test]
 fn the_number_of_clients_is_limited() {
     let sentinel = Sentinel::ours("maxclients 3\n");
     let mut held = Vec::new();
@@ -151,7 +151,7 @@ fn the_number_of_clients_is_limited() {
 }
 
 /// A simulated failure exits with the same status as in Redis Sentinel.
-#[test]
+#[codis_bed::test]
 fn a_failure_is_simulated() {
     let master = Server::start();
     let replica = Server::replica_of(&master);
@@ -173,7 +173,7 @@ fn a_failure_is_simulated() {
 }
 
 /// INFO has its sections, and SHUTDOWN exits cleanly.
-#[test]
+#[codis_bed::test]
 fn shutdown_and_info_work() {
     let mut sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\n");
     let info = show(&sentinel.call("INFO"));
@@ -194,7 +194,7 @@ fn shutdown_and_info_work() {
 }
 
 /// Names are resolved only if enabled, and the announced address can be changed at run time.
-#[test]
+#[codis_bed::test]
 fn names_and_announced_addresses() {
     let master = Server::start();
     let monitor = format!("sentinel monitor m {} 2\n", master.words());

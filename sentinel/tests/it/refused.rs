@@ -9,7 +9,7 @@ const LINES: &str = "sentinel down-after-milliseconds m 30000\n\
                      sentinel refused-after-milliseconds m 300\n";
 
 /// After `kill -9`, the failover takes seconds although down-after is 30 s.
-#[test]
+#[codis_bed::test]
 fn a_killed_master_is_replaced_before_down_after() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 1, LINES);
     let begin = Instant::now();
@@ -31,7 +31,7 @@ fn a_killed_master_is_replaced_before_down_after() {
 
 /// A stopped process refuses no connections, so down-after applies. The option can also be changed
 /// at run time.
-#[test]
+#[codis_bed::test]
 fn a_frozen_master_is_given_down_after() {
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, LINES);
     let old = quorum.servers[0].words();
@@ -54,7 +54,7 @@ fn a_frozen_master_is_given_down_after() {
 
 /// A master at its client limit closes each new connection after an error. It is not dead, so
 /// down-after applies although all sentinels lost their connections.
-#[test]
+#[codis_bed::test]
 fn a_master_that_is_out_of_clients_is_given_down_after() {
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, LINES);
     let old = quorum.servers[0].words();

@@ -27,7 +27,7 @@ fn logs_with(quorum: &Quorum, text: &str) -> usize {
 
 /// A master without persistence is killed and restarted at once. It returns empty, and a replica
 /// with the data replaces it long before down-after.
-#[test]
+#[codis_bed::test]
 fn an_empty_master_is_replaced_and_nothing_is_lost() {
     let mut quorum = Quorum::with(Server::with(REDIS), &[Kind::Ours; 3], 2, LINES);
     fill(&quorum);
@@ -50,7 +50,7 @@ fn an_empty_master_is_replaced_and_nothing_is_lost() {
 
 /// All data is restored, from an append-only file after `kill -9` and from a snapshot after
 /// SHUTDOWN.
-#[test]
+#[codis_bed::test]
 fn a_master_with_its_data_is_followed() {
     for (lines, order) in [
         ("appendonly yes\nappendfsync always\n", None),
@@ -87,7 +87,7 @@ fn a_master_with_its_data_is_followed() {
 
 /// The only replica resynced from the empty master before a sentinel noticed. No better copy
 /// exists, so the master is kept and the loss is reported.
-#[test]
+#[codis_bed::test]
 fn a_master_that_was_copied_is_followed() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 1, LINES);
     fill(&quorum);

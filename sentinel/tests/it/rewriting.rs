@@ -148,7 +148,7 @@ fn are_alike(ours: &[String], stock: &[String]) -> bool {
 }
 
 /// Both programs rewrite each file alike, and each can take over the other's file.
-#[test]
+#[codis_bed::test]
 fn files_become_what_a_stock_sentinel_makes_of_them() {
     let stock = PathBuf::from("redis-sentinel");
     for text in FILES {

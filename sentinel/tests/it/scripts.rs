@@ -4,7 +4,7 @@ use crate::support::{Kind, Quorum, Server, script, wait_for};
 
 /// The notification script gets the name and payload of every warning. The reconfig script runs
 /// once per switch on each sentinel, as leader on one of them.
-#[test]
+#[codis_bed::test]
 fn scripts_run_with_the_arguments_of_the_event() {
     let dir = tempfile::tempdir().unwrap();
     let (notify, reconfig) = (dir.path().join("notify.sh"), dir.path().join("reconfig.sh"));

@@ -42,7 +42,7 @@ fn wait_until_calm(quorum: &Quorum, master: usize) {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn each_kill_moves_the_master_once() {
     let lines = "sentinel down-after-milliseconds m 800\n";
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 2, lines);

@@ -14,7 +14,7 @@ fn end_in_failover(quorum: &mut Quorum, flag: &str) {
     assert_eq!(status.code(), Some(99), "{}", ending.log());
 }
 
-#[test]
+#[codis_bed::test]
 fn a_leader_that_ends_after_its_election_has_promoted_no_replica() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 1, "");
     end_in_failover(&mut quorum, "crash-after-election");
@@ -35,7 +35,7 @@ fn a_leader_that_ends_after_its_election_has_promoted_no_replica() {
     assert_eq!(leaders, 1);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_leader_that_ends_after_the_promotion_is_replaced_by_one_that_ends_it() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 2, "");
     end_in_failover(&mut quorum, "crash-after-promotion");
@@ -70,7 +70,7 @@ fn a_leader_that_ends_after_the_promotion_is_replaced_by_one_that_ends_it() {
     quorum.wait_for_switch(at);
 }
 
-#[test]
+#[codis_bed::test]
 fn both_moments_can_be_named_and_others_cannot() {
     let quorum = Quorum::start(&[Kind::Ours], 0, "");
     let ask = |words: &str| show(&quorum.sentinels[0].call(words));

@@ -72,7 +72,7 @@ fn run(words: &[&str], input: &str) -> Output {
 }
 
 /// Options override the file, both under the name redis-sentinel and with `--sentinel`.
-#[test]
+#[codis_bed::test]
 fn words_are_lines_on_top_of_the_file() {
     let links = tempfile::tempdir().unwrap();
     let link = links.path().join("redis-sentinel");
@@ -102,7 +102,7 @@ fn words_are_lines_on_top_of_the_file() {
 
 /// The config path is relative to the starting directory; log and script paths are relative to
 /// `dir`.
-#[test]
+#[codis_bed::test]
 fn paths_count_from_where_redis_counts_them() {
     let links = tempfile::tempdir().unwrap();
     let start = links.path().join("start.sh");
@@ -139,7 +139,7 @@ fn paths_count_from_where_redis_counts_them() {
 }
 
 /// Standard input is read after the file. Without a file, there is no place for the state.
-#[test]
+#[codis_bed::test]
 fn lines_come_from_standard_input() {
     let alone = run(&["-"], "port 0\n");
     assert_eq!(alone.status.code(), Some(1));
@@ -158,7 +158,7 @@ fn lines_come_from_standard_input() {
 }
 
 /// A config file that cannot be written prevents the start.
-#[test]
+#[codis_bed::test]
 fn a_file_that_cannot_be_kept_up_to_date_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let config = dir.path().join("s.conf");
@@ -176,7 +176,7 @@ fn a_file_that_cannot_be_kept_up_to_date_is_refused() {
 }
 
 /// `include` works with file names and with patterns.
-#[test]
+#[codis_bed::test]
 fn files_are_included() {
     let parts = tempfile::tempdir().unwrap();
     let dir = parts.path().to_str().unwrap();
@@ -203,7 +203,7 @@ fn files_are_included() {
 
 /// Log lines reach syslog. The sentinel gets a private `/dev` with the test's `log` socket, which
 /// needs root.
-#[test]
+#[codis_bed::test]
 fn lines_go_to_the_syslog() {
     need::mounts();
     let dir = tempfile::tempdir().unwrap();
@@ -255,7 +255,7 @@ fn lines_go_to_the_syslog() {
 }
 
 /// SIGTERM and SIGINT cause a clean exit; SIGHUP does not stop the process.
-#[test]
+#[codis_bed::test]
 fn signals_end_it_with_status_zero() {
     for signal in [Signal::TERM, Signal::INT] {
         let mut words = vec!["{dir}/s.conf"];

@@ -88,19 +88,19 @@ fn fails_over(kinds: [Kind; 3]) {
     assert!(role.starts_with("master"), "{role}");
 }
 
-#[test]
+#[codis_bed::test]
 fn three_of_ours_fail_over_with_tls() {
     fails_over([Kind::Ours; 3]);
 }
 
 /// One of ours and two stock sentinels verify each other's certificates.
-#[test]
+#[codis_bed::test]
 fn a_mixed_quorum_fails_over_with_tls() {
     fails_over([Kind::Ours, Kind::Stock, Kind::Stock]);
 }
 
 /// Clients on the TLS port: with a certificate, without one, and in plaintext.
-#[test]
+#[codis_bed::test]
 fn clients_without_a_certificate_are_refused_unless_they_may() {
     let certs = Certs::new();
     for (auth, admitted) in [("yes", false), ("optional", true), ("no", true)] {
@@ -127,7 +127,7 @@ fn clients_without_a_certificate_are_refused_unless_they_may() {
 }
 
 /// Renewed certificates are read without a signal. Unusable ones do not replace them.
-#[test]
+#[codis_bed::test]
 fn certificates_are_renewed_without_a_restart() {
     let certs = Certs::new();
     let lines = format!(
@@ -151,7 +151,7 @@ fn certificates_are_renewed_without_a_restart() {
 
 /// During a conversion to TLS, one port accepts both kinds of clients, and each link uses what its
 /// server supports.
-#[test]
+#[codis_bed::test]
 fn a_sentinel_in_the_mode_mixed_works_with_and_without_tls() {
     let certs = Certs::new();
     let (secure, plain) = (Server::start(&certs, ""), support::Server::start());
@@ -174,7 +174,7 @@ fn a_sentinel_in_the_mode_mixed_works_with_and_without_tls() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_wrong_name_is_logged_if_names_are_verified() {
     let certs = Certs::new();
     let master = Server::start(&certs, "");
@@ -188,7 +188,7 @@ fn a_wrong_name_is_logged_if_names_are_verified() {
 }
 
 /// A sentinel can run with only a TLS port.
-#[test]
+#[codis_bed::test]
 fn the_port_in_clear_can_be_off() {
     let certs = Certs::new();
     let (host, dir) = (own_host(), tempfile::tempdir().unwrap());
@@ -210,7 +210,7 @@ fn the_port_in_clear_can_be_off() {
 }
 
 /// Certificate errors are reported with exit status 1, before a port is opened.
-#[test]
+#[codis_bed::test]
 fn unusable_certificates_prevent_the_start() {
     let certs = Certs::new();
     let dir = tempfile::tempdir().unwrap();

@@ -17,7 +17,7 @@ fn cli(path: &Path, line: &str) -> String {
 
 /// The socket serves the same commands as the port, appears in CLIENT LIST as with a stock
 /// sentinel, has the configured mode, replaces one left by a crash, and is removed at exit.
-#[test]
+#[codis_bed::test]
 fn a_unix_socket_is_a_port_too() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("sentinel.sock");

@@ -19,7 +19,7 @@ fn most_say(quorum: &Quorum, text: &str) -> bool {
 }
 
 /// Too few replicas are only reported; a master that is out of memory is replaced.
-#[test]
+#[codis_bed::test]
 fn a_master_out_of_memory_is_replaced() {
     let lines = format!("{DOWN_AFTER}sentinel master-write-check m yes\n");
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, &lines);
@@ -59,7 +59,7 @@ fn a_master_out_of_memory_is_replaced() {
 }
 
 /// With `report`, the same events are emitted but no failover happens.
-#[test]
+#[codis_bed::test]
 fn with_report_no_failover_happens() {
     let lines = format!("{DOWN_AFTER}sentinel master-write-check m report\n");
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, &lines);
@@ -80,7 +80,7 @@ fn with_report_no_failover_happens() {
 }
 
 /// A failing snapshot blocks writes, and PING reports that.
-#[test]
+#[codis_bed::test]
 fn a_master_whose_disk_refuses_is_replaced() {
     let disk = tempfile::tempdir().unwrap();
     let lines = format!("save 3600 1\ndir {}\n", disk.path().display());

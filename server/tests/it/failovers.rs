@@ -25,18 +25,18 @@ async fn a_replaced_master_returns_as_a_replica(kind: Kind) {
     assert_eq!(new.role().await, "master");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_replaced_master_returns_as_a_replica_with_our_sentinels() {
     a_replaced_master_returns_as_a_replica(Kind::Ours).await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_replaced_master_returns_as_a_replica_with_stock_sentinels() {
     a_replaced_master_returns_as_a_replica(Kind::Stock).await;
 }
 
 /// `SENTINEL RESET` is how operators drop a dead server from the lists.
-#[tokio::test]
+#[codis_bed::test]
 async fn a_master_that_the_sentinels_forgot_returns_as_a_replica() {
     let mut group = Group::start(Kind::Ours).await;
     // Started once more, it knows of which group it is the master.
@@ -64,7 +64,7 @@ async fn a_master_that_the_sentinels_forgot_returns_as_a_replica() {
     assert_eq!(old.start().await, "slave", "{}", old.log());
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_master_that_is_back_before_its_failover_stays_master() {
     let mut group = Group::start(Kind::Mixed).await;
     expect_no_failover(&group).await;
@@ -91,7 +91,7 @@ async fn expect_no_failover(group: &Group) {
 }
 
 /// The roles after a failover are not those of the operator's files.
-#[tokio::test]
+#[codis_bed::test]
 async fn a_power_cut_of_all_hosts_keeps_the_roles() {
     let mut group = Group::start(Kind::Mixed).await;
     group.fail_over().await;
@@ -128,7 +128,7 @@ async fn a_power_cut_of_all_hosts_keeps_the_roles() {
     .await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn sentinels_with_a_password_are_asked_with_it() {
     let mut server = Server::new("");
     let lines = "requirepass secret";

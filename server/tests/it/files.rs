@@ -17,7 +17,7 @@ async fn has_key(server: &Server) {
     until("the key is loaded", is_loaded).await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_redis_conf_beside_the_data_is_only_read() {
     let mut server = Server::new("dir ./\n");
     let (dir, text) = (server.dir.path(), fs::read(server.file()).unwrap());
@@ -44,7 +44,7 @@ async fn a_redis_conf_beside_the_data_is_only_read() {
     assert!(error.contains("name your own settings file"), "{error}");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_promoted_server_does_not_connect_to_the_port_of_its_first_master() {
     let neighbour = TcpListener::bind("127.0.0.1:0").unwrap();
     neighbour.set_nonblocking(true).unwrap();
@@ -65,7 +65,7 @@ async fn a_promoted_server_does_not_connect_to_the_port_of_its_first_master() {
     assert!(!last_start.contains("Connecting to MASTER"), "{log}");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_snapshot_is_loaded_when_the_append_only_file_is_switched_on() {
     let others = ["redis-6.2", "valkey-9"].into_iter().filter_map(peer);
     for program in others.chain(["redis-server".into()]) {
@@ -91,7 +91,7 @@ fn refusal(server: &Server) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_snapshot_that_is_put_beside_an_empty_append_only_file_is_checked_and_loaded() {
     let mut old = Server::new("");
     old.start().await;
@@ -110,7 +110,7 @@ async fn a_snapshot_that_is_put_beside_an_empty_append_only_file_is_checked_and_
     has_key(&server).await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_files_with_the_latest_data_are_never_ignored() {
     let mut server = Server::new("appendonly yes\nappendfsync always\n");
     server.start().await;
@@ -133,7 +133,7 @@ async fn the_files_with_the_latest_data_are_never_ignored() {
     assert_eq!(server.call("INCR n").await, Value::Int(2));
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_path_with_wildcards_is_no_pattern() {
     let mut server = Server::new("include more.conf\n");
     let dir = server.dir.path().join("my [1] *");

@@ -49,7 +49,7 @@ impl Init {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_signal_ends_the_wait_for_sentinels_and_then_the_server() {
     let mut server = Server::new("");
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -65,7 +65,7 @@ async fn a_signal_ends_the_wait_for_sentinels_and_then_the_server() {
     assert_eq!(init.stop(Signal::TERM).await, Some(0));
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_signal_ends_a_program_that_waits_for_its_input() {
     let dir = tempfile::tempdir().unwrap();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -87,7 +87,7 @@ async fn a_signal_ends_a_program_that_waits_for_its_input() {
 }
 
 /// A program that listens for the signal itself still stops in order.
-#[tokio::test]
+#[codis_bed::test]
 async fn a_running_sentinel_stops_in_order() {
     let server = Server::new("");
     let mut command = Command::new(neighbour("codis-sentinel"));

@@ -28,7 +28,7 @@ async fn saved_group() -> Group {
     group
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_master_that_lost_its_disk_in_a_power_cut_returns_as_a_replica() {
     let mut group = saved_group().await;
     group.sentinels.iter_mut().for_each(Sentinel::kill);
@@ -56,7 +56,7 @@ async fn empty_master_waits(group: &mut Group) {
     until(&reason, async || master.log().contains(&reason)).await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn an_empty_master_waits_for_a_replica_when_the_sentinels_monitor_nothing() {
     let mut group = saved_group().await;
     for sentinel in &group.sentinels {
@@ -76,7 +76,7 @@ async fn an_empty_master_waits_for_a_replica_when_the_sentinels_monitor_nothing(
     until(reason, async || master.log().contains(reason)).await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn an_empty_master_waits_for_a_replica_that_only_the_record_has() {
     let mut group = saved_group().await;
     group.servers[1].kill();
@@ -99,7 +99,7 @@ async fn an_empty_master_waits_for_a_replica_that_only_the_record_has() {
     assert_eq!(replica.call("DBSIZE").await, Value::Int(1));
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_master_that_loads_for_long_is_replaced() {
     let mut group = saved_group().await;
     for sentinel in &group.sentinels {
@@ -127,7 +127,7 @@ async fn a_master_that_loads_for_long_is_replaced() {
 }
 
 /// The master has all keys, but a power cut has left it with an older value.
-#[tokio::test]
+#[codis_bed::test]
 async fn a_restarted_master_yields_to_a_replica_that_acknowledged_its_writes() {
     let mut group = saved_group().await;
     for sentinel in &group.sentinels {
@@ -147,7 +147,7 @@ async fn a_restarted_master_yields_to_a_replica_that_acknowledged_its_writes() {
     assert_eq!(replica.call("GET k").await, newer);
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_files_of_a_replaced_master_are_set_aside() {
     let mut group = saved_group().await;
     let state = group.servers[0].dir.path().join("state");
@@ -164,7 +164,7 @@ async fn the_files_of_a_replaced_master_are_set_aside() {
     assert_eq!(fs::read(state.join("set-aside/1/dump.rdb")).unwrap(), saved);
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_files_of_a_master_that_is_demoted_while_it_runs_are_set_aside() {
     let group = saved_group().await;
     let [old, new] = &group.servers;
@@ -184,7 +184,7 @@ async fn the_files_of_a_master_that_is_demoted_while_it_runs_are_set_aside() {
 }
 
 /// The files that a server writes without any key are no data.
-#[tokio::test]
+#[codis_bed::test]
 async fn the_command_in_the_log_opens_an_empty_master_once() {
     for settings in ["appendonly yes\n", ""] {
         let mut server = Server::new(settings);
@@ -204,7 +204,7 @@ async fn the_command_in_the_log_opens_an_empty_master_once() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn an_append_only_file_with_an_unwritten_end_is_loaded() {
     let mut server = Server::new("appendonly yes\n");
     server.start().await;
@@ -286,7 +286,7 @@ async fn until_both_have_both_keys(group: &Group) {
     assert_eq!(old.call("EXISTS old new").await, Value::Int(2));
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_master_without_sentinels_waits_for_a_replica_that_has_kept_running() {
     let (mut group, size) = appended_group().await;
     for sentinel in &mut group.sentinels {
@@ -305,7 +305,7 @@ async fn a_master_without_sentinels_waits_for_a_replica_that_has_kept_running() 
     until_both_have_both_keys(&group).await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_better_file_wins_when_both_servers_crash() {
     let (mut group, size) = appended_group().await;
     group.servers.iter_mut().rev().for_each(Server::kill);
@@ -314,7 +314,7 @@ async fn the_better_file_wins_when_both_servers_crash() {
     until_both_have_both_keys(&group).await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_parked_replica_follows_a_master_that_has_lost_nothing() {
     let (mut group, _) = appended_group().await;
     group.servers.iter_mut().rev().for_each(Server::kill);
@@ -330,7 +330,7 @@ async fn a_parked_replica_follows_a_master_that_has_lost_nothing() {
     assert_eq!(master.call("EXISTS old new").await, Value::Int(2));
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_running_replica_keeps_the_files_that_another_stream_replaces() {
     let (mut group, size) = appended_group().await;
     group.sentinels.iter_mut().for_each(Sentinel::kill);
@@ -361,7 +361,7 @@ async fn a_running_replica_keeps_the_files_that_another_stream_replaces() {
     assert_eq!(replica.call("DBSIZE").await, Value::Int(1));
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_master_waits_for_a_running_replica_while_no_sentinel_knows_the_set() {
     let (mut group, size) = appended_group().await;
     group.sentinels.iter_mut().for_each(Sentinel::kill);
@@ -398,7 +398,7 @@ async fn a_master_waits_for_a_running_replica_while_no_sentinel_knows_the_set() 
     assert_eq!(group.servers[0].first_role().await, "master");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn an_old_copy_of_the_files_is_reported_although_it_is_larger() {
     let (mut group, _) = appended_group().await;
     group.servers[1].kill();
@@ -424,7 +424,7 @@ async fn an_old_copy_of_the_files_is_reported_although_it_is_larger() {
     until("the loss is reported", is_reported).await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_better_file_wins_when_the_sentinels_return_after_the_servers() {
     let (mut group, size) = appended_group().await;
     for sentinel in &mut group.sentinels {

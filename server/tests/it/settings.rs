@@ -47,12 +47,12 @@ async fn settings_outlive_a_restart(program: &str) {
     assert!(data.ends_with("/state"), "{data}");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn settings_outlive_a_restart_of_this_redis() {
     settings_outlive_a_restart("redis-server").await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn settings_outlive_a_restart_of_redis_6_2_and_valkey() {
     for program in ["redis-6.2", "valkey-9"] {
         if let Some(program) = peer(program) {
@@ -62,7 +62,7 @@ async fn settings_outlive_a_restart_of_redis_6_2_and_valkey() {
 }
 
 /// Redis alone refuses such a file.
-#[tokio::test]
+#[codis_bed::test]
 async fn a_file_with_a_byte_order_mark_starts_a_server() {
     let mut server = Server::new("maxmemory 3mb\r\n");
     let text = std::fs::read_to_string(server.file()).unwrap();
@@ -72,7 +72,7 @@ async fn a_file_with_a_byte_order_mark_starts_a_server() {
 }
 
 /// The file for operators starts a server, and its address is the one that sentinels list.
-#[tokio::test]
+#[codis_bed::test]
 async fn the_shipped_file_starts_a_server() {
     let mut server = Server::new("");
     let shipped = include_str!("../../../conf/server.conf");
@@ -84,7 +84,7 @@ async fn the_shipped_file_starts_a_server() {
     assert_eq!(server.setting("appendonly").await, "yes");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_limit_of_replicas_follows_the_memory_unless_the_file_has_one() {
     for (line, is_chosen) in [
         ("", true),

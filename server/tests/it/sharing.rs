@@ -39,7 +39,7 @@ fn pair(dir: &Path) -> [Server; 2] {
     [master, replica]
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_second_server_does_not_take_the_role_of_the_first() {
     let shared = tempfile::tempdir().unwrap();
     let log = |name: &str| shared.path().join(name);
@@ -68,7 +68,7 @@ async fn a_second_server_does_not_take_the_role_of_the_first() {
     assert_eq!(start(&mut replica).await, "slave");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn two_servers_do_not_write_the_same_files() {
     for (lines, setting) in [
         ("appendonly yes", "appendfilename"),
@@ -90,7 +90,7 @@ async fn two_servers_do_not_write_the_same_files() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_server_keeps_its_role_with_a_new_port_or_new_file_names() {
     let mut server = Server::new("");
     server.start().await;
@@ -117,7 +117,7 @@ async fn a_server_keeps_its_role_with_a_new_port_or_new_file_names() {
     assert_eq!(role, "slave");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn servers_with_one_data_directory_keep_the_files_of_each_other() {
     let shared = tempfile::tempdir().unwrap();
     let has = |path: &str| shared.path().join(path).exists();

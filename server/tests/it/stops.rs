@@ -37,7 +37,7 @@ fn has_snapshot(server: &Server) -> bool {
     server.dir.path().join("state/dump.rdb").exists()
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_complete_append_only_file_needs_no_final_snapshot() {
     let mut server = with_key(APPENDS).await;
     assert!(stop(&mut server).await.success());
@@ -45,7 +45,7 @@ async fn a_complete_append_only_file_needs_no_final_snapshot() {
     assert_restarts_with_key(&mut server).await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_snapshot_is_made_if_the_next_start_may_need_it() {
     let mut edited = with_key("appendonly yes\nsave \"\"\n").await;
     edited.edit("appendonly no\n");
@@ -91,7 +91,7 @@ async fn saving_replica(master: &Server, micros: u64, wait: u64) -> Server {
     replica
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_stop_waits_for_the_first_append_only_file() {
     let master = with_key("repl-diskless-sync-delay 0\n").await;
     let mut replica = saving_replica(&master, 6_000_000, 60).await;
@@ -107,7 +107,7 @@ async fn a_stop_waits_for_the_first_append_only_file() {
     assert_eq!(info(&replica.addr(), "role").await.unwrap(), "master");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_file_that_does_not_grow_delays_a_stop_only_for_a_while() {
     let master = with_key("repl-diskless-sync-delay 0\n").await;
     let mut replica = saving_replica(&master, 600_000_000, 1).await;
@@ -115,7 +115,7 @@ async fn a_file_that_does_not_grow_delays_a_stop_only_for_a_while() {
     assert!(replica.log().contains("does not grow"), "{}", replica.log());
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_snapshot_that_fails_is_tried_three_times() {
     let mut server = with_key("save 3600 1\n").await;
     std::fs::create_dir(server.dir.path().join("state/dump.rdb")).unwrap();
@@ -132,7 +132,7 @@ async fn a_snapshot_that_fails_is_tried_three_times() {
     );
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_frozen_server_is_killed() {
     let mut server = Server::new(APPENDS);
     server.set("CODIS_STOP_WAIT", 1);
@@ -141,7 +141,7 @@ async fn a_frozen_server_is_killed() {
     assert!(!stop(&mut server).await.success());
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_start_removes_what_a_crash_has_left_unfinished() {
     let mut server = with_key(APPENDS).await;
     server.kill();
@@ -157,7 +157,7 @@ async fn a_start_removes_what_a_crash_has_left_unfinished() {
     assert_eq!(files.map(|it| it.exists()), [false, false, false, true]);
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_script_that_only_reads_does_not_prevent_the_snapshot() {
     let mut server = with_key("save 3600 1\nlua-time-limit 10\n").await;
     let addr = server.addr();

@@ -11,7 +11,7 @@ use super::bed::Server;
 
 /// The start does not time out while sentinels are missing. Then the same process becomes the
 /// server, notifies systemd that it is ready, and stops on a signal.
-#[tokio::test]
+#[codis_bed::test]
 async fn the_process_becomes_the_server() {
     let mut server = Server::new("");
     // Only a server with data starts without the sentinels.
@@ -49,7 +49,7 @@ async fn the_process_becomes_the_server() {
 }
 
 /// The directory of systemd holds state and data.
-#[tokio::test]
+#[codis_bed::test]
 async fn the_state_is_in_the_directory_of_systemd() {
     let server = Server::new("dir ./\n");
     let state = server.dir.path().join("lib");

@@ -9,7 +9,7 @@ fn refused(server: &Server) -> String {
     String::from_utf8(output.stderr).unwrap()
 }
 
-#[test]
+#[codis_bed::test]
 fn errors_say_what_to_do() {
     let mut server = Server::new("");
     for (name, value, expected) in [
@@ -42,7 +42,7 @@ fn errors_say_what_to_do() {
     assert!(error.contains("6379.conf: no such file"), "{error}");
 }
 
-#[test]
+#[codis_bed::test]
 fn help_and_version_are_printed() {
     let print = |option| {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_codis-server-start"));

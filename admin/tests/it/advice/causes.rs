@@ -26,7 +26,7 @@ async fn until_saved(server: &Redis) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_full_bloom_filter_costs_no_failover_and_a_replica_without_the_module_stays_out() {
     let dir = tempfile::tempdir().unwrap();
     let (module, source) = (dir.path().join("bloom.so"), "tests/it/advice/bloom.c");
@@ -87,7 +87,7 @@ async fn a_full_bloom_filter_costs_no_failover_and_a_replica_without_the_module_
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_wrong_clock_is_reported_and_another_replica_is_promoted() {
     let mut product = Product::groups(&[2]).proxies(1).start().await;
     let library = need::faketime();
@@ -128,7 +128,7 @@ async fn a_wrong_clock_is_reported_and_another_replica_is_promoted() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_former_master_with_damaged_files_sets_them_aside_and_syncs() {
     let product = Product::groups(&[1]).server_setting("appendonly", "yes");
     let mut product = product.proxies(1).start().await;
@@ -162,7 +162,7 @@ async fn a_former_master_with_damaged_files_sets_them_aside_and_syncs() {
     until_members(&product, 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_group_is_restored_from_a_snapshot_as_the_runbook_says() {
     let product = Product::groups(&[1]).server_setting("appendonly", "yes");
     let mut product = product.proxies(1).start().await;
@@ -193,7 +193,7 @@ async fn a_group_is_restored_from_a_snapshot_as_the_runbook_says() {
     until_members(&product, 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn servers_that_are_added_as_localhost_get_a_failover() {
     let product = Product::groups(&[0]).proxies(1).start().await;
     let (board, mut servers) = (&product.board, Vec::new());
@@ -224,7 +224,7 @@ async fn servers_that_are_added_as_localhost_get_a_failover() {
     assert!(is_master(&servers[1]).await);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_follows_localhost_by_the_address_that_later_sentinels_get() {
     let product = Product::groups(&[0]).without_sentinels().start().await;
     let (board, mut servers) = (&product.board, Vec::new());
@@ -246,7 +246,7 @@ async fn a_replica_follows_localhost_by_the_address_that_later_sentinels_get() {
     assert_eq!(servers[1].info("master_host").await.unwrap(), "127.0.0.1");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_failover_by_hand_is_followed() {
     let product = Product::groups(&[1]).proxies(1).start().await;
     let [old, new] = [0, 1].map(|it| &product.groups[0][it]);
@@ -264,7 +264,7 @@ async fn a_failover_by_hand_is_followed() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_hand_over_continues_when_its_sentinel_stops() {
     let mut product = Product::groups(&[1]).proxies(1).start().await;
     until_writes(product.data(), "before").await;
@@ -291,7 +291,7 @@ async fn a_hand_over_continues_when_its_sentinel_stops() {
     assert!(is_master(new).await, "{output:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_drops_the_names_of_waits_that_have_ended() {
     let product = Product::groups(&[0]).proxies(1).start().await;
     until_writes(product.data(), "key").await;
@@ -329,7 +329,7 @@ async fn a_master_drops_the_names_of_waits_that_have_ended() {
     assert_eq!(clients[0].read().as_array().unwrap().len(), 2);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_alert_for_a_stale_backup_leads_to_the_error_of_its_follower() {
     let product = Product::groups(&[0]).without_sentinels().start().await;
     let (board, token) = (&product.board, codis_core::xauth::dashboard(PRODUCT));

@@ -48,7 +48,7 @@ async fn pair(product: &Product, login: &str) -> [Client; 2] {
     pair
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn clients_list_and_close_each_other_without_a_dashboard() {
     let mut product = product(ALLOW).await;
     let [mut a, mut b] = pair(&product, "").await;
@@ -99,7 +99,7 @@ async fn block(worker: &mut Client, observer: &mut Client) -> String {
     id
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_client_of_another_proxy_is_unblocked_once() {
     let product = product(ALLOW).await;
     let [mut a, mut b] = pair(&product, "").await;
@@ -123,7 +123,7 @@ async fn a_client_of_another_proxy_is_unblocked_once() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_blocked_client_takes_nothing_during_a_pause_which_the_status_shows() {
     let product = Product::groups(&[1]).proxies(1).proxy_settings(ALLOW);
     let product = product.start().await;
@@ -144,7 +144,7 @@ async fn a_blocked_client_takes_nothing_during_a_pause_which_the_status_shows() 
     assert_eq!(b.read().text(), "jobs held");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_pause_holds_the_writes_of_all_proxies_and_drops_those_of_closed_clients() {
     let product = product(ALLOW).await;
     let [mut a, mut b] = pair(&product, "").await;
@@ -171,7 +171,7 @@ async fn a_pause_holds_the_writes_of_all_proxies_and_drops_those_of_closed_clien
     assert!(began.elapsed() >= Duration::from_millis(300));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn invalidations_reach_another_proxy_or_close_the_tracking_client() {
     let product = product("").await;
     let [mut a, mut b] = pair(&product, "").await;
@@ -195,7 +195,7 @@ async fn invalidations_reach_another_proxy_or_close_the_tracking_client() {
     while b.read().text() != everything {}
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_end_of_a_tracking_connection_invalidates_everything_at_its_recipient() {
     let product = product("").await;
     let [mut a, mut b] = pair(&product, "").await;
@@ -207,7 +207,7 @@ async fn the_end_of_a_tracking_connection_invalidates_everything_at_its_recipien
     assert_eq!(b.read().text(), "invalidate (nil)");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_monitor_sees_all_proxies_but_no_password_and_a_slow_one_is_dropped() {
     let settings = format!("{ALLOW}\nsession_auth = \"hush\"\nsession_max_push_bytes = \"1mb\"");
     let product = product(&settings).await;
@@ -246,7 +246,7 @@ async fn a_monitor_sees_all_proxies_but_no_password_and_a_slow_one_is_dropped() 
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn each_proxy_needs_the_settings_for_clients_and_none_for_operators() {
     let mut product = Product::groups(&[1]).proxies(1).start().await;
     product.bed.proxy_settings += ALLOW;
@@ -306,7 +306,7 @@ async fn each_proxy_needs_the_settings_for_clients_and_none_for_operators() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_limited_user_reaches_only_its_own_connections() {
     let files = Bed::new();
     let (file, app) = (

@@ -27,7 +27,7 @@ pub fn sources(folder: &Path) -> String {
     paths.map(read).collect()
 }
 
-#[test]
+#[codis_bed::test]
 fn each_finding_is_caused_by_a_test_and_has_an_entry_in_the_docs() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let folders = [
@@ -64,7 +64,7 @@ fn admin(product: &Product, words: &str) -> String {
     shown(&product.board, &format!("codis-admin {words}"), &[])
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_promotion_raises_no_alarm_and_shows_in_all_lists() {
     let product = healthy().await;
     let (board, [old, new]) = (&product.board, [0, 1].map(|i| &product.groups[0][i].addr));
@@ -123,7 +123,7 @@ async fn a_promotion_raises_no_alarm_and_shows_in_all_lists() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_weaker_product_is_well_and_the_status_names_what_it_lacks() {
     let product = Product::groups(&[1])
         .settings("proxy_write_ack = 0")
@@ -139,7 +139,7 @@ async fn a_weaker_product_is_well_and_the_status_names_what_it_lacks() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_pause_outlasts_restarts_and_ends_on_request() {
     let mut product = healthy().await;
     refused(
@@ -179,7 +179,7 @@ async fn a_pause_outlasts_restarts_and_ends_on_request() {
     until_writes(product.data(), "k").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_pause_does_not_let_a_restarted_master_overwrite_its_replica() {
     let mut product = Product::groups(&[1]).without_ids().proxies(2).start().await;
     until_writes(product.data(), "saved").await;
@@ -204,7 +204,7 @@ async fn a_pause_does_not_let_a_restarted_master_overwrite_its_replica() {
     assert!(findings.iter().all(|it| it.code != "data-lost"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_pause_ends_by_itself_without_a_dashboard() {
     let mut product = healthy().await;
     product.sentinels[2].process.kill();
@@ -219,7 +219,7 @@ async fn a_pause_ends_by_itself_without_a_dashboard() {
     until_writes(product.data(), "k").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_stock_sentinel_prevents_a_pause() {
     let Product { board, .. } = &Product::groups(&[0]).stock_sentinels().start().await;
     refused(
@@ -230,7 +230,7 @@ async fn a_stock_sentinel_prevents_a_pause() {
     assert!(board.stats().await.group.paused.is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn an_acknowledgement_outlasts_the_dashboard_but_not_its_finding() {
     let bed = Bed::new();
     let mut board = bed.dashboard().await;
@@ -272,7 +272,7 @@ async fn an_acknowledgement_outlasts_the_dashboard_but_not_its_finding() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_dead_host_is_one_finding() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -307,7 +307,7 @@ async fn a_dead_host_is_one_finding() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_mismatch_right_after_a_change_is_no_alarm_yet() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -329,7 +329,7 @@ async fn a_mismatch_right_after_a_change_is_no_alarm_yet() {
     board.finding("replica-strays").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_slow_sync_and_a_full_master_are_reported() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -370,7 +370,7 @@ async fn only_finding(board: &Dashboard, code: &str) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn without_a_leader_nothing_is_well() {
     let bed = Bed::new();
     let store = bed.path("store");
@@ -393,7 +393,7 @@ async fn without_a_leader_nothing_is_well() {
     only_finding(&standby, "no-dashboard").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_status_of_an_older_dashboard_is_computed_by_the_tool() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -423,7 +423,7 @@ async fn the_status_of_an_older_dashboard_is_computed_by_the_tool() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn watch_repeats_until_nobody_reads() {
     let bed = Bed::new();
     let board = bed.dashboard().await;

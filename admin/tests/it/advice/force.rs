@@ -57,7 +57,7 @@ async fn assert_promoted(board: &Dashboard, group: u32, old: &Redis, replica: &R
     notes_with(board, &format!("the failover from {} lost", old.addr)).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn force_promotes_a_replica_that_lacks_an_acknowledged_write() {
     let mut bed = Bed::with_settings("proxy_write_ack = 1\n");
     // A write without a replica waits for this timeout.
@@ -101,7 +101,7 @@ async fn force_promotes_a_replica_that_lacks_an_acknowledged_write() {
     until_writes(data, "k").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn force_promotes_an_empty_replica_and_ends_the_wait_for_a_master() {
     let password = "sentinel_auth_pass = \"secret\"\n";
     let mut bed = Bed::with_settings(&format!("sentinel_master_wait = \"10m\"\n{password}"));
@@ -150,7 +150,7 @@ async fn force_promotes_an_empty_replica_and_ends_the_wait_for_a_master() {
     old_master(&board, &cut_off, commands(&warning, "codis-admin ")[0]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_promotion_succeeds_if_a_proxy_confirms_it_late() {
     let mut bed = Bed::with_settings("sentinel_auth_pass = \"secret\"\n");
     let board = bed.dashboard().await;

@@ -6,7 +6,7 @@ use codis_core::model::ActionState;
 use super::operator::{attempt, follow_finding, run, shown, until_writes};
 use super::relay::RelayedProxy;
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn advice_about_a_lost_group_and_its_proxies_works() {
     let bed = Bed::new();
     let mut board = bed.dashboard().await;
@@ -38,7 +38,7 @@ async fn advice_about_a_lost_group_and_its_proxies_works() {
     assert!(!board.group(1).await.out_of_sync);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn advice_about_a_failing_replica_works() {
     let bed = Bed::new();
     let board = bed.dashboard().await;

@@ -28,7 +28,7 @@ fn apply(product: &Product, groups: &[&[&Redis]], flags: &str) -> String {
     format!("codis-admin apply {} {flags}", file.display())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_removal_that_breaks_a_promise_needs_force_and_the_old_flags_warn() {
     let product = Product::groups(&[1]).settings("ha_min_sync = 1");
     let product = product.proxies(1).start().await;
@@ -69,7 +69,7 @@ async fn a_removal_that_breaks_a_promise_needs_force_and_the_old_flags_warn() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn no_slots_migrate_to_a_drained_master() {
     let product = Product::groups(&[1]).start().await;
     let (board, port) = (&product.board, codis_bed::product::free_port());
@@ -104,7 +104,7 @@ async fn no_slots_migrate_to_a_drained_master() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_setting_that_evicts_or_locks_out_is_refused_and_a_password_is_not_logged() {
     let product = Product::groups(&[1]).start().await;
     let (board, master) = (&product.board, &product.groups[0][0]);
@@ -152,7 +152,7 @@ async fn a_setting_that_evicts_or_locks_out_is_refused_and_a_password_is_not_log
     assert!(!board.process.log().contains("hunter2"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_moved_server_reports_its_old_limit_and_is_not_promoted_until_it_is_raised() {
     let product = Product::groups(&[0, 1]).proxies(1).start().await;
     let (board, master, moved) = (&product.board, &product.groups[0][0], &product.groups[1][1]);
@@ -190,7 +190,7 @@ async fn a_moved_server_reports_its_old_limit_and_is_not_promoted_until_it_is_ra
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_user_of_a_group_is_not_open_when_its_server_gets_a_password() {
     let product = Product::groups(&[1]).start().await;
     let master = &product.groups[0][0];
@@ -203,7 +203,7 @@ async fn the_user_of_a_group_is_not_open_when_its_server_gets_a_password() {
     assert!(format!("{reply:?}").contains("WRONGPASS"), "{reply:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_harmful_file_keeps_its_setting_stored_and_an_assignment_warns() {
     let product = Product::groups(&[0, 0]).server_setting("maxmemory", "4mb");
     let product = product.proxies(1).start().await;

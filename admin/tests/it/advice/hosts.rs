@@ -111,7 +111,7 @@ fn counting(addr: &str) -> Load {
     })
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_host_is_drained_stopped_and_resumed_without_an_error() {
     let mut product = product(&[&[2, 3], &[3, 4], &[4, 2]]).await;
     let _load = counting(product.data());
@@ -179,7 +179,7 @@ async fn a_host_is_drained_stopped_and_resumed_without_an_error() {
     assert_eq!(masters(board).await, "234");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_drained_host_is_the_last_choice_of_a_failover_but_still_a_choice() {
     let mut product = product(&[&[3, 2, 4]]).await;
     let (board, servers) = (&product.board, &mut product.groups[0]);
@@ -218,7 +218,7 @@ async fn a_drained_host_is_the_last_choice_of_a_failover_but_still_a_choice() {
     until_writes(&product.proxies[0].data, "k").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_drained_group_is_gone_and_its_keys_are_not() {
     let product = super::load::product("").await;
     let (board, mut client) = (&product.board, Client::connect(product.data()));

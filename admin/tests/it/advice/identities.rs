@@ -144,7 +144,7 @@ async fn keys(server: &Redis) -> Vec<String> {
     redis::from_redis_value(server.call(&["KEYS", "*"]).await.unwrap()).unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn masters_that_swap_addresses_serve_and_feed_no_other_group() {
     let mut product = Identified::start().await;
     let ports = [0, 2].map(|it| product.servers[it].port());
@@ -188,7 +188,7 @@ async fn masters_that_swap_addresses_serve_and_feed_no_other_group() {
     product.assert_keys().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_stranger_keeps_its_keys_until_the_operator_accepts_it() {
     let mut product = Identified::start().await;
     let port = product.servers[0].port();
@@ -213,7 +213,7 @@ async fn a_stranger_keeps_its_keys_until_the_operator_accepts_it() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn an_empty_disk_replaces_a_master_and_a_copied_disk_stays_closed() {
     let mut product = Identified::start().await;
     let port = product.servers[0].port();
@@ -244,7 +244,7 @@ async fn an_empty_disk_replaces_a_master_and_a_copied_disk_stays_closed() {
     Redis::up(&spec).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_removed_server_is_released_and_joins_another_group() {
     let product = Identified::start().await;
     let moved = &product.servers[1];
@@ -265,7 +265,7 @@ async fn a_removed_server_is_released_and_joins_another_group() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_hands_over_unless_failover_is_paused() {
     let mut product = Identified::start().await;
     assert_eq!(
@@ -304,7 +304,7 @@ async fn a_master_hands_over_unless_failover_is_paused() {
     assert!(is_success, "{text}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn servers_with_an_aclfile_are_bound_once_it_has_the_advised_line() {
     let bed = Bed::new();
     let (board, file) = (bed.dashboard().await, bed.path("users.acl"));
@@ -341,7 +341,7 @@ async fn servers_with_an_aclfile_are_bound_once_it_has_the_advised_line() {
     assert!(masteruser(&servers[0]).await.starts_with("codis-group:"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_behind_nat_is_found_once_it_announces_its_address() {
     let product =
         codis_bed::product::Product::groups(&[0]).settings("sentinel_down_after = \"2s\"");
@@ -379,7 +379,7 @@ async fn a_replica_behind_nat_is_found_once_it_announces_its_address() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_with_a_new_token_replaces_the_record_at_its_address() {
     let mut product = codis_bed::product::Product::groups(&[0])
         .without_sentinels()
@@ -401,7 +401,7 @@ async fn a_proxy_with_a_new_token_replaces_the_record_at_its_address() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_that_restarts_with_a_user_of_its_own_is_bound_again() {
     let mut product = Identified::start().await;
     let user = "copy on >secret +@all";

@@ -25,7 +25,7 @@ fn has_failed_with(output: &Output, printed: &str) -> bool {
     !output.status.success() && String::from_utf8_lossy(&output.stdout).contains(printed)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_hottest_keys_of_a_zipf_load_are_listed_over_all_proxies() {
     let product = product("").await;
     let mut random = SplitMix64::new(7);
@@ -57,7 +57,7 @@ async fn the_hottest_keys_of_a_zipf_load_are_listed_over_all_proxies() {
     refused(&product.board, "codis-admin keys hot --last 1h", "15 min");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn keys_of_transactions_scripts_and_split_commands_are_counted() {
     let mut product = product("").await;
     let mut client = Client::connect(product.data());
@@ -90,7 +90,7 @@ async fn keys_of_transactions_scripts_and_split_commands_are_counted() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn big_keys_are_found_on_replicas_and_one_key_at_its_master() {
     let product = product("").await;
     let (board, mut client) = (&product.board, Client::connect(product.data()));
@@ -132,7 +132,7 @@ async fn big_keys_are_found_on_replicas_and_one_key_at_its_master() {
     assert!(has_failed_with(&absent, "none"), "{absent:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn an_overloaded_group_is_reported_with_its_hottest_key() {
     // On a busy machine, a server does not get most of a core.
     let product = two_groups().timers("overload=0.05").start().await;

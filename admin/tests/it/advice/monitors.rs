@@ -8,7 +8,7 @@ use super::operator::{
 };
 use super::relay::Relay;
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn adding_the_master_of_the_sentinels_to_its_group_restores_writes() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -33,7 +33,7 @@ async fn adding_the_master_of_the_sentinels_to_its_group_restores_writes() {
     assert_eq!(found, redis::Value::Int(1));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn advice_about_replacing_lost_sentinels_works() {
     let mut product = Product::groups(&[0]).proxies(1).start().await;
     let (bed, board, sentinels) = (&product.bed, &product.board, &mut product.sentinels);
@@ -58,7 +58,7 @@ async fn advice_about_replacing_lost_sentinels_works() {
     until_writes(data, "k").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn findings_show_what_a_sentinel_sees() {
     let bed = Bed::with_settings("sentinel_quorum = 1\n");
     let board = bed.dashboard().await;
@@ -86,7 +86,7 @@ async fn findings_show_what_a_sentinel_sees() {
     assert!(master.contains("s_down"), "{master}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_settings_that_are_advised_for_a_rejected_password_work() {
     let mut bed = Bed::with_settings("sentinel_auth_pass = \"secret\"\n");
     let board = bed.dashboard().await;
@@ -118,7 +118,7 @@ async fn the_settings_that_are_advised_for_a_rejected_password_work() {
 }
 
 /// No sentinel without a defect reports that, so a relay changes another report into it.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_broken_invariant_is_a_finding_while_a_sentinel_reports_it() {
     let product = Product::groups(&[0]).without_sentinels().start().await;
     let (bed, board) = (&product.bed, &product.board);

@@ -6,7 +6,7 @@ use redis::Value;
 
 use super::operator::{commands, refused, run, until_served_by};
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn advice_about_keys_and_memory_of_a_move_works() {
     let product = Product::groups(&[0, 0])
         .without_sentinels()

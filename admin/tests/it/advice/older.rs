@@ -60,7 +60,7 @@ async fn replace_lost_sentinels(product: &Product) -> Vec<Redis> {
     added
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn replacing_the_voters_of_a_failover_does_not_undo_it() {
     let mut product = Product::groups(&[1]).proxies(1).start().await;
     until_writes(product.data(), "before").await;
@@ -89,7 +89,7 @@ async fn replacing_the_voters_of_a_failover_does_not_undo_it() {
     assert_eq!(found, Value::Integer(2));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_stale_sentinel_does_not_undo_a_failover_that_only_the_new_master_shows() {
     let mut product = Product::groups(&[1]).start().await;
     let mut proxy = registered(&mut product, false).await;
@@ -134,7 +134,7 @@ async fn a_stale_sentinel_does_not_undo_a_failover_that_only_the_new_master_show
     assert_eq!(found, Value::Integer(2));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_promotion_of_an_outdated_master_is_announced_and_reported_as_a_loss() {
     let mut product = Product::groups(&[1]).start().await;
     let [master, other] = &mut product.groups[0][..] else {
@@ -171,7 +171,7 @@ async fn the_promotion_of_an_outdated_master_is_announced_and_reported_as_a_loss
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_role_changes_only_if_the_sentinels_confirm_the_master() {
     let product = Product::groups(&[1]).start().await;
     let (board, replica) = (&product.board, &product.groups[0][1]);
@@ -194,7 +194,7 @@ async fn a_role_changes_only_if_the_sentinels_confirm_the_master() {
     until("it is a replica", async || !is_master(replica).await).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_clone_of_a_sentinel_is_refused_and_reported() {
     let mut product = Product::groups(&[1]).start().await;
     let mut clone = product.bed.sentinel(&neighbour("codis-sentinel")).await;
@@ -239,7 +239,7 @@ async fn a_clone_of_a_sentinel_is_refused_and_reported() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_voter_with_an_old_disk_causes_a_reported_loss() {
     let settings = "sentinel_down_after = \"5s\"";
     let mut product = Product::groups(&[1])
@@ -333,7 +333,7 @@ async fn check_failover_is_kept(product: &Product, proxy: &Proxy) {
     assert_eq!(found, Value::Integer(2));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn wiped_sentinels_wait_for_the_proxy_that_knows_of_a_failover() {
     let (product, mut proxy, _sentinels) = forgotten_failover(true).await;
     refused(&product.board, RESYNC, "start any proxy");
@@ -342,7 +342,7 @@ async fn wiped_sentinels_wait_for_the_proxy_that_knows_of_a_failover() {
     check_failover_is_kept(&product, &proxy).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_operator_decides_about_a_failover_that_only_the_new_master_shows() {
     let (product, mut proxy, _sentinels) = forgotten_failover(false).await;
     let (board, new) = (&product.board, &product.groups[0][1]);
@@ -371,7 +371,7 @@ async fn the_operator_decides_about_a_failover_that_only_the_new_master_shows() 
     check_failover_is_kept(&product, &proxy).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_that_restarts_from_its_files_after_a_crash_is_reported() {
     let mut product = Product::groups(&[0]).proxies(1).start().await;
     let is_reported = async |product: &Product| {

@@ -38,7 +38,7 @@ fn row(text: &str, first: &[&str]) -> String {
     rows.find(|it| it.starts_with(first)).expect(text).join(" ")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn copies_are_spread_over_hosts_and_then_over_zones() {
     let product = Product::groups(&[1]).without_sentinels().start().await;
     let (bed, board) = (&product.bed, &product.board);
@@ -78,7 +78,7 @@ async fn copies_are_spread_over_hosts_and_then_over_zones() {
     assert_eq!(board.status().await.zones.len(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn sentinels_are_spread_once_there_are_three_hosts() {
     let product = Product::groups(&[0]).asynchronous().start().await;
     let (bed, board) = (&product.bed, &product.board);
@@ -99,7 +99,7 @@ async fn sentinels_are_spread_once_there_are_three_hosts() {
     until_absent(board, "shared-host").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_member_of_the_coordinator_is_reported_until_it_is_started() {
     let (etcd, member) = (Store::start(Kind::Etcd), on(2).to_string());
     let members = format!("{},{member}", etcd.addr());

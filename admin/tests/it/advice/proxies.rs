@@ -8,7 +8,7 @@ use super::operator::{
 };
 use super::relay::RelayedProxy;
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn advice_about_proxies_works() {
     let mut bed = Bed::new();
     let cache = bed.path("missing/routes");

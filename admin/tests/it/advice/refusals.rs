@@ -27,7 +27,7 @@ async fn assert_master(board: &Dashboard, group: u32, server: &Redis) {
     assert_eq!(board.order(group).await[0], server.addr);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn advice_about_refused_additions_works() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -71,7 +71,7 @@ async fn advice_about_refused_additions_works() {
     assert_eq!(sentinels, [sentinel.addr.as_str()]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn force_overrides_the_refusals_of_a_promotion_without_sentinels() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -115,7 +115,7 @@ async fn remove_proxy(board: &Dashboard, message: &str) {
     assert!(board.stats().await.proxy.models.is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn removing_a_dead_proxy_as_advised_unblocks_promotions_and_moves() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -139,7 +139,7 @@ async fn removing_a_dead_proxy_as_advised_unblocks_promotions_and_moves() {
     until_served_by(&board, slot, 2).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn force_completes_an_interrupted_removal_of_a_proxy() {
     let bed = Bed::new();
     let mut board = bed.dashboard().await;
@@ -159,7 +159,7 @@ async fn force_completes_an_interrupted_removal_of_a_proxy() {
     assert!(board.stats().await.proxy.models.is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_status_shows_why_a_promotion_by_the_sentinels_timed_out() {
     let product = Product::groups(&[1]).start().await;
     let (board, servers) = (&product.board, &product.groups[0]);

@@ -52,7 +52,7 @@ fn crowd(addr: &str, count: usize) -> Vec<TcpStream> {
     Vec::from_iter((0..count).map(|_| TcpStream::connect(addr).unwrap()))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn each_process_reports_its_descriptors_and_a_full_proxy_follows_a_failover() {
     let mut product = Product::groups(&[1]).proxies(2).start().await;
     let board = &product.board;
@@ -101,7 +101,7 @@ async fn each_process_reports_its_descriptors_and_a_full_proxy_follows_a_failove
     until_well(&product.board).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_full_coordinator_is_the_only_finding_during_a_failover() {
     let mut product = Product::groups(&[1]).proxies(2).start().await;
     product.board.process.stop();
@@ -142,7 +142,7 @@ async fn a_full_coordinator_is_the_only_finding_during_a_failover() {
     assert_eq!(board.order(1).await[0], new.addr);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_quota_of_etcd_is_reported_before_it_is_reached() {
     // etcd reports its size as of its last batch, so a batch of writes could pass the warning.
     let flags = ["--quota-backend-bytes=4194304", "--backend-batch-limit=1"];
@@ -166,7 +166,7 @@ async fn the_quota_of_etcd_is_reported_before_it_is_reached() {
     assert_eq!(finding.severity, Severity::Warning, "{finding:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn each_full_disk_is_the_only_finding_and_reads_continue() {
     let product = Product::groups(&[1]).server_setting("appendonly", "yes");
     let mut product = product.proxies(1).start().await;
@@ -222,7 +222,7 @@ async fn each_full_disk_is_the_only_finding_and_reads_continue() {
     until_well(board).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_with_a_full_disk_can_be_replaced_by_force() {
     let product = Product::groups(&[1]).server_setting("appendonly", "yes");
     let mut product = product.proxies(2).start().await;
@@ -270,7 +270,7 @@ async fn a_master_with_a_full_disk_can_be_replaced_by_force() {
     assert!(is_master(new).await);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_that_crashes_on_a_full_disk_names_it() {
     let product = Product::groups(&[1]).server_setting("appendonly", "yes");
     let mut product = product.proxies(2).start().await;

@@ -27,7 +27,7 @@ async fn assert_restored(board: &Dashboard, group: u32, server: &Redis) {
     board.give(1..=1, group).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_restore_succeeds_after_the_advised_shutdown() {
     let bed = Bed::new();
     let (mut board, server) = (bed.dashboard().await, bed.redis().await);
@@ -39,7 +39,7 @@ async fn a_restore_succeeds_after_the_advised_shutdown() {
     assert_restored(&bed.dashboard().await, 1, &server).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_running_dashboard_serves_a_forced_restore() {
     let bed = Bed::new();
     let (board, server) = (bed.dashboard().await, bed.redis().await);
@@ -70,7 +70,7 @@ async fn interrupt(bed: &Bed, arguments: &str) -> Dashboard {
     board
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_dashboard_leads_after_the_restore_that_its_log_advises() {
     let bed = Bed::new();
     let server = bed.redis().await;
@@ -84,7 +84,7 @@ async fn a_dashboard_leads_after_the_restore_that_its_log_advises() {
     assert_restored(&board, 1, &server).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn force_replaces_an_interrupted_restore_of_another_dump() {
     let bed = Bed::new();
     let server = bed.redis().await;

@@ -12,7 +12,7 @@ use crate::tool::refusal;
 
 const BLOCKED: &str = "No replica would take over";
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn advice_about_sentinels_works() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -88,7 +88,7 @@ async fn assert_monitor(sentinel: &Redis, master: &Redis) {
 
 /// No master has been elected yet. After an election the hellos of the third sentinel would
 /// correct the two that were pointed at other servers.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn advice_about_sentinels_that_monitor_other_servers_works() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -129,7 +129,7 @@ async fn advice_about_sentinels_that_monitor_other_servers_works() {
     until_gone(&board, BLOCKED).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn advice_about_a_sentinel_that_monitors_the_replica_works() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -155,7 +155,7 @@ async fn advice_about_a_sentinel_that_monitors_the_replica_works() {
     until_gone(&board, "but the records name").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn alerts_about_scripts_and_the_disk_of_a_sentinel_show_the_cause() {
     let bed = Bed::new();
     let (board, server, port) = (bed.dashboard().await, bed.redis().await, free_port());

@@ -8,7 +8,7 @@ use super::operator::{
     until_writes,
 };
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn advice_of_findings_works() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
@@ -102,7 +102,7 @@ async fn replica_behind(board: &Dashboard, master: &Redis, replica: &Redis) {
     until("it catches up", async || lag().await == Some(0.0)).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn advice_about_stuck_moves_works() {
     let bed = Bed::new();
     let board = bed.dashboard().await;

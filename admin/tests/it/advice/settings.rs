@@ -32,7 +32,7 @@ async fn restart(server: &mut Redis, spec: &Spec) {
     *server = Redis::up(spec).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_setting_reaches_every_server_and_outlasts_its_file() {
     let bed = Bed::new();
     let mut board = bed.dashboard().await;
@@ -74,7 +74,7 @@ async fn a_setting_reaches_every_server_and_outlasts_its_file() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_limit_below_the_use_needs_force_and_other_names_are_refused() {
     let bed = Bed::new();
     let (board, mut servers) = (bed.dashboard().await, bed.replicated(1).await);
@@ -127,7 +127,7 @@ async fn a_limit_below_the_use_needs_force_and_other_names_are_refused() {
 }
 
 /// Debian's server is Redis 7.0.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_extreme_values_of_each_setting_are_accepted_or_skipped() {
     let bed = Bed::new();
     let (board, spec) = (bed.dashboard().await, spec(&bed, "a"));
@@ -162,7 +162,7 @@ async fn the_extreme_values_of_each_setting_are_accepted_or_skipped() {
     restart(&mut servers[0], &spec).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn sentinels_rely_on_appendfsync_only_while_every_server_has_it() {
     let product = Product::groups(&[1]).start().await;
     let (board, replica) = (&product.board, &product.groups[0][1]);

@@ -131,7 +131,7 @@ async fn product() -> (Product, [Spec; 2]) {
     )
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn each_crash_and_restart_costs_one_sync_and_no_write() {
     let (mut product, specs) = product().await;
     let keys = (0..16).map(|it| format!("counter:{it}")).collect();
@@ -195,7 +195,7 @@ async fn each_crash_and_restart_costs_one_sync_and_no_write() {
     assert_eq!(counters::wrong_replies(&clients.stop().unwrap()), [""; 0]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_drain_and_readiness_wait_for_the_file_of_the_other_copy() {
     let (mut product, specs) = product().await;
     let (board, [master, replica]) = (&product.board, &mut product.groups[0][..]) else {
@@ -239,7 +239,7 @@ async fn hold_first_file(board: &Dashboard, replica: &mut Redis, spec: &Spec) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_with_files_from_before_its_sync_does_not_erase_the_other_copy() {
     let (mut product, specs) = product().await;
     let data = product.data().to_owned();
@@ -279,7 +279,7 @@ async fn a_master_with_files_from_before_its_sync_does_not_erase_the_other_copy(
     assert_eq!(kept.unwrap(), redis::Value::Int(1));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_full_disk_at_the_replica_is_named_and_slows_the_attempts() {
     let bed = Bed::new();
     let (board, [master, replica]) = plain(&bed, "", "").await;
@@ -321,7 +321,7 @@ async fn plain(bed: &Bed, settings: &str, master: &str) -> (Dashboard, [Redis; 2
     (board, servers)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_that_was_away_needs_no_full_sync() {
     let bed = Bed::new();
     let (board, [master, mut replica]) = plain(&bed, "", "").await;
@@ -359,7 +359,7 @@ async fn a_replica_that_was_away_needs_no_full_sync() {
     assert_eq!(full_syncs(&master).await, 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_limit_that_is_too_low_is_named_and_the_advice_ends_the_sync() {
     let bed = Bed::new();
     let (board, [master, replica]) = plain(&bed, "ha_backlog_span = \"off\"", "").await;
@@ -388,7 +388,7 @@ async fn a_limit_that_is_too_low_is_named_and_the_advice_ends_the_sync() {
     assert!(!admin(&board, "server settings").contains("pubsub"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_sync_that_does_not_fit_into_memory_ends_when_the_load_does() {
     let bed = Bed::new();
     // What codis-server-start notes where 30 MiB are left.

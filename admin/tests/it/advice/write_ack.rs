@@ -18,7 +18,7 @@ async fn until_detail(product: &Product, code: &str, text: &str) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_mode_changes_without_a_restart_and_is_stored() {
     let mut product = Product::groups(&[1])
         .asynchronous()
@@ -64,7 +64,7 @@ async fn the_mode_changes_without_a_restart_and_is_stored() {
     product.set("b").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_stock_sentinel_and_the_mode_exclude_each_other() {
     let mut product = Product::groups(&[1]).start_strict().await;
     let stock = product.bed.sentinel(Path::new("redis-sentinel")).await;
@@ -109,7 +109,7 @@ async fn a_stock_sentinel_and_the_mode_exclude_each_other() {
     assert!(admin(&product.board, "--failovers").contains("in sync: 127."));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn after_a_restart_of_all_servers_the_whole_file_wins() {
     let mut product = Product::groups(&[1]).without_ids().start_strict().await;
     // After its restart the replica would copy the master within a second, perhaps before it is
@@ -160,7 +160,7 @@ async fn after_a_restart_of_all_servers_the_whole_file_wins() {
     assert_eq!(value, redis::Value::BulkString(b"new".to_vec()));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_restarted_master_serves_once_its_dead_member_is_removed() {
     let mut product = Product::groups(&[1]).without_ids().start_strict().await;
     product.groups[0][1].process.kill();
@@ -172,7 +172,7 @@ async fn a_restarted_master_serves_once_its_dead_member_is_removed() {
     notes_with(&product.board, "Data was lost").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_that_cannot_subscribe_costs_no_member() {
     let product = Product::groups(&[1]).start_strict().await;
     let (board, [master]) = (&product.board, product.masters());
@@ -200,7 +200,7 @@ async fn a_proxy_that_cannot_subscribe_costs_no_member() {
     assert_eq!(board.stats().await.write_ack.sets["1"], before);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_that_skips_writes_is_no_member_until_it_has_a_new_copy() {
     let product = Product::groups(&[1]).without_ids().start_strict().await;
     // A key of another type makes the replicated command fail.
@@ -229,7 +229,7 @@ async fn a_replica_that_skips_writes_is_no_member_until_it_has_a_new_copy() {
     assert_eq!(length, redis::Value::Int(1));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_single_copy_names_the_delay_and_the_slow_command_of_its_replica() {
     let product = Product::groups(&[1]).start_strict().await;
     let replica = &product.groups[0][1];

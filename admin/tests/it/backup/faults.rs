@@ -157,7 +157,7 @@ async fn run(seed: u64) {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make backups"]
 async fn each_backup_and_each_time_is_whole() {
     for seed in codis_bed::seeds::seeds_or(1..=1) {
@@ -166,7 +166,7 @@ async fn each_backup_and_each_time_is_whole() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make backups"]
 async fn a_follower_takes_in_a_new_group_and_reports_a_gap() {
     let mut product = Product::groups(&[1]).proxies(2).start().await;

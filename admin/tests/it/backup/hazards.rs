@@ -33,7 +33,7 @@ async fn restored_later(version: &str, commands: &[&str]) -> Server {
     server
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make backups"]
 async fn deadlines_are_those_of_the_master() {
     for version in ["redis-8", "valkey-9"] {
@@ -60,7 +60,7 @@ async fn deadlines_are_those_of_the_master() {
     assert_eq!(server.run(&["EXISTS", "lock"]).text(), "0");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make backups"]
 async fn a_follower_reports_the_gap_before_a_new_backup_in_an_emptied_target() {
     let product = Product::groups(&[0, 0]).slots(&HALVES).without_sentinels();

@@ -40,7 +40,7 @@ fn duration(product: &Product, target: &Target) -> Duration {
     began.elapsed()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make backups"]
 async fn killed_commands_and_a_killed_target_cause_no_error_and_no_unusable_backup() {
     let product = product().await;
@@ -85,7 +85,7 @@ async fn killed_commands_and_a_killed_target_cause_no_error_and_no_unusable_back
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make backups"]
 async fn killed_processes_leave_no_unusable_backup() {
     let mut product = product().await;

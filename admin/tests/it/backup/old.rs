@@ -33,7 +33,7 @@ fn save(server: &Server, folder: &Path) {
     std::fs::write(folder.join("SHA256SUMS"), sums).unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn old_backups_are_restored_and_pruned() {
     let (source, master) = (Server::start(&[]), Server::start(&[]));
     let product = product_of(&[&master]).await;

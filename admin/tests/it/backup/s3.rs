@@ -62,7 +62,7 @@ pub async fn start(product: &Product) -> (Process, Target) {
     (process, target)
 }
 
-#[test]
+#[codis_bed::test]
 fn no_metadata_service_is_asked_without_permission() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_codis-admin"));
     command

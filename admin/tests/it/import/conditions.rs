@@ -16,7 +16,7 @@ fn filled() -> Server {
     source
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_source_is_imported_if_it_serves_reads_as_a_master() {
     let product = super::two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -45,7 +45,7 @@ async fn a_source_is_imported_if_it_serves_reads_as_a_master() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_that_refuses_writes_fails_the_preflight() {
     let bed = Bed::new();
     let board = bed.dashboard().await;

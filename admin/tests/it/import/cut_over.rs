@@ -39,7 +39,7 @@ fn serves_within(source: &Server, span: Duration) -> bool {
     !client.is_silent_for(span)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn an_interrupted_comparison_ends_the_pause() {
     let product = two_groups().await;
     let board = &product.board;
@@ -53,7 +53,7 @@ async fn an_interrupted_comparison_ends_the_pause() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_pause_of_a_killed_import_expires_soon() {
     let product = two_groups().await;
     let board = &product.board;
@@ -65,7 +65,7 @@ async fn the_pause_of_a_killed_import_expires_soon() {
 }
 
 /// The write changes a value that the comparison does not read.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_write_that_gets_through_the_pause_fails_the_import() {
     let product = two_groups().await;
     let board = &product.board;
@@ -78,7 +78,7 @@ async fn a_write_that_gets_through_the_pause_fails_the_import() {
     assert!(serves_within(&source, Duration::from_secs(5)));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn sentinels_are_found_by_their_hellos_and_no_answer_is_no_permission() {
     let product = two_groups().await;
     let board = &product.board;

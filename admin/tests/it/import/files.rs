@@ -12,7 +12,7 @@ use super::safety::import;
 use super::{count, two_servers};
 use crate::tool::{refusal, stdout};
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn append_only_files_are_imported_with_the_writes_after_their_snapshot() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -58,7 +58,7 @@ async fn append_only_files_are_imported_with_the_writes_after_their_snapshot() {
     assert_eq!(count(&servers, &["DBSIZE"]).await, 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn compressed_and_piped_dumps_are_read_or_the_cause_is_named() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());

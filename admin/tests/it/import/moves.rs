@@ -51,7 +51,7 @@ async fn until_moved(board: &Dashboard) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_slot_that_does_not_fit_waits_for_room_and_evicts_nothing() {
     let (source, target) = (Server::start(&[]), cache());
     let product = groups_of(&[&source, &target]).start().await;
@@ -64,7 +64,7 @@ async fn a_slot_that_does_not_fit_waits_for_room_and_evicts_nothing() {
     assert_eq!(target.run(&["DBSIZE"]).text(), "750");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_move_stays_stopped_after_an_eviction_under_any_leader() {
     let (source, target) = (Server::start(&[]), cache());
     let builder = groups_of(&[&source, &target]).settings("migration_keys_per_second = 200");
@@ -102,7 +102,7 @@ async fn until_stopped(board: &Dashboard) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_move_between_codis_servers_waits_for_room_and_databases() {
     let (bed, source, target) = (Bed::new(), Server::start(&[]), cache());
     let small = Server::start(&["--databases", "2"]);
@@ -137,7 +137,7 @@ async fn a_move_between_codis_servers_waits_for_room_and_databases() {
     assert!(message.contains("has no database 2"), "{message}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_full_cache_takes_slots_on_request() {
     let (source, target) = (Server::start(&[]), cache());
     target.run(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
@@ -149,7 +149,7 @@ async fn a_full_cache_takes_slots_on_request() {
     assert!(evicted(&target));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_slot_does_not_move_to_a_server_without_its_database() {
     let (source, target) = (Server::start(&[]), Server::start(&["--databases", "2"]));
     let product = groups_of(&[&source, &target]).start().await;

@@ -12,7 +12,7 @@ fn client(server: &Redis, db: &str) -> Client {
     client
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn all_keys_of_a_pinned_database_go_to_the_owner_of_its_slot() {
     let product = two_groups().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -43,7 +43,7 @@ async fn all_keys_of_a_pinned_database_go_to_the_owner_of_its_slot() {
     assert!(message.contains("key:7 is missing"), "{message}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn an_import_fails_if_the_pins_change() {
     let product = two_groups().await;
     let (board, servers) = (&product.board, product.masters::<2>());

@@ -41,7 +41,7 @@ pub fn server_of(name: &str) -> Option<Server> {
     Some(server)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_source_that_sentinels_watch_is_refused_until_they_forget_it() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -66,7 +66,7 @@ async fn a_source_that_sentinels_watch_is_refused_until_they_forget_it() {
     stdout(&import(board, &source.addr(), &["--cut-over"]));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn only_a_flag_or_an_answer_to_the_question_cuts_over() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -87,7 +87,7 @@ async fn only_a_flag_or_an_answer_to_the_question_cuts_over() {
     assert_serves(&source);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn keys_of_a_database_that_the_product_lacks_reach_no_other_database() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -108,7 +108,7 @@ async fn keys_of_a_database_that_the_product_lacks_reach_no_other_database() {
     assert_empty(&servers).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_preflight_reports_and_changes_nothing() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -135,7 +135,7 @@ async fn the_preflight_reports_and_changes_nothing() {
     assert_serves(&source);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_failed_comparison_ends_the_pause_and_a_pause_is_named() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -160,7 +160,7 @@ async fn a_failed_comparison_ends_the_pause_and_a_pause_is_named() {
     assert!(message.contains("CLIENT UNPAUSE"), "{message}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn scores_are_compared_as_numbers() {
     let Some(target) = server_of("redis-8") else {
         return;
@@ -174,7 +174,7 @@ async fn scores_are_compared_as_numbers() {
     assert!(report.contains("2 values compared, 0 differ"), "{report}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn keys_that_two_sources_have_are_counted_and_named() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -197,7 +197,7 @@ async fn keys_that_two_sources_have_are_counted_and_named() {
     assert_empty(&servers).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_source_without_replication_commands_is_copied_if_it_is_idle() {
     let product = two_servers().await;
     let board = &product.board;
@@ -215,7 +215,7 @@ async fn a_source_without_replication_commands_is_copied_if_it_is_idle() {
     assert!(report.contains("301 of 301 keys"), "{report}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_source_is_read_as_an_acl_user() {
     let product = two_servers().await;
     let board = &product.board;
@@ -235,7 +235,7 @@ async fn a_source_is_read_as_an_acl_user() {
     assert!(report.contains("1 of 1 keys"), "{report}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn limits_of_a_target_are_not_retried_and_a_read_only_user_can_import() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());

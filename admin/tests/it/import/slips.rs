@@ -9,7 +9,7 @@ use super::safety::import;
 use super::{attended, count, fill, two_servers};
 use crate::tool::{refusal, stderr, stdout};
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_source_that_another_import_follows_is_refused() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -27,7 +27,7 @@ async fn a_source_that_another_import_follows_is_refused() {
     assert_eq!(count(&servers, &["LLEN", "queue"]).await, 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn an_import_fails_if_keys_were_deleted_since_an_unfinished_one() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -68,7 +68,7 @@ async fn an_import_fails_if_keys_were_deleted_since_an_unfinished_one() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn copies_of_keys_that_were_deleted_since_the_last_import_are_reported() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -98,7 +98,7 @@ async fn copies_of_keys_that_were_deleted_since_the_last_import_are_reported() {
 }
 
 /// Migrations write through the same connections, and would delete the only other copy.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_copy_that_a_client_flushes_is_repeated() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());
@@ -118,7 +118,7 @@ async fn a_copy_that_a_client_flushes_is_repeated() {
     assert_eq!(source.run(&["SET", "not", "paused"]).text(), "OK");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_result_that_cannot_be_printed_leaves_the_source_serving() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());

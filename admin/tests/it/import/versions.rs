@@ -132,14 +132,14 @@ fn assert_method(from: &str, to: &str, target: &Server) {
     assert_eq!(has_restored, reads_dumps, "{stats}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn all_types_are_imported_into_an_older_server() {
     if !is_missing(&["redis-8"]) {
         imports("redis-8", DEBIAN).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn all_types_move_from_valkey_to_redis() {
     if !is_missing(&["valkey-9", "redis-8"]) {
         moves("valkey-9", "redis-8").await;
@@ -156,31 +156,31 @@ async fn gives_to_all_versions(from: &str) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make versions"]
 async fn redis_6_2_gives_to_all_versions() {
     gives_to_all_versions("redis-6.2").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make versions"]
 async fn redis_7_0_gives_to_all_versions() {
     gives_to_all_versions(DEBIAN).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make versions"]
 async fn redis_8_gives_to_all_versions() {
     gives_to_all_versions("redis-8").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make versions"]
 async fn valkey_9_gives_to_all_versions() {
     gives_to_all_versions("valkey-9").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_key_that_the_target_cannot_store_is_named() {
     if is_missing(&["redis-8", "redis-6.2"]) {
         return;
@@ -219,7 +219,7 @@ async fn a_key_that_the_target_cannot_store_is_named() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_move_stops_at_a_key_that_the_target_cannot_store() {
     if is_missing(&["valkey-9"]) {
         return;
@@ -247,7 +247,7 @@ async fn a_move_stops_at_a_key_that_the_target_cannot_store() {
 }
 
 /// Debian's `redis-server` cannot read the file, so it takes the `valkey-server` in `PATH`.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_file_of_a_newer_version_is_imported_into_an_older_server() {
     let Some(program) = peer("valkey-9") else {
         return;

@@ -15,7 +15,7 @@ use codis_bed::plain::Server;
 const KEYS: i64 = 50;
 const TAG: &str = "{moving}";
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_move_with_their_slot_and_back() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("store").display().to_string();

@@ -63,7 +63,7 @@ fn assert_allowed(server: &Server, user: &str, requests: &[Vec<&str>]) {
     assert!(queued > 70, "{user}: {queued} of {}", requests.len());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn each_version_allows_the_whole_table_and_no_flush_in_a_script() {
     let bed = bed();
     let others = ["redis-6.2", "redis-8", "valkey-9"].into_iter();
@@ -84,7 +84,7 @@ async fn each_version_allows_the_whole_table_and_no_flush_in_a_script() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_loads_its_snapshot_over_a_second_connection() {
     let bed = bed();
     for (version, setting, command) in [

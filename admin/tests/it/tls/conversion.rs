@@ -81,7 +81,7 @@ async fn switch(secure: &Secure, server: &Daemon) {
     redis_call(&server.addr, &words).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn no_write_fails_during_a_conversion() {
     let secure = Secure::new();
     // Neither a lease nor a server times out on a busy machine.

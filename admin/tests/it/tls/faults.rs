@@ -27,7 +27,7 @@ async fn until_gone(board: &Dashboard, code: &str) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn certificates_and_users_are_reported_before_a_connection_fails() {
     let secure = Secure::new();
     let (board, server) = (with_plaintext_port(&secure).await, secure.server().await);
@@ -73,7 +73,7 @@ async fn certificates_and_users_are_reported_before_a_connection_fails() {
     until_gone(&board, "certificate-").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_alert_script_follows_the_variables_of_its_sentinel() {
     let secure = Secure::new();
     let (tls, plain) = (
@@ -102,7 +102,7 @@ async fn the_alert_script_follows_the_variables_of_its_sentinel() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_server_with_a_bad_certificate_is_not_added() {
     let (secure, other) = (Secure::new(), Authority::new());
     let board = secure.dashboard("on").await;
@@ -125,7 +125,7 @@ async fn a_server_with_a_bad_certificate_is_not_added() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_dashboard_names_the_setting_that_a_tls_server_needs() {
     let (secure, port) = (Secure::new(), free_port());
     let (server, [ca, cert, key]) = (secure.server().await, secure.files());
@@ -155,7 +155,7 @@ async fn a_dashboard_names_the_setting_that_a_tls_server_needs() {
     admin.succeeds(&add).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_port_of_a_dashboard_checks_its_callers_and_follows_its_files() {
     let (secure, other) = (Secure::new(), Authority::new());
     let served = secure.ca.issue("served", &["far.test"]);
@@ -194,7 +194,7 @@ async fn the_port_of_a_dashboard_checks_its_callers_and_follows_its_files() {
     operator().fails(&line, "contradicts").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_whose_certificate_expires_is_not_replaced() {
     let secure = Secure::new();
     let board = with_plaintext_port(&secure).await;
@@ -239,7 +239,7 @@ async fn a_master_whose_certificate_expires_is_not_replaced() {
     until_gone(&board, "tls-fails").await;
 }
 
-#[test]
+#[codis_bed::test]
 fn the_check_of_the_settings_reads_the_certificates() {
     let secure = Secure::new();
     let old = secure.ca.issue_until("old", &[HOST], -1);

@@ -23,7 +23,7 @@ fn url(secure: &Secure, addr: &str) -> String {
     format!("rediss://{addr}?ca={ca}&cert={cert}&key={key}")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn source_and_product_each_have_their_own_transport() {
     for mode in ["off", "on"] {
         let (secure, foreign) = (Secure::new(), Secure::new());
@@ -62,7 +62,7 @@ async fn source_and_product_each_have_their_own_transport() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_nodes_of_a_cluster_are_reached_like_the_named_one() {
     let (secure, foreign) = (Secure::new(), Secure::new());
     let (admin, _board, server) = product(&secure, "on").await;

@@ -13,7 +13,7 @@ use crate::tool::stdout;
 /// Findings of a product this small.
 const SMALL: &[&str] = &["one-proxy", "no-replica", "shared-host"];
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_product_migrates_fails_over_and_restarts_a_server() {
     let secure = Secure::new();
     let (leader, standby) = (secure.dashboard("on").await, secure.dashboard("on").await);

@@ -4,7 +4,7 @@ use codis_bed::process::free_port;
 
 use super::{Daemon, HOST, Secure};
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn an_empty_master_waits_for_a_replica_with_data_whatever_fails() {
     let (secure, port) = (Secure::new(), free_port());
     let (sentinels, replica) = ([secure.sentinel().await], secure.server().await);

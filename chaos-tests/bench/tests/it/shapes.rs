@@ -22,7 +22,7 @@ fn plan(state: &Path) -> Plan {
 }
 
 /// Every contender answers every shape rightly, and every figure is there.
-#[tokio::test]
+#[codis_bed::test]
 async fn every_shape_gives_its_figures() {
     let state = tempfile::tempdir().unwrap();
     let plan = plan(state.path());

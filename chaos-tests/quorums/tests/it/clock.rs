@@ -46,7 +46,7 @@ async fn said_after_jump(watch: &mut Watch, offset: &Path, to: &str) -> Vec<Stri
 }
 
 /// An hour forth and two hours back: ours say nothing at all, and replace a dead master on time.
-#[tokio::test]
+#[codis_bed::test]
 async fn a_clock_that_jumps_does_nothing() {
     let state = tempfile::tempdir().unwrap();
     let offset = state.path().join("offset");
@@ -81,7 +81,7 @@ async fn a_clock_that_jumps_does_nothing() {
 }
 
 /// The jump reaches the programs: a stock sentinel goes into TILT.
-#[tokio::test]
+#[codis_bed::test]
 async fn a_stock_sentinel_notices_the_jump() {
     need::peer(Breed::Redis62.name());
     let state = tempfile::tempdir().unwrap();

@@ -23,7 +23,7 @@ fn breeds() -> Breeds {
 }
 
 /// Every mix of ours with others fails over, with either as leader.
-#[tokio::test]
+#[codis_bed::test]
 async fn every_mix_fails_over_with_either_side_as_leader() {
     need_others();
     let state = tempfile::tempdir().unwrap();
@@ -36,7 +36,7 @@ async fn every_mix_fails_over_with_either_side_as_leader() {
 }
 
 /// The measurement returns all its figures, for both breeds and faults.
-#[tokio::test]
+#[codis_bed::test]
 async fn the_stopwatch_gives_its_figures() {
     let state = tempfile::tempdir().unwrap();
     let plan = times::Plan {
@@ -63,7 +63,7 @@ async fn the_stopwatch_gives_its_figures() {
 }
 
 /// Many masters that die at once are all replaced, ours and stock sentinels alike.
-#[tokio::test]
+#[codis_bed::test]
 async fn many_masters_that_die_at_once_are_all_replaced() {
     let state = tempfile::tempdir().unwrap();
     let plan = scale::Plan {
@@ -85,7 +85,7 @@ async fn many_masters_that_die_at_once_are_all_replaced() {
 
 /// Thousands of connections, noise and deaf subscribers neither stop the sentinels nor fill their
 /// memory, and a dead master is replaced meanwhile.
-#[tokio::test]
+#[codis_bed::test]
 async fn a_storm_on_the_ports_does_not_keep_a_failover_up() {
     let state = tempfile::tempdir().unwrap();
     let wanted = 4_000;
@@ -114,7 +114,7 @@ async fn a_storm_on_the_ports_does_not_keep_a_failover_up() {
 }
 
 /// Sentinels of another version are replaced by ours one by one, on the same files, and back.
-#[tokio::test]
+#[codis_bed::test]
 async fn sentinels_are_replaced_one_by_one_and_back() {
     need_others();
     let state = tempfile::tempdir().unwrap();

@@ -77,7 +77,7 @@ async fn wait_acked(workload: &Workload, count: u64) {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_checker_finds_what_is_taken_away_behind_the_writers() {
     let net = Net::loopback(21, 2);
     let server = Server::start(net).await;
@@ -107,7 +107,7 @@ async fn the_checker_finds_what_is_taken_away_behind_the_writers() {
     assert_eq!((found.doubled, found.disordered, found.foreign), (1, 1, 0));
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn transactions_queues_and_channels_pass_on_one_server() {
     let net = Net::loopback(21, 4);
     let server = Server::start(net).await;
@@ -145,7 +145,7 @@ async fn transactions_queues_and_channels_pass_on_one_server() {
     assert_eq!(deliveries::messages(&history), Default::default());
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn clients_note_errors_and_go_on_after_a_restart() {
     let net = Net::loopback(21, 3);
     let mut server = Server::start(net).await;

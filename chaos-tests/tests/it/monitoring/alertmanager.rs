@@ -61,7 +61,7 @@ fn alert(name: &str, severity: &str, product: &str, group: &str) -> Value {
     alert
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn one_cause_gives_one_page() {
     let dir = tempfile::tempdir().unwrap();
     let (port, received) = receiver().await;

@@ -20,7 +20,7 @@ const EXPECTED: [(&str, [&str; 2]); 8] = [
     ("GET pinned", ["v", "vw"]),
 ];
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn created_and_followed_backups_are_restored() {
     for release in &RELEASES[4..] {
         for (index, kind) in ["created", "followed"].into_iter().enumerate() {

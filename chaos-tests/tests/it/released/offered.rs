@@ -59,7 +59,7 @@ fn missing(before: &BTreeSet<String>, now: &BTreeSet<String>) -> Vec<String> {
     before.difference(now).cloned().collect()
 }
 
-#[test]
+#[codis_bed::test]
 fn every_flag_is_there() {
     let all = RELEASES
         .iter()
@@ -76,7 +76,7 @@ fn every_flag_is_there() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn every_sub_command_of_codis_admin_is_there() {
     let pages = RELEASES[2..].iter().flat_map(|release| {
         let text = recorded(release, "help/admin-commands.json", Path::new(""));
@@ -89,7 +89,7 @@ fn every_sub_command_of_codis_admin_is_there() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn every_setting_is_there() {
     for (release, name) in RELEASES
         .iter()

@@ -91,7 +91,7 @@ async fn opens(release: &str, store: &str, addr: &str, folder: &Path) {
     assert_eq!(leader["term"], 2, "{store}: the next term");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn records_in_a_directory_and_the_audit_log_open() {
     for release in RELEASES {
         let dir = tempfile::tempdir().unwrap();
@@ -104,12 +104,12 @@ async fn records_in_a_directory_and_the_audit_log_open() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn records_in_etcd_open() {
     records_in_a_server_open(Kind::Etcd, "etcd").await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn records_in_zookeeper_open() {
     records_in_a_server_open(Kind::ZooKeeper, "zookeeper").await;
 }
@@ -128,7 +128,7 @@ async fn records_in_a_server_open(kind: Kind, name: &str) {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn files_of_sentinels_open() {
     for release in RELEASES {
         let files = [
@@ -216,7 +216,7 @@ async fn proxy(release: &str, file: &str, dir: &Path) -> (Process, String, Value
     (process, addr, slots)
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn routes_of_a_proxy_open() {
     for release in RELEASES {
         let dir = tempfile::tempdir().unwrap();
@@ -227,21 +227,21 @@ async fn routes_of_a_proxy_open() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_sync_mode_and_pins_open() {
     for release in &RELEASES[2..] {
         modes_open(release).await;
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn settings_drains_and_ids_open() {
     for release in &RELEASES[3..] {
         settings_open(release).await;
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn spares_and_zones_open() {
     for release in &RELEASES[4..] {
         let dir = tempfile::tempdir().unwrap();
@@ -305,7 +305,7 @@ async fn modes_open(release: &str) {
     assert_eq!(replies[2], "QUEUED", "only a pinned database allows it");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_dump_can_be_restored() {
     for release in RELEASES {
         let dir = tempfile::tempdir().unwrap();
@@ -336,7 +336,7 @@ async fn a_dump_can_be_restored() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_state_of_a_server_opens() {
     for release in &RELEASES[1..] {
         server_opens(release).await;

@@ -223,13 +223,13 @@ impl Upgrade {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make test-long PARTS=upgrade"]
 async fn a_rolling_upgrade_loses_no_write() {
     upgrade(false).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make test-long PARTS=upgrade"]
 async fn in_sync_sets_work_throughout_a_rolling_upgrade() {
     upgrade(true).await;

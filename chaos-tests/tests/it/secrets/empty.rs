@@ -7,7 +7,7 @@ const IS_OPEN: &str = "is empty, so the port needs no password";
 /// The end of a daemon that has accepted its settings.
 const STARTED: &str = "in use";
 
-#[tokio::test]
+#[codis_bed::test]
 async fn an_empty_password_file_opens_no_port() {
     let place = Place::new();
     place.write("settings.toml", "");
@@ -47,7 +47,7 @@ async fn an_empty_password_file_opens_no_port() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn an_empty_password_overrides_no_setting() {
     let place = Place::new();
     place.write("pass", "\n");
@@ -87,7 +87,7 @@ async fn an_empty_password_overrides_no_setting() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn an_empty_acl_file_opens_no_port() {
     let place = Place::new();
     let lines = "requirepass §\naclfile users.acl";

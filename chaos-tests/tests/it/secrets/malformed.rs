@@ -7,7 +7,7 @@ use super::{
     secret_keys,
 };
 
-#[tokio::test]
+#[codis_bed::test]
 async fn errors_of_settings_files_have_no_secret() {
     let place = Place::new();
     for (program, line) in [("codis-proxy", PROXY), ("codis-dashboard", DASHBOARD)] {
@@ -32,7 +32,7 @@ async fn errors_of_settings_files_have_no_secret() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn errors_about_addresses_have_no_login() {
     let place = Place::new();
     for url in [
@@ -77,7 +77,7 @@ async fn errors_about_addresses_have_no_login() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn usage_errors_have_no_password() {
     let place = Place::new();
     for flag in [
@@ -101,7 +101,7 @@ async fn usage_errors_have_no_password() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn errors_of_sentinel_and_server_files_have_no_secret() {
     let place = Place::new();
     let inline_key = "tls-port CLOSED\ntls-cert-file \"-----BEGIN PRIVATE KEY-----\\n§\"\n\
@@ -162,7 +162,7 @@ async fn errors_of_sentinel_and_server_files_have_no_secret() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn errors_of_user_files_have_no_secret() {
     let place = Place::new();
     place.write("settings.toml", "proxy_acl_file = 'users'");
@@ -189,7 +189,7 @@ async fn errors_of_user_files_have_no_secret() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn errors_of_key_files_have_no_key() {
     let (place, authority) = (Place::new(), Authority::new());
     let issued = authority.issue("own", &[]);

@@ -53,7 +53,7 @@ fn variables_in(dir: &Path, names: &mut BTreeSet<String>) {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn each_secret_variable_is_tested() {
     let (root, mut names) = (Path::new(env!("CARGO_MANIFEST_DIR")), BTreeSet::new());
     for dir in [
@@ -73,7 +73,7 @@ fn each_secret_variable_is_tested() {
     assert_eq!(names, listed, "add the variable to VARIABLES");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn errors_about_variables_have_no_secret() {
     let (place, bed) = (Place::new(), Bed::new());
     let dashboard = bed.dashboard().await;
@@ -124,7 +124,7 @@ async fn servers(bed: &Bed, password: &str) -> [(Process, String); 3] {
     ]
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn logs_and_pages_of_a_product_have_no_secret() {
     let (place, bed) = (Place::new(), Bed::new());
     let password = format!("u:{MARK}");
@@ -193,7 +193,7 @@ async fn logs_and_pages_of_a_product_have_no_secret() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_password_in_a_command_that_a_server_lacks_is_not_repeated() {
     let bed = Bed::new();
     let spec = bed

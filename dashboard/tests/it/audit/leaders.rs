@@ -50,23 +50,23 @@ async fn acts_outlive(boards: &Boards) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn acts_outlive_their_leader_in_a_directory() {
     acts_outlive(&Boards::on_directory()).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn acts_outlive_their_leader_in_etcd() {
     acts_outlive(&Boards::on(Kind::Etcd)).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn acts_outlive_their_leader_in_zookeeper() {
     acts_outlive(&Boards::on(Kind::ZooKeeper)).await;
 }
 
 /// Codis does not read the audit records, and a store that cannot write them delays no call.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_shelf_that_cannot_be_written_delays_no_change() {
     let (boards, leader, _standby) = pair_on_directory().await;
     let records = boards.records().await;
@@ -81,7 +81,7 @@ async fn a_shelf_that_cannot_be_written_delays_no_change() {
     assert_eq!(told(&leader, "group/create/5", "call").await.len(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn acts_and_steps_can_be_read_apart() {
     let (_boards, leader, _standby) = pair_on_directory().await;
     leader.put("group/create/X/1").await;

@@ -34,7 +34,7 @@ fn slave_of(addr: &str) -> String {
     format!("SLAVEOF {}", addr.replace(':', " "))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn what_servers_were_told_is_recorded_with_their_answer() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -81,7 +81,7 @@ async fn what_servers_were_told_is_recorded_with_their_answer() {
     assert_eq!(refused["what"], format!("group/action {}", odd.addr));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn what_proxies_were_told_is_recorded_with_their_answer() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -118,7 +118,7 @@ async fn what_proxies_were_told_is_recorded_with_their_answer() {
 
 /// Sentinels receive their monitors automatically, and a failover order from an operator. Their own
 /// decisions are recorded under their name.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn what_sentinels_were_told_and_what_they_decided_is_recorded() {
     let bed = Bed::new();
     let auth = "product_auth = \"hush hush\"\n";

@@ -21,7 +21,7 @@ use codis_bed::stores::{Kind, Store};
 /// The number of slots that the dump assigns: slightly more than fit into one commit.
 const GIVEN: usize = SERVED as usize;
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_restore_that_was_killed_is_finished_on_a_directory() {
     let plan = Plan {
         points: &[BEFORE],
@@ -30,7 +30,7 @@ async fn a_restore_that_was_killed_is_finished_on_a_directory() {
     killed(plan).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_restore_that_was_killed_is_finished_on_etcd() {
     let plan = Plan {
         ground: Ground::server(&Arc::new(Store::start(Kind::Etcd))),

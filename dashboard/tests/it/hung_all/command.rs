@@ -73,7 +73,7 @@ fn commands(world: &HungPeers) -> Vec<String> {
     .to_vec()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_commands_of_an_operator_answer_while_peers_hang() {
     let mut world = HungPeers::new().await;
     world.add_sentinels().await;

@@ -5,7 +5,7 @@ use rustix::process::Signal;
 use super::bed::{Boards, pair};
 use codis_bed::product::{call, figure, until};
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn what_a_standby_passes_on_is_counted_by_outcome() {
     let boards = Boards::on_directory();
     let (leader, standby) = pair(&boards).await;

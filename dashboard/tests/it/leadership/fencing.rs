@@ -10,17 +10,17 @@ use crate::doubles::ProxyDouble;
 use codis_bed::product::{Dashboard, PRODUCT, Proxy, call, figure, until};
 use codis_bed::stores::Kind;
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_leader_that_was_stopped_stores_nothing_on_a_directory() {
     stopped(Boards::on_directory()).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_leader_that_was_stopped_stores_nothing_on_etcd() {
     stopped(Boards::on(Kind::Etcd)).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_leader_that_was_stopped_stores_nothing_on_zookeeper() {
     stopped(Boards::on(Kind::ZooKeeper)).await;
 }
@@ -106,7 +106,7 @@ async fn stopped(boards: Boards) {
 }
 
 /// The leader stops while it holds the directory exclusively, before and after it makes a change.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_leader_that_was_stopped_inside_a_directory_is_replaced() {
     for point in ["store.directory.entered", "store.directory.journal"] {
         let boards = Boards::on_directory();
@@ -157,7 +157,7 @@ async fn a_leader_that_was_stopped_inside_a_directory_is_replaced() {
 
 /// An older copy of the records was restored, so the proxies know a higher term than the next one.
 /// The leader raises its term automatically.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_leader_whose_term_is_older_than_what_a_proxy_was_told_goes_above_it() {
     let boards = Boards::on_directory();
     let leader = boards.start();
@@ -204,7 +204,7 @@ async fn a_leader_whose_term_is_older_than_what_a_proxy_was_told_goes_above_it()
 }
 
 /// The process is killed while a large edit is carried out: it is there whole, or not at all.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn an_edit_of_all_slots_is_not_left_half_done() {
     let boards = Boards::on_directory();
     let mut leader = boards.start();

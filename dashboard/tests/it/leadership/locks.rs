@@ -29,7 +29,7 @@ async fn ready(board: &Dashboard) -> (u16, String) {
 
 /// The leader notices and lets go; the next term is another one's or its own, and no write of two
 /// leaders counts.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_living_leader_whose_lock_is_removed_lets_go() {
     let boards = Boards::on_directory();
     let (one, two) = pair(&boards).await;
@@ -59,7 +59,7 @@ async fn a_living_leader_whose_lock_is_removed_lets_go() {
 }
 
 /// The flag, left over in a unit file, does not depose a live leader.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_dashboard_that_starts_with_remove_lock_leaves_a_living_leader_alone() {
     for boards in [Boards::on_directory(), Boards::on(Kind::Etcd)] {
         let leader = boards.start();
@@ -75,7 +75,7 @@ async fn a_dashboard_that_starts_with_remove_lock_leaves_a_living_leader_alone()
 }
 
 /// An original that lives keeps ours from the lead, until an operator decides.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_lock_of_a_living_original_is_removed_by_hand() {
     let boards = Boards::on_directory();
     let listener = http::bind("127.0.0.1:0").await.unwrap();
@@ -116,7 +116,7 @@ async fn until_ready(board: &Dashboard) {
 }
 
 /// Ready means that a call reaches a leader.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_standby_is_ready_while_somebody_leads() {
     let mut boards = Boards::on(Kind::Etcd);
     let (leader, standby) = pair(&boards).await;

@@ -13,23 +13,23 @@ const LATE: Duration = Duration::from_secs(8);
 /// What it takes from the network to the records.
 const ARRIVES: Duration = Duration::from_millis(500);
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_leader_cut_off_from_etcd_steps_down_in_time() {
     cut_off(Kind::Etcd, Mode::Swallow).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_leader_cut_off_from_zookeeper_steps_down_in_time() {
     cut_off(Kind::ZooKeeper, Mode::Swallow).await;
 }
 
 /// What was sent before arrives in the middle of the next one's term, and is refused.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_write_that_reaches_etcd_late_is_refused() {
     cut_off(Kind::Etcd, Mode::Delay(LATE)).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_write_that_reaches_zookeeper_late_is_refused() {
     cut_off(Kind::ZooKeeper, Mode::Delay(LATE)).await;
 }

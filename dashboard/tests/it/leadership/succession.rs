@@ -33,7 +33,7 @@ async fn depose(boards: &Boards, records: &Shared, board: &mut Dashboard, how: u
 
 /// The leader repeatedly stops, is killed, or loses its lock while a client writes through any
 /// dashboard. Terms only rise, each has one leader, and acknowledged changes are kept.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn many_leaders_follow_each_other() {
     let boards = Boards::on_directory();
     let mut all: Vec<Dashboard> = (0..BOARDS).map(|_| boards.start()).collect();

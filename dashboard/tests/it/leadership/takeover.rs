@@ -9,17 +9,17 @@ use super::bed::{Boards, LEASE, Writer, leads, pair, until_leads, until_stands_b
 use codis_bed::product::{PRODUCT, call, call_with, free_port, until};
 use codis_bed::stores::Kind;
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_killed_leader_is_replaced_on_a_directory() {
     killed(Boards::on_directory()).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_killed_leader_is_replaced_on_etcd() {
     killed(Boards::on(Kind::Etcd)).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_killed_leader_is_replaced_on_zookeeper() {
     killed(Boards::on(Kind::ZooKeeper)).await;
 }
@@ -54,7 +54,7 @@ async fn killed(boards: Boards) {
     writer.check(standby).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn reads_are_the_leaders_and_without_one_the_own_ones_marked_as_old() {
     let boards = Boards::on(Kind::Etcd);
     let (mut leader, standby) = pair(&boards).await;
@@ -94,7 +94,7 @@ async fn reads_are_the_leaders_and_without_one_the_own_ones_marked_as_old() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn who_calls_through_a_standby_is_known_to_the_leader() {
     let boards = Boards::on_directory();
     let (leader, standby) = pair(&boards).await;
@@ -108,7 +108,7 @@ async fn who_calls_through_a_standby_is_known_to_the_leader() {
 }
 
 /// A standby whose leader passes calls on to it would send them in a circle.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_call_is_passed_on_once() {
     let boards = Boards::on_directory();
     let (_leader, standby) = pair(&boards).await;
@@ -120,13 +120,13 @@ async fn a_call_is_passed_on_once() {
     assert!(why.contains("forwarded the call here"), "{why}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn three_dashboards_lead_in_turn_and_no_acknowledged_write_is_lost() {
     let boards = Boards::on(Kind::Etcd);
     in_turn(&boards, 12, true).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn leaders_change_under_writes_on_a_directory() {
     let boards = Boards::on_directory();
     in_turn(&boards, 30, true).await;
@@ -182,7 +182,7 @@ async fn in_turn(boards: &Boards, rounds: u32, removes: bool) {
 }
 
 /// The lock of a Codis 3.2 dashboard outlives it. The flag removes it, and the terms continue.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_lock_of_an_original_is_removed_and_the_term_is_not() {
     let boards = Boards::on(Kind::ZooKeeper);
     let first = boards.start();

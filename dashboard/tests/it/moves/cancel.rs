@@ -6,7 +6,7 @@ use super::{KEYS, Migration, SLOTS, keys_of, states};
 use codis_bed::product::until;
 
 /// Keys that have moved come back, and clients notice nothing.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_cancelled_slot_comes_back_with_its_keys() {
     let stage = Migration::new("migration_async_numkeys = 1\n", 2).await;
     let load = stage.load();

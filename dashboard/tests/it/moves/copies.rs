@@ -31,7 +31,7 @@ impl Migration {
 }
 
 /// No client gets an error, and each confirmed write is in the group that owns its slot only.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn slots_move_there_and_back_under_load() {
     let stage = stage(&[Kind::Stock, Kind::Stock]).await;
     let replica = stage.bed.redis().await;
@@ -52,7 +52,7 @@ async fn slots_move_there_and_back_under_load() {
 }
 
 /// Slots go there and back. Clients send commands of all types, and check each answer.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn no_answer_shows_that_slots_move() {
     let count = 200;
     let stage = stage(&[Kind::Stock, Kind::Stock]).await;
@@ -82,7 +82,7 @@ async fn no_answer_shows_that_slots_move() {
 }
 
 /// The error names the full server.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_target_that_is_full_stops_a_move_with_the_reason() {
     let stage = stage(&[Kind::Stock, Kind::Stock]).await;
     let (source, target) = (&stage.sites[0].data, &stage.sites[1].data);
@@ -116,7 +116,7 @@ fn own((host, port): (&str, &str)) -> (String, String) {
     (host.to_owned(), port.to_owned())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn slots_move_between_servers_of_both_kinds() {
     let stage = stage(&[Kind::Stock, Kind::Codis]).await;
     let load = stage.load();
@@ -130,7 +130,7 @@ async fn slots_move_between_servers_of_both_kinds() {
 }
 
 /// Keys that no migration has copied may be valuable.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn keys_that_no_client_can_reach_are_not_deleted() {
     let stage = stage(&[Kind::Stock, Kind::Stock]).await;
     let key = &keys_of(SLOTS, 1)[0];
@@ -163,7 +163,7 @@ async fn until_refused(stage: &Migration) -> String {
 }
 
 /// A cancel takes effect at once, and what was copied is deleted.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_copy_that_is_cancelled_leaves_nothing() {
     let stage = stage(&[Kind::Stock, Kind::Stock]).await;
     let load = stage.load();
@@ -196,7 +196,7 @@ async fn a_copy_that_is_cancelled_leaves_nothing() {
     stage.check(load, false).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn one_call_cancels_a_range_whose_copy_is_paused() {
     let stage = Migration::of(
         "migration_keys_per_second = 100",
@@ -226,7 +226,7 @@ async fn one_call_cancels_a_range_whose_copy_is_paused() {
 }
 
 /// A master would send all its writes to the dashboard, and count it for `min-replicas-to-write`.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_log_of_a_busy_source_is_not_followed_after_the_move() {
     let stage = stage(&[Kind::Stock, Kind::Stock]).await;
     stage.send_to(2).await;
@@ -240,7 +240,7 @@ async fn the_log_of_a_busy_source_is_not_followed_after_the_move() {
 }
 
 /// No server lists its scripts, so they reach a new group from the proxy that loaded them.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn scripts_and_functions_run_at_a_group_that_joined_after_they_were_loaded() {
     let stage = stage(&[Kind::Stock]).await;
     let (key, mut client) = (
@@ -262,7 +262,7 @@ async fn scripts_and_functions_run_at_a_group_that_joined_after_they_were_loaded
     assert_eq!(client.text(&["FCALL", "up", "1", key]), "2");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_pinned_database_migrates_with_its_slot_and_with_no_other() {
     let stage = stage(&[Kind::Stock, Kind::Stock]).await;
     stage.board.put("db/pin/X/5?slot=700").await;
@@ -285,7 +285,7 @@ async fn a_pinned_database_migrates_with_its_slot_and_with_no_other() {
     assert!(keyspace.contains(&all), "a canary is left: {keyspace}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_group_gets_the_libraries_with_slots_that_are_empty_or_assigned() {
     let stage = stage(&[Kind::Stock; 3]).await;
     let code = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";

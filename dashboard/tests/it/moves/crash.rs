@@ -21,7 +21,7 @@ fn under_way(bed: &Bed) -> usize {
 }
 
 /// Each new dashboard continues from the records while clients write.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_killed_dashboard_is_followed_by_one_that_goes_on() {
     let mut stage = Migration::new("migration_async_numkeys = 1\n", 2).await;
     let load = stage.load();

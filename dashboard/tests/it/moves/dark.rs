@@ -5,12 +5,12 @@ use super::{DATABASES, KEYS, Migration, SLOTS, keys_of};
 use codis_bed::product::{free_port, until};
 use codis_bed::relay::{Mode, Relay};
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_mute_proxy_that_serves_holds_slots_up_and_spoils_no_key() {
     serves_on(Mode::Mute).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_in_the_dark_that_serves_holds_slots_up_and_spoils_no_key() {
     serves_on(Mode::Dark).await;
 }

@@ -55,12 +55,12 @@ async fn killed(group: u32) {
     stage.check(load, true).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_killed_source_is_followed_by_its_replica() {
     killed(1).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_killed_target_is_followed_by_its_replica() {
     killed(2).await;
 }

@@ -99,7 +99,7 @@ impl Fenced {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_that_misses_a_move_serves_nothing_from_the_old_owner() {
     let mut stage = Fenced::new("").await;
     stage.relay.make(Mode::Dark).await;
@@ -118,7 +118,7 @@ async fn a_proxy_that_misses_a_move_serves_nothing_from_the_old_owner() {
     assert_eq!(value, redis::Value::BulkString(b"13".to_vec()));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_connections_of_a_proxy_that_misses_a_move_end_before_the_sweep() {
     let stage = Fenced::new("").await;
     let mut source = pins::connect(&stage.groups[0][0].addr, 0).await;
@@ -141,7 +141,7 @@ async fn the_connections_of_a_proxy_that_misses_a_move_end_before_the_sweep() {
     stage.answers(&["APPEND", "k", "2"], "int(2)").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_leader_that_loses_etcd_inside_a_hold_releases_the_slot() {
     // The fence waits for the lease of the stopped proxy, which keeps the slot held.
     let boards = Boards::with_settings(Some(Kind::Etcd), "ha_lease = \"5s\"\n");
@@ -178,7 +178,7 @@ async fn a_leader_that_loses_etcd_inside_a_hold_releases_the_slot() {
     assert_eq!(value, redis::Value::BulkString(b"2".to_vec()));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_that_misses_a_pin_writes_nothing_by_the_hash() {
     let stage = Fenced::new("").await;
     let mut client = pins::connect(stage.data(), 3).await;
@@ -197,7 +197,7 @@ async fn a_proxy_that_misses_a_pin_writes_nothing_by_the_hash() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_that_is_removed_inside_a_hold_registers_again() {
     let product = Product::groups(&[0]).without_sentinels().start().await;
     let (board, admin) = (&product.board, free_port());
@@ -220,7 +220,7 @@ async fn a_proxy_that_is_removed_inside_a_hold_registers_again() {
     assert_eq!(Client::connect(&proxy.data).text(&["INCR", "k"]), "2");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_that_misses_two_new_sentinels_gets_no_lease() {
     let stage = Fenced::new("").await;
     stage.relay.make(Mode::Dark).await;
@@ -236,7 +236,7 @@ async fn a_proxy_that_misses_two_new_sentinels_gets_no_lease() {
     stage.answers(&["SET", "k", "3"], "ok").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn no_sentinel_is_added_while_a_silent_majority_is_on_record() {
     let mut stage = Fenced::new("").await;
     for sentinel in &mut stage.sentinels[1..] {
@@ -259,7 +259,7 @@ async fn no_sentinel_is_added_while_a_silent_majority_is_on_record() {
     stage.answers(&["SET", "k", "2"], "ok").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_that_is_lost_with_two_sentinels_is_replaced_after_they_are() {
     let bed = Bed::with_settings("sentinel_master_wait = \"1s\"\n");
     let (board, program) = (bed.dashboard().await, neighbour("codis-sentinel"));
@@ -279,7 +279,7 @@ async fn a_master_that_is_lost_with_two_sentinels_is_replaced_after_they_are() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn slots_assign_ends_the_leases_of_a_proxy_that_misses_it() {
     let stage = Fenced::new("").await;
     stage.relay.make(Mode::Dark).await;
@@ -289,7 +289,7 @@ async fn slots_assign_ends_the_leases_of_a_proxy_that_misses_it() {
     stage.answers(&["SET", "k", "2"], outdated).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_move_waits_for_a_majority_of_the_sentinels() {
     let stage = Fenced::new("ha_read_lease = true\n").await;
     stage.signal_majority(Signal::STOP);
@@ -305,7 +305,7 @@ async fn a_move_waits_for_a_majority_of_the_sentinels() {
     stage.answers(&["APPEND", "k", "2"], "int(2)").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_that_starts_from_its_cache_needs_a_lease() {
     let mut stage = Fenced::new("").await;
     stage.board.process.kill();

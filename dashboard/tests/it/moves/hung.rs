@@ -10,7 +10,7 @@ use codis_bed::product::until;
 use rustix::process::Signal;
 
 /// A source that does not answer keeps its own slot, and no other.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_hung_source_stops_no_other_pair() {
     let stage = Migration::new("migration_timeout = \"500ms\"\n", 4).await;
     let moved = stage.board.assign(100..=199, 3).await;
@@ -61,7 +61,7 @@ async fn a_hung_source_stops_no_other_pair() {
 
 /// A migration does not wait for a stopped proxy. When the proxy resumes, it holds its clients'
 /// requests until it has received the new routes.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_stopped_proxy_stops_no_slot_and_spoils_no_key() {
     let stage = Migration::new("migration_async_numkeys = 2\n", 2).await;
     let load = stage.load();
@@ -87,7 +87,7 @@ async fn a_stopped_proxy_stops_no_slot_and_spoils_no_key() {
 
 /// A proxy that may serve and does not take the lock: the slot is given free in time, and the
 /// statistics say what to do.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_that_may_serve_ends_the_hold() {
     let stage = Migration::new("", 2).await;
     let proxy = ProxyDouble::start("p").await;

@@ -12,7 +12,7 @@ use codis_bed::stores::Kind;
 
 /// Clients write all the time. A slot may be locked when the leader dies, so they may have to wait
 /// until the next one leads.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn slots_move_on_under_the_next_leader() {
     let settings = "migration_async_numkeys = 1\n";
     let boards = Boards::with_settings(Some(Kind::Etcd), settings);
@@ -43,7 +43,7 @@ async fn slots_move_on_under_the_next_leader() {
 /// Of so many slots one has a key: a double looks at all keys for each slot.
 const ONE_OF: usize = 4;
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn many_slots_move_by_one_command_though_the_leader_dies() {
     by_one_command(256).await;
 }

@@ -20,7 +20,7 @@ fn write(proxy: &str, is_over: &AtomicBool) -> usize {
     count
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn each_write_is_one_event_while_its_slot_migrates_to_a_new_group_and_back() {
     let builder =
         Product::groups(&[1, 1]).proxy_settings("backend_notify_keyspace_events = \"KA\"");

@@ -15,7 +15,7 @@ async fn counter(server: &Redis, key: &str) -> u64 {
 }
 
 /// At first it may serve its clients from the old master, and the promotion is undone.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_promotion_while_a_proxy_is_stopped_loses_no_write() {
     let product = Product::groups(&[1, 0])
         .without_sentinels()
@@ -44,7 +44,7 @@ async fn a_promotion_while_a_proxy_is_stopped_loses_no_write() {
 }
 
 /// Nothing is done over the head of either, and nothing stays behind.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_silent_master_and_a_stopped_proxy_keep_a_group_as_it_is() {
     let product = Product::groups(&[1])
         .without_sentinels()
@@ -77,7 +77,7 @@ async fn a_silent_master_and_a_stopped_proxy_keep_a_group_as_it_is() {
 
 /// A host without power runs neither its master nor its proxy, and refuses no connection. `force`
 /// says that the master is dead, so no proxy can write to it.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_proxy_that_died_with_the_master_keeps_nobody_from_its_place() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;

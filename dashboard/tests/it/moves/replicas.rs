@@ -81,7 +81,7 @@ impl Migration {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_stranger_does_not_stand_in_for_a_detached_replica() {
     let (stage, replica) = stage().await;
     let stranger = Server::start(&[]);
@@ -98,7 +98,7 @@ async fn a_stranger_does_not_stand_in_for_a_detached_replica() {
     stage.until_swept().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_move_continues_when_its_dead_replica_is_removed() {
     let (stage, replica) = stage().await;
     replica.signal(Signal::KILL);
@@ -109,7 +109,7 @@ async fn a_move_continues_when_its_dead_replica_is_removed() {
     stage.until_swept().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_sweep_waits_for_a_replica_and_continues_after_a_promotion() {
     let (stage, replica) = stage().await;
     stage.flip().await;
@@ -125,7 +125,7 @@ async fn a_sweep_waits_for_a_replica_and_continues_after_a_promotion() {
     stage.until_swept().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_sweep_continues_after_two_promotions() {
     let (stage, replica) = stage().await;
     stage.flip().await;
@@ -140,7 +140,7 @@ async fn a_sweep_continues_after_two_promotions() {
     assert_eq!(size(first), KEYS);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_that_skips_the_copy_does_not_confirm_it() {
     let (stage, _replica) = stage().await;
     let skipping = Server::start(&["--databases", "1"]);
@@ -165,7 +165,7 @@ async fn a_replica_that_skips_the_copy_does_not_confirm_it() {
 }
 
 /// The new process has another replication id, and its replica was cut off before.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_sweep_continues_after_the_target_restarts_from_its_file() {
     let (mut stage, replica) = stage().await;
     let target = &stage.sites[1].data;
@@ -194,7 +194,7 @@ async fn a_sweep_continues_after_the_target_restarts_from_its_file() {
 }
 
 /// Neither a new dashboard nor a move back deletes the last copy.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn old_keys_are_served_again_after_the_target_restarts_empty() {
     let (mut stage, _replica) = stage().await;
     stage.flip().await;
@@ -214,7 +214,7 @@ async fn old_keys_are_served_again_after_the_target_restarts_empty() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn old_keys_are_deleted_when_the_operator_accepts_the_new_owner() {
     let (mut stage, _replica) = stage().await;
     stage.flip().await;
@@ -226,7 +226,7 @@ async fn old_keys_are_deleted_when_the_operator_accepts_the_new_owner() {
     stage.until_swept().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_flip_waits_for_the_disk_and_a_lost_copy_is_a_problem() {
     let (mut stage, _replica) = stage().await;
     let target = &stage.sites[1].data;

@@ -5,7 +5,7 @@ use codis_core::model::ActionState;
 use super::SlotServer;
 use codis_bed::product::{Bed, call, until};
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn actions_are_queued_listed_and_removed() {
     let mut bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -68,7 +68,7 @@ async fn actions_are_queued_listed_and_removed() {
 
 /// A plan is shown first and queued when it is confirmed. Slots without a group have no keys, so
 /// they reach their group although the servers know no slots.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_fresh_cluster_is_cut_in_the_middle_by_rebalance() {
     let bed = Bed::with_settings("migration_parallel_slots = 64\n");
     let dashboard = bed.dashboard().await;

@@ -18,7 +18,7 @@ async fn stage(bed: &Bed) -> (Dashboard, [codis_bed::product::Redis; 2]) {
 }
 
 /// Dashboards that did not ask have left slots that no command could help.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_slot_that_is_stuck_comes_free_by_cancel() {
     let bed = Bed::new();
     let (mut board, servers) = stage(&bed).await;

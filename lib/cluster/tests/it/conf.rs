@@ -27,7 +27,7 @@ async fn started(spec: Spec) -> Process {
     process
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_server_takes_redis_conf_and_keeps_its_data_over_a_restart() {
     let state = tempfile::tempdir().unwrap();
     let layout = Layout::six_hosts(Net::loopback(21, 1));
@@ -45,7 +45,7 @@ async fn a_server_takes_redis_conf_and_keeps_its_data_over_a_restart() {
     assert_eq!(kept, redis::Value::BulkString(b"v".to_vec()));
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_stock_sentinel_takes_sentinel_conf() {
     let state = tempfile::tempdir().unwrap();
     let layout = Layout::six_hosts(Net::loopback(21, 4));

@@ -16,7 +16,7 @@ const OWN: &[u8] = b"a dashboard and its address";
 const DELETION: &[u8] = &[0, 0, 0, 2, 0, 0xff, 0xff, 0xff, 0xff];
 
 /// Otherwise the lock would appear held, by the requesting process itself, for as long as it runs.
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_lock_that_was_made_without_an_answer_is_had_by_its_maker() {
     on_both(is_had_by_its_maker).await;
 }
@@ -55,7 +55,7 @@ async fn is_had_by_its_maker(kind: Kind) {
     assert_eq!(other.read(LOCK).await.unwrap(), None, "{kind:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lock_that_was_not_released_can_be_had_again() {
     let server = Store::start(Kind::ZooKeeper);
     let relay = Relay::before(server.addr()).await;
@@ -82,7 +82,7 @@ async fn a_lock_that_was_not_released_can_be_had_again() {
 }
 
 /// If another process overwrote an abandoned lock, replacing it requires a takeover.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_foreign_value_in_a_lock_that_nobody_holds_is_stale() {
     let server = Store::start(Kind::ZooKeeper);
     let relay = Relay::before(server.addr()).await;

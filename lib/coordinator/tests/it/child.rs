@@ -7,7 +7,7 @@ use std::time::Duration;
 use codis_bed::again::argument;
 use codis_coordinator::{Coordinator as _, FileSystem, Takeover};
 
-#[tokio::test]
+#[codis_bed::test]
 #[ignore = "a child process of another test"]
 async fn holds_a_lock() {
     let store = FileSystem::open(argument()).await.unwrap();
@@ -19,7 +19,7 @@ async fn holds_a_lock() {
     tokio::time::sleep(Duration::from_secs(60)).await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 #[ignore = "a child process of another test"]
 async fn holds_a_record_and_a_lock() {
     let argument = argument();
@@ -41,7 +41,7 @@ async fn holds_a_record_and_a_lock() {
     tokio::time::sleep(Duration::from_secs(60)).await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 #[ignore = "a child process of another test"]
 async fn writes_until_killed() {
     let store = FileSystem::open(argument()).await.unwrap();

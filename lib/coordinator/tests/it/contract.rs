@@ -343,7 +343,7 @@ async fn a_foreign_record_survives_the_release(fresh: &Fresh) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn memory_keeps_the_contract() {
     let fresh = || async {
         let store = Memory::new();
@@ -358,7 +358,7 @@ async fn memory_keeps_the_contract() {
     contract_of_sessions(fresh).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_file_system_keeps_the_contract() {
     let started = Instant::now();
     contract(|| async {

@@ -39,7 +39,7 @@ async fn open(addr: String) -> Shared {
         .unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_lock_is_over_before_another_has_it_though_a_lonely_server_still_shows_it() {
     let (ensemble, roads) = start().await;
     let leader = ensemble.leader();

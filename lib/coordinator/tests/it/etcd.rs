@@ -40,7 +40,7 @@ async fn switch_users_on(server: &Store) {
 }
 
 /// A `jwt` token includes the revision of all users, so a change of any user invalidates it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_any_user_interrupts_no_client() {
     let dir = tempfile::tempdir().unwrap();
     let key = dir.path().join("key");
@@ -68,7 +68,7 @@ async fn a_change_of_any_user_interrupts_no_client() {
 }
 
 /// The password can be configured before etcd requires it, and remain after it no longer does.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn users_are_switched_on_and_off_without_an_outage() {
     let server = Store::start(Kind::Etcd);
     let store = open(&server.addr(), AUTH).await;
@@ -89,7 +89,7 @@ async fn users_are_switched_on_and_off_without_an_outage() {
     lock.release().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_shows_its_status_only_to_root_is_used() {
     let server = Store::start(Kind::Etcd);
     switch_users_on(&server).await;
@@ -107,7 +107,7 @@ async fn a_server_that_shows_its_status_only_to_root_is_used() {
     assert!(told.contains("user name is empty"), "{told}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_only_learns_is_passed_over() {
     let server = Store::start(Kind::Etcd);
     let mut learner = Store::planned(Kind::Etcd);
@@ -126,7 +126,7 @@ async fn a_server_that_only_learns_is_passed_over() {
 }
 
 /// etcd closes a connection that is probed more often than it allows, after twelve seconds.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quiet_connection_stays() {
     const QUIET: Duration = Duration::from_secs(16);
     let server = Store::start(Kind::Etcd);

@@ -19,7 +19,7 @@ async fn open(server: &Store, addr: &str) -> Shared {
         .unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_slow_server_is_waited_for() {
     on_both(waits_for_a_slow_one).await;
 }
@@ -63,7 +63,7 @@ async fn waits_for_a_slow_one(kind: Kind) {
 }
 
 /// The network drops all traffic in both directions, without closing connections.
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 4)]
 async fn behind_a_silent_network_a_lock_is_lost_in_time() {
     on_both(loses_a_lock_in_silence).await;
 }
@@ -149,7 +149,7 @@ async fn count_on(store: &dyn Coordinator, own: &str, rounds: u64) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 4)]
 async fn no_commit_is_lost_or_doubled_while_the_server_is_killed() {
     on_both(counts_while_it_is_killed).await;
 }

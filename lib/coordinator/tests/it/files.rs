@@ -8,7 +8,7 @@ use codis_coordinator::{Coordinator, Error, FileSystem, LockError, OpenError, Ta
 use codis_bed::again::Again;
 use codis_bed::wait::eventually;
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_killed_holder_leaves_a_stale_record_and_no_lock() {
     let root = tempfile::tempdir().unwrap();
     let store = FileSystem::open(root.path()).await.unwrap();
@@ -38,7 +38,7 @@ async fn a_killed_holder_leaves_a_stale_record_and_no_lock() {
     lock.release().await.unwrap();
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_writer_killed_at_any_moment_leaves_a_whole_record() {
     let root = tempfile::tempdir().unwrap();
     let store = FileSystem::open(root.path()).await.unwrap();
@@ -59,7 +59,7 @@ async fn a_writer_killed_at_any_moment_leaves_a_whole_record() {
     );
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn staged_files_of_the_dead_are_swept_when_they_are_old() {
     let root = tempfile::tempdir().unwrap();
     FileSystem::open(root.path()).await.unwrap();
@@ -80,7 +80,7 @@ async fn staged_files_of_the_dead_are_swept_when_they_are_old() {
     assert!(young.exists(), "somebody may be writing it");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn files_lie_where_the_original_looks() {
     let root = tempfile::tempdir().unwrap();
     let data = root.path().join("data/codis3/p");
@@ -105,7 +105,7 @@ async fn files_lie_where_the_original_looks() {
     assert_eq!(left, b"", "the lock file is empty when nobody is inside");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn an_original_inside_the_store_is_waited_for() {
     let root = tempfile::tempdir().unwrap();
     let store = FileSystem::open(root.path()).await.unwrap();
@@ -120,7 +120,7 @@ async fn an_original_inside_the_store_is_waited_for() {
     assert_eq!(store.read("/a").await.unwrap().as_deref(), Some(&b"v"[..]));
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_store_that_is_never_free_is_reported_with_its_holder() {
     let root = tempfile::tempdir().unwrap();
     let store = FileSystem::open(root.path()).await.unwrap();
@@ -135,7 +135,7 @@ async fn a_store_that_is_never_free_is_reported_with_its_holder() {
     assert_eq!(store.read("/a").await.unwrap(), None);
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn names_open_what_this_build_supports() {
     let root = tempfile::tempdir().unwrap();
     let addr = root.path().to_str().unwrap();
@@ -170,7 +170,7 @@ async fn names_open_what_this_build_supports() {
     assert!(error.to_string().contains("make directory"), "{error}");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_directory_has_no_ephemeral_records() {
     let root = tempfile::tempdir().unwrap();
     let store = FileSystem::open(root.path()).await.unwrap();

@@ -92,7 +92,7 @@ async fn stop_at(process: &Again, faults: &Path, point: &str) {
 }
 
 /// Six processes with forty increments each, a load at which Codis 3.2 loses most operations.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn processes_count_together() {
     const PROCESSES: usize = 6;
     const ROUNDS: usize = 40;
@@ -110,7 +110,7 @@ async fn processes_count_together() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tasks_count_together() {
     const TASKS: usize = 8;
     const ROUNDS: usize = 10;
@@ -133,7 +133,7 @@ async fn tasks_count_together() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fifty_processes_share_a_directory() {
     const PROCESSES: usize = 50;
     const ROUNDS: usize = 5;
@@ -152,7 +152,7 @@ async fn fifty_processes_share_a_directory() {
 }
 
 /// Writers are killed at arbitrary moments, while another process writes the same records.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_a_killed_writer_a_commit_stays_whole() {
     for shared in SharedStore::all() {
         let store = shared.open().await;
@@ -180,7 +180,7 @@ async fn of_a_killed_writer_a_commit_stays_whole() {
 }
 
 /// The filesystem store implements its own transactions, so this test kills its writers more often.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_finishes_what_a_killed_writer_began() {
     let shared = SharedStore::directory();
     let store = shared.open().await;
@@ -202,7 +202,7 @@ async fn a_directory_finishes_what_a_killed_writer_began() {
 
 /// The leader is stopped for longer than its lease and another process takes over. When the old
 /// leader resumes, none of its writes takes effect.
-#[tokio::test(flavor = "multi_thread", worker_threads = 6)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 6)]
 async fn a_holder_that_slept_has_lost_its_lock_and_writes_nothing() {
     // In parallel, because the runs mostly wait.
     let runs = SharedStore::all().map(|shared| tokio::spawn(wakes_up_too_late(shared)));
@@ -265,7 +265,7 @@ async fn wakes_up_too_late(shared: SharedStore) {
 }
 
 /// A holder that resumes before another process takes over keeps its lock.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_holder_in_a_directory_continues_unless_replaced() {
     let shared = SharedStore::directory();
     let store = shared.open().await;
@@ -298,7 +298,7 @@ const POINTS: [&str; 5] = [
 
 /// Wherever the holder is stopped, other processes wait briefly, see all or none of its commit, and
 /// can write. When it resumes, it gets an error and changes nothing.
-#[tokio::test(flavor = "multi_thread", worker_threads = 6)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 6)]
 async fn a_stopped_holder_of_a_directory_blocks_no_process() {
     let runs = POINTS.map(|point| tokio::spawn(stopped_inside(point)));
     for run in runs {
@@ -342,7 +342,7 @@ async fn stopped_inside(point: &str) {
 }
 
 /// A process that is stopped at the head of the queue loses its place.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_process_stopped_in_the_queue_blocks_no_other() {
     let shared = SharedStore::directory();
     let store = shared.open().await;

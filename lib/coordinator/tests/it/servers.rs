@@ -22,7 +22,7 @@ async fn open(store: &Store, below: &str) -> Shared {
         .unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn zookeeper_keeps_the_contract() {
     let server = Arc::new(Store::start(Kind::ZooKeeper));
     let part = Arc::new(std::sync::atomic::AtomicU32::new(0));
@@ -43,7 +43,7 @@ async fn zookeeper_keeps_the_contract() {
     contract_of_sessions(fresh).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_keeps_the_contract() {
     let server = Arc::new(Store::start(Kind::Etcd));
     let fresh = || {
@@ -66,7 +66,7 @@ async fn etcd_keeps_the_contract() {
 }
 
 /// A refused connection is reported immediately, with the address.
-#[tokio::test]
+#[codis_bed::test]
 async fn an_unreachable_server_is_reported() {
     for name in ["etcd", "zookeeper"] {
         let addr = format!("{}:9,{}:10", Store::host(), Store::host());
@@ -85,7 +85,7 @@ async fn an_unreachable_server_is_reported() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_server_that_was_killed_is_found_again() {
     on_both(is_found_again).await;
 }
@@ -128,7 +128,7 @@ async fn is_found_again(kind: Kind) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_server_that_hangs_costs_a_limited_time() {
     on_both(hangs_for_a_limited_time).await;
 }
@@ -158,7 +158,7 @@ async fn hangs_for_a_limited_time(kind: Kind) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 4)]
 async fn another_server_of_the_list_is_used() {
     on_both(uses_another).await;
 }
@@ -180,7 +180,7 @@ async fn uses_another(kind: Kind) {
 }
 
 /// A killed process cannot close its session.
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 4)]
 async fn what_a_killed_process_held_goes_with_its_session() {
     on_both(lets_go_with_the_session).await;
 }
@@ -208,7 +208,7 @@ async fn lets_go_with_the_session(kind: Kind) {
     lock.release().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_records_of_a_user_of_zookeeper_are_its_own() {
     let server = Store::start(Kind::ZooKeeper);
     let open = |auth: &'static str| {
@@ -236,7 +236,7 @@ async fn the_records_of_a_user_of_zookeeper_are_its_own() {
     assert!(matches!(below, Error::Kind { .. }), "{below}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_asks_for_the_password() {
     let mut server = Store::start(Kind::Etcd);
     let mut raw = etcd_client::Client::connect([server.addr()], None)

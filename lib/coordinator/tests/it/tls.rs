@@ -110,7 +110,7 @@ async fn fails_with(store: &Shared, parts: &[&str]) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 4)]
 async fn clients_need_a_certificate_and_reload_it() {
     on_both(verifies_clients).await;
 }
@@ -154,7 +154,7 @@ async fn verifies_clients(kind: Kind) {
     lock.release().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_fault_of_a_server_certificate_is_named() {
     on_both(verifies_servers).await;
 }
@@ -175,7 +175,7 @@ async fn verifies_servers(kind: Kind) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 4)]
 async fn tls_never_falls_back_to_plaintext() {
     on_both(refuses_plaintext).await;
 }

@@ -6,7 +6,7 @@ use codis_bed::again::argument;
 use codis_runtime::shutdown::Shutdown;
 use codis_runtime::telemetry;
 
-#[tokio::test]
+#[codis_bed::test]
 #[ignore = "a child process of another test"]
 async fn waits_for_signals() {
     let shutdown = Shutdown::on_signals().unwrap();
@@ -16,7 +16,7 @@ async fn waits_for_signals() {
     tokio::time::sleep(Duration::from_secs(60)).await;
 }
 
-#[test]
+#[codis_bed::test]
 #[ignore = "a child process of another test"]
 fn logs_to_a_file() {
     let file = Some(argument().into());

@@ -59,7 +59,7 @@ fn problems(text: &str) -> Vec<String> {
     parsed.unwrap_err().lines().to_vec()
 }
 
-#[test]
+#[codis_bed::test]
 fn values_are_read_in_every_form_that_codis_takes() {
     assert_eq!(read(Document::empty()).unwrap(), Settings::default());
     let text = r#"
@@ -86,7 +86,7 @@ fn values_are_read_in_every_form_that_codis_takes() {
     assert_eq!(read, expected);
 }
 
-#[test]
+#[codis_bed::test]
 fn all_problems_come_at_once_in_the_order_of_the_file() {
     let text = "port = 0\nquorum = \"two\"\nprimary_onli = true\nproduct_name = \"a/b\"\n\
                 method = \"async\"\nbulk = \"1MB\"\ntimeout = \"2h\"\nprimary_only = 1\n\
@@ -112,7 +112,7 @@ fn all_problems_come_at_once_in_the_order_of_the_file() {
 }
 
 /// Codis 3.2 ignores unknown keys, and matches keys case-insensitively.
-#[test]
+#[codis_bed::test]
 fn keys_of_other_versions_are_warnings_unless_the_reading_is_strict() {
     let text = "zk = 'h:2181'\nProduct_Name = 'p'\nprimary_onli = true\n[proxy]\nport = 2\n";
     let expected = [
@@ -129,7 +129,7 @@ fn keys_of_other_versions_are_warnings_unless_the_reading_is_strict() {
     assert_eq!(read(strict).unwrap_err().lines().len(), 3);
 }
 
-#[test]
+#[codis_bed::test]
 fn numbers_that_do_not_fit_are_out_of_range() {
     for (text, shown) in [
         ("port = 65536", "65536 is out of range, expected 1..=65535"),
@@ -146,7 +146,7 @@ fn numbers_that_do_not_fit_are_out_of_range() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn flags_override_the_file_and_are_named() {
     let mut doc = Document::parse("t.toml", "port = 0\nquorum = 5").unwrap();
     doc.set("--port", "port", "7");
@@ -168,7 +168,7 @@ fn flags_override_the_file_and_are_named() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn rules_over_several_keys_point_to_one_of_them() {
     let mut doc = Document::parse("t.toml", "\njodis_name = 'zk'").unwrap();
     doc.ignore("jodis_name");
@@ -181,7 +181,7 @@ fn rules_over_several_keys_point_to_one_of_them() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn files_that_cannot_be_read_are_named_with_the_line() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("c.toml");
@@ -211,7 +211,7 @@ fn files_that_cannot_be_read_are_named_with_the_line() {
 }
 
 /// Notepad, PowerShell and editors of other languages write such files.
-#[test]
+#[codis_bed::test]
 fn files_are_read_in_every_encoding_and_comments_may_hold_anything() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("c.toml");

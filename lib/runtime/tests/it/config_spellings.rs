@@ -63,7 +63,7 @@ fn config() -> ProptestConfig {
 proptest! {
     #![proptest_config(config())]
 
-    #[test]
+    #[codis_bed::test]
     fn every_spelling_reads_as_the_same_settings(
         saved in prop::sample::select(&Saved::ALL[..]),
         keys in (key("name"), key("count"), key("size"), key("wait")),
@@ -91,7 +91,7 @@ proptest! {
         prop_assert_eq!(read, (name, count, size, wait));
     }
 
-    #[test]
+    #[codis_bed::test]
     fn nothing_in_a_file_makes_a_reader_panic(
         bytes in prop::collection::vec(any::<u8>(), 0..64),
         text in "([a-e] = [-+'\"0-9.a-z_#]{0,12}[\r\n]{1,2}){0,4}|\\PC{0,40}|\

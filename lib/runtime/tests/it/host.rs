@@ -6,7 +6,7 @@ use codis_runtime::metrics::Metrics;
 use codis_runtime::{build, host, pidfile::PidFile, process::Sample};
 use prometheus_client::metrics::counter::Counter;
 
-#[test]
+#[codis_bed::test]
 fn sys_is_what_uname_prints() {
     let uname = Command::new("uname").arg("-a").output().unwrap();
     assert_eq!(host::sys(), String::from_utf8(uname.stdout).unwrap().trim());
@@ -17,7 +17,7 @@ fn sys_is_what_uname_prints() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn hardware_addresses_are_sorted_and_none_is_zero() {
     let macs = host::macs();
     assert!(macs.is_sorted());
@@ -29,7 +29,7 @@ fn hardware_addresses_are_sorted_and_none_is_zero() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn times_have_the_form_of_codis() {
     let start = host::start_time_text();
     assert_eq!(start, host::start_time_text(), "it is taken once");
@@ -50,7 +50,7 @@ fn times_have_the_form_of_codis() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_wildcard_address_leads_somewhere_or_is_refused() {
     match host::advertise("0.0.0.0:18080".parse().unwrap(), None) {
         Ok(addr) => assert!(
@@ -61,7 +61,7 @@ fn a_wildcard_address_leads_somewhere_or_is_refused() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_sample_shows_the_cpu_that_was_burnt() {
     let before = Sample::take().unwrap();
     let mut noise = 1_u64;
@@ -74,7 +74,7 @@ fn a_sample_shows_the_cpu_that_was_burnt() {
     assert_eq!(before.cores_since(&after), 0.0, "never negative");
 }
 
-#[test]
+#[codis_bed::test]
 fn metrics_carry_the_name_of_the_daemon() {
     let metrics = Metrics::new("proxy");
     let sessions = Counter::<u64>::default();
@@ -93,7 +93,7 @@ fn metrics_carry_the_name_of_the_daemon() {
     assert!(text.ends_with("# EOF\n"));
 }
 
-#[test]
+#[codis_bed::test]
 fn the_version_is_two_lines() {
     let text = build::text();
     let lines: Vec<&str> = text.lines().collect();
@@ -104,7 +104,7 @@ fn the_version_is_two_lines() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_pid_file_goes_with_its_owner_only() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("codis.pid");

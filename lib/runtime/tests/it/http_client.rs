@@ -49,7 +49,7 @@ async fn failure(path: &str) -> ClientError {
     answer.unwrap_err()
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn calls_carry_json_both_ways_on_one_connection() {
     let server = Server::start(router()).await;
     let (client, addr) = (client(), server.addr.to_string());
@@ -65,7 +65,7 @@ async fn calls_carry_json_both_ways_on_one_connection() {
     assert_eq!(first, last, "the connection is kept");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn application_errors_show_their_cause() {
     let error = failure("/fail").await;
     assert!(matches!(&error, ClientError::Remote(cause) if cause.ends_with("name & auth")));
@@ -78,7 +78,7 @@ async fn application_errors_show_their_cause() {
     );
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn other_answers_show_status_and_place_without_the_secret() {
     let error = failure(&format!("/api/{XAUTH}/x")).await.to_string();
     assert!(
@@ -92,7 +92,7 @@ async fn other_answers_show_status_and_place_without_the_secret() {
     assert!(matches!(error, ClientError::Answer { .. }), "{error}");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_refused_connection_is_distinguished_from_a_timeout() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap().to_string();
@@ -117,7 +117,7 @@ async fn a_refused_connection_is_distinguished_from_a_timeout() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_connection_that_breaks_is_neither() {
     for answer in [
         &b""[..],
@@ -141,7 +141,7 @@ async fn a_connection_that_breaks_is_neither() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_server_that_restarts_is_reached_again() {
     let server = Server::start(router()).await;
     let (client, addr) = (client(), server.addr.to_string());
@@ -160,7 +160,7 @@ async fn a_server_that_restarts_is_reached_again() {
 }
 
 /// A caller that waits for something to disappear must not mistake stale data for current data.
-#[tokio::test]
+#[codis_bed::test]
 async fn an_answer_from_old_records_is_none_for_those_who_ask_for_fresh_ones() {
     let server = Server::start(router()).await;
     let addr = server.addr.to_string();

@@ -34,7 +34,7 @@ fn router() -> Router {
         .route("/slow", get(std::future::pending::<()>))
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn questions_share_a_connection_whatever_the_answers() {
     let server = Server::start(router()).await;
     let addr = server.addr.to_string();
@@ -61,7 +61,7 @@ async fn questions_share_a_connection_whatever_the_answers() {
     assert!(error.is_unsent(), "{error}");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn an_answer_that_is_late_is_not_taken_for_the_next_one() {
     let server = Server::start(router()).await;
     let limit = Duration::from_secs(2);
@@ -75,7 +75,7 @@ async fn an_answer_that_is_late_is_not_taken_for_the_next_one() {
     assert_ne!(next, first, "on another connection");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_peer_that_restarts_is_asked_on_a_new_connection() {
     let server = Server::start(router()).await;
     let addr = server.addr.to_string();
@@ -97,7 +97,7 @@ async fn a_peer_that_restarts_is_asked_on_a_new_connection() {
     task.await.unwrap().unwrap();
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn one_that_says_nothing_sensible_is_broken() {
     use tokio::io::AsyncWriteExt as _;
     for answer in [
@@ -126,7 +126,7 @@ async fn one_that_says_nothing_sensible_is_broken() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_name_is_dialled_again_after_a_refusal() {
     let server = Server::start(router()).await;
     let (client, name) = (client(), format!("localhost:{}", server.addr.port()));

@@ -66,7 +66,7 @@ async fn read_until(stream: &mut TcpStream, end: &str) -> String {
     read.unwrap_or_else(|_| panic!("no `{end}` in time"))
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn an_answer_comes_back_as_it_was_given() {
     let fail = || async { Err::<(), _>(ApiError::new("group-[1] already exists")) };
     let length =
@@ -96,7 +96,7 @@ async fn an_answer_comes_back_as_it_was_given() {
     );
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_next_server_sees_the_request_and_who_asked() {
     let raw = Raw::new().await;
     let hop = hop_to(raw.addr.to_string()).await;
@@ -123,7 +123,7 @@ async fn the_next_server_sees_the_request_and_who_asked() {
     assert!(!seen.contains("x-mine") && !seen.contains("te: "), "{seen}");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn both_bodies_pass_while_they_are_made() {
     let raw = Raw::new().await;
     let hop = hop_to(raw.addr.to_string()).await;
@@ -141,7 +141,7 @@ async fn both_bodies_pass_while_they_are_made() {
     read_until(&mut client, "two.").await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_client_that_leaves_ends_the_call() {
     let raw = Raw::new().await;
     let hop = hop_to(raw.addr.to_string()).await;
@@ -156,7 +156,7 @@ async fn a_client_that_leaves_ends_the_call() {
     assert_eq!(len, 0);
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_refused_dial_is_distinguished_from_a_broken_call() {
     let forwarder = Forwarder::new(WAIT_MAX);
     let raw = Raw::new().await;
@@ -186,7 +186,7 @@ async fn a_refused_dial_is_distinguished_from_a_broken_call() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_dial_without_an_answer_ends_in_time() {
     // The kernel drops connection attempts when the listener's backlog is full.
     let socket = TcpSocket::new_v4().unwrap();
@@ -207,7 +207,7 @@ async fn a_dial_without_an_answer_ends_in_time() {
     assert!(took >= limit && took < WAIT_MAX, "{took:?}");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_circle_of_servers_ends() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let to = listener.local_addr().unwrap().to_string();
@@ -230,7 +230,7 @@ async fn a_circle_of_servers_ends() {
     task.await.unwrap().unwrap();
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_hop_sets_its_own_headers() {
     let raw = Raw::new().await;
     let mut hop = Hop::default();

@@ -33,7 +33,7 @@ fn status(answer: &str) -> &str {
     answer.split(' ').nth(1).unwrap_or_default()
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_strangers_page_is_not_answered() {
     let server = Server::start(Guard::new("", "").over(routes())).await;
     let foreign = "Host: another.example\r\nOrigin: http://another.example\r\n";
@@ -54,14 +54,14 @@ async fn a_strangers_page_is_not_answered() {
 }
 
 /// Host names are checked for metrics too, although they need no password.
-#[tokio::test]
+#[codis_bed::test]
 async fn a_plain_router_is_guarded() {
     let server = Server::start(routes()).await;
     let answer = called(&server, "GET", "Host: another.example\r\n").await;
     assert_eq!(status(&answer), "403", "{answer}");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_password_is_asked_for_and_passed_on() {
     let server = Server::start(Guard::new("secret", "").over(routes())).await;
     let addr = server.addr.to_string();
@@ -99,7 +99,7 @@ async fn a_password_is_asked_for_and_passed_on() {
 }
 
 /// Idle connections beyond the limit do not lock other clients out.
-#[tokio::test]
+#[codis_bed::test]
 async fn idle_connections_give_way() {
     // Both ends of each are in this process.
     let needed = 2 * http::CONNECTIONS_MAX as u64 + 1000;

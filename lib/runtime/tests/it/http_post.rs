@@ -33,19 +33,19 @@ async fn post_to(path: &str) -> (u16, String) {
     response.unwrap()
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_post_carries_its_login_and_no_header_of_the_product() {
     let expected = "authorization,content-length,content-type,host Basic dTpw report";
     assert_eq!(post_to("/echo").await, (200, expected.to_owned()));
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_status_is_returned_with_a_bounded_text() {
     assert_eq!(post_to("/long").await, (400, "x".repeat(256)));
     assert_eq!(post_to("/huge").await, (200, String::new()));
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn an_https_url_is_never_sent_in_plaintext() {
     let server = Server::start(router()).await;
     let url = format!("https://u:secret@{}/echo", server.addr);

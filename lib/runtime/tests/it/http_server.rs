@@ -55,7 +55,7 @@ fn body(answer: &str) -> &str {
     answer.split_once("\r\n\r\n").map_or("", |(_, body)| body)
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn success_and_errors_have_the_form_of_codis() {
     let server = Server::start(router()).await;
     let answer = server.ask("GET", "/topom/model").await;
@@ -84,7 +84,7 @@ async fn success_and_errors_have_the_form_of_codis() {
     );
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn slashes_are_optional_and_head_is_a_get_without_a_body() {
     let server = Server::start(router()).await;
     for path in ["/topom/model/", "/topom/model?x=1", "/topom/model/?x=1"] {
@@ -100,7 +100,7 @@ async fn slashes_are_optional_and_head_is_a_get_without_a_body() {
     );
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn unknown_routes_and_wrong_methods_are_not_found() {
     let server = Server::start(router()).await;
     for (method, path) in [
@@ -122,7 +122,7 @@ async fn unknown_routes_and_wrong_methods_are_not_found() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn bodies_are_read_strictly_and_up_to_a_limit() {
     let server = Server::start(router()).await;
     let send = |body: String| {
@@ -160,7 +160,7 @@ async fn bodies_are_read_strictly_and_up_to_a_limit() {
     );
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_panic_costs_one_request() {
     let server = Server::start(router()).await;
     let mut stream = TcpStream::connect(server.addr).await.unwrap();
@@ -179,7 +179,7 @@ async fn a_panic_costs_one_request() {
     );
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn the_standard_routes_report_the_state() {
     let ready = Arc::new(AtomicBool::new(false));
     let asked = ready.clone();
@@ -232,7 +232,7 @@ async fn the_standard_routes_report_the_state() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn this_host_changes_the_log_level() {
     let level = telemetry::Level::Error;
     let log = telemetry::init(telemetry::Options { level, file: None }).unwrap();
@@ -250,7 +250,7 @@ async fn this_host_changes_the_log_level() {
     assert_eq!(log.level(), telemetry::Level::None);
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn requests_in_flight_end_before_the_server_does() {
     let (entered, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let (inside, wait) = (entered.clone(), go.clone());
@@ -285,7 +285,7 @@ async fn requests_in_flight_end_before_the_server_does() {
     .await;
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn an_address_in_use_is_named() {
     let first = http::bind("127.0.0.1:0").await.unwrap();
     let addr = first.local_addr().unwrap().to_string();
@@ -300,7 +300,7 @@ async fn an_address_in_use_is_named() {
 }
 
 /// A large response is compressed only for a client that accepts gzip.
-#[tokio::test]
+#[codis_bed::test]
 async fn answers_are_compressed_on_request() {
     let large = || async { http::json(&"x".repeat(10_000)) };
     let server = Server::start(Router::new().route("/large", get(large))).await;

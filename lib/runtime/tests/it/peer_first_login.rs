@@ -8,7 +8,7 @@ use codis_bed::wait::WAIT_MAX;
 
 const PASSWORD: &str = "the-password-of-the-product";
 
-#[tokio::test]
+#[codis_bed::test]
 async fn only_a_server_with_a_password_receives_it() {
     let login = Login::with_password(PASSWORD);
     for answer in [
@@ -29,7 +29,7 @@ async fn only_a_server_with_a_password_receives_it() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_server_is_given_its_password() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
     let server = Spec::server("redis-server", dir.path(), &local(port)).in_memory();

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use codis_bed::again::Again;
 
-#[test]
+#[codis_bed::test]
 fn the_first_signal_requests_and_the_second_ends() {
     for (first, name) in [(Signal::TERM, "SIGTERM"), (Signal::INT, "SIGINT")] {
         let mut child = Again::start("waits_for_signals", "");
@@ -21,7 +21,7 @@ fn the_first_signal_requests_and_the_second_ends() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_request_is_seen_by_all_and_keeps_its_first_reason() {
     let shutdown = Shutdown::new();
     let waiting = tokio::spawn(shutdown.clone().requested());
@@ -33,7 +33,7 @@ async fn a_request_is_seen_by_all_and_keeps_its_first_reason() {
     assert_eq!(shutdown.reason().as_deref(), Some("admin call"));
 }
 
-#[tokio::test(start_paused = true)]
+#[codis_bed::test(start_paused = true)]
 async fn a_stage_ends_with_its_work_or_at_its_limit() {
     let (limit, started) = (Duration::from_secs(30), tokio::time::Instant::now());
     let cut = Shutdown::within(limit, "test", std::future::pending::<()>());
@@ -43,7 +43,7 @@ async fn a_stage_ends_with_its_work_or_at_its_limit() {
     assert_eq!(started.elapsed(), limit);
 }
 
-#[test]
+#[codis_bed::test]
 fn the_log_file_carries_the_date_and_whole_lines() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("deep/down/proxy.log");
@@ -84,7 +84,7 @@ fn the_log_file_carries_the_date_and_whole_lines() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_log_file_must_be_a_file() {
     let dir = tempfile::tempdir().unwrap();
     for bad in [

@@ -68,7 +68,7 @@ async fn refusal(options: &Options, mode: Mode, server: &Server) -> String {
     error.to_string()
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn mixed_follows_the_server_and_on_names_a_plaintext_port() {
     let authority = Authority::new();
     let options = options(&authority, &authority.issue("client", &[]));
@@ -82,7 +82,7 @@ async fn mixed_follows_the_server_and_on_names_a_plaintext_port() {
     assert!(text.contains("does not use TLS"), "{text}");
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_bad_certificate_is_named_and_never_falls_back_to_plaintext() {
     let (authority, other) = (Authority::new(), Authority::new());
     let good = options(&authority, &authority.issue("client", &[]));
@@ -108,7 +108,7 @@ async fn a_bad_certificate_is_named_and_never_falls_back_to_plaintext() {
     ping(&unnamed, Mode::On, &misnamed).await.unwrap();
 }
 
-#[tokio::test]
+#[codis_bed::test]
 async fn a_rejected_client_certificate_is_named_and_can_be_replaced() {
     let (authority, other) = (Authority::new(), Authority::new());
     let server = converted(&authority, 30, None);
@@ -148,7 +148,7 @@ fn rewrite(path: &Path, change: impl Fn(String) -> Vec<u8>) {
     std::fs::write(path, change(std::fs::read_to_string(path).unwrap())).unwrap();
 }
 
-#[test]
+#[codis_bed::test]
 fn files_as_people_save_them_work_or_the_error_names_the_cause() {
     let authority = Authority::new();
     let check = |change: &dyn Fn(String) -> Vec<u8>| {

@@ -18,7 +18,7 @@ async fn differences(source: &Server, target: &str) -> Vec<String> {
     named
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn ttls_that_are_read_seconds_apart_are_equal() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     for server in [&source, &target] {
@@ -29,7 +29,7 @@ async fn ttls_that_are_read_seconds_apart_are_equal() {
     assert_eq!(differences(&source, &slow.addr).await, [""; 0]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_copy_may_expire_a_little_later_but_not_earlier() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     for (key, seconds) in [("delayed", "1005"), ("early", "980"), ("late", "1100")] {
@@ -43,7 +43,7 @@ async fn a_copy_may_expire_a_little_later_but_not_earlier() {
 }
 
 /// `PFCOUNT` would block at the paused source.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn hyperloglogs_are_compared_by_their_registers() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let fill = "for i = 1, 500 do redis.call('PFADD', 'same', i) end";

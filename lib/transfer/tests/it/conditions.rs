@@ -21,7 +21,7 @@ fn filled() -> Server {
     server
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_source_that_refuses_only_writes_is_copied() {
     let copy = async |condition: Condition| {
         let (source, target) = (filled(), Server::start(&[]));
@@ -40,7 +40,7 @@ async fn a_source_that_refuses_only_writes_is_copied() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_copy_with_nothing_to_write_outlasts_long_scripts_at_both_ends() {
     let (source, target) = (filled(), Server::start(&[]));
     let running = start(&source).await;
@@ -57,7 +57,7 @@ async fn a_copy_with_nothing_to_write_outlasts_long_scripts_at_both_ends() {
     compare(&source, &target).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_target_that_refuses_writes_is_named_before_a_key_is_read() {
     let (source, target) = (filled(), Server::start(&[]));
     for condition in Condition::ALL {
@@ -87,7 +87,7 @@ async fn a_target_that_refuses_writes_is_named_before_a_key_is_read() {
 }
 
 /// Its `INFO` lists only the databases that it has loaded so far.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_loading_server_does_not_count_as_having_no_keys() {
     let server = Server::start(&[]);
     let mut client = server.client();

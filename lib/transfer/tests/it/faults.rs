@@ -24,7 +24,7 @@ pub fn all() -> Vec<SlotId> {
 }
 
 /// The log has a `SELECT` only when the database changes.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn writes_belong_to_the_database_that_the_log_was_at() {
     let (source, replica, target) = (Server::start(&[]), Server::start(&[]), Server::start(&[]));
     replica.follow(&source);
@@ -40,7 +40,7 @@ async fn writes_belong_to_the_database_that_the_log_was_at() {
     assert_eq!(client.text(&["GET", "key"]), "new");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_second_target_can_join_while_keys_are_read() {
     const KEYS: u64 = 300_000;
     let (source, targets) = (Server::start(&[]), [Server::start(&[]), Server::start(&[])]);
@@ -60,7 +60,7 @@ async fn a_second_target_can_join_while_keys_are_read() {
 }
 
 /// An unread log grows in the memory of the source, until the source closes its connection.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_log_is_followed_while_a_scan_finds_no_key() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     source.run(&["DEBUG", "POPULATE", "500000", "{stays}"]);
@@ -82,7 +82,7 @@ async fn the_log_is_followed_while_a_scan_finds_no_key() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_few_keys_of_a_sparse_scan_are_read_together_in_each_database() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let mut client = source.client();
@@ -101,7 +101,7 @@ async fn the_few_keys_of_a_sparse_scan_are_read_together_in_each_database() {
 }
 
 /// Keys that are in sync at the first target are missing at the second one.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_slot_that_changes_its_target_is_copied_from_the_start() {
     let (source, one, other) = (Server::start(&[]), Server::start(&[]), Server::start(&[]));
     let running = start(&source).await;
@@ -116,7 +116,7 @@ async fn a_slot_that_changes_its_target_is_copied_from_the_start() {
 }
 
 /// The flush may be read from the log in the middle of a request.
-#[tokio::test]
+#[codis_bed::test]
 async fn a_flush_is_never_missed() {
     for _ in 0..8 {
         let (source, target) = (Server::start(&[]), Server::start(&[]));
@@ -131,7 +131,7 @@ async fn a_flush_is_never_missed() {
 }
 
 /// For example, a replica without its master may refuse reads.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_refused_search_is_no_empty_server() {
     let source = Server::start(&["--rename-command", "SCAN", ""]);
     let target = Server::start(&[]);
@@ -140,7 +140,7 @@ async fn a_refused_search_is_no_empty_server() {
     assert!(!running.try_copy(&target, all()).await);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_slot_without_a_copy_leaves_the_other_copies_alone() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let running = start(&source).await;
@@ -151,7 +151,7 @@ async fn a_slot_without_a_copy_leaves_the_other_copies_alone() {
 }
 
 /// Servers with a `timeout` close connections on which nothing is sent.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_copy_can_wait_for_its_end() {
     let source = Server::start(&["--timeout", "2"]);
     let target = Server::start(&["--timeout", "2"]);
@@ -163,7 +163,7 @@ async fn a_copy_can_wait_for_its_end() {
 }
 
 /// A stopped process may continue after another one has taken over.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_process_that_may_not_write_changes_nothing() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     source.run(&["SET", "key", "value"]);
@@ -174,7 +174,7 @@ async fn a_process_that_may_not_write_changes_nothing() {
 }
 
 /// One command for many large values would block the source.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn large_strings_are_read_a_few_at_a_time() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     source.run(&["DEBUG", "POPULATE", "1000", "key", "100000"]);
@@ -185,7 +185,7 @@ async fn large_strings_are_read_a_few_at_a_time() {
 }
 
 /// A full server is the usual reason to move slots.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_source_without_free_memory_is_copied() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     crate::load::fill(&source);
@@ -198,7 +198,7 @@ async fn a_source_without_free_memory_is_copied() {
     compare(&source, &target).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_refused_ttl_is_not_taken_for_none() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     source.run(&["SET", "k", "v", "EX", "5000"]);
@@ -208,7 +208,7 @@ async fn a_refused_ttl_is_not_taken_for_none() {
 
 /// A server reads 16 KiB of a connection at a time. With such long names, other clients write in
 /// the middle of a read.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_write_during_a_read_counts_once() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let running = start(&source).await;
@@ -223,7 +223,7 @@ async fn a_write_during_a_read_counts_once() {
 }
 
 /// The weights and values of `SORT` are in slots that stay.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_result_of_a_sort_is_copied_and_not_recomputed() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let (running, slots) = (start(&source).await, vec![SlotId::of_key(b"a")]);
@@ -251,7 +251,7 @@ pub fn calls(server: &Server, command: &str) -> u32 {
 }
 
 /// The log does not name the members that such a command removes.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_large_queue_is_copied_while_it_is_used() {
     const MEMBERS: u64 = 100_000;
     let (source, target) = (Server::start(&[]), Server::start(&[]));
@@ -290,7 +290,7 @@ async fn a_large_queue_is_copied_while_it_is_used() {
 }
 
 /// A replica hides a key by its own clock, though the command that saves the key may be on its way.
-#[tokio::test]
+#[codis_bed::test]
 async fn a_key_that_seems_expired_at_a_late_replica_is_kept() {
     let (source, replica, target) = (Server::start(&[]), Server::start(&[]), Server::start(&[]));
     replica.follow(&source);
@@ -310,7 +310,7 @@ async fn a_key_that_seems_expired_at_a_late_replica_is_kept() {
     assert_eq!(target.run(&["GET", "key"]).text(), "value");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_key_whose_ttl_is_removed_while_the_target_hangs_is_not_lost() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let running = Running::start(&source, None, &Names::new("test", "1")).await;
@@ -328,7 +328,7 @@ async fn a_key_whose_ttl_is_removed_while_the_target_hangs_is_not_lost() {
 }
 
 /// The replicated form of this command is valid only on a replication link.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_stream_that_is_trimmed_with_a_limit_is_followed() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let running = start(&source).await;
@@ -343,7 +343,7 @@ async fn a_stream_that_is_trimmed_with_a_limit_is_followed() {
     compare(&source, &target).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn libraries_that_cannot_be_listed_are_not_taken_for_none() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let code = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";

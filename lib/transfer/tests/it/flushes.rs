@@ -20,7 +20,7 @@ async fn copied() -> (Server, Server, Running) {
     (source, target, running)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn flushes_and_swaps_at_the_source_are_applied_without_a_restart() {
     let all = "{a}0 {b}0 {d}own";
     for (commands, wanted) in [
@@ -46,7 +46,7 @@ async fn flushes_and_swaps_at_the_source_are_applied_without_a_restart() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_target_that_is_flushed_alone_gets_its_keys_again() {
     for (flush, own) in [
         ("FLUSHALL", ""),
@@ -69,7 +69,7 @@ async fn a_target_that_is_flushed_alone_gets_its_keys_again() {
 }
 
 /// The canary of database 0 is in one of the two slots, and must outlive either.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_flush_of_another_database_causes_no_read_even_after_a_slot_has_left() {
     for (first, second, is_cancelled) in [
         ("a", "b", false),
@@ -98,7 +98,7 @@ async fn a_flush_of_another_database_causes_no_read_even_after_a_slot_has_left()
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_database_that_is_too_large_to_list_restarts_only_its_slot() {
     let (source, target, running) = copied().await;
     run(&source, "SELECT 2,DEBUG POPULATE 110000,SWAPDB 1 2");

@@ -160,12 +160,12 @@ pub async fn follows_within(
     compare(source, target).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_copy_has_all_that_clients_write_meanwhile() {
     follows(Server::start(&[]), None, Server::start(&[])).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_replica_is_read_in_place_of_its_master() {
     let replica = Server::start(&[]);
     follows(Server::start(&[]), Some(replica), Server::start(&[])).await;
@@ -177,7 +177,7 @@ pub fn of(program: PathBuf, args: &[&str]) -> Server {
     server
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn redis_6_2_gives_to_valkey_9() {
     let (Some(old), Some(new)) = (peer("redis-6.2"), peer("valkey-9")) else {
         return;
@@ -186,7 +186,7 @@ async fn redis_6_2_gives_to_valkey_9() {
     follows(of(old, &[]), None, of(new, &debugged)).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn redis_8_gives_to_redis_7_by_commands() {
     if let Some(new) = peer("redis-8") {
         let source = of(new, &["--enable-debug-command", "yes"]);
@@ -195,7 +195,7 @@ async fn redis_8_gives_to_redis_7_by_commands() {
 }
 
 /// Redis 3.2 is the base of codis-server 3.2.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn redis_3_2_gives_to_redis_7_and_takes_all_but_streams() {
     let Some(old) = peer("redis-3.2") else {
         return;
@@ -217,7 +217,7 @@ async fn redis_3_2_gives_to_redis_7_and_takes_all_but_streams() {
 }
 
 /// Redis 3.2 cannot say how large a key is, and stores a HyperLogLog as other bytes.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn equal_keys_of_two_versions_are_found_equal() {
     let Some(old) = peer("redis-3.2") else {
         return;
@@ -237,7 +237,7 @@ async fn equal_keys_of_two_versions_are_found_equal() {
 }
 
 /// A client may call them for any key, so they are copied before the first key.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn functions_come_along() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let code = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";

@@ -49,7 +49,7 @@ async fn copy_in_pieces(source: &Server, target: &Server, round: impl Fn(u32) ->
     compare(source, target).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_list_is_pushed_popped_and_trimmed_meanwhile() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let fill = "for i = 1, 100000 do redis.call('RPUSH', 'queue', 'job' .. i) end";
@@ -68,7 +68,7 @@ async fn a_list_is_pushed_popped_and_trimmed_meanwhile() {
     copy_in_pieces(&source, &target, round).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn collections_are_scanned_once_however_often_they_are_written() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let fill = "for i = 1, 20000 do
@@ -93,7 +93,7 @@ async fn collections_are_scanned_once_however_often_they_are_written() {
     assert_eq!(calls(&target, "del"), 3);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn fields_of_a_hash_keep_their_ttls() {
     let Some(program) = peer("valkey-9") else {
         return;
@@ -124,7 +124,7 @@ async fn fields_of_a_hash_keep_their_ttls() {
     assert!(here == there);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_string_is_changed_and_extended_meanwhile() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let fill = "for i = 1, 2000 do redis.call('APPEND', 's', redis.sha1hex(i):rep(100)) end";
@@ -146,7 +146,7 @@ async fn a_string_is_changed_and_extended_meanwhile() {
     assert_eq!(calls(&source, "mget"), 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_limit_of_bytes_holds_within_a_key() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     source.run(&["SETRANGE", "s", "2000000", "end"]);
@@ -219,7 +219,7 @@ async fn copies_a_stream(source: Server, target: Server) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_stream_is_written_consumed_and_trimmed_meanwhile() {
     copies_a_stream(Server::start(&[]), Server::start(&[])).await;
     let debugged = ["--enable-debug-command", "yes"];
@@ -235,7 +235,7 @@ async fn a_stream_is_written_consumed_and_trimmed_meanwhile() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_stream_keeps_its_counters_and_the_age_of_its_deliveries() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     fill_stream(&source);
@@ -255,7 +255,7 @@ async fn a_stream_keeps_its_counters_and_the_age_of_its_deliveries() {
     assert_eq!(old, [[Value::bulk("800-1")]]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_stream_with_state_that_no_command_reads_is_dumped() {
     let Some(program) = peer("redis-8") else {
         return;

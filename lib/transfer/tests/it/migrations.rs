@@ -94,7 +94,7 @@ fn call<const N: usize>(server: &Server, names: [&str; N]) -> [Option<i64>; N] {
     names.map(|name| server.run(&["FCALL", name, "0"]).as_int())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_group_without_slots_gets_exactly_the_libraries_of_the_source() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     for name in ["outdated", "replaced", "deleted"] {
@@ -115,7 +115,7 @@ async fn a_group_without_slots_gets_exactly_the_libraries_of_the_source() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_libraries_of_a_group_with_slots_are_never_replaced_or_deleted() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     load(&source, "shared", 1);
@@ -130,7 +130,7 @@ async fn the_libraries_of_a_group_with_slots_are_never_replaced_or_deleted() {
     assert_eq!(call(&target, ["shared", "own"]), [Some(2), Some(5)]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_pop_that_a_proxy_left_at_the_target_gets_no_copied_element() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     run(&source, "RPUSH {a}queue job");
@@ -149,7 +149,7 @@ async fn a_pop_that_a_proxy_left_at_the_target_gets_no_copied_element() {
     assert!(blocked(1));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_migration_publishes_its_slots_after_its_last_write_and_an_import_does_not() {
     let source = Server::start(&[]);
     let target = Server::start(&["--notify-keyspace-events", "EA"]);
@@ -185,7 +185,7 @@ async fn a_migration_publishes_its_slots_after_its_last_write_and_an_import_does
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_sweep_recalls_a_read_that_a_proxy_left_instead_of_failing_it() {
     let server = Server::start(&[]);
     run(&server, "XGROUP CREATE {a}s g $ MKSTREAM");

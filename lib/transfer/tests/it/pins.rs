@@ -40,7 +40,7 @@ async fn delete(server: &Server, slots: &[SlotId], pins: impl Fn() -> Pins) -> O
     Some(found.ok()?.values().sum())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn other_slots_leave_a_pinned_database_whole_and_its_own_takes_all_of_it() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     run(&source, "MSET {a}0 1 {b}0 1,SELECT 1,DEBUG POPULATE 3000");
@@ -69,7 +69,7 @@ async fn other_slots_leave_a_pinned_database_whole_and_its_own_takes_all_of_it()
     assert_eq!(run(&target, "SELECT 1,GET {c}counted"), "2");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_snapshot_has_all_keys_of_a_pinned_database_and_none_of_another() {
     let (source, target) = (Server::start(SNAPSHOTS), Server::start(&[]));
     run(
@@ -88,7 +88,7 @@ async fn a_snapshot_has_all_keys_of_a_pinned_database_and_none_of_another() {
     assert_eq!(calls(&source, "mget"), 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_sweep_deletes_nothing_by_outdated_pins() {
     let server = Server::start(&[]);
     run(&server, "SELECT 1,SET {c}key 1");
@@ -101,7 +101,7 @@ async fn a_sweep_deletes_nothing_by_outdated_pins() {
     assert_eq!(keys(&server, 1), "{c}key");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_target_needs_the_pinned_databases_of_its_slots_and_no_others() {
     let (source, target) = (Server::start(&[]), Server::start(&["--databases", "2"]));
     run(&source, "SELECT 3,SET key 1");
@@ -111,7 +111,7 @@ async fn a_target_needs_the_pinned_databases_of_its_slots_and_no_others() {
 }
 
 /// The slot of `{a}` leaves, and that of `{c}` stays. Temporary keys may hash to either.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn commands_with_keys_in_several_slots_or_databases_are_copied() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let running = migrate(&source).await;
@@ -151,7 +151,7 @@ const JOB: &str = "MULTI;HSET job:# state new;LPUSH wait #;ZADD delayed # #;\
     XREADGROUP GROUP workers w COUNT 1 STREAMS events >;BZPOPMIN delayed 0;\
     EVAL redis.call('LPOP','active')redis.call('DEL','lock:#') 0";
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_busy_job_queue_is_copied_and_its_long_list_is_not_read_in_the_hold() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let mut client = source.client();

@@ -26,7 +26,7 @@ async fn waits_for_the_replica(target: &Server, replica: &Server, recover: impl 
     assert_eq!(running.progress.late_target(), None);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_copy_waits_for_a_replica_that_lags() {
     let (target, replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&target);
@@ -34,7 +34,7 @@ async fn a_copy_waits_for_a_replica_that_lags() {
     waits_for_the_replica(&target, &replica, || replica.signal(Signal::CONT)).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_copy_waits_for_the_first_sync_of_a_replica() {
     let target = Server::start(&["--repl-diskless-sync-delay", "1000"]);
     let replica = Server::start(&[]);
@@ -45,7 +45,7 @@ async fn a_copy_waits_for_the_first_sync_of_a_replica() {
     waits_for_the_replica(&target, &replica, sync).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_copy_is_not_complete_while_a_replica_lacks_the_last_write() {
     let (source, target, replica) = (Server::start(&[]), Server::start(&[]), Server::start(&[]));
     replica.follow(&target);
@@ -61,7 +61,7 @@ async fn a_copy_is_not_complete_while_a_replica_lacks_the_last_write() {
 }
 
 /// Redis 3.2 has no replication ids.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_witness_confirms_only_replicas_of_this_master_in_any_version() {
     let peers = ["redis-3.2", "valkey-9"].into_iter().filter_map(peer);
     for program in peers.chain(["redis-server".into()]) {

@@ -43,7 +43,7 @@ fn was_scanned(server: &Server) -> bool {
     calls(server, "scan") > 1
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_snapshot_of_a_replica_and_its_log_have_all_that_clients_write() {
     let (source, replica) = (fill(Server::start(&[])), Server::start(&[]));
     follows_within(limits(), &source, Some(&replica), &Server::start(&[])).await;
@@ -51,7 +51,7 @@ async fn a_snapshot_of_a_replica_and_its_log_have_all_that_clients_write() {
 }
 
 /// Its log begins with the snapshot. No key is written twice, which would hide a missed write.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_without_replicas_forks_once_and_no_write_is_missed() {
     let (source, target) = (fill(Server::start(&[])), Server::start(&[]));
     let (mut client, is_copied) = (source.client(), Arc::new(AtomicBool::new(false)));
@@ -76,7 +76,7 @@ async fn a_master_without_replicas_forks_once_and_no_write_is_missed() {
 }
 
 /// Vector sets are a module of Redis 8: neither their type nor their commands are known here.
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn keys_of_a_module_are_copied_and_followed() {
     let Some(program) = peer("redis-8") else {
         return;
@@ -156,7 +156,7 @@ async fn copies_every_type(server: impl Fn() -> Server) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn every_type_of_each_version_is_read() {
     copies_every_type(|| Server::start(&[])).await;
     for (name, more) in [
@@ -170,7 +170,7 @@ async fn every_type_of_each_version_is_read() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_server_that_should_not_fork_is_scanned() {
     let small = Limits {
         snapshot_memory: 1 << 20,
@@ -219,7 +219,7 @@ async fn survives(fault: impl AsyncFnOnce(&Server, &AtomicBool)) {
     compare(&source, &target).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_snapshot_that_is_cut_is_replaced_by_a_scan() {
     survives(async |source, _| {
         let replicas = source.run(&["CLIENT", "LIST", "TYPE", "replica"]).text();
@@ -231,7 +231,7 @@ async fn a_snapshot_that_is_cut_is_replaced_by_a_scan() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_pause_ends_the_child_process() {
     survives(async |source, paused| {
         paused.store(true, Ordering::Relaxed);

@@ -42,17 +42,17 @@ fn transaction_with_large_reply(limit_mib: usize, gets: usize) {
     assert_eq!(reply.as_array().map(<[Value]>::len), Some(limit_mib / 2));
 }
 
-#[test]
+#[codis_bed::test]
 fn a_transaction_with_a_large_reply_gets_an_error() {
     transaction_with_large_reply(16, 200);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_giant_reply_of_six_gib_takes_no_more_memory() {
     transaction_with_large_reply(64, 6000);
 }
 
-#[test]
+#[codis_bed::test]
 fn every_kind_of_command_has_the_limit_of_a_reply() {
     let mut scene = Crowded::start("session_max_buffered = \"4mb\"\nproxy_multi = \"split\"");
     let (mut client, other, big) = (scene.client(), key_on(0, 2, 1), key_on(1, 2, 1));
@@ -127,17 +127,17 @@ fn largest_holder_is_ended(scale: usize) {
     assert!(peak < peak_mib, "{peak} MiB were in use");
 }
 
-#[test]
+#[codis_bed::test]
 fn the_largest_holder_is_ended_and_not_the_client_that_needs_room() {
     largest_holder_is_ended(1);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_giant_holder_of_630_mib_is_ended() {
     largest_holder_is_ended(10);
 }
 
-#[test]
+#[codis_bed::test]
 fn an_idle_holder_yields_to_a_large_reply() {
     let mut scene = Crowded::start("session_max_buffered = \"16mb\"");
     let (mut holder, mut reader, key) = (scene.client(), scene.client(), key_on(1, 2, 1));
@@ -149,7 +149,7 @@ fn an_idle_holder_yields_to_a_large_reply() {
 }
 
 /// The proxy's own replies can be ten thousand times as large as their requests.
-#[test]
+#[codis_bed::test]
 fn the_proxy_answers_a_limited_part_of_a_transaction() {
     const LIMIT: &str = "ERR the commands that the proxy answers exceed 1024, or 4 MiB of replies";
     let mut scene = Crowded::start("");

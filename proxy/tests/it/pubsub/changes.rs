@@ -77,7 +77,7 @@ fn fail_over(sentinel: &mut Client, order: &[&str], next: &Server) {
     assert_eq!(sentinel.text(order), "OK");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_switchover_loses_and_repeats_no_message() {
     for manner in [&[][..], &["COORDINATED"]] {
         let (master, replica) = (Server::start(&[]), Server::start(&[]));
@@ -95,7 +95,7 @@ fn a_switchover_loses_and_repeats_no_message() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn switchovers_in_quick_succession_disconnect_no_subscriber() {
     let (master, replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);
@@ -116,7 +116,7 @@ fn switchovers_in_quick_succession_disconnect_no_subscriber() {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn subscribers_survive_the_crash_of_a_master() {
     let (mut master, replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);
@@ -132,7 +132,7 @@ fn subscribers_survive_the_crash_of_a_master() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn subscribers_are_closed_when_messages_may_be_missing() {
     let (master, next) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(patient(), &[&master]);
@@ -149,7 +149,7 @@ fn subscribers_are_closed_when_messages_may_be_missing() {
     assert_eq!(metric(&fixture, "pubsub_gaps_total"), 2);
 }
 
-#[test]
+#[codis_bed::test]
 fn subscribers_are_closed_while_a_master_stays_silent() {
     let master = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&master]);
@@ -159,7 +159,7 @@ fn subscribers_are_closed_while_a_master_stays_silent() {
     assert_eq!(metric(&fixture, "pubsub_gaps_total"), 1);
 }
 
-#[test]
+#[codis_bed::test]
 fn subscribers_survive_a_crash_that_resets_their_link() {
     let (mut master, replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);
@@ -190,7 +190,7 @@ fn held(id: u16, source: &Server, target: &Server) -> Slot {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn the_home_slot_migrates_to_a_new_group_without_a_loss() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let proxies = [(); 2].map(|()| Fixture::online(patient(), &[&source]));
@@ -209,7 +209,7 @@ fn the_home_slot_migrates_to_a_new_group_without_a_loss() {
     });
 }
 
-#[test]
+#[codis_bed::test]
 fn notifications_are_those_of_clients_and_not_of_copies() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let mut with = patient();

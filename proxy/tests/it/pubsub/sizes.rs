@@ -29,7 +29,7 @@ fn assert_refused(client: &mut Client, request: &[&str], error: &str) {
     assert!(reply.starts_with('-') && reply.contains(error), "{reply}");
 }
 
-#[test]
+#[codis_bed::test]
 fn what_would_overflow_the_buffer_of_a_server_is_refused_to_its_sender() {
     let (server, [near, far]) = start();
     let mut bystander = subscriber(&far, "SUBSCRIBE other");
@@ -69,7 +69,7 @@ fn what_would_overflow_the_buffer_of_a_server_is_refused_to_its_sender() {
     assert_eq!(metric(&far, "pubsub_gaps_total"), 0);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_server_that_hides_its_limit_is_assumed_to_have_the_default() {
     let server = Server::start(&["--rename-command", "CONFIG", ""]);
     let fixture = Fixture::online(patient(), &[&server]);
@@ -82,7 +82,7 @@ fn a_server_that_hides_its_limit_is_assumed_to_have_the_default() {
     assert_eq!(messages(&mut bystander), [""; 0]);
 }
 
-#[test]
+#[codis_bed::test]
 fn many_channels_fit_through_a_small_buffer_and_patterns_have_a_limit() {
     let (server, [near, far]) = start();
     let mut bystander = subscriber(&near, "SUBSCRIBE other");
@@ -106,7 +106,7 @@ fn many_channels_fit_through_a_small_buffer_and_patterns_have_a_limit() {
     assert_eq!(messages(&mut bystander), [""; 0]);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_pipeline_of_small_messages_waits_for_the_proxies_that_receive_it() {
     const MESSAGES: usize = 200;
     let (server, [near, far]) = start();
@@ -125,7 +125,7 @@ fn a_pipeline_of_small_messages_waits_for_the_proxies_that_receive_it() {
     assert!(!calls.contains(&plain), "the proxies were asked: {calls}");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_pattern_that_could_block_a_master_reaches_none() {
     let (server, [proxy, _]) = start();
     let (mut client, long) = (proxy.client(), format!("*[{}]", kib(2)));

@@ -39,7 +39,7 @@ fn script(program: &Path, name: &str, args: [&str; 4]) -> Command {
     command
 }
 
-#[test]
+#[codis_bed::test]
 fn redis_cli_works() {
     let printed = run(|[port, ca, cert, key]| {
         let mut command = Command::new("redis-cli");
@@ -51,13 +51,13 @@ fn redis_cli_works() {
     assert_eq!(printed, "OK\n");
 }
 
-#[test]
+#[codis_bed::test]
 fn redis_py_works() {
     let printed = run(|args| script(&need::program("python3"), "redis_py_tls.py", args));
     assert_eq!(printed, "refused\n");
 }
 
-#[test]
+#[codis_bed::test]
 fn ioredis_works() {
     let printed = run(|args| script(&need::node(), "ioredis_tls.mjs", args));
     assert_eq!(printed, "TLSv1.2\nTLSv1.3\n");

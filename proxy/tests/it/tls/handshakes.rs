@@ -13,7 +13,7 @@ use crate::harness::{Client, SOON, Server, wait_for};
 /// The start of a record that announces 512 bytes.
 const PARTIAL_HELLO: &[u8] = b"\x16\x03\x01\x02\x00\x01";
 
-#[test]
+#[codis_bed::test]
 fn each_failure_is_counted_and_logged_with_its_cause() {
     let (server, site) = (Server::start(&[]), TlsProxy::new(""));
     let _proxy = site.start(&server.addr());
@@ -40,7 +40,7 @@ fn each_failure_is_counted_and_logged_with_its_cause() {
     assert_eq!(site.metric("sessions_total"), 0);
 }
 
-#[test]
+#[codis_bed::test]
 fn stalled_handshakes_are_bounded_and_lock_out_no_client() {
     const FILES: u64 = 256;
     const STALLED: u64 = 300;

@@ -18,7 +18,7 @@ fn ask_once(site: &TlsProxy) -> Result<(), String> {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_successor_opens_takes_over_and_closes_the_port() {
     let (server, site) = (Server::start(&[]), TlsProxy::new(""));
     let place = &site.place;
@@ -47,7 +47,7 @@ fn a_successor_opens_takes_over_and_closes_the_port() {
     assert!(TcpStream::connect(&site.addr).is_err());
 }
 
-#[test]
+#[codis_bed::test]
 fn the_socket_unit_and_the_setting_work_with_and_without_each_other() {
     let (server, mut site) = (Server::start(&[]), TlsProxy::new(""));
     let [clients, admin, tls] = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
@@ -84,7 +84,7 @@ fn the_socket_unit_and_the_setting_work_with_and_without_each_other() {
     assert_eq!(reply, "-ERR this port is not in use: check proxy_tls_addr");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_stop_answers_requests_in_flight_and_does_not_wait_for_a_stalled_handshake() {
     let (server, site) = (Server::start(&[]), TlsProxy::new("drain_timeout = \"1h\""));
     let mut proxy = site.start(&server.addr());

@@ -9,7 +9,7 @@ use super::{HOST, TlsClient, TlsProxy, config, value};
 use crate::harness::{Client, Server, Text, free_port, wait_for};
 use crate::http::ask;
 
-#[test]
+#[codis_bed::test]
 fn blocked_and_subscribed_clients_are_served_beside_plaintext_ones() {
     let (server, site) = (
         Server::start(&[]),
@@ -38,7 +38,7 @@ fn blocked_and_subscribed_clients_are_served_beside_plaintext_ones() {
 }
 
 /// The client writes everything before it reads, so every buffer on the way fills up.
-#[test]
+#[codis_bed::test]
 fn large_pipelines_and_values_reach_a_slow_reader_before_the_close() {
     let site = TlsProxy::new("tls_redis = \"on\"");
     let (_server, backend) = site.server(&site.authority.issue("server", HOST));
@@ -64,7 +64,7 @@ fn large_pipelines_and_values_reach_a_slow_reader_before_the_close() {
     assert_eq!(client.receive().unwrap(), None, "close_notify");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_client_that_shuts_down_its_side_gets_its_replies() {
     let (server, site) = (Server::start(&[]), TlsProxy::new(""));
     let _proxy = site.start(&server.addr());
@@ -82,7 +82,7 @@ fn a_client_that_shuts_down_its_side_gets_its_replies() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn both_ports_share_the_client_limit() {
     let (server, site) = (Server::start(&[]), TlsProxy::new("proxy_max_clients = 2"));
     let _proxy = site.start(&server.addr());
@@ -93,7 +93,7 @@ fn both_ports_share_the_client_limit() {
     assert_eq!(refusal, "-ERR max number of clients reached");
 }
 
-#[test]
+#[codis_bed::test]
 fn client_certificates_are_verified() {
     let (server, site, clients) = (Server::start(&[]), TlsProxy::new(""), Authority::new());
     let ca = format!("proxy_tls_ca_file = {:?}", clients.ca_file());
@@ -120,7 +120,7 @@ fn client_certificates_are_verified() {
     assert!(lines <= 2, "one line for each run: {}", site.place.said());
 }
 
-#[test]
+#[codis_bed::test]
 fn a_new_certificate_is_loaded_without_closing_connections() {
     let (server, site, other) = (Server::start(&[]), TlsProxy::new(""), Authority::new());
     let own = site.authority.issue("port", HOST);
@@ -143,7 +143,7 @@ fn a_new_certificate_is_loaded_without_closing_connections() {
     assert_eq!(open.text(&["INCR", "n"]), "4");
 }
 
-#[test]
+#[codis_bed::test]
 fn tls_only_serves_no_plaintext_and_publishes_the_tls_port() {
     let pinned = format!("127.0.0.1:{}", free_port());
     let more = format!("proxy_tls_only = true\nproxy_pinned_addr = {pinned:?}");
@@ -174,7 +174,7 @@ fn tls_only_serves_no_plaintext_and_publishes_the_tls_port() {
     assert_eq!(site.metric("fails_total"), 0);
 }
 
-#[test]
+#[codis_bed::test]
 fn the_password_of_the_key_is_not_shown() {
     let (server, site) = (
         Server::start(&[]),
@@ -186,7 +186,7 @@ fn the_password_of_the_key_is_not_shown() {
     assert!(!(overview + &site.place.said()).contains("sesame"));
 }
 
-#[test]
+#[codis_bed::test]
 fn check_config_finds_wrong_settings_and_files() {
     let site = TlsProxy::new("");
     let check = || site.place.command(&["--check-config"]).output().unwrap();

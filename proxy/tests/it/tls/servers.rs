@@ -9,7 +9,7 @@ use crate::harness::{Server, Text, wait_for};
 const ON: &str = "tls_redis = \"on\"";
 const FAILURE: &str = "-ERR handle response, backend conn failure, ";
 
-#[test]
+#[codis_bed::test]
 fn every_kind_of_connection_uses_tls() {
     let site = TlsProxy::new(ON);
     let (server, backend) = site.server(&site.authority.issue("server", HOST));
@@ -38,7 +38,7 @@ fn every_kind_of_connection_uses_tls() {
 }
 
 /// While the server is stopped, the end of the request waits in the proxy as ciphertext.
-#[test]
+#[codis_bed::test]
 fn a_write_to_a_server_that_does_not_read_is_completed_or_unknown() {
     let site = TlsProxy::new(ON);
     let (mut server, backend) = site.server(&site.authority.issue("server", HOST));
@@ -61,7 +61,7 @@ fn a_write_to_a_server_that_does_not_read_is_completed_or_unknown() {
 }
 
 /// The server changes its certificate while it runs, so the first loss has another reason.
-#[test]
+#[codis_bed::test]
 fn a_bad_certificate_is_named_in_the_reply_and_in_the_log() {
     for (mode, cause) in [
         ("on", "expired"),
@@ -98,7 +98,7 @@ fn a_bad_certificate_is_named_in_the_reply_and_in_the_log() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_missing_client_certificate_and_a_plaintext_server_are_named() {
     let site = TlsProxy::new("");
     let (server, backend) = site.server(&site.authority.issue("server", HOST));
@@ -120,7 +120,7 @@ fn a_missing_client_certificate_and_a_plaintext_server_are_named() {
     assert_eq!(server.run(&["DBSIZE"]).text(), "0");
 }
 
-#[test]
+#[codis_bed::test]
 fn mixed_follows_a_server_that_switches_without_a_client_error() {
     let more = "tls_redis = \"mixed\"\nha_hold = \"30s\"\nproduct_auth = \"secret\"";
     let site = TlsProxy::new(more);
@@ -142,7 +142,7 @@ fn mixed_follows_a_server_that_switches_without_a_client_error() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_unix_socket_stays_plaintext() {
     let site = TlsProxy::new(ON);
     let path = site.place.path("redis.sock").display().to_string();

@@ -35,7 +35,7 @@ fn start(settings: Settings) -> ([Server; 2], Fixture) {
     (servers, fixture)
 }
 
-#[test]
+#[codis_bed::test]
 fn clients_stay_subscribed_blocked_and_tracking_while_one_master_is_unwell() {
     use Condition::{Busy, Full, Loading, ReadOnly, Stale, Unsavable};
     for state in [Full, Unsavable, Busy, Loading, Stale, ReadOnly] {
@@ -71,7 +71,7 @@ fn clients_stay_subscribed_blocked_and_tracking_while_one_master_is_unwell() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn new_connections_of_each_kind_work_at_a_full_or_unsavable_master() {
     for state in [Condition::Full, Condition::Unsavable] {
         let (servers, fixture) = start(Settings {
@@ -110,7 +110,7 @@ fn new_connections_of_each_kind_work_at_a_full_or_unsavable_master() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn full_masters_can_be_drained() {
     // With one exclusive connection, a client with keys on one group waits in the proxy too.
     let (servers, fixture) = start(Settings {
@@ -145,7 +145,7 @@ fn full_masters_can_be_drained() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn an_element_returns_to_a_full_master_if_its_client_has_gone() {
     let (master, replicas) = group(1);
     let fixture = Fixture::online(acked(1, LONG), &[&master]);
@@ -162,7 +162,7 @@ fn an_element_returns_to_a_full_master_if_its_client_has_gone() {
     wait_for("the element is back", || has("a b"));
 }
 
-#[test]
+#[codis_bed::test]
 fn a_busy_master_ends_only_the_subscription_that_it_refuses_too_late() {
     let (servers, fixture) = start(patient());
     let mut old = subscriber(&fixture, "SUBSCRIBE news left");

@@ -10,7 +10,7 @@ fn resident_mib() -> u64 {
     codis_runtime::process::Memory::now().resident >> 20
 }
 
-#[test]
+#[codis_bed::test]
 fn waits_on_long_names_cost_a_master_nothing_and_still_end() {
     let proxy = WithUsers::start(READER);
     let mut readers = Vec::from_iter((0..60).map(|_| proxy.login("reader")));
@@ -38,7 +38,7 @@ fn waits_on_long_names_cost_a_master_nothing_and_still_end() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn large_waits_count_against_the_limit_of_buffers() {
     let settings = Settings {
         session_max_buffered: ByteSize::from_mib(64),
@@ -79,7 +79,7 @@ fn large_waits_count_against_the_limit_of_buffers() {
     assert!(resident_mib() < before + 256, "{} MiB", resident_mib());
 }
 
-#[test]
+#[codis_bed::test]
 fn filters_have_limits_and_a_transaction_lists_its_own_client() {
     let proxy = WithUsers::start("");
     let mut client = proxy.login("admin");
@@ -109,7 +109,7 @@ fn filters_have_limits_and_a_transaction_lists_its_own_client() {
     assert!(listed.contains(&format!("id={id} ")), "{listed}");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_login_as_another_user_ends_a_redirection() {
     let proxy = WithUsers::start(READER);
     let (mut recipient, mut client) = (proxy.login("reader"), proxy.login("reader"));

@@ -8,7 +8,7 @@ use crate::harness::wait_for;
 const NO_AUTH: &str = "-NOAUTH Authentication required.";
 const WRONG: &str = "-WRONGPASS invalid username-password pair or user is disabled.";
 
-#[test]
+#[codis_bed::test]
 fn clients_log_in_as_in_redis() {
     let product = WithUsers::start("user app on >pw ~* +@all\nuser gone off >pw +@all");
     let mut client = product.proxy.client();
@@ -33,7 +33,7 @@ fn clients_log_in_as_in_redis() {
     assert_eq!(product.metric("login_failures_total"), 5);
 }
 
-#[test]
+#[codis_bed::test]
 fn session_auth_is_the_password_of_the_default_user() {
     let settings = Settings {
         session_auth: "new".to_owned(),
@@ -54,7 +54,7 @@ fn session_auth_is_the_password_of_the_default_user() {
     expect(&mut product.proxy.client(), &steps);
 }
 
-#[test]
+#[codis_bed::test]
 fn an_open_default_user_has_its_rules_and_no_login_limits() {
     let product = WithUsers::start("user default on nopass ~open +@all");
     let mut client = product.proxy.client();
@@ -70,7 +70,7 @@ fn an_open_default_user_has_its_rules_and_no_login_limits() {
     expect(&mut client, &steps);
 }
 
-#[test]
+#[codis_bed::test]
 fn acl_describes_users_and_changes_none() {
     let product = WithUsers::start("user app on >pw ~app:* +get");
     let mut admin = product.login("admin");
@@ -101,7 +101,7 @@ fn acl_describes_users_and_changes_none() {
     expect(&mut product.login("app"), &[("ACL LIST", denied)]);
 }
 
-#[test]
+#[codis_bed::test]
 fn the_log_has_refusals_without_passwords_and_is_bounded() {
     let product = WithUsers::start("user app on >pw ~app:* +@all");
     let (mut admin, mut app) = (product.login("admin"), product.login("app"));
@@ -133,7 +133,7 @@ fn the_log_has_refusals_without_passwords_and_is_bounded() {
     expect(&mut admin, &[("ACL LOG RESET", "OK"), ("ACL LOG", "")]);
 }
 
-#[test]
+#[codis_bed::test]
 fn requests_before_the_login_are_small() {
     let product = WithUsers::start("");
     for (request, reason) in [
@@ -155,7 +155,7 @@ fn requests_before_the_login_are_small() {
     assert_eq!([client.read().text(), client.read().text()], ["OK", "0"]);
 }
 
-#[test]
+#[codis_bed::test]
 fn replies_before_the_login_do_not_pile_up() {
     let product = WithUsers::start("");
     let mut client = product.proxy.client();
@@ -166,7 +166,7 @@ fn replies_before_the_login_do_not_pile_up() {
     assert_eq!(replies.last().unwrap().text(), error);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_connection_is_closed_after_16_failed_logins() {
     let product = WithUsers::start("");
     let mut client = product.proxy.client();
@@ -179,7 +179,7 @@ fn a_connection_is_closed_after_16_failed_logins() {
     assert_eq!(product.metric("login_disconnects_total"), 1);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_connection_that_does_not_log_in_is_closed() {
     let impatient = Settings {
         session_auth_timeout: TimeSpan::from_millis(300),

@@ -6,7 +6,7 @@ use crate::harness::wait_for;
 
 const APP: &str = "user app on >pw ~k:* +@all";
 
-#[test]
+#[codis_bed::test]
 fn a_changed_file_is_loaded_and_a_bad_one_is_not() {
     let product = WithUsers::start(APP);
     let (mut admin, mut app) = (product.login("admin"), product.login("app"));
@@ -32,7 +32,7 @@ fn a_changed_file_is_loaded_and_a_bad_one_is_not() {
     product.login("app");
 }
 
-#[test]
+#[codis_bed::test]
 fn connections_that_lose_what_they_use_are_closed() {
     let line = |name: &str, rules: &str| format!("user {name} on >pw +@all {rules}\n");
     let all = ["deleted", "disabled", "narrowed"].map(|name| line(name, "~a ~b &a &b"));
@@ -72,7 +72,7 @@ fn connections_that_lose_what_they_use_are_closed() {
     assert_eq!(blocked.read().text(), "a x");
 }
 
-#[test]
+#[codis_bed::test]
 fn consumers_that_are_disabled_lose_no_element() {
     const ELEMENTS: usize = 60;
     let product = WithUsers::start(APP);
@@ -99,7 +99,7 @@ fn consumers_that_are_disabled_lose_no_element() {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn a_bad_file_fails_the_check_and_the_start() {
     let place = Place::new("proxy_acl_file = \"users.acl\"");
     let problem = |args: &[&str]| {
@@ -120,7 +120,7 @@ fn a_bad_file_fails_the_check_and_the_start() {
     assert_eq!(problem(&["--check-config"]), None);
 }
 
-#[test]
+#[codis_bed::test]
 fn the_log_warns_once_of_an_open_default_user_and_of_failed_logins() {
     let server = Server::start(&[]);
     let place = Place::new("proxy_acl_file = \"users.acl\"");
@@ -142,7 +142,7 @@ fn the_log_warns_once_of_an_open_default_user_and_of_failed_logins() {
     assert!(!log.contains("s3cret"), "{log}");
 }
 
-#[test]
+#[codis_bed::test]
 fn a_successor_needs_a_valid_file_and_new_logins() {
     let server = Server::start(&[]);
     let place = Place::new("proxy_acl_file = \"users.acl\"\nproxy_handover = \"handover.sock\"");

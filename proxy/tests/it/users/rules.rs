@@ -5,7 +5,7 @@ use crate::harness::key_on;
 
 const APP: &str = "user app on >pw ~k:* &news:* +@all -incr";
 
-#[test]
+#[codis_bed::test]
 fn no_part_of_a_refused_request_runs() {
     let product = WithUsers::start(APP);
     let (mut admin, mut app) = (product.login("admin"), product.login("app"));
@@ -59,7 +59,7 @@ fn no_part_of_a_refused_request_runs() {
     );
 }
 
-#[test]
+#[codis_bed::test]
 fn a_transaction_is_checked_when_queued_and_after_a_reload() {
     let product = WithUsers::start(APP);
     let mut app = product.login("app");
@@ -84,7 +84,7 @@ fn a_transaction_is_checked_when_queued_and_after_a_reload() {
     expect(&mut app, &[("ACL WHOAMI", "QUEUED"), ("EXEC", "OK app")]);
 }
 
-#[test]
+#[codis_bed::test]
 fn a_user_stays_in_its_databases() {
     let settings = Settings {
         proxy_allow_flush: true,
@@ -125,7 +125,7 @@ fn a_user_stays_in_its_databases() {
     expect(&mut Client::connect(&addr.to_string()), &steps);
 }
 
-#[test]
+#[codis_bed::test]
 fn scripts_need_all_rights_or_trust() {
     let settings = Settings {
         proxy_acl_script_users: "other, worker".to_owned(),

@@ -13,7 +13,7 @@ fn sorted(text: &str) -> Vec<&str> {
     words
 }
 
-#[test]
+#[codis_bed::test]
 fn listings_have_only_the_keys_of_the_user() {
     let product = WithUsers::start(APP);
     let (mut admin, mut app) = (product.login("admin"), product.login("app"));
@@ -46,7 +46,7 @@ fn listings_have_only_the_keys_of_the_user() {
 
 /// Redis has no `SLOTSSCAN`, so the server gets its `SCAN` under that name. That takes the slot as
 /// its cursor, and slot 0 starts a scan.
-#[test]
+#[codis_bed::test]
 fn slotsscan_has_only_the_keys_of_the_user() {
     let product = WithUsers::start(APP);
     let server = Server::start(&["--rename-command", "SCAN", "SLOTSSCAN"]);
@@ -62,7 +62,7 @@ fn slotsscan_has_only_the_keys_of_the_user() {
     expect(&mut product.login("app"), &[(line, "0 app:1")]);
 }
 
-#[test]
+#[codis_bed::test]
 fn notifications_and_broadcasts_name_only_the_keys_of_the_user() {
     let product = WithUsers::start(&format!("{APP}\nuser one on >pw ~* +@all db=0"));
     for server in &product.servers {
@@ -85,7 +85,7 @@ fn notifications_and_broadcasts_name_only_the_keys_of_the_user() {
     assert_eq!(tracker.read().text(), "invalidate app:{t}");
 }
 
-#[test]
+#[codis_bed::test]
 fn pubsub_shows_only_the_channels_of_the_user() {
     let product = WithUsers::start(APP);
     let mut subscriber = product.login("admin");
@@ -101,7 +101,7 @@ fn pubsub_shows_only_the_channels_of_the_user() {
     expect(&mut product.login("app"), &steps);
 }
 
-#[test]
+#[codis_bed::test]
 fn the_slow_log_hides_the_arguments_of_others_and_all_passwords() {
     let settings = Settings {
         slowlog_log_slower_than: TimeSpan::from_nanos(0),

@@ -43,7 +43,7 @@ fn words(reply: &Value) -> BTreeSet<String> {
     reply.as_array().unwrap().iter().map(word).collect()
 }
 
-#[test]
+#[codis_bed::test]
 fn commands_are_in_the_categories_of_a_server() {
     let server = Server::start(&[]);
     let mut client = server.client();
@@ -68,7 +68,7 @@ fn commands_are_in_the_categories_of_a_server() {
 }
 
 /// Tries every command with each kind of access to its first key and to its other arguments.
-#[test]
+#[codis_bed::test]
 fn keys_need_the_access_that_a_server_requires() {
     const RULES: [&str; 7] = ["on", "nopass", "+@all", "&*", "%R~r", "%W~w", "~both"];
     const KEYS: [&str; 4] = ["r", "w", "both", "none"];

@@ -223,7 +223,7 @@ pub fn assert_used(bed: &Bed) {
     }
 }
 
-#[test]
+#[codis_bed::test]
 fn only_an_instance_that_was_never_reached_may_be_connecting() {
     let view = |id: &str, flags: &str| format!("%[$runid=${id} $flags=${flags}]");
     let (lost, connected) = ("master,disconnected", "master");

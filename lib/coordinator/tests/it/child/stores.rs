@@ -45,7 +45,7 @@ pub async fn increment(store: &Shared, path: &str) -> Result<(), Error> {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 #[ignore = "a child process of another test"]
 async fn counts() {
     let role = role().await;
@@ -54,7 +54,7 @@ async fn counts() {
     }
 }
 
-#[tokio::test]
+#[codis_bed::test]
 #[ignore = "a child process of another test"]
 async fn writes_its_own() {
     let Role {
@@ -82,7 +82,7 @@ pub fn alike(value: &[u8]) -> [Write<'_>; 3] {
 }
 
 /// Sets three records to the same value, repeatedly.
-#[tokio::test]
+#[codis_bed::test]
 #[ignore = "a child process of another test"]
 async fn commits_until_killed() {
     let Role { store, name, .. } = role().await;
@@ -94,7 +94,7 @@ async fn commits_until_killed() {
 }
 
 /// Like `commits_until_killed`, but only while `/fence` holds this process's name.
-#[tokio::test]
+#[codis_bed::test]
 #[ignore = "a child process of another test"]
 async fn commits_until_fenced() {
     let Role { store, name, .. } = role().await;
@@ -117,7 +117,7 @@ async fn commits_until_fenced() {
 }
 
 /// Acts as the leader until it is fenced.
-#[tokio::test]
+#[codis_bed::test]
 #[ignore = "a child process of another test"]
 async fn leads() {
     let Role { store, name, .. } = role().await;
