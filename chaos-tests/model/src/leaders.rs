@@ -79,7 +79,7 @@ impl Check {
                 (server.history, server.history_before) = (PROMOTED + epoch, server.history);
                 self.excuse_if_set_is_lost(state);
                 // Replicas that already follow it copy it before the promotion is published.
-                excuse_if_accepted(state, choice);
+                excuse_if_forced(state, choice);
                 Some(())
             }
             (LeaderStep::Redirect(other), Course::Promoting(mut choice)) if is_timely => {
@@ -133,8 +133,10 @@ impl Check {
             is_member.then_some(report.history)
         };
         let is_member = member(to).is_some();
-        let master = set.zip(state.report(sentinel.view.master));
-        let consent = if master.is_some_and(|(set, it)| sets::has_master_changed(set, it)) {
+        let master = state.report(sentinel.view.master);
+        // While the master is down, `ha_unclean_after` may pass at any time.
+        let is_gone = |set| master.is_none_or(|it| sets::has_master_changed(set, it));
+        let consent = if set.is_some_and(is_gone) {
             let has_holder = self.has_holder(state, index);
             Consent::LastResort { has_holder }
         } else {
@@ -149,7 +151,7 @@ impl Check {
             to,
             histories: [0, 1, 2].map(|it| member(it).unwrap_or_default()),
             reports_loss: !is_member,
-            accepts_loss: !is_member && (is_forced || objections.is_empty()),
+            is_forced,
             is_keeping: false,
         });
         state.faults += u8::from(is_forced);
@@ -179,15 +181,16 @@ impl Check {
             };
             next.members |= 1 << run_id.filter(|_| is_member)?;
         }
-        excuse_if_accepted(state, choice);
+        excuse_if_forced(state, choice);
         decide(state, index, master, Some(next));
         Some(())
     }
 }
 
-/// Excuses the write if this promotion accepts its loss.
-fn excuse_if_accepted(state: &mut State, choice: Choice) {
-    if choice.accepts_loss && choice.reports_loss && state.write != Write::Unsent {
+/// Excuses the write if an operator has forced this promotion. A loss that the rules accept is no
+/// excuse, or a wrong rule would excuse itself: it needs [`Check::excuse_if_set_is_lost`].
+fn excuse_if_forced(state: &mut State, choice: Choice) {
+    if choice.is_forced && state.write != Write::Unsent {
         state.write = Write::Excused;
     }
 }
@@ -203,7 +206,7 @@ fn decide(state: &mut State, index: usize, master: u8, set: Option<InSync>) {
     let earlier = state.decisions[usize::from(epoch)].replace(decision);
     state.is_split |= earlier.is_some_and(|it| (it.master, it.set) != (master, set));
     let server = &mut state.servers[usize::from(master)];
-    let is_named = set.is_some_and(|it| sets::continues(it, InSync::of(*server)));
+    let is_named = set.is_some_and(|it| (it.master, it.history) == (server.run_id, server.history));
     if server.is_master() && is_named && epoch == state.led {
         server.life = Life::Up;
     }

@@ -43,8 +43,15 @@ impl Check {
             sentinel.without_set &= sentinel.leases | sentinel.forgotten;
         }
         let mut later = (state.in_force..=state.led).rev();
+        // Excuses depend on this epoch, so the proxy's code must not decide it.
+        let granting = |epoch| {
+            state
+                .sentinels
+                .iter()
+                .filter(move |it| it.has_leased(epoch))
+        };
         state.in_force = later
-            .find(|it| self.may_write(&state, *it))
+            .find(|it| 2 * granting(*it).count() > SENTINELS.len())
             .unwrap_or(state.in_force);
         state
     }

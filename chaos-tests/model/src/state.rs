@@ -115,8 +115,8 @@ pub(crate) struct Choice {
     /// The replication id of each server that was a member then.
     pub(crate) histories: [Id; 3],
     pub(crate) reports_loss: bool,
-    /// An operator has forced it, or no member was left.
-    pub(crate) accepts_loss: bool,
+    /// An operator has forced it.
+    pub(crate) is_forced: bool,
     /// The leader has seen the promotion, and redirects the other replicas.
     pub(crate) is_keeping: bool,
 }
@@ -252,7 +252,7 @@ pub struct State {
     pub(crate) write: Write,
     /// The highest epoch that has had a leader.
     pub(crate) led: u8,
-    /// The highest epoch under which proxies could write.
+    /// The highest epoch for which a majority has granted leases.
     pub(crate) in_force: u8,
     /// Two leaders have published different decisions for one epoch.
     pub(crate) is_split: bool,
