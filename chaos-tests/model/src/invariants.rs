@@ -10,7 +10,8 @@ pub enum Invariant {
     OneConfiguration,
     /// Once a leader has its votes, no proxy can acknowledge a write under an earlier epoch.
     OneWriter,
-    /// A master that serves clients has every acknowledged write.
+    /// A master that serves clients has every acknowledged write, unless it has restarted and the
+    /// set still names its earlier process.
     NoLoss,
     /// A running server has every acknowledged write.
     LastCopy,
@@ -29,7 +30,7 @@ impl Invariant {
         match self {
             Self::OneConfiguration => "an epoch has one master and one set",
             Self::OneWriter => "no proxy may write under an epoch before that of a leader",
-            Self::NoLoss => "a master that serves clients has every acknowledged write",
+            Self::NoLoss => "a serving master that its set names has every acknowledged write",
             Self::LastCopy => "a running server has every acknowledged write",
         }
     }
@@ -56,6 +57,7 @@ fn has_last_copy(_: &Check, state: &State) -> bool {
 }
 
 /// Returns each master that serves clients after the acknowledgement, and whether it has the write.
+/// A restarted master is left out until a set names it.
 fn serving(check: &Check, state: &State) -> impl Iterator<Item = (u8, bool)> {
     let is_acknowledged = matches!(state.write, Write::Acknowledged { .. });
     state.decided().filter_map(move |(epoch, decision)| {
