@@ -5,12 +5,13 @@ use codis_sentinel_proto::rules::epochs;
 use codis_sentinel_proto::rules::policy::Policy;
 use codis_sentinel_proto::rules::sets::{self, Consent, Report};
 
+use crate::demotions::order_to_follow;
 use crate::sentinels::{QUORUM, install};
 use crate::state::{
     Choice, Course, Decision, Id, InSync, Life, PROMOTED, SENTINELS, State, Write, server_of,
 };
 use crate::step::{LeaderStep, Step, Subset, indexes};
-use crate::{Assumption, Check, Fault};
+use crate::{Check, Fault};
 
 impl Check {
     pub(crate) fn list_leader(&self, state: &State, index: usize, steps: &mut Vec<Step>) {
@@ -34,20 +35,25 @@ impl Check {
             }
             Course::Promoting(Choice { to, .. }) => {
                 add(LeaderStep::Promote);
-                let others = replicas.filter(|it| *it != to);
-                others.map(LeaderStep::Redirect).for_each(&mut add);
-                subsets_without(to)
-                    .map(LeaderStep::Publish)
-                    .for_each(&mut add);
+                for other in replicas.filter(|it| *it != to) {
+                    add(LeaderStep::Redirect(other));
+                    add(LeaderStep::Revert(other));
+                }
+                for members in subsets_without(to) {
+                    add(LeaderStep::Publish(members));
+                    add(LeaderStep::PublishAndDemote(members));
+                }
             }
         }
         add(LeaderStep::GiveUp);
     }
 
     pub(crate) fn lead(&self, state: &mut State, index: usize, step: LeaderStep) -> Option<()> {
+        let epoch = state.sentinels[index].voted;
+        let is_timely = self.is_timely(state, epoch);
+        let may_redirect = self.may_redirect(state, epoch);
         let sentinel = &mut state.sentinels[index];
-        let (epoch, course) = (sentinel.voted, sentinel.course);
-        let is_timely = state.led == epoch || !self.assumes(Assumption::TimelyOrders);
+        let (view, course) = (sentinel.view, sentinel.course);
         match (step, course) {
             (LeaderStep::Win, Course::Candidate { votes, .. }) => {
                 self.release_vote(sentinel);
@@ -82,16 +88,26 @@ impl Check {
                 excuse_if_forced(state, choice);
                 Some(())
             }
-            (LeaderStep::Redirect(other), Course::Promoting(mut choice)) if is_timely => {
+            (LeaderStep::Redirect(other), Course::Promoting(mut choice)) if may_redirect => {
                 choice.is_keeping = true;
                 sentinel.course = Course::Promoting(choice);
-                state.servers[usize::from(other)].follows = Some(choice.to);
+                order_to_follow(state, other, choice.to)?;
                 let promoted = state.report(choice.to).filter(|it| it.is_master)?;
                 let is_member = self.is_still_member(state, index, choice, promoted);
-                (is_member && state.server(other).is_up()).then_some(())
+                is_member.then_some(())
             }
             (LeaderStep::Publish(members), Course::Promoting(choice)) => {
                 self.publish(state, index, choice, members)
+            }
+            (LeaderStep::PublishAndDemote(members), Course::Promoting(choice)) if may_redirect => {
+                self.publish(state, index, choice, members)?;
+                order_to_follow(state, view.master, choice.to)
+            }
+            (LeaderStep::Revert(other), Course::Promoting(choice)) if may_redirect => {
+                let (set, old) = state.set(view.set).zip(state.report(view.master))?;
+                (choice.is_keeping && sets::may_keep_master(set, old)).then_some(())?;
+                order_to_follow(state, other, view.master)?;
+                self.lead(state, index, LeaderStep::GiveUp)
             }
             _ => None,
         }

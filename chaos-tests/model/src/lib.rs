@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod counterexample;
+mod demotions;
 mod invariants;
 mod leaders;
 mod sentinels;
@@ -87,7 +88,7 @@ pub enum Safeguard {
 pub enum Assumption {
     /// A leader's order reaches its server before a later leader is elected.
     TimelyOrders,
-    /// A voter learns the result of its election before its hellos justify an order to a server.
+    /// A voter learns the result of its election before it sends or justifies an order.
     TimelyResults,
     /// A member with new replication ids from two unpublished promotions is not the last copy.
     OneAbortedPromotion,

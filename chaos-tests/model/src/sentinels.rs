@@ -106,10 +106,7 @@ impl Check {
             |it: &usize| matches!(state.sentinels[*it].course, Course::Candidate { .. });
         let candidates = SENTINELS.filter(|it| *it != index).filter(is_candidate);
         candidates.map(SentinelStep::Vote).for_each(&mut add);
-        let master = Some(sentinel.view.master);
-        let is_astray = |it: &u8| Some(*it) != master && state.server(*it).follows != master;
-        let astray = (0..self.bound.servers).filter(is_astray);
-        astray.map(SentinelStep::Demote).for_each(add);
+        self.list_demotions(state, index, add);
     }
 
     /// Lists the steps that only a sentinel with its state can take.
@@ -149,6 +146,8 @@ impl Check {
             }
             SentinelStep::Vote(candidate) => self.vote(state, index, candidate)?,
             SentinelStep::Demote(server) => self.demote(state, index, server)?,
+            SentinelStep::DemoteFormer(server) => self.demote_former(state, index, server)?,
+            SentinelStep::Reconfigure(server) => self.reconfigure(state, index, server)?,
             SentinelStep::Restart => {
                 let stored = sentinel.stored;
                 restart(state, index, stored, Recovery::Complete);
@@ -233,31 +232,6 @@ impl Check {
             *votes = (*votes + 1).min(2);
         }
         Some(())
-    }
-
-    fn demote(&self, state: &mut State, index: usize, server: u8) -> Option<()> {
-        let sentinel = state.sentinels[index];
-        let results_arrive = self.assumes(Assumption::TimelyResults);
-        let agrees = |it: &usize| {
-            let other = &state.sentinels[*it];
-            let mut missed = (other.view.epoch.max(sentinel.view.epoch) + 1)..=other.voted;
-            let has_missed_result = missed.any(|epoch| state.has_result(epoch));
-            other.recovery != Recovery::Blank
-                && !(has_missed_result && results_arrive)
-                && other.view.epoch <= sentinel.view.epoch
-                && self.allows(epochs::may_testify(other.voter().is_abstaining))
-        };
-        let agreeing = SENTINELS.filter(|it| *it != index).filter(agrees).count();
-        let objections = epochs::may_demote(sentinel.voter(), agreeing, SENTINELS.len());
-        let master = state
-            .report(sentinel.view.master)
-            .filter(|it| it.is_master)?;
-        let is_allowed = self.allows(objections)
-            && self.allows(epochs::may_testify(sentinel.view.set == 0))
-            && !self.must_yield(state, index, master);
-        let server = &mut state.servers[usize::from(server)];
-        server.follows = Some(sentinel.view.master);
-        (is_allowed && server.is_up()).then_some(())
     }
 
     /// Adds a monitor at the epoch of the record, as `recorded-master` and `MONITOR` do.

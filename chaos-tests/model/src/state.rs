@@ -337,7 +337,7 @@ impl State {
     }
 
     /// Returns the epochs that have a decision, and those decisions.
-    pub(crate) fn decided(&self) -> impl Iterator<Item = (u8, Decision)> {
+    pub(crate) fn decided(&self) -> impl Iterator<Item = (u8, Decision)> + use<> {
         let all = (0..).zip(self.decisions);
         all.filter_map(|(epoch, decision)| Some((epoch, decision?)))
     }

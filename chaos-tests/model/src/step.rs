@@ -54,6 +54,10 @@ pub enum SentinelStep {
     Vote(usize),
     /// It makes this server a replica of its master.
     Demote(u8),
+    /// The same, for a server that it takes for a former master.
+    DemoteFormer(u8),
+    /// The same, as the leader that has promoted its master.
+    Reconfigure(u8),
     Restart,
     RestartFromOldDisk,
     LoseState,
@@ -77,4 +81,8 @@ pub enum LeaderStep {
     Redirect(u8),
     /// It publishes the promotion, with these members.
     Publish(Subset),
+    /// The same, and it makes the old master a replica.
+    PublishAndDemote(Subset),
+    /// It abandons the promotion, and points this redirected server at the old master again.
+    Revert(u8),
 }

@@ -141,6 +141,11 @@ fn of_sentinel(index: usize, step: SentinelStep, after: &State) -> String {
                 server(other)
             )
         }
+        SentinelStep::DemoteFormer(other) => {
+            let other = server(other);
+            format!("is at epoch {epoch}, and makes {other} a replica of {master} at once")
+        }
+        SentinelStep::Reconfigure(other) => order(other, own.view.master, epoch),
         SentinelStep::Restart => {
             format!(
                 "restarts. Its disk has epoch {epoch}, and a vote at epoch {}",
@@ -166,12 +171,18 @@ fn of_sentinel(index: usize, step: SentinelStep, after: &State) -> String {
     }
 }
 
+/// Describes a leader's order to follow `master`.
+fn order(replica: u8, master: u8, epoch: u8) -> String {
+    let (replica, master) = (server(replica), server(master));
+    format!("makes {replica} a replica of {master}, as the leader of epoch {epoch}")
+}
+
 fn of_leader(index: usize, step: LeaderStep, before: &State, after: &State) -> String {
     let own = &after.sentinels[index];
     let epoch = own.voted;
     let chosen = match before.sentinels[index].course {
-        Course::Promoting(choice) => server(choice.to),
-        _ => "",
+        Course::Promoting(choice) => choice.to,
+        _ => own.view.master,
     };
     match step {
         LeaderStep::Win => format!("is the leader of epoch {epoch}"),
@@ -182,12 +193,16 @@ fn of_leader(index: usize, step: LeaderStep, before: &State, after: &State) -> S
         }
         LeaderStep::Choose(to) => format!("chooses {} for the promotion", server(to)),
         LeaderStep::Force(to) => format!("is forced by an operator to choose {}", server(to)),
-        LeaderStep::Promote => format!("promotes {chosen}"),
-        LeaderStep::Redirect(other) => {
-            format!(
-                "makes {} a replica of {chosen}, as the leader of epoch {epoch}",
-                server(other)
-            )
+        LeaderStep::Promote => format!("promotes {}", server(chosen)),
+        LeaderStep::Redirect(other) => order(other, chosen, epoch),
+        LeaderStep::PublishAndDemote(members) => {
+            let published = of_leader(index, LeaderStep::Publish(members), before, after);
+            let old = before.sentinels[index].view.master;
+            format!("{published}. It {}", order(old, chosen, epoch))
+        }
+        LeaderStep::Revert(other) => {
+            let order = order(other, own.view.master, epoch);
+            format!("abandons the promotion, and {order}")
         }
     }
 }

@@ -60,7 +60,7 @@ pub enum Rule {
     StillMember,
     /// The configuration of a sentinel that abstains or lacks its set justifies no order.
     Testify,
-    /// Outside a failover, a server is made a replica only if a majority knows nothing newer.
+    /// A server is made a replica only by a recent leader, or if a majority knows nothing newer.
     Demote,
 }
 

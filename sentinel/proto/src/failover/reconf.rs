@@ -8,6 +8,7 @@ use codis_core::time::Time;
 use crate::core::Core;
 use crate::detection::link::Purpose;
 use crate::effect::Command;
+use crate::failover::steps::LEAD_TIME_MAX;
 use crate::ids::CommandId;
 use crate::info::Role;
 use crate::instance::{Reconf, Replica};
@@ -39,12 +40,12 @@ impl Master {
         if over {
             self.emit_for(core, "+failover-end-for-timeout", &Who::Master);
             self.end_failover(core);
-            self.reconfigure_the_rest(core);
+            self.reconfigure_the_rest(core, failover.since);
             return None;
         }
         let mut next = Some(ends);
         for addr in self.replicas.addrs() {
-            next = sooner(next, self.reconfigure_one(core, &addr));
+            next = sooner(next, self.reconfigure_one(core, &addr, failover.since));
         }
         let waits = |replica: &Replica| {
             let settled = matches!(replica.reconf, Reconf::Done | Reconf::Exempt);
@@ -66,7 +67,7 @@ impl Master {
     }
 
     /// Reconfigures a replica in its turn. Returns its deadline.
-    fn reconfigure_one(&mut self, core: &mut Core, addr: &Addr) -> Option<Time> {
+    fn reconfigure_one(&mut self, core: &mut Core, addr: &Addr, published: Time) -> Option<Time> {
         let timeout = core.timing.replica_reconf_timeout;
         let replica = self.replicas.get_mut(addr)?;
         if let Reconf::Sent(at) = replica.reconf {
@@ -80,7 +81,8 @@ impl Master {
         }
         let waiting = self.replicas.get(addr)?.reconf == Reconf::Waiting;
         let turn = self.replicas.reconfiguring() < self.settings.parallel_syncs.max(1) as usize;
-        if waiting && turn && self.order_to_follow(core, addr, Some("+slave-reconf-sent")) {
+        let is_due = waiting && turn && self.may_reconfigure(core, addr, published);
+        if is_due && self.order_to_follow(core, addr, Some("+slave-reconf-sent")) {
             self.replicas.get_mut(addr)?.reconf = Reconf::Sent(core.now);
             return Some(core.now + timeout);
         }
@@ -88,11 +90,12 @@ impl Master {
     }
 
     /// After the failover timeout, reconfigures all remaining replicas at once.
-    fn reconfigure_the_rest(&mut self, core: &mut Core) {
+    fn reconfigure_the_rest(&mut self, core: &mut Core, published: Time) {
         let left = self
             .replicas
             .iter()
-            .filter(|(_, it)| it.reconf == Reconf::Waiting);
+            .filter(|(_, it)| it.reconf == Reconf::Waiting)
+            .filter(|(addr, _)| self.may_reconfigure(core, addr, published));
         for addr in left.map(|(addr, _)| addr.clone()).collect::<Vec<_>>() {
             self.order_to_follow(core, &addr, Some("+slave-reconf-sent-be"));
         }
@@ -251,12 +254,17 @@ impl Master {
         if replica.ordered_until.is_some_and(|until| core.now < until) {
             return;
         }
+        let objections = epochs::may_demote_former(
+            self.voter(core),
+            self.agreeing_since(core, server.role_since),
+            self.voters(),
+            self.expects_switch(core),
+            self.has_succeeded_master(replica),
+        );
         let known_deposed = self.config.is_former(addr)
-            && !self.has_succeeded_master(replica)
-            && !self.expects_switch(core)
-            && epochs::may_testify(self.votes.is_abstaining()).is_empty()
-            && self.looks_sane(core, MASTER_INFO_FRESH)
-            && self.agreeing_since(core, server.role_since) + 1 >= self.majority();
+            && objections.is_empty()
+            && epochs::may_testify(self.lacks_set()).is_empty()
+            && self.looks_sane(core, MASTER_INFO_FRESH);
         let convert_after = core.timing.convert_after();
         let waited = core.age(server.role_since) > convert_after
             && server.node.was_up_for(core, convert_after)
@@ -286,10 +294,25 @@ impl Master {
     /// an in-sync set that this sentinel has missed. Servers obey orders of any epoch.
     fn may_overwrite(&self, core: &Core, since: Time) -> bool {
         let agreeing = self.agreeing_since(core, since);
-        let lacks_set = self.in_sync.set().is_none() && self.next_min().is_some();
         !self.policy().uses_set()
             || epochs::may_demote(self.voter(core), agreeing, self.voters()).is_empty()
-                && epochs::may_testify(lacks_set).is_empty()
+                && epochs::may_testify(self.lacks_set()).is_empty()
+    }
+
+    fn lacks_set(&self) -> bool {
+        self.in_sync.set().is_none() && self.next_min().is_some()
+    }
+
+    /// Returns true if the leader that published its promotion at `published` may point a server
+    /// at the new master. Its failover can last for minutes, and outlive the next one.
+    pub(crate) fn may_reconfigure(&self, core: &Core, addr: &Addr, published: Time) -> bool {
+        let is_confirmed = |replica: &Replica| {
+            self.may_overwrite(core, published.max(replica.server.role_since))
+                && self.looks_sane(core, 2 * core.timing.info_period)
+        };
+        !self.policy().uses_set()
+            || epochs::may_redirect(core.age(published) < LEAD_TIME_MAX).is_empty()
+            || self.replicas.get(addr).is_some_and(is_confirmed)
     }
 
     /// Counts the sentinels that have sent a recent hello after `since`, with no config epoch above

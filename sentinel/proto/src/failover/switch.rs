@@ -65,7 +65,7 @@ impl Master {
             let command = Command::Reconfigure { follow: None };
             core.send(self.server.node.link, Purpose::Reconfigure, command);
         }
-        if old_alive {
+        if old_alive && self.may_reconfigure(core, &old, core.now) {
             let event = (!coordinated).then_some("+convert-to-slave");
             self.order_to_follow(core, &old, event);
         }

@@ -141,3 +141,25 @@ pub fn may_demote(voter: Voter, agreeing: usize, voters: usize) -> Objections {
     let is_current = voter.voted <= voter.config && agreeing + 1 >= majority(voters);
     may_testify(voter.is_abstaining).require(Rule::Demote, is_current)
 }
+
+/// Judges the order to a former master that still reports that role. An open vote does not object,
+/// because an election without a result must not keep the server out of its group. Instead, no
+/// promotion may be in progress, and the server must not have succeeded the master.
+#[inline]
+pub const fn may_demote_former(
+    voter: Voter,
+    agreeing: usize,
+    voters: usize,
+    expects_switch: bool,
+    has_succeeded: bool,
+) -> Objections {
+    let is_deposed = !expects_switch && !has_succeeded && agreeing + 1 >= majority(voters);
+    may_testify(voter.is_abstaining).require(Rule::Demote, is_deposed)
+}
+
+/// Judges a leader's order to follow a master, which only its votes justify. After the leader's
+/// time, a later one may have promoted that server, so the order needs [`may_demote`].
+#[inline]
+pub const fn may_redirect(is_in_time: bool) -> Objections {
+    Objections::NONE.require(Rule::Demote, is_in_time)
+}

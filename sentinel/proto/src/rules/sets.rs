@@ -118,6 +118,11 @@ pub fn has_master_changed<Id: Copy + Eq>(set: impl Set<Id>, master: Report<Id>) 
     master.run_id != set.master() || (master.is_master && master.history != set.history())
 }
 
+/// Returns true if a server's stream continues the master's, as after its promotion.
+pub fn has_succeeded<Id: Copy + Eq + Default>(server: Report<Id>, master: Report<Id>) -> bool {
+    master.history != Id::default() && server.history_before == master.history
+}
+
 /// Judges whether the master may get a new set. `has_holder` is true if a member may still have the
 /// acknowledged writes; a new set would disqualify it.
 #[inline]

@@ -20,6 +20,7 @@ use crate::master::Master;
 use crate::master::course::Stage;
 use crate::master::lag::{Lag, SAMPLE_PERIOD};
 use crate::rules::policy::{Evidence, Policy};
+use crate::rules::sets;
 use crate::schedule::{Key, Who};
 
 /// The master's last report is no evidence if it precedes O_DOWN by more than down-after and this:
@@ -184,9 +185,8 @@ impl Master {
     /// even if hellos that were delayed by a partition say otherwise.
     pub(crate) fn has_succeeded_master(&self, replica: &Replica) -> bool {
         let both = replica.info().zip(self.server.info.as_ref());
-        let continues = both.is_some_and(|(own, (_, master))| {
-            !master.data.history.is_empty() && own.data.history_before == master.data.history
-        });
+        let continues = both
+            .is_some_and(|(own, (_, master))| sets::has_succeeded(own.report(), master.report()));
         self.policy().measures_lag() && continues
     }
 

@@ -18,7 +18,7 @@ use crate::instance::Replica;
 use crate::master::Master;
 use crate::master::course::{Keep, Stage};
 use crate::master::probe::Probe;
-use crate::rules::sets;
+use crate::rules::{epochs, sets};
 use crate::schedule::Who;
 
 /// How long a replica may take to follow the new master, besides round trips.
@@ -56,7 +56,8 @@ impl Master {
     /// Points the other members at the promoted one, or completes the promotion if none can stay.
     pub(crate) fn keep_members(&mut self, core: &mut Core, to: &Addr, until: Time) {
         let master = self.replicas.get(to).filter(|_| self.is_chosen_member(to));
-        let Some(master) = master.filter(|_| core.now + RESERVE < until) else {
+        let objections = epochs::may_redirect(core.now + RESERVE < until);
+        let Some(master) = master.filter(|_| objections.is_empty()) else {
             return self.promoted(core, to, &[]);
         };
         let others = self
@@ -132,8 +133,8 @@ impl Master {
     /// Aborts the promotion. If the old master still runs, the replicas return to it.
     fn abandon(&mut self, core: &mut Core, keep: &Keep) -> Next {
         let next = self.fail_candidate(core, &keep.to);
-        let is_leader = core.now < keep.until + TIMER_SLACK && !core.stall.is_tilt();
-        if is_leader && self.running_master(core).is_some() {
+        let is_in_time = core.now < keep.until + TIMER_SLACK && !core.stall.is_tilt();
+        if epochs::may_redirect(is_in_time).is_empty() && self.running_master(core).is_some() {
             for addr in &keep.replicas {
                 self.order_to_follow(core, addr, Some("+fix-slave-config"));
             }
