@@ -23,6 +23,7 @@ mod refused;
 mod rejoin;
 mod restarted;
 mod returning;
+mod rules;
 mod scale;
 mod second;
 mod server;

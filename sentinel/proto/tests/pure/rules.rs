@@ -1,0 +1,30 @@
+//! Each condition of each safety rule, on both sides of its boundary.
+//!
+//! The model checker cannot replace these tables. It always has three sentinels, omits some fields
+//! of a report, and accepts a rule that is too strict.
+
+mod epochs;
+mod policy;
+mod sets;
+
+use codis_sentinel_proto::rules::epochs::{CastVote, may_release};
+use codis_sentinel_proto::rules::{Objections, Rule};
+
+/// Asserts that exactly these rules object, in the order of [`Rule::ALL`].
+#[track_caller]
+fn check(objections: Objections, expected: &[Rule]) {
+    let found = Rule::ALL.into_iter().filter(|it| objections.contains(*it));
+    assert_eq!(Vec::from_iter(found), expected);
+    assert_eq!(objections.is_empty(), expected.is_empty());
+}
+
+#[test]
+fn leaving_out_a_rule_keeps_the_other_objections() {
+    let both = may_release(CastVote {
+        is_stored: false,
+        has_older_lease: true,
+        may_have_forgotten_lease: false,
+    });
+    check(both.without(Rule::VoteOnDisk), &[Rule::VoteAfterLeases]);
+    assert_eq!(both.without(Rule::Floor), both);
+}
