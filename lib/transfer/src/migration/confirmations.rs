@@ -16,6 +16,8 @@ use crate::witness::{Records, Witness};
 
 /// After this time a write is on the disk of a server with `appendfsync everysec`.
 const ON_DISK_AFTER: Duration = Duration::from_secs(2);
+/// If the call that checks a target is cancelled, another one continues within this time.
+const TAKE_OVER_AFTER: Duration = Duration::from_secs(1);
 
 /// What the targets have confirmed.
 #[derive(Debug)]
@@ -56,17 +58,18 @@ impl<P: Product> Confirmations<P> {
         loop {
             let confirmed = self.confirmed.notified();
             let checked = lock(&self.checked).get(target).copied();
-            if checked.is_some_and(|began| began >= since) || self.replicas(target).is_empty() {
+            if checked.is_some_and(|began| began >= since) {
                 return;
             }
-            // One call checks for all slots. If it is cancelled, another one takes over.
+            // One call checks for all slots. The others must do almost nothing: a thousand of them
+            // would delay its check until it times out.
             match self.shared.product.copying().begin_wait(target) {
                 Some(shown) => {
                     self.check_until_confirmed(target, &shown).await;
                     drop(shown);
                     self.confirmed.notify_waiters();
                 }
-                None => drop(tokio::time::timeout(POLL, confirmed).await),
+                None => drop(tokio::time::timeout(TAKE_OVER_AFTER, confirmed).await),
             }
         }
     }
@@ -75,7 +78,12 @@ impl<P: Product> Confirmations<P> {
         let mut witness = Witness::new(self.shared.login.clone());
         loop {
             let (began, replicas) = (Instant::now(), self.replicas(target));
-            let Err(unconfirmed) = witness.confirm(None, target, &replicas).await else {
+            let unconfirmed = if replicas.is_empty() {
+                None
+            } else {
+                witness.confirm(None, target, &replicas).await.err()
+            };
+            let Some(unconfirmed) = unconfirmed else {
                 lock(&self.checked).insert(target.to_owned(), began);
                 return;
             };
@@ -109,3 +117,6 @@ impl<P: Product> Records for Confirmations<P> {
         self.shared.product.stop(target, obstacle);
     }
 }
+
+#[cfg(test)]
+mod tests;
