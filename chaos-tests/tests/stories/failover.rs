@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use codis_bed::load::{Lane, Options, Workload, counters};
-use codis_bed::operator::{until_figure, until_members, until_writes};
+use codis_bed::operator::until_writes;
 use codis_bed::plain::{Client, Text as _};
 use codis_bed::process::{Process, Signal};
 use codis_bed::product::{Product, until};
@@ -72,18 +72,27 @@ async fn killed_masters_lose_no_acknowledged_write_and_repeat_none() {
     }
 }
 
-/// Filtering packets needs root. Here the two sides run in turn, so neither gets a reply from the
-/// other.
+/// Filtering packets needs root. Here the two sides run in turn, so neither receives anything from
+/// the other. The dashboard is on neither side.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_master_and_a_proxy_that_are_cut_off_acknowledge_nothing() {
     let product = Product::groups(&[1]).proxies(2).start().await;
     let (servers, proxies) = (&product.groups[0], &product.proxies);
-    let (minority, majority) = sides(&product);
+    let minority = [&servers[0].process, &proxies[0].process];
+    let mut majority = vec![&servers[1].process, &proxies[1].process];
+    majority.extend(product.sentinels.iter().map(|sentinel| &sentinel.process));
     let [mut isolated, mut served] = [0, 1].map(|at| Client::connect(&proxies[at].data));
     assert_eq!(isolated.text(&["APPEND", "k", "a"]), "1");
 
+    signal(&[&product.board.process, &proxies[0].process], Signal::STOP);
+    // The kernel would keep the news of the failover for the stopped proxy.
+    for sentinel in &product.sentinels {
+        for kind in ["pubsub", "normal"] {
+            let close = ["CLIENT", "KILL", "TYPE", kind];
+            sentinel.call(&close).await.unwrap();
+        }
+    }
     signal(&minority, Signal::STOP);
-    until_master(&product, 1).await;
     until_writes(&proxies[1].data, "other").await;
     assert_eq!(served.text(&["APPEND", "k", "b"]), "2");
 
@@ -94,28 +103,15 @@ async fn a_master_and_a_proxy_that_are_cut_off_acknowledge_nothing() {
     for reply in [isolated.read().text(), isolated.read().text()] {
         assert!(reply.contains("no lease"), "{reply}");
     }
+    assert_eq!(servers[0].info("role").await.unwrap(), "master");
 
     signal(&majority, Signal::CONT);
+    product.board.process.signal(Signal::CONT);
     let has_rejoined = async || servers[0].follows(&servers[1]).await;
     until("the former master is a replica", has_rejoined).await;
-    until_members(&product.board, 1).await;
-    until_figure(&proxies[0].admin, "codis_proxy_ready", 1.0).await;
+    until_writes(&proxies[0].data, "other").await;
     assert_eq!(isolated.text(&["APPEND", "k", "c"]), "3");
     assert_eq!(served.text(&["GET", "k"]), "abc");
-}
-
-/// Returns the first server, proxy and sentinel, and all other processes.
-fn sides(product: &Product) -> (Vec<&Process>, Vec<&Process>) {
-    let side = |at: usize| {
-        vec![
-            &product.groups[0][at].process,
-            &product.proxies[at].process,
-            &product.sentinels[at].process,
-        ]
-    };
-    let mut majority = side(1);
-    majority.extend([&product.sentinels[2].process, &product.board.process]);
-    (side(0), majority)
 }
 
 fn signal(side: &[&Process], signal: Signal) {

@@ -8,6 +8,7 @@ mod dark;
 mod failover;
 mod fence;
 mod hung;
+mod kills;
 mod leaders;
 mod load;
 mod notifications;
