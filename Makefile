@@ -1,7 +1,6 @@
 # Thin names over cargo, scripts/ and codis-drill.
 
 DRILL = target/release/codis-drill
-PROGRAMS = -p codis-sentinel -p codis-proxy -p codis-dashboard -p codis-fe -p codis-ha -p codis-admin -p codis-server -p codis-chaos
 # With huge pages the compiler is a few percent faster.
 HUGE_PAGES = MALLOC_CONF=thp:always,metadata_thp:always
 
@@ -11,7 +10,7 @@ backups: SEEDS ?= $(shell seq 50)
 linearizable: SEEDS ?= 1-200
 soak: DURATION ?= 30m
 # What `make test-long` runs; each part is a target too.
-PARTS ?= test-slow sim-long model-long lintian old-hosts upgrade versions backups applications crashes kills drills soak linearizable drill-hosts containers
+PARTS ?= fresh api test-slow sim-long model-long lintian old-hosts upgrade versions backups applications crashes kills drills soak linearizable drill-hosts containers
 # The last release, and all from which `make upgrade` tests an upgrade.
 RELEASED = 17f3b154
 UPGRADED ?= $(RELEASED) 8b7686d1 949c9f39 8342883
@@ -19,7 +18,7 @@ UPGRADED ?= $(RELEASED) 8b7686d1 949c9f39 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build build-dev packages image containers release install up drill drill-hosts bench bench-quick bench-cluster bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
+.PHONY: help setup build build-dev packages image containers release install up drill drill-hosts bench bench-quick bench-cluster bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api backups lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -33,12 +32,16 @@ help:
 	@echo 'make bench-dashboard  measure the cost of a dashboard with 400 servers and 100 proxies'
 	@echo 'make bench-slots  measure a migration of 512 slots between two servers under load'
 	@echo 'make quorums  compare the failover times of codis-sentinel and Redis Sentinel, and test mixed quorums'
-	@echo 'make drill-hosts  run the playbooks on six systems that boot on this machine, and break them'
+	@echo 'make drill-hosts  run the playbooks on six systems that boot on this machine, and break them; needs root'
 	@echo 'make sim    simulate failovers and slot migrations under random faults'
 	@echo 'make check  quick checks while you edit: format, lints, unit tests, tests of the pure crates'
-	@echo 'make test   run rustfmt, clippy and the tests that a change must pass'
+	@echo 'make test   run the short suite, which needs only what `make up` needs'
+	@echo 'make test-all  run `make test`, rustfmt, clippy and all other tests that a change must pass; some need root'
+	@echo 'make test-rest  the same without `make test`'
 	@echo 'make lint   check the documentation, scripts, workflows, playbooks and packages; a change must pass this too'
 	@echo 'make test-long  run the tests that take hours, some as root; PARTS="$(PARTS)"'
+	@echo 'make fresh  run the commands of the README on a minimal Debian 12; needs root'
+	@echo 'make api    compare the public items of the libraries with the last release'
 	@echo 'make test-slow  run the slowest integration tests, such as the playbooks on six booted systems'
 	@echo 'make sim-long  simulate 20,000 seeds, and search for the fault without each safeguard'
 	@echo 'make model-long  check the safety rules of the sentinel exhaustively, in the large bounds'
@@ -47,6 +50,7 @@ help:
 	@echo 'make containers  run the compose file and the Helm chart under checked clients; needs root'
 	@echo 'make upgrade  test a rolling upgrade from each of the last releases under load'
 	@echo 'make versions  import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9'
+	@echo 'make backups  test backups and restores under faults, in folders and in S3'
 	@echo 'make applications  run Celery, BullMQ, Sidekiq and others through a failover and migrations'
 	@echo 'make drills  run each single fault and each combination of faults, random ones, crash loops, old disks and spares; needs root'
 	@echo 'make soak   check that groups stay redundant under a hard load for 30 minutes, or DURATION=2h; needs root'
@@ -59,7 +63,7 @@ help:
 	@echo 'make packages  build .deb files, RPMs and a tarball in target/packages, for glibc 2.17 and newer'
 	@echo 'make image  build the container image in target/containers; needs root'
 	@echo 'make install   install what `make build` built below DESTDIR, for PREFIX (/usr/local)'
-	@echo 'make setup  install everything for the other targets; each target also installs what it needs'
+	@echo 'make setup  install what `make test-all` needs; each target also installs what it needs'
 
 setup:
 	@scripts/setup
@@ -88,10 +92,9 @@ release:
 install:
 	@DESTDIR='$(DESTDIR)' PREFIX='$(PREFIX)' scripts/package install
 
-# The profile of the tests: it builds in a fraction of the time, and they reuse its dependencies.
 build-dev:
 	@scripts/setup run
-	@CARGO_INCREMENTAL=$${CARGO_INCREMENTAL-0} CARGO_PROFILE_DEV_DEBUG=none $(HUGE_PAGES) cargo build --bins $(PROGRAMS)
+	@$(HUGE_PAGES) scripts/build-dev
 	@echo 'These programs are not optimised and contain fault points for tests. For production, use `make build`.' >&2
 
 up: build-dev
@@ -116,7 +119,6 @@ bench-size: build setup
 		--parts idle kills --without-cluster $(OPTIONS)
 
 bench-large: build setup
-	@scripts/peers
 	@chaos-tests/bench/large/main.py $(OPTIONS)
 
 bench-backups: build setup
@@ -134,7 +136,6 @@ drill-hosts: build
 	@playbooks/test
 
 quorums: build setup
-	@scripts/peers
 	@$(DRILL) sentinels times
 	@$(DRILL) sentinels mixed
 	@$(DRILL) sentinels rolling
@@ -146,13 +147,21 @@ sim:
 	@cargo run --profile quick -p codis-sim --bin sim -- run
 
 check:
-	@scripts/setup run
+	@scripts/setup check
 	@cargo fmt --all --check
 	@cargo clippy --workspace --all-targets -- -D warnings
 	@scripts/test-run --quick
 
-test: setup
-	@scripts/test
+test: build-dev
+	@$(HUGE_PAGES) scripts/test
+
+# The set-up comes first, because it may ask for a password.
+test-all: setup
+	@$(MAKE) --no-print-directory test
+	@$(MAKE) --no-print-directory test-rest
+
+test-rest: setup
+	@scripts/test-rest
 
 lint: setup
 	@scripts/test-run --lint
@@ -166,11 +175,19 @@ test-long:
 	@failed=; for part in $(PARTS); do $(MAKE) $$part || failed="$$failed $$part"; done; \
 		[ -z "$$failed" ] || { echo "test-long: failed:$$failed" >&2; exit 1; }
 
+fresh:
+	@scripts/setup fresh
+	@scripts/fresh
+
+api:
+	@scripts/setup api
+	@scripts/api $(RELEASED)
+
 test-slow: setup
 	@scripts/test-run --slow
 
 sim-long:
-	@scripts/setup run
+	@scripts/setup check
 	@cargo run --profile quick -p codis-sim --bin sim -- run --seeds 20000
 	@cargo run --profile quick -p codis-sim --bin sim -- run --seeds 20000 --world in-sync
 	@scripts/test-run --ignored ::a_search_finds
@@ -198,11 +215,10 @@ upgrade: build setup
 	done
 
 versions: setup
-	@scripts/peers
 	@scripts/test-run --ignored import::versions:: rights::the_shipped_rights_suffice_on_other_versions
 
-backups: setup
-	@WITH_S3=1 scripts/peers
+backups:
+	@scripts/setup backups
 	@scripts/test-run --ignored backup::all_types backup::hazards:: backup::kills:: backup::faults::a_follower
 	@for seed in $(SEEDS); do CODIS_TEST_SEEDS=$$seed scripts/test-run --ignored backup::faults::each_ || exit; done
 
@@ -212,7 +228,6 @@ applications: build
 	@chaos-tests/tests/applications/run sharded
 
 drills: build setup
-	@scripts/peers
 	@$(DRILL) run redundancy --times 3 --jobs 4
 	@$(DRILL) run packet-loss
 	@$(DRILL) run combinations --times 5 --jobs 8
@@ -242,8 +257,9 @@ crashes: setup
 
 kills: build setup
 	@for seed in $(SEEDS); do echo "seed $$seed"; \
-		SEED=$$seed CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored codis-chaos::migration:: || exit; \
+		SEED=$$seed CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored moves::kills:: || exit; \
 	done
 
 fmt:
+	@scripts/setup check
 	@cargo fmt --all

@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test, lint]
+        target: [test, test-rest, lint]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:

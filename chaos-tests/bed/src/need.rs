@@ -37,6 +37,12 @@ pub fn peer(name: &str) -> PathBuf {
     link.canonicalize().unwrap()
 }
 
+/// Returns the program of SeaweedFS.
+pub fn s3_server() -> PathBuf {
+    let found = fetched("peers/seaweedfs/server").canonicalize();
+    found.unwrap_or_else(|_| skip::missing("SeaweedFS", "scripts/setup backups"))
+}
+
 /// Returns the Node.js of `scripts/node`.
 pub fn node() -> PathBuf {
     file(fetched("tools/node/bin/node"))

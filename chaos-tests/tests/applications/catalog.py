@@ -19,7 +19,7 @@ class Application:
     calls: tuple[str, ...] = ("result",)
     # The list of Python packages in packages/.
     packages: str = "python"
-    # Whether `make test` runs it.
+    # Whether `make test-slow` runs it.
     is_quick: bool = False
 
 

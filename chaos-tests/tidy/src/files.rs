@@ -28,9 +28,8 @@ impl Tree {
         let here = Path::new(env!("CARGO_MANIFEST_DIR"));
         let root = here.ancestors().nth(2).unwrap().to_owned();
         let mut paths = Vec::new();
-        walk(&root, &mut paths);
         // The state of `make up`. Folders of this name elsewhere are source code.
-        paths.retain(|path| !path.starts_with(root.join("run")));
+        walk(&root, &root.join("run"), &mut paths);
         paths.sort();
         let files = paths.iter().filter_map(|path| {
             let text = String::from_utf8(std::fs::read(path).ok()?).ok()?;
@@ -66,14 +65,14 @@ impl Tree {
     }
 }
 
-fn walk(dir: &Path, found: &mut Vec<PathBuf>) {
+fn walk(dir: &Path, state: &Path, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(dir).unwrap().flatten() {
         let path = entry.path();
-        if SKIPPED.iter().any(|skipped| path.ends_with(skipped)) {
+        if path == state || SKIPPED.iter().any(|skipped| path.ends_with(skipped)) {
             continue;
         }
         if path.is_dir() && !path.is_symlink() {
-            walk(&path, found);
+            walk(&path, state, found);
         } else {
             found.push(path);
         }

@@ -183,7 +183,7 @@ fn scripts_can_be_run() {
             .permissions()
             .mode();
         let is_script = file.text.starts_with("#!");
-        (is_script != (mode & 0o111 == 0o111)).then(|| file.path.clone())
+        (is_script != (mode & 0o100 != 0)).then(|| file.path.clone())
     });
     fail_if_any("scripts that are not executable, or the reverse", broken);
 }

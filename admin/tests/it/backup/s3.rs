@@ -31,7 +31,7 @@ pub async fn start(product: &Product) -> (Process, Target) {
         ]);
         format!("127.0.0.1:{port}")
     });
-    let (program, log) = (need::peer("seaweedfs"), dir.join("log"));
+    let (program, log) = (need::s3_server(), dir.join("log"));
     let process = Plan {
         program,
         args,
