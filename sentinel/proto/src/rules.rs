@@ -4,8 +4,7 @@
 //! model checker in `chaos-tests/model` asks the same functions. Each function returns the rules
 //! that the step would break, so the checker can also show what happens without one of them.
 //!
-//! The module is public only for that checker, and may change in any version. Its functions are
-//! inlined so that the checker optimises them, also in a build that does not optimise this crate.
+//! The module is public only for that checker, and may change in any version.
 
 pub mod epochs;
 pub mod policy;
@@ -93,7 +92,6 @@ impl Rule {
         Self::Demote,
     ];
 
-    #[inline]
     const fn bit(self) -> u32 {
         1 << self as u32
     }
@@ -109,24 +107,20 @@ impl Objections {
     pub const NONE: Self = Self(0);
 
     /// Returns true if the step is allowed.
-    #[inline]
     pub const fn is_empty(self) -> bool {
         self.0 == 0
     }
 
     /// Returns true if `rule` objects.
-    #[inline]
     pub const fn contains(self, rule: Rule) -> bool {
         self.0 & rule.bit() != 0
     }
 
     /// Returns the objections of the other rules.
-    #[inline]
     pub const fn without(self, rule: Rule) -> Self {
         Self(self.0 & !rule.bit())
     }
 
-    #[inline]
     const fn require(self, rule: Rule, holds: bool) -> Self {
         Self(if holds { self.0 } else { self.0 | rule.bit() })
     }

@@ -51,13 +51,11 @@ pub struct LeaseRequest {
 }
 
 /// Returns the size of a majority.
-#[inline]
 pub const fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
 
 /// Judges a vote at `epoch`, for another sentinel or for the voter itself.
-#[inline]
 pub fn may_vote(voter: Voter, epoch: Epoch) -> Objections {
     Objections::NONE
         .require(Rule::OneVote, epoch > voter.voted.max(voter.config))
@@ -65,7 +63,6 @@ pub fn may_vote(voter: Voter, epoch: Epoch) -> Objections {
 }
 
 /// Judges whether a vote may be sent, or be counted by its own voter.
-#[inline]
 pub const fn may_release(vote: CastVote) -> Objections {
     Objections::NONE
         .require(Rule::VoteOnDisk, vote.is_stored)
@@ -75,27 +72,23 @@ pub const fn may_release(vote: CastVote) -> Objections {
 
 /// Judges whether a candidate may count a vote. A stock sentinel sends no configuration, so it may
 /// know a later set than the candidate.
-#[inline]
 pub fn may_count(own: Known, voters: Option<Known>) -> Objections {
     let is_known = voters.map_or(!own.has_set, |it| !may_adopt(own, it, true).is_empty());
     Objections::NONE.require(Rule::VotersSet, is_known)
 }
 
 /// Judges whether a candidate with so many votes is the leader.
-#[inline]
 pub fn may_lead(votes: usize, voters: usize, quorum: usize) -> Objections {
     Objections::NONE.require(Rule::Majority, votes >= majority(voters).max(quorum))
 }
 
 /// Judges whether the last vote stops being binding when the voter's own attempt ends.
-#[inline]
 pub const fn may_withdraw(is_for_itself: bool, was_elected: bool) -> Objections {
     Objections::NONE.require(Rule::Withdraw, is_for_itself && !was_elected)
 }
 
 /// Judges whether a sentinel that has lost its state may vote again. `heard` sentinels have sent a
 /// hello since every election from before its start has ended.
-#[inline]
 pub fn may_rejoin(heard: usize, voters: usize, quorum: usize) -> Objections {
     let is_alone = voters == 1 && quorum == 1;
     let others_needed = voters.saturating_sub(majority(voters).max(quorum));
@@ -103,20 +96,17 @@ pub fn may_rejoin(heard: usize, voters: usize, quorum: usize) -> Objections {
 }
 
 /// Judges whether `other` replaces `own`. At the same epoch it can only add the set of that master.
-#[inline]
 pub fn may_adopt(own: Known, other: Known, is_same_master: bool) -> Objections {
     let adds_set = other.epoch == own.epoch && is_same_master && other.has_set && !own.has_set;
     Objections::NONE.require(Rule::HigherEpoch, other.epoch > own.epoch || adds_set)
 }
 
 /// Judges whether the config epoch rises with the epoch floor.
-#[inline]
 pub const fn may_follow_floor(is_from_operator: bool) -> Objections {
     Objections::NONE.require(Rule::Floor, is_from_operator)
 }
 
 /// Judges a lease.
-#[inline]
 pub fn may_grant(voter: Voter, request: LeaseRequest) -> Objections {
     Objections::NONE
         .require(Rule::Abstain, !voter.is_abstaining)
@@ -129,14 +119,12 @@ pub fn may_grant(voter: Voter, request: LeaseRequest) -> Objections {
 /// Judges whether a sentinel's configuration may justify an order to a server: its own, or with its
 /// hello another sentinel's. One that abstains may have forgotten a failover. One that lacks its
 /// set cannot tell whether the master has restarted.
-#[inline]
 pub const fn may_testify(is_incomplete: bool) -> Objections {
     Objections::NONE.require(Rule::Testify, !is_incomplete)
 }
 
 /// Judges an order to follow the master, outside a failover. Servers obey orders of any epoch.
 /// `agreeing` other sentinels have announced no higher config epoch since its role changed.
-#[inline]
 pub fn may_demote(voter: Voter, agreeing: usize, voters: usize) -> Objections {
     let is_current = voter.voted <= voter.config && agreeing + 1 >= majority(voters);
     may_testify(voter.is_abstaining).require(Rule::Demote, is_current)
@@ -145,7 +133,6 @@ pub fn may_demote(voter: Voter, agreeing: usize, voters: usize) -> Objections {
 /// Judges the order to a former master that still reports that role. An open vote does not object,
 /// because an election without a result must not keep the server out of its group. Instead, no
 /// promotion may be in progress, and the server must not have succeeded the master.
-#[inline]
 pub const fn may_demote_former(
     voter: Voter,
     agreeing: usize,
@@ -159,7 +146,6 @@ pub const fn may_demote_former(
 
 /// Judges a leader's order to follow a master, which only its votes justify. After the leader's
 /// time, a later one may have promoted that server, so the order needs [`may_demote`].
-#[inline]
 pub const fn may_redirect(is_in_time: bool) -> Objections {
     Objections::NONE.require(Rule::Demote, is_in_time)
 }

@@ -125,7 +125,6 @@ pub fn has_succeeded<Id: Copy + Eq + Default>(server: Report<Id>, master: Report
 
 /// Judges whether the master may get a new set. `has_holder` is true if a member may still have the
 /// acknowledged writes; a new set would disqualify it.
-#[inline]
 pub const fn may_replace_set(has_master_changed: bool, has_holder: bool) -> Objections {
     Objections::NONE.require(Rule::MasterYields, !(has_master_changed && has_holder))
 }
@@ -163,7 +162,6 @@ pub enum Consent {
 }
 
 /// Judges the choice of a replica without an operator.
-#[inline]
 pub const fn may_promote(policy: Policy, is_member: bool, consent: Consent) -> Objections {
     let accepts_loss = matches!(consent, Consent::LastResort { has_holder: false });
     let is_allowed = !policy.uses_set() || is_member || accepts_loss;
@@ -171,7 +169,6 @@ pub const fn may_promote(policy: Policy, is_member: bool, consent: Consent) -> O
 }
 
 /// Returns true if an operator's order overrides the objections to a loss.
-#[inline]
 pub const fn may_force(is_forced: bool, is_master_down: bool) -> bool {
     is_forced && is_master_down
 }
@@ -191,7 +188,6 @@ pub fn is_still_member<Id: Copy + Eq + Default>(
 }
 
 /// Judges the order to promote the chosen replica, and the publication of that promotion.
-#[inline]
 pub const fn may_proceed(is_still_member: bool, reports_loss: bool) -> Objections {
     Objections::NONE.require(Rule::StillMember, is_still_member || reports_loss)
 }
