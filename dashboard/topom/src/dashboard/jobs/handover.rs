@@ -137,12 +137,16 @@ impl HandOver {
 
     /// The sentinels make the old master a replica. Stock sentinels do that only after some
     /// seconds, in which it accepts writes that are lost, so it is demoted at once.
+    /// With an in-sync set, only their rules may demote it: they may have promoted it again.
     fn finish(&mut self, cx: &Scope<'_>) -> Step {
         self.stage = Stage::Finishing;
         let (begun, old) = self.attempt.clone();
         let left = PUSH_MAX.checked_sub(cx.now.since(begun));
         let limit = left.map_or(PUSH_MAX, |left| left.max(PUSH_MIN));
         let push = Push(Some((cx.cluster.slot_ids(self.group), limit)));
+        if cx.cluster.fence().sync {
+            return Step::run(push);
+        }
         let demote = Demote {
             audit: self.audit.clone(),
             server: old,

@@ -73,6 +73,22 @@ fn the_old_master_is_demoted_once_the_candidate_is_adopted() {
 }
 
 #[test]
+fn with_an_in_sync_set_only_the_sentinels_demote_the_old_master() {
+    let mut product = Product::new(&["s:1"], |records| records.fence.sync = true);
+    product.start(Task::HandOver {
+        group: 1,
+        server: "r:1".to_owned(),
+        silent: Silent::MayLive,
+    });
+    let script = peers("slave", |_| Some(Ok(Reading::Done)));
+    product.run(1000, &script);
+    product.driver.edit(|it| adopt(it, &elected(), ""));
+    product.run(100, &script);
+    assert_eq!(product.outcome(), Ok(()));
+    assert!(product.calls(&["Demote"]).is_empty());
+}
+
+#[test]
 fn a_linked_candidate_that_is_refused_is_retried_for_twelve_seconds() {
     let mut product = promoting(Silent::MayLive);
     product.run(15_000, peers("slave", |_| Some(Err("NOGOODSLAVE"))));
