@@ -14,7 +14,7 @@ use codis_bed::plain::{Server, Text as _, free_port, wait_for};
 use codis_bed::product::{Dashboard, HALVES, Product, Redis};
 
 use crate::terminal::Terminal;
-use crate::tool::{admin, refusal, stdout};
+use crate::tool::{admin, stdout};
 
 /// Starts two single servers without sentinels, for tests that change or break the servers.
 async fn two_servers() -> Product {

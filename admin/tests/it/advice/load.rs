@@ -3,7 +3,7 @@
 use std::process::Output;
 
 use codis_bed::plain::Client;
-use codis_bed::product::{Builder, Dashboard, Product, until};
+use codis_bed::product::{Builder, Product, until};
 use codis_bed::repeat::Load;
 use codis_core::api::{BigKeys, HotKeys, KeyInfo};
 use codis_core::rng::SplitMix64;

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use codis_bed::product::{Bed, Dashboard, Product, Redis, Spec, free_port, neighbour, until};
+use codis_bed::product::{Bed, Product, Redis, Spec, free_port, neighbour, until};
 use codis_bed::relay::Relay;
 use codis_bed::stores::{Kind, Store};
 use codis_core::addr::Addr;

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use codis_bed::process::local;
-use codis_bed::product::{Bed, Dashboard, Product, Redis, Spec, free_port, neighbour, until};
+use codis_bed::product::{Bed, Product, Redis, Spec, free_port, neighbour, until};
 use codis_core::server_settings::{ALLOWED, Kind, argument, parameter, reported};
 
 use super::operator::{admin, flag_after, follow_finding, refused, run};
-use crate::tool::{stderr, stdout};
 
 fn spec(bed: &Bed, name: &str) -> Spec {
     let addr = local(free_port());
