@@ -27,6 +27,8 @@ const SAVE_MAX: Duration = Duration::from_secs(240);
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// How long the sentinels may take to accept a switchover.
 const ORDER_MAX: Duration = Duration::from_secs(5);
+/// Within this time, a sentinel that has voted for one candidate is free to vote for another.
+const VOTE_BINDS: Duration = Duration::from_millis(500);
 /// A file that has not grown for this long is no longer being written.
 const REWRITE_AGE_MAX: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
@@ -117,11 +119,17 @@ impl Running {
         (!is("master_link_status", "down")).then_some(is_first)
     }
 
-    /// Asks another sentinel if the first one stops meanwhile.
+    /// Asks another sentinel if the first one stops meanwhile. That one fails if the others have
+    /// already voted for the first, so it gets a second attempt.
     async fn switch_over_by_any(&self) -> anyhow::Result<String> {
+        let mut has_lost_sentinel = false;
         loop {
             match self.switch_over().await {
-                Err(error) if error.downcast_ref().is_some_and(is_silence) => sleep(POLL).await,
+                Err(error) if error.downcast_ref().is_some_and(is_silence) => {
+                    has_lost_sentinel = true;
+                    sleep(POLL).await;
+                }
+                Err(_) if std::mem::take(&mut has_lost_sentinel) => sleep(VOTE_BINDS).await,
                 outcome => return outcome,
             }
         }

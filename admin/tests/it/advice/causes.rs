@@ -266,6 +266,15 @@ async fn a_failover_by_hand_is_followed() {
 
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_hand_over_continues_when_its_sentinel_stops() {
+    hand_over_without_its_sentinel(false).await;
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_hand_over_continues_when_its_sentinel_stops_after_the_others_have_voted() {
+    hand_over_without_its_sentinel(true).await;
+}
+
+async fn hand_over_without_its_sentinel(have_voted: bool) {
     let mut product = Product::groups(&[1]).proxies(1).start().await;
     until_writes(product.data(), "before").await;
     let [old, new] = [0, 1].map(|it| &product.groups[0][it]);
@@ -277,15 +286,23 @@ async fn a_hand_over_continues_when_its_sentinel_stops() {
     let spec = product.bed.identified_spec(old.port(), &product.sentinels);
     let mut plan = spec.plan().unwrap();
     plan.args.insert(0, "--hand-over".to_owned());
+    let votes = |it: &Redis| it.process.log().matches("+vote-for-leader").count();
+    let before: usize = product.sentinels.iter().map(votes).sum();
+    if have_voted {
+        // The votes wait for the end of its lease.
+        product.proxies[0].process.freeze();
+    }
     let child = plan.command().stdout(Stdio::piped()).spawn().unwrap();
     let mut asked = None;
     until("a sentinel has the order", async || {
         let mut logs = product.sentinels.iter().map(|it| it.process.log());
         asked = logs.position(|it| it.contains("user requested") || it.contains("+try-failover"));
-        asked.is_some()
+        let cast = product.sentinels.iter().map(votes).sum::<usize>() - before;
+        asked.is_some() && (!have_voted || cast >= 3)
     })
     .await;
     product.sentinels[asked.unwrap()].process.kill();
+    product.proxies[0].process.thaw();
     new.call(&["CLIENT", "UNPAUSE"]).await.unwrap();
     let output = child.wait_with_output().unwrap();
     assert!(is_master(new).await, "{output:?}");
