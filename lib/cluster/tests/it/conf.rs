@@ -22,7 +22,7 @@ fn planner(layout: &Layout, state: &Path) -> Planner {
 }
 
 async fn started(spec: Spec) -> Process {
-    let mut process = spec.start().unwrap();
+    let mut process = spec.launch();
     spec.probe().wait(&mut process, SOON).await.unwrap();
     process
 }
