@@ -18,7 +18,7 @@ use std::ops::RangeInclusive;
 
 use codis_bed::condition::Condition;
 use codis_bed::plain::{Client, Server};
-use codis_bed::product::Product;
+use codis_bed::product::{Product, until_leased};
 use codis_bed::seeds::{seeds, seeds_or};
 
 use player::Player;
@@ -53,9 +53,8 @@ struct Sides {
 
 impl Sides {
     async fn start() -> Self {
-        let product = Product::interleaved(GROUPS)
+        let mut product = Product::interleaved(GROUPS)
             .proxy_settings("proxy_allow_flush = true\nha_hold = \"15s\"")
-            .proxies(2)
             .start()
             .await;
         for master in product.masters::<GROUPS>() {
@@ -63,12 +62,16 @@ impl Sides {
         }
         // Not at the owner of slot 0, which gets the requests that have no keys.
         product.board.put("db/pin/X/1,2?slot=1").await;
-        for proxy in &product.proxies {
+        // The proxies come last. A pin is refused while a new one is slow.
+        for _ in 0..2 {
+            let proxy = product.bed.online_proxy(&product.board).await;
+            until_leased(&proxy.admin).await;
             // A proxy connects to the channel between proxies in the background, when it first
             // needs it. The confirmation of a subscription shows that it has.
             let mut client = Client::connect(&proxy.data);
             assert_eq!(client.text(&["SUBSCRIBE", "start"]), "subscribe start 1");
             assert_eq!(client.text(&["RESET"]), "RESET");
+            product.proxies.push(proxy);
         }
         let reference = Server::start(&["--hz", HZ]);
         Self { product, reference }

@@ -64,6 +64,19 @@ async fn until_migrated(product: &Product) {
     .await;
 }
 
+/// Until the slot fence covers a proxy, a change of slots or pins fails if that proxy is slow.
+async fn until_covered(product: &Product) {
+    until("the fence covers the proxies", async || {
+        let fence = product
+            .bed
+            .record(&paths::ha_fence(PRODUCT))
+            .unwrap_or_default();
+        let proxies = product.board.stats().await.proxy.models;
+        proxies.iter().all(|it| fence.contains(&it.token))
+    })
+    .await;
+}
+
 async fn until_recovered(board: &Dashboard) {
     until("no finding is left", async || {
         let findings = board.status().await.findings;
@@ -130,15 +143,7 @@ async fn a_slot_that_is_held_when_the_records_go_back_is_released() {
     let mut product = builder.asynchronous().proxies(2).start().await;
     save(&product);
     run(&product.board, "codis-admin server set hz 11", &[]);
-    until("the fence covers both proxies", async || {
-        let fence = product
-            .bed
-            .record(&paths::ha_fence(PRODUCT))
-            .unwrap_or_default();
-        let proxies = product.board.stats().await.proxy.models;
-        proxies.iter().all(|it| fence.contains(&it.token))
-    })
-    .await;
+    until_covered(&product).await;
     for proxy in &product.proxies {
         until_writes(&proxy.data, "k").await;
     }
@@ -172,6 +177,7 @@ async fn lost_records_are_rebuilt_from_one_proxy() {
         .slots(&[(0..=511, 1), (512..=1023, 2)]);
     let mut product = builder.start().await;
     let proxy = registered(&mut product, false).await;
+    until_covered(&product).await;
     run(&product.board, "codis-admin db pin 3 --group 2", &[]);
     run(&product.board, "codis-admin server set maxmemory 1gb", &[]);
     write_keys(product.data());
@@ -211,6 +217,7 @@ async fn without_a_proxy_the_keys_decide_and_a_split_slot_is_a_question() {
         .proxies(1)
         .slots(&[(0..=511, 1), (512..=1023, 2)]);
     let mut product = builder.start().await;
+    until_covered(&product).await;
     run(&product.board, "codis-admin db pin 3 --group 2", &[]);
     write_keys(product.data());
     let pinned = |data: &str, words: &[&str]| {
