@@ -176,7 +176,6 @@ test-long:
 		[ -z "$$failed" ] || { echo "test-long: failed:$$failed" >&2; exit 1; }
 
 fresh:
-	@scripts/setup fresh
 	@scripts/fresh
 
 api:
