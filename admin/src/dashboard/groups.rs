@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context;
+use codis_core::model::{ActionState, Group};
 use tokio::time::{Instant, sleep};
 
 use super::{Dashboard, apply, flag, hosts, listings, views, with_advice};
@@ -117,12 +118,19 @@ async fn promote(
     // This is the message of Codis 3.2, which does not say that the promotion has taken place.
     if let Err(error) = &outcome
         && format!("{error:#}").ends_with("resync slots failed")
-        && is_master(dashboard, server).await
+        && group_led_by(dashboard, server).await.is_some()
     {
         // The route responds within a second, which can be too short for a busy proxy.
         let deadline = Instant::now() + CONFIRM_MAX;
         while Instant::now() < deadline {
             sleep(RESYNC_PAUSE).await;
+            // A resync sends all slots again, so a proxy that stays slow is late for each one.
+            let record = group_led_by(dashboard, server).await;
+            if record
+                .is_some_and(|it| !it.out_of_sync && it.promoting.state == ActionState::Nothing)
+            {
+                return Ok(Answer::Done);
+            }
             if let Ok(answer) = dashboard.put("group/resync", &parameters[..1]).await {
                 return Ok(answer);
             }
@@ -135,13 +143,10 @@ async fn promote(
     outcome
 }
 
-/// Whether the dashboard lists `addr` as the master of a group.
-async fn is_master(dashboard: &Dashboard, addr: &str) -> bool {
-    dashboard.stats().await.is_ok_and(|stats| {
-        let groups = stats.group.models.iter();
-        let mut masters = groups.filter_map(|group| group.servers.first());
-        masters.any(|master| master.addr == addr)
-    })
+/// Returns the group whose master on record is `addr`.
+async fn group_led_by(dashboard: &Dashboard, addr: &str) -> Option<Group> {
+    let mut groups = dashboard.stats().await.ok()?.group.models.into_iter();
+    groups.find(|group| group.servers.first().is_some_and(|it| it.addr == addr))
 }
 
 async fn add_server(
