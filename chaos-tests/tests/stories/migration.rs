@@ -43,8 +43,13 @@ async fn migrate(has_snapshot: bool) {
     run_for_each(&source.addr, &keys, KINDS.map(|(write, _)| write));
 
     let oracle = Oracle::start(&product.data_addrs(), 1);
-    let command = format!("slots move 0-{} --to 2 --wait", SLOTS - 1);
+    let command = format!("slots move 0-{} --to 2", SLOTS - 1);
     admin(&product.board, &command);
+    until("the slots have migrated", async || {
+        let slots = product.board.stats().await.slots;
+        slots.iter().take(SLOTS.into()).all(|it| it.group_id == 2)
+    })
+    .await;
     let tally = oracle.stop();
     assert!(tally.failures.is_empty(), "{tally:?}");
     let log = product.board.process.log();
