@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use codis_core::model::{ActionState, Group};
 use tokio::time::{Instant, sleep};
 
 use super::{Dashboard, apply, flag, hosts, listings, views, with_advice};
@@ -118,19 +117,12 @@ async fn promote(
     // This is the message of Codis 3.2, which does not say that the promotion has taken place.
     if let Err(error) = &outcome
         && format!("{error:#}").ends_with("resync slots failed")
-        && group_led_by(dashboard, server).await.is_some()
+        && is_master(dashboard, server).await
     {
         // The route responds within a second, which can be too short for a busy proxy.
         let deadline = Instant::now() + CONFIRM_MAX;
         while Instant::now() < deadline {
             sleep(RESYNC_PAUSE).await;
-            // A resync sends all slots again, so a proxy that stays slow is late for each one.
-            let record = group_led_by(dashboard, server).await;
-            if record
-                .is_some_and(|it| !it.out_of_sync && it.promoting.state == ActionState::Nothing)
-            {
-                return Ok(Answer::Done);
-            }
             if let Ok(answer) = dashboard.put("group/resync", &parameters[..1]).await {
                 return Ok(answer);
             }
@@ -143,10 +135,13 @@ async fn promote(
     outcome
 }
 
-/// Returns the group whose master on record is `addr`.
-async fn group_led_by(dashboard: &Dashboard, addr: &str) -> Option<Group> {
-    let mut groups = dashboard.stats().await.ok()?.group.models.into_iter();
-    groups.find(|group| group.servers.first().is_some_and(|it| it.addr == addr))
+/// Whether the dashboard lists `addr` as the master of a group.
+async fn is_master(dashboard: &Dashboard, addr: &str) -> bool {
+    dashboard.stats().await.is_ok_and(|stats| {
+        let groups = stats.group.models.iter();
+        let mut masters = groups.filter_map(|group| group.servers.first());
+        masters.any(|master| master.addr == addr)
+    })
 }
 
 async fn add_server(

@@ -306,19 +306,3 @@ async fn a_call_that_the_dashboard_does_not_have_is_explained() {
     ]));
     assert!(told.contains("does not support this call"), "{told}");
 }
-
-#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_promotion_succeeds_only_if_a_proxy_that_is_late_for_each_call_has_confirmed_it() {
-    for (out_of_sync, code) in [(false, 0), (true, 1)] {
-        let group = json!({"id": 1, "servers": [{"server": "r:1"}], "out_of_sync": out_of_sync});
-        let stats = json!({"group": {"models": [group]}}).to_string();
-        let dashboard = MockDashboard::start(move |asked| {
-            if asked.starts_with("PUT") {
-                return Some(error("proxy-[aa] resync slots failed"));
-            }
-            asked.contains("/stats").then(|| (200, stats.clone()))
-        });
-        let output = admin(&[&dashboard.await.option(), "group", "promote", "1", "r:1"]);
-        assert_eq!(output.status.code(), Some(code), "{output:?}");
-    }
-}
