@@ -12,7 +12,7 @@ use codis_runtime::peer::{Login, Peer};
 use codis_runtime::sentinels::connect;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::ask::Question;
 use crate::decide::Role;
@@ -27,6 +27,9 @@ const SAVE_MAX: Duration = Duration::from_secs(240);
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// How long the sentinels may take to accept a switchover.
 const ORDER_MAX: Duration = Duration::from_secs(5);
+/// How long a replica with a link may take to rejoin the in-sync set. After a full sync it can
+/// leave the set again, because Redis sends it no write until its next acknowledgement.
+const REJOIN_MAX: Duration = Duration::from_secs(8);
 /// Within this time, a sentinel that has voted for one candidate is free to vote for another.
 const VOTE_BINDS: Duration = Duration::from_millis(500);
 /// A file that has not grown for this long is no longer being written.
@@ -119,6 +122,15 @@ impl Running {
         (!is("master_link_status", "down")).then_some(is_first)
     }
 
+    async fn has_linked_replica(&self, group: &Topology) -> bool {
+        for replica in &group.replicas {
+            if self.is_saving(&replica.addr).await.is_some() {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Asks another sentinel if the first one stops meanwhile. That one fails if the others have
     /// already voted for the first, so it gets a second attempt.
     async fn switch_over_by_any(&self) -> anyhow::Result<String> {
@@ -162,10 +174,18 @@ impl Running {
         );
         let mut order = redis::cmd("SENTINEL");
         order.arg("FAILOVER").arg(name).arg("COORDINATED");
+        let deadline = Instant::now() + REJOIN_MAX;
         loop {
             match sentinel.call::<()>(&order).await {
                 // The set may be changing, or another failover may replace this master.
                 Err(error) if error.to_string().starts_with("INPROG") => sleep(POLL).await,
+                Err(error)
+                    if error.to_string().starts_with("NOGOODSLAVE")
+                        && Instant::now() < deadline
+                        && self.has_linked_replica(&group).await =>
+                {
+                    sleep(POLL).await;
+                }
                 ordered => {
                     break ordered
                         .with_context(|| format!("{} refuses the switchover", sentinel.addr()))?;

@@ -1,6 +1,5 @@
 //! Full syncs under load, in small: the buffers are small, or the snapshot is held up.
 
-use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Duration;
 
@@ -224,6 +223,36 @@ async fn a_drain_and_readiness_wait_for_the_file_of_the_other_copy() {
     assert!(master.follows(replica).await);
 }
 
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_hand_over_waits_for_a_replica_that_rejoins_the_set() {
+    let (mut product, specs) = product().await;
+    let data = product.data().to_owned();
+    let replica = &mut product.groups[0][1];
+    replica.process.freeze();
+    until_writes(&data, "without the replica").await;
+    replica.process.thaw();
+    assert!(starter(&specs[0], "--hand-over"));
+    assert_eq!(replica.info("role").await.unwrap(), "master");
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn no_server_is_made_the_replica_of_a_master_that_is_down() {
+    let (mut product, _) = product().await;
+    let (board, [master, replica]) = (&product.board, &mut product.groups[0][..]) else {
+        panic!("a group of two");
+    };
+    admin(board, "group pause 1 --for 10m");
+    master.process.freeze();
+    let path = format!("group/action/create/X/{}", replica.addr);
+    let refusal = board.try_put(&path, "").await.cause();
+    assert!(
+        refusal.contains("may lack acknowledged writes"),
+        "{refusal}"
+    );
+    master.process.thaw();
+    board.put(&path).await;
+}
+
 /// Restarts the replica, and waits until it is a member that cannot finish its file.
 async fn hold_first_file(board: &Dashboard, replica: &mut Redis, spec: &Spec) {
     replica.process.stop();
@@ -248,16 +277,6 @@ async fn a_master_with_files_from_before_its_sync_does_not_erase_the_other_copy(
     };
     hold_first_file(board, second, &specs[1]).await;
     until_writes(&data, "after the sync").await;
-    for sentinel in &product.sentinels {
-        until("the sentinel sees the replica as fit", async || {
-            let monitor = format!("{}-1", product.bed.product);
-            let replicas = sentinel.call(&["SENTINEL", "REPLICAS", &monitor]).await;
-            let replicas: Vec<BTreeMap<String, String>> =
-                redis::from_redis_value(replicas.unwrap()).unwrap();
-            replicas[0]["flags"] == "slave" && replicas[0]["master-link-status"] == "ok"
-        })
-        .await;
-    }
     let mut plan = specs[0].plan().unwrap();
     plan.args.insert(0, "--hand-over".to_owned());
     let mut hand_over = plan.start().unwrap();
