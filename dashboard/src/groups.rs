@@ -81,11 +81,21 @@ pub async fn add_server(
 
 /// Sends every proxy the slots of a group again, then clears its mark.
 pub async fn resync(context: &Context, audit: Audit, group: u32) -> Result<(), Failure> {
+    resync_within(context, audit, group, WAIT_MAX).await
+}
+
+/// Like [`resync`], with a time limit for the proxies.
+pub(crate) async fn resync_within(
+    context: &Context,
+    audit: Audit,
+    group: u32,
+    limit: Duration,
+) -> Result<(), Failure> {
     let view = context.state.view();
     view.cluster.group(group)?;
     let slots = view.cluster.slot_ids(group);
     context.state.refill(slots.clone()).await?;
-    settled(context, &slots, view.revision).await?;
+    settled_within(context, &slots, view.revision, limit).await?;
     context
         .state
         .edit(audit, move |cluster| edit::mark_synced(cluster, group))

@@ -11,6 +11,8 @@ use crate::output::Answer;
 
 /// How long the proxies may take to confirm the new master after a promotion.
 const CONFIRM_MAX: Duration = Duration::from_secs(5);
+/// Makes a call wait that long for the proxies. Dashboards before 0.4 ignore it.
+pub(super) const WAIT: &str = "wait=5";
 const RESYNC_PAUSE: Duration = Duration::from_millis(300);
 
 /// Runs a command for groups.
@@ -123,7 +125,8 @@ async fn promote(
         let deadline = Instant::now() + CONFIRM_MAX;
         while Instant::now() < deadline {
             sleep(RESYNC_PAUSE).await;
-            if let Ok(answer) = dashboard.put("group/resync", &parameters[..1]).await {
+            let resync = dashboard.put_with_query("group/resync", &parameters[..1], Some(WAIT));
+            if let Ok(answer) = resync.await {
                 return Ok(answer);
             }
         }

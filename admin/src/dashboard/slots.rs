@@ -119,7 +119,11 @@ async fn assign(
 /// Sends the mapping in one call, which the dashboard applies as a whole. On a terminal, polls the
 /// owners of the slots meanwhile to show the progress.
 pub async fn send(dashboard: &Dashboard, path: &str, slots: &[SlotMapping]) -> anyhow::Result<()> {
-    let put = async |addr: &str| dashboard.client.put_json(addr, path, slots).await;
+    let path = match dashboard.is_checked {
+        true => format!("{path}?{}", super::groups::WAIT),
+        false => path.to_owned(),
+    };
+    let put = async |addr: &str| dashboard.client.put_json(addr, &path, slots).await;
     let call = dashboard.call_with_retry(put, had_no_effect);
     let bar = Bar::new("slots assigned", slots.len());
     let watch = async {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
@@ -13,6 +14,9 @@ use codis_topom::judge::Product;
 use super::{App, audited};
 use crate::context::Context;
 use crate::state::Audit;
+
+/// The largest `?wait=SECONDS`.
+const WAIT_SECONDS_MAX: u64 = 10;
 
 /// A call with a valid `xauth`, if its route requires one.
 #[derive(Debug)]
@@ -27,6 +31,8 @@ pub struct Authorized {
 pub struct Call {
     pub context: Arc<Context>,
     pub authorized: Authorized,
+    /// How long the call waits for the proxies to confirm slots.
+    pub patience: Duration,
     is_checked: bool,
 }
 
@@ -134,9 +140,19 @@ impl FromRequestParts<App> for Call {
             }
         }
         let mut query = parts.uri.query().unwrap_or_default().split('&');
+        let wait = query.clone().find_map(|it| it.strip_prefix("wait="));
+        let patience = match wait.map(str::parse) {
+            None => crate::groups::WAIT_MAX,
+            Some(Ok(seconds @ 1..=WAIT_SECONDS_MAX)) => Duration::from_secs(seconds),
+            Some(_) => {
+                let text = format!("invalid wait: expected 1 to {WAIT_SECONDS_MAX} seconds");
+                return Err(ApiError::new(text));
+            }
+        };
         Ok(Self {
             context,
             authorized,
+            patience,
             is_checked: query.any(|it| it == "check=1"),
         })
     }

@@ -55,7 +55,7 @@ async fn remove(call: Call) -> Reply {
 }
 
 async fn resync(call: Call) -> Reply {
-    done(groups::resync(&call.context, call.audit(), call.group()?).await)
+    done(groups::resync_within(&call.context, call.audit(), call.group()?, call.patience).await)
 }
 
 async fn resync_all(call: Call) -> Reply {

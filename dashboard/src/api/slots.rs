@@ -54,6 +54,6 @@ async fn change(
         .edit(call.audit(), move |cluster| decide(cluster, &slots));
     let revision = stored.await?.revision;
     copies::spread_libraries(context, &before);
-    groups::settled(context, &ids, revision).await?;
+    groups::settled_within(context, &ids, revision, call.patience).await?;
     Ok(super::warned(warnings))
 }

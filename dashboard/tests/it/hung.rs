@@ -39,6 +39,21 @@ async fn with_a_hung_proxy(bed: &Bed) -> (Dashboard, Vec<Redis>, ProxyDouble, Pr
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
+async fn a_resync_can_wait_for_a_slow_proxy() {
+    let bed = Bed::new();
+    let (dashboard, _servers, _good, slow) = with_a_hung_proxy(&bed).await;
+    assert_ne!(dashboard.assign(0..=99, 1).await.status, 200);
+    let recover = async {
+        tokio::time::sleep(2 * codis_dashboard::groups::WAIT_MAX).await;
+        slow.hang(false);
+    };
+    tokio::join!(dashboard.put("group/resync/X/1?wait=10"), recover);
+    assert_ne!(slow.slot(99).unwrap().backend_addr, "");
+    let refusal = dashboard.try_put("group/resync/X/1?wait=11", "").await;
+    assert_eq!(refusal.cause(), "invalid wait: expected 1 to 10 seconds");
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
 async fn an_assignment_reaches_the_others_and_names_the_hung_one() {
     let bed = Bed::new();
     let (dashboard, servers, good, bad) = with_a_hung_proxy(&bed).await;

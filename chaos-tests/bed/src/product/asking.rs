@@ -34,8 +34,11 @@ impl Dashboard {
 
     /// Assigns a range of slots to a group, and waits until all proxies have it.
     pub async fn give(&self, slots: std::ops::RangeInclusive<u16>, group: u32) {
-        self.put_body("slots/assign/X", &super::mappings(&[(slots, group)]))
-            .await;
+        self.put_body(
+            "slots/assign/X?wait=10",
+            &super::mappings(&[(slots, group)]),
+        )
+        .await;
     }
 
     /// Waits until changes of slots no longer wait for a proxy that is stopped or gone. `slot`
