@@ -232,6 +232,17 @@ impl Polls {
         sets.map(|set| set.members.is_empty()).max()
     }
 
+    /// Returns the in-sync set with the highest epoch that a sentinel reports for this monitor.
+    pub(crate) fn newest_set(&self, monitor: &str) -> Option<InSyncSet> {
+        let sentinels = held(&self.sentinels);
+        let sets = sentinels.answering().filter_map(|(_, stats, _)| {
+            let fields = &stats.sentinel.get(monitor)?.master;
+            let epoch: u64 = fields.get("config-epoch")?.parse().ok()?;
+            Some((epoch, fields.get("in-sync-set")?.parse().ok()?))
+        });
+        sets.max_by_key(|it| it.0).map(|it| it.1)
+    }
+
     /// Returns the signal for each poll of this sentinel, successful or not. It has one waiter.
     pub fn sentinel_asked(&self, addr: &str) -> Arc<Notify> {
         held(&self.asked)

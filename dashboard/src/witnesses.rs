@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use codis_core::api::{ProxyStats, ProxyWitness, Slot};
 use codis_core::epoch::Epoch;
+use codis_core::in_sync;
 use codis_core::paths::monitor_name;
 use codis_core::stamp::{Conflict, Stamp};
 use codis_runtime::http::ClientError;
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::polls::names::addr_of;
+use crate::sentinels::withheld::standing;
 use crate::state::Audit;
 
 /// How long a command waits for the polls to confirm a master.
@@ -191,19 +193,51 @@ fn proxy_claims(context: &Context, cluster: &Cluster) -> BTreeMap<u32, Vec<Word>
 pub async fn confirm_master(context: &Context, server: &str) -> Result<(), Failure> {
     let deadline = Instant::now() + CONFIRM_MAX;
     loop {
-        let cluster = context.state.cluster();
-        let group = cluster.find_server(server).map(|(it, _)| it.id);
-        let Some(why) = group.and_then(|id| unconfirmed(context, &cluster).remove(&id)) else {
+        let Some(why) = objection(context, server).await else {
             return Ok(());
         };
         if Instant::now() >= deadline {
             return Err(Failure::new(format!(
-                "server-[{server}] may have the newest data, and keeps its role: {why}. Make sure \
-                 that this dashboard reaches the sentinels; --force changes the role anyway"
+                "server-[{server}] may have the newest data, and keeps its role: {why}; \
+                 --force changes the role anyway"
             )));
         }
         tokio::time::sleep(CONFIRM_EVERY).await;
     }
+}
+
+/// Returns why `server` must not follow the master on record, with advice.
+async fn objection(context: &Context, server: &str) -> Option<String> {
+    let cluster = context.state.cluster();
+    let group = cluster.find_server(server)?.0.id;
+    if let Some(why) = unconfirmed(context, &cluster).remove(&group) {
+        return Some(format!(
+            "{why}. Make sure that this dashboard reaches the sentinels"
+        ));
+    }
+    let master = cluster.master(group);
+    let has_set = cluster.fence().sync && cluster.has_sentinels() && cluster.is_in_use(group);
+    if !has_set || server == master {
+        return None;
+    }
+    let (of_master, of_server) = tokio::join!(standing(context, master), standing(context, server));
+    let monitor = monitor_name(&context.settings.product_name, group);
+    let is_safe = context.polls.newest_set(&monitor).is_some_and(|set| {
+        in_sync::may_replicate(
+            &set.history,
+            of_master.as_ref().map(|it| &it.history),
+            of_server
+                .as_ref()
+                .map(|it| &it.history_before)
+                .filter(|it| !it.is_empty()),
+        )
+    });
+    (!is_safe).then(|| {
+        format!(
+            "the master {master} may lack acknowledged writes. Repeat the command when the \
+             group accepts writes again"
+        )
+    })
 }
 
 /// Adopts the masters that only proxies report, until the term ends.

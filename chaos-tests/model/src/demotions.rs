@@ -1,11 +1,12 @@
 //! The orders that make a server a replica of a sentinel's master.
 
+use codis_core::in_sync;
 use codis_sentinel_proto::rules::sets::{self, Set};
 use codis_sentinel_proto::rules::{Objections, epochs};
 
 use crate::state::{Course, Recovery, SENTINELS, Sentinel, State};
 use crate::step::SentinelStep;
-use crate::{Assumption, Check};
+use crate::{Assumption, Check, Safeguard};
 
 impl Check {
     pub(crate) fn list_demotions(
@@ -19,6 +20,7 @@ impl Check {
         for server in (0..self.bound.servers).filter(is_astray) {
             add(SentinelStep::Demote(server));
             add(SentinelStep::Reconfigure(server));
+            add(SentinelStep::Replicate(server));
             if state.server(server).is_master() {
                 add(SentinelStep::DemoteFormer(server));
             }
@@ -54,6 +56,26 @@ impl Check {
         let has_promoted = voted >= view.epoch && earlier.any(|(_, it)| it.master != view.master);
         let is_outside = !state.set(view.set)?.contains(state.server(server).run_id);
         (has_promoted && is_outside && self.may_redirect(state, view.epoch)).then_some(())?;
+        order_to_follow(state, server, view.master)
+    }
+
+    /// The dashboard counts each sentinel that names the master, whatever its votes.
+    pub(crate) fn replicate(&self, state: &mut State, index: usize, server: u8) -> Option<()> {
+        let view = state.sentinels[index].view;
+        let confirms = |it: &&Sentinel| {
+            it.recovery != Recovery::Blank
+                && it.view.master == view.master
+                && it.view.epoch <= view.epoch
+                && !self.awaits_result(state, it, view.epoch)
+        };
+        let is_confirmed = state.sentinels.iter().filter(confirms).count() > SENTINELS.len() / 2;
+        let (set, report) = (state.set(view.set)?, state.report(server)?);
+        let is_safe = in_sync::may_replicate(
+            set.history(),
+            state.report(view.master).map(|it| it.history),
+            Some(report.history_before),
+        );
+        (is_confirmed && (is_safe || !self.has(Safeguard::DashboardCompares))).then_some(())?;
         order_to_follow(state, server, view.master)
     }
 

@@ -81,6 +81,8 @@ pub enum Safeguard {
     ProxyWaits,
     /// A master does not start while a member may have more than its disk.
     ServerWaits,
+    /// `group replicate` compares the master and the server with the set.
+    DashboardCompares,
 }
 
 /// A condition that the protocol needs, and that the product does not enforce.

@@ -148,6 +148,7 @@ impl Check {
             SentinelStep::Demote(server) => self.demote(state, index, server)?,
             SentinelStep::DemoteFormer(server) => self.demote_former(state, index, server)?,
             SentinelStep::Reconfigure(server) => self.reconfigure(state, index, server)?,
+            SentinelStep::Replicate(server) => self.replicate(state, index, server)?,
             SentinelStep::Restart => {
                 let stored = sentinel.stored;
                 restart(state, index, stored, Recovery::Complete);

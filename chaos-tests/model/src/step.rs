@@ -58,6 +58,8 @@ pub enum SentinelStep {
     DemoteFormer(u8),
     /// The same, as the leader that has promoted its master.
     Reconfigure(u8),
+    /// The dashboard has its master and its set, and runs `group replicate` for this server.
+    Replicate(u8),
     Restart,
     RestartFromOldDisk,
     LoseState,

@@ -146,6 +146,10 @@ fn of_sentinel(index: usize, step: SentinelStep, after: &State) -> String {
             format!("is at epoch {epoch}, and makes {other} a replica of {master} at once")
         }
         SentinelStep::Reconfigure(other) => order(other, own.view.master, epoch),
+        SentinelStep::Replicate(other) => {
+            let other = server(other);
+            format!("confirms {master} to the dashboard, which makes {other} its replica")
+        }
         SentinelStep::Restart => {
             format!(
                 "restarts. Its disk has epoch {epoch}, and a vote at epoch {}",

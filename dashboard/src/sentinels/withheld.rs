@@ -146,7 +146,7 @@ pub(crate) async fn is_successor(context: &Context, master: &str, candidate: &st
 }
 
 /// Returns `None` if the server does not answer.
-async fn standing(context: &Context, addr: &str) -> Option<Standing> {
+pub(crate) async fn standing(context: &Context, addr: &str) -> Option<Standing> {
     let ask = async {
         let login = context.settings.server_login();
         let mut peer = Peer::connect_as(addr, &login, ANSWER_MAX).await?;

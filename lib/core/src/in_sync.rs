@@ -42,6 +42,15 @@ pub struct InSyncSet {
     pub members: Vec<Member>,
 }
 
+/// Returns true if the dashboard may make a server a replica of a confirmed master.
+///
+/// `set` and `master` are the replication ids of the set and of its master, if that answers.
+/// `continued` is the id that the server continues. One that continues the set's id may
+/// have been promoted.
+pub fn may_replicate<Id: Copy + Eq>(set: Id, master: Option<Id>, continued: Option<Id>) -> bool {
+    master == Some(set) && continued != Some(set)
+}
+
 impl InSyncSet {
     /// Returns true if the process with this run id is a member.
     pub fn has(&self, run_id: &str) -> bool {
@@ -116,6 +125,14 @@ mod tests {
     use crate::rng::SplitMix64;
 
     const TEXT: &str = "1/a1/f0/b2@10.0.0.2:6379/c3@[::1]:6380";
+
+    #[test]
+    fn only_the_master_of_the_set_gets_a_replica() {
+        assert!(may_replicate(1, Some(1), None) && may_replicate(1, Some(1), Some(0)));
+        assert!(!may_replicate(1, None, None), "the master is down");
+        assert!(!may_replicate(1, Some(2), None), "it has restarted");
+        assert!(!may_replicate(1, Some(1), Some(1)), "it has a successor");
+    }
 
     #[test]
     fn text_round_trips() {

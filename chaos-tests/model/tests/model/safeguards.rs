@@ -56,6 +56,14 @@ fn each_rule_of_proxies_and_servers_is_needed() {
 }
 
 #[test]
+fn the_rule_of_the_dashboard_is_needed() {
+    counterexample(without(
+        Safeguard::DashboardCompares,
+        bound(2, 1, 1, &[ServerCrash, SilentStart]),
+    ));
+}
+
+#[test]
 fn a_counterexample_is_printed_as_its_page_shows() {
     let found = counterexample(without(Safeguard::Rule(Rule::LeaseAfterVote), NO_FAULT));
     let page = include_str!("../../../../docs/internals/model.md");
