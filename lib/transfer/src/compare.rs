@@ -8,11 +8,12 @@ use std::time::Instant;
 use bytes::Bytes;
 use codis_core::pins::Pins;
 use codis_core::resp::Value;
-use codis_core::slot::SlotId;
+use codis_core::slot::{SLOTS, SlotId};
 use codis_runtime::peer::Login;
 
 use crate::error::Error;
 use crate::link::Link;
+use crate::read::command;
 use crate::scan::Page;
 use crate::slots::slot_of;
 use crate::sweep::databases;
@@ -20,6 +21,8 @@ use crate::sweep::databases;
 const SCAN_COUNT: &str = "1000";
 /// Of larger values only the length is compared.
 const WHOLE_MAX: i64 = 1024 * 1024;
+/// Strings up to this length are compared together.
+const SHORT_MAX: usize = 16 * 1024;
 /// Milliseconds by which the clocks of two servers, and so the TTLs of a key, may differ.
 const CLOCK_SKEW_MAX: i64 = 1000;
 /// Milliseconds by which a copy may outlive its key: its TTL starts when the target runs the write,
@@ -65,7 +68,22 @@ pub async fn compare(
 /// # Errors
 /// A server cannot be reached.
 pub async fn compare_pinned(
+    source: (&str, &Login),
+    targets: (&BTreeMap<SlotId, String>, &Login),
+    pins: &Pins,
+    every: u64,
+    progress: impl FnMut(&Comparison),
+) -> Result<Comparison, Error> {
+    compare_filtered(source, |_, _| true, targets, pins, every, progress).await
+}
+
+/// Like [`compare_pinned`], for the keys that pass a filter. That also receives their databases.
+///
+/// # Errors
+/// A server cannot be reached.
+pub async fn compare_filtered(
     (source, login): (&str, &Login),
+    is_wanted: impl Fn(u32, &[u8]) -> bool,
     (targets, target_login): (&BTreeMap<SlotId, String>, &Login),
     pins: &Pins,
     every: u64,
@@ -73,89 +91,126 @@ pub async fn compare_pinned(
 ) -> Result<Comparison, Error> {
     let mut comparison = Comparison::default();
     let mut source = Link::open(source, login).await?;
-    let mut links = BTreeMap::new();
-    for addr in targets.values() {
-        if !links.contains_key(addr) {
-            let link = Link::open(addr, target_login).await?;
-            links.insert(addr.clone(), link);
+    let (mut links, mut link_of) = (Vec::<Link>::new(), vec![None; SLOTS]);
+    for (slot, addr) in targets {
+        let known = links.iter().position(|it| it.addr() == addr);
+        link_of[slot.index()] = known.or(Some(links.len()));
+        if known.is_none() {
+            links.push(Link::open(addr, target_login).await?);
         }
     }
     for (db, _) in databases(&mut source).await? {
         let select = ["SELECT", &db.to_string()];
         source.call(&select).await?;
-        for link in links.values_mut() {
+        for link in &mut links {
             link.call(&select).await?;
         }
-        let mut cursor = "0".to_owned();
-        loop {
-            let page = Page::call(&mut source, (&cursor, SCAN_COUNT), |_| true).await?;
-            let target = |key: Bytes| Some((targets.get(&slot_of(pins, db, &key))?, key));
-            let keys = page.keys.into_iter().filter_map(target).collect();
-            let keys = exist(&mut links, keys).await?;
-            for (key, addr, is_there) in keys {
-                if let Some(link) = links.get_mut(addr) {
-                    let of = (&key[..], is_there);
-                    comparison.look(&mut source, link, of, every).await?;
+        let is_wanted = |key: &[u8]| is_wanted(db, key);
+        let mut next = Some(Page::call(&mut source, ("0", SCAN_COUNT), is_wanted).await?);
+        while let Some(page) = next.take() {
+            let mut batches = vec![Vec::new(); links.len()];
+            for key in page.keys {
+                if let Some(number) = link_of[slot_of(pins, db, &key).index()] {
+                    batches[number].push(key);
                 }
             }
-            progress(&comparison);
-            cursor = page.cursor;
-            if cursor == "0" {
-                break;
+            // The source finds the next page while the targets count this one.
+            for (link, keys) in links.iter_mut().zip(&batches).filter(|it| !it.1.is_empty()) {
+                link.push(&command(&[b"EXISTS"], keys));
+                link.flush().await?;
             }
+            if page.cursor != "0" {
+                next = Some(Page::call(&mut source, (&page.cursor, SCAN_COUNT), is_wanted).await?);
+            }
+            for (link, keys) in links.iter_mut().zip(batches).filter(|it| !it.1.is_empty()) {
+                comparison.check(&mut source, link, keys, every).await?;
+            }
+            progress(&comparison);
         }
     }
     Ok(comparison)
 }
 
-/// Keys with their targets, and whether these have them.
-async fn exist<'a>(
-    links: &mut BTreeMap<String, Link>,
-    keys: Vec<(&'a String, Bytes)>,
-) -> Result<Vec<(Bytes, &'a String, bool)>, Error> {
-    for (addr, key) in &keys {
-        if let Some(link) = links.get_mut(*addr) {
-            link.push(&[&b"EXISTS"[..], key]);
+/// Sends a command for each key, and returns the replies. The key follows the command's name.
+async fn ask_each(
+    link: &mut Link,
+    keys: &[Bytes],
+    commands: &[&[&[u8]]],
+) -> Result<Vec<Value>, Error> {
+    for key in keys {
+        for words in commands {
+            link.push(&command(&[words[0], key], &words[1..]));
         }
     }
-    for link in links.values_mut() {
-        link.flush().await?;
+    link.flush().await?;
+    let mut replies = Vec::new();
+    for _ in 0..keys.len() * commands.len() {
+        replies.push(link.receive().await?);
     }
-    let mut found = Vec::with_capacity(keys.len());
-    for (addr, key) in keys {
-        if let Some(link) = links.get_mut(addr) {
-            let is_there = link.reply().await?.as_int() == Some(1);
-            found.push((key, addr, is_there));
+    Ok(replies)
+}
+
+/// Drops the short strings that are equal at both servers. That takes three round trips for all.
+async fn without_equal_strings(
+    source: &mut Link,
+    target: &mut Link,
+    keys: Vec<Bytes>,
+) -> Result<Vec<Bytes>, Error> {
+    let mut types = ask_each(source, &keys, &[&[b"TYPE"]]).await?.into_iter();
+    let is_string = |_: &Bytes| types.next().is_some_and(|it| it.as_str() == Some("string"));
+    let (strings, mut rest): (Vec<_>, Vec<_>) = keys.into_iter().partition(is_string);
+    let end = SHORT_MAX.to_string();
+    let reads: [&[&[u8]]; 2] = [&[b"GETRANGE", b"0", end.as_bytes()], &[b"PTTL"]];
+    let here = ask_each(source, &strings, &reads).await?;
+    let there = ask_each(target, &strings, &reads).await?;
+    for (key, pair) in strings.into_iter().zip(here.chunks(2).zip(there.chunks(2))) {
+        match pair {
+            (
+                [Value::Bulk(Some(value)), Value::Integer(ttl)],
+                [Value::Bulk(Some(copy)), Value::Integer(copy_ttl)],
+            ) if value.len() <= SHORT_MAX
+                && value == copy
+                && are_close(*ttl, *copy_ttl, CLOCK_SKEW_MAX) => {}
+            _ => rest.push(key),
         }
     }
-    Ok(found)
+    Ok(rest)
 }
 
 impl Comparison {
-    async fn look(
+    /// Compares keys whose `EXISTS` is in flight at the target.
+    async fn check(
         &mut self,
         source: &mut Link,
         target: &mut Link,
-        (key, is_there): (&[u8], bool),
+        mut keys: Vec<Bytes>,
         every: u64,
     ) -> Result<(), Error> {
-        if !is_there {
-            if !is_expiring(ttl(source, key).await?, CLOCK_SKEW_MAX) {
-                self.keys += 1;
-                self.name(key, "is missing");
+        if target.reply().await?.as_int() != keys.len().try_into().ok() {
+            let replies = ask_each(target, &keys, &[&[b"EXISTS"]]).await?;
+            for (key, reply) in std::mem::take(&mut keys).into_iter().zip(replies) {
+                if let Some(text) = reply.as_error() {
+                    return Err(target.refused("EXISTS", &text));
+                } else if reply.as_int() == Some(1) {
+                    keys.push(key);
+                } else if !is_expiring(ttl(source, &key).await?, CLOCK_SKEW_MAX) {
+                    self.keys += 1;
+                    self.name(&key, "is missing");
+                }
             }
-            return Ok(());
         }
-        self.keys += 1;
-        self.found += 1;
-        if !self.keys.is_multiple_of(every.max(1)) {
-            return Ok(());
-        }
-        self.compared += 1;
-        // A field of a hash may expire between the two reads, so a difference is confirmed.
-        if !is_equal(source, target, key).await? && !is_equal(source, target, key).await? {
-            self.different += 1;
-            self.name(key, "differs");
+        self.keys += keys.len() as u64;
+        keys.retain(|_| {
+            self.found += 1;
+            self.found.is_multiple_of(every.max(1))
+        });
+        self.compared += keys.len() as u64;
+        for key in without_equal_strings(source, target, keys).await? {
+            // A field of a hash may expire between the two reads, so a difference is confirmed.
+            if !is_equal(source, target, &key).await? && !is_equal(source, target, &key).await? {
+                self.different += 1;
+                self.name(&key, "differs");
+            }
         }
         Ok(())
     }
@@ -180,12 +235,19 @@ async fn is_equal(source: &mut Link, target: &mut Link, key: &[u8]) -> Result<bo
     let is_close = match (ttl, copy_ttl) {
         (MISSING, _) => return Ok(true),
         (_, MISSING) => return Ok(is_expiring(ttl, slack)),
-        (PERSISTENT, _) | (_, PERSISTENT) => ttl == copy_ttl,
-        _ => (-slack..=COPY_DELAY_MAX).contains(&(copy_ttl - ttl)),
+        _ => are_close(ttl, copy_ttl, slack),
     };
     let registers = |value: &[Value]| hyperloglog::registers(value.first()?.as_bytes()?);
     let is_same_log = || registers(&value).is_some_and(|it| Some(it) == registers(&copy));
     Ok(is_close && (value == copy || is_same_log()))
+}
+
+/// Returns true if a key and its copy expire at about the same time, or never.
+fn are_close(ttl: i64, copy_ttl: i64, slack: i64) -> bool {
+    match ttl.min(copy_ttl) {
+        ..0 => ttl == copy_ttl,
+        _ => (-slack..=COPY_DELAY_MAX).contains(&(copy_ttl - ttl)),
+    }
 }
 
 /// Returns true if a key with this TTL is gone within `millis`.

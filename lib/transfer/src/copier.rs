@@ -34,6 +34,7 @@ use crate::obstacle::Obstacle;
 use crate::pace::Pace;
 use crate::progress::{OVERTAKEN, Progress};
 use crate::read::PendingRead;
+use crate::replacement::Replacement;
 use crate::replication::{self, ReplicationStream};
 use crate::request::{Done, Request, Route};
 use crate::sweep;
@@ -66,6 +67,9 @@ pub struct Copier {
     stream: Option<ReplicationStream>,
     /// No client writes to the source, so its replication stream is not followed.
     is_idle: bool,
+    /// No client reads from it either.
+    is_private: bool,
+    replacement: Option<Arc<Replacement>>,
     /// The snapshot of the pass in progress.
     loading: Option<Loading>,
     targets: Vec<Target>,
@@ -132,6 +136,8 @@ impl Copier {
             master,
             stream: None,
             is_idle: false,
+            is_private: false,
+            replacement: None,
             loading: None,
             targets: Vec::new(),
             may_evict: false,
@@ -178,6 +184,19 @@ impl Copier {
     pub const fn assume_idle(&mut self) {
         self.is_idle = true;
         self.machine.assume_idle();
+    }
+
+    /// Copies a source that has no other client. Its latency does not slow the copy, and the limits
+    /// may allow a snapshot even with a manifest.
+    pub const fn assume_private(&mut self) {
+        self.is_private = true;
+        self.assume_idle();
+    }
+
+    /// Copies a private source to targets whose clients use the same keys meanwhile.
+    pub fn replace_keys(&mut self, replacement: Arc<Replacement>) {
+        self.replacement = Some(replacement);
+        self.assume_private();
     }
 
     /// Handles requests until no slot is followed, or the channel is closed.

@@ -14,6 +14,7 @@ use crate::format;
 use crate::ledger::{Clock, Ledger};
 use crate::manifest::Manifest;
 use crate::read::{Aspect, Keys, Outline, Read, command};
+use crate::target::Argument::Word;
 use crate::target::Target;
 
 /// A larger key is read in pieces: a smaller one blocks the source for 1 to 2 ms at most.
@@ -126,7 +127,7 @@ impl Copy<'_> {
                 continue;
             };
             if self.divide(target, (keys.db, key), kind.as_str().unwrap_or_default()) {
-                self.targets[target].push(keys.db, &[&b"DEL"[..], key]);
+                self.targets[target].begin_pieces(keys.db, key);
             } else {
                 self.read(keys, std::slice::from_ref(key), Aspect::Dump);
             }
@@ -165,16 +166,13 @@ impl Copy<'_> {
             copied.bytes += value.len() as u64;
             warn_if_blocking(key, value.len());
             self.ledger.copied(self.clock, db, key, ends_in);
-            match ends_in {
-                None => plain
+            if ends_in.is_none() && !self.targets[target].keeps_existing() {
+                plain
                     .entry(target)
                     .or_default()
-                    .extend([key.clone(), value]),
-                Some(millis) => {
-                    let millis = millis.to_string();
-                    let set = [&b"SET"[..], key, &value, b"PX", millis.as_bytes()];
-                    self.targets[target].push(db, &set);
-                }
+                    .extend([key.clone(), value]);
+            } else {
+                self.targets[target].set(db, key, Word(&value), ends_in);
             }
         }
         for (target, pairs) in plain {
@@ -215,7 +213,8 @@ impl Copy<'_> {
                 // A late replica hides a key whose TTL the master has extended in time. So the key
                 // counts as one that expires now, and is read again after its next command.
                 self.ledger.copied(self.clock, keys.db, key, Some(0));
-                if self.manifest.is_none_or(|it| it.has(keys.db, key)) {
+                let is_own = self.manifest.is_none_or(|it| it.has(keys.db, key));
+                if is_own && self.targets[target].replacement().is_none() {
                     self.targets[target].push(keys.db, &[&b"DEL"[..], key]);
                 }
                 continue;
@@ -228,9 +227,7 @@ impl Copy<'_> {
             copied.keys += 1;
             copied.bytes += dump.len() as u64;
             warn_if_blocking(key, dump.len());
-            let millis = ends_in.unwrap_or(0).to_string();
-            let restore = [&b"RESTORE"[..], key, millis.as_bytes(), &dump, b"REPLACE"];
-            self.targets[target].push(keys.db, &restore);
+            self.targets[target].restore(keys.db, key, Word(&dump), ends_in);
         }
         self.read(keys, &again, Aspect::Dump);
         self.read_whole(keys, refused);

@@ -42,6 +42,7 @@ mod preflight;
 mod progress;
 mod read;
 mod receipt;
+mod replacement;
 mod replicas;
 mod replication;
 mod request;
@@ -52,7 +53,7 @@ mod sweep;
 mod target;
 mod witness;
 
-pub use compare::{Comparison, compare, compare_pinned};
+pub use compare::{Comparison, compare, compare_filtered, compare_pinned};
 pub use copier::Copier;
 #[doc(hidden)]
 pub use copier::Copier as Carrier;
@@ -67,6 +68,7 @@ pub use pace::{Limits, Pace};
 pub use preflight::{Memory, Survey, check_migration, needed_memory, sentinels};
 pub use progress::{Figures, OVERTAKEN, Progress};
 pub use receipt::delete_receipt;
+pub use replacement::{KeyFilter, Replacement};
 pub use replication::{Position, ReplicationStream};
 pub use request::{Done, Failure, Request, Route};
 pub use slots::Slots;

@@ -2,6 +2,7 @@
 
 mod canaries;
 mod clients;
+mod keys;
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -68,6 +69,7 @@ pub struct Target {
     /// `evicted_keys` of the server when the connection was opened; `None` if it may evict.
     evicted: Option<u64>,
     canaries: Canaries,
+    staging: Option<keys::Staging>,
     /// When the blocking reads of proxies were last recalled.
     recalled: Option<Instant>,
     /// The libraries that the copy may replace or delete.
@@ -94,6 +96,7 @@ impl Target {
             features: Features::of(&info),
             databases: count_databases(&mut link).await?,
             canaries: Canaries::new(&mut link).await?,
+            staging: None,
             recalled: None,
             libraries: Vec::new(),
             unchecked: unchecked(&info),
@@ -227,6 +230,7 @@ impl Target {
     /// Sends what is queued if there is enough of it, or if `all` is set. Limits the commands in
     /// flight.
     pub async fn send(&mut self, all: bool) {
+        self.rename_finished().await;
         if self.unchecked == 0 {
             return self.check_memory().await;
         }
@@ -278,7 +282,7 @@ impl Target {
     }
 
     async fn expect(&mut self, replies: usize) {
-        let taken = self.link.expect(replies).await;
+        let taken = self.read_replies(replies).await;
         self.awaited -= replies;
         self.sent -= replies;
         // The copy has a gap, and the remaining answers are unread: the connection is unusable.
@@ -356,6 +360,7 @@ impl Target {
     /// time too.
     pub async fn poll_memory(&mut self) {
         self.inspect(true).await;
+        self.renew_staged().await;
     }
 
     async fn inspect(&mut self, may_skip: bool) {

@@ -50,7 +50,9 @@ impl Copier {
             self.open_stream().await?;
         }
         let loading = self.request_snapshot(&info).await?;
-        if let (None, Some(loading)) = (&self.stream, &loading) {
+        if let (None, Some(loading)) = (&self.stream, &loading)
+            && !self.is_idle
+        {
             // The stream that follows a snapshot begins with a `SELECT`.
             let (server, position) = (self.source.addr(), loading.snapshot.position.clone());
             let stream = ReplicationStream::follow_from(server, &self.route.login, position);

@@ -53,7 +53,9 @@ impl Copier {
         self.machine.handle_returned(&pending.read);
         self.source.flush().await?;
         if let Read::Scan { db, .. } = pending.read {
-            let is_wanted = |key: &[u8]| self.machine.is_wanted(db, key);
+            let filter = self.replacement.as_ref().map(|it| &it.filter);
+            let is_wanted =
+                |key: &[u8]| self.machine.is_wanted(db, key) && filter.is_none_or(|it| it(db, key));
             let page = pending.page(&mut self.source, is_wanted).await?;
             self.progress.list(db, page.keys.len());
             self.machine.handle_page(db, page);
@@ -108,7 +110,7 @@ impl Copier {
 
     /// Pauses after a batch, as the limits and the latency of the master require.
     pub(super) async fn throttle(&mut self, copied: Copied) -> Result<(), Error> {
-        if self.probed.elapsed() >= PROBE {
+        if !self.is_private && self.probed.elapsed() >= PROBE {
             self.probed = Instant::now();
             self.master.ping().await?;
             self.pace.answered(self.probed.elapsed());

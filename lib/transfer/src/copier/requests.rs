@@ -111,6 +111,9 @@ impl Copier {
         self.unfollow_failed_targets();
         let login = &self.route.target_login;
         let mut target = Target::open(addr, login, &self.name, self.may_evict).await?;
+        if let Some(replacement) = &self.replacement {
+            target.stage(replacement.clone());
+        }
         let records = self.records.as_ref().map(|(records, _)| records);
         let is_unused = records.is_some_and(|it| !it.serves_slots(addr));
         // An error here fails only the request, so it must not leave `self.master` unusable.

@@ -47,18 +47,26 @@ impl Copy<'_> {
             self.todo.push_back(Read::Piece(of, piece));
             return Copied::default();
         }
-        let mut writer = Writer::new(&mut self.targets[number], db, key);
+        let name = self.targets[number].name_for_pieces(key);
+        let mut writer = Writer::new(&mut self.targets[number], db, &name);
         let next = writer.write(pieces, piece, &values);
+        if writer.bytes > 0 {
+            writer.target.note_piece(db, key);
+        }
         let copied = Copied {
             keys: matches!(next, Some(Next::Done)).into(),
             bytes: writer.bytes as u64,
         };
         match next {
             None => self.ledger.restart(db, key),
+            // A staged key takes memory beside the one that it replaces, so few may be open.
+            Some(Next::Read(piece)) if writer.target.replacement().is_some() => {
+                self.todo.push_front(Read::Piece(of, piece))
+            }
             Some(Next::Read(piece)) => self.todo.push_back(Read::Piece(of, piece)),
             Some(Next::Done) => {
                 let ends_in = ends_in(ttl.as_ref());
-                writer.expire(ends_in);
+                writer.target.end_pieces(db, key, ends_in);
                 self.ledger.copied(self.clock, db, key, ends_in);
             }
         }
@@ -169,13 +177,6 @@ impl<'a> Writer<'a> {
             elements.chunks_mut(2).for_each(<[_]>::reverse);
         }
         self.append(kind.put(), elements);
-    }
-
-    /// Sets the TTL of the key, if it has one.
-    pub fn expire(&mut self, millis: Option<u64>) {
-        if let Some(millis) = millis {
-            self.push(b"PEXPIRE", &[millis.to_string()]);
-        }
     }
 
     /// Ends the copies at the target, which cannot store the key.

@@ -27,6 +27,12 @@ impl Copy<'_> {
             let Some(number) = number.filter(|_| !self.ledger.has(db, key)) else {
                 continue;
             };
+            // A key that has expired would delete the one that it replaces.
+            if let Some(replacement) = self.targets.get(number).and_then(Target::replacement)
+                && (record.expires.is_some_and(|at| at <= date) || !(replacement.filter)(db, key))
+            {
+                continue;
+            }
             let is_last = !matches!(record.form, Form::Piece { is_last: false, .. });
             let is_refused =
                 record.form == Form::Dump && self.targets[number].refuses_format(batch.version);
@@ -38,7 +44,8 @@ impl Copy<'_> {
                 }
                 continue;
             }
-            if record.form == Form::String && record.expires.is_none() {
+            let is_plain = record.form == Form::String && record.expires.is_none();
+            if is_plain && !self.targets[number].keeps_existing() {
                 let command = plain.entry((number, db)).or_insert_with(|| {
                     let mut command = Vec::with_capacity(1 + 2 * batch.records.len());
                     command.push(Word(b"MSET"));
@@ -68,32 +75,26 @@ impl Copy<'_> {
 }
 
 fn push_record(target: &mut Target, batch: &Batch, record: &Record, date: u64) {
-    let (key, value) = (Word(batch.key(record)), batch.value(record));
-    let mut push = |arguments: &[Argument<'_>]| target.push_arguments(record.db, arguments);
+    let (db, key, value) = (record.db, batch.key(record), batch.value(record));
     // A key that has expired gets 1 ms, as 0 would mean no TTL.
-    let millis = |at: u64| at.saturating_sub(date).max(1).to_string().into_bytes();
-    match (record.form, record.expires.map(millis).as_deref().map(Word)) {
-        (Form::Omitted, _) => {}
-        (Form::String, None) => push(&[Word(b"SET"), key, value]),
-        (Form::String, Some(ttl)) => push(&[Word(b"SET"), key, value, Word(b"PX"), ttl]),
-        (Form::Dump, ttl) => {
-            let ttl = ttl.unwrap_or(Word(b"0"));
-            push(&[Word(b"RESTORE"), key, ttl, value, Word(b"REPLACE")]);
-        }
-        (
-            Form::Piece {
-                kind,
-                is_first,
-                is_last,
-            },
-            ttl,
-        ) => {
+    let ttl_ms = record.expires.map(|at| at.saturating_sub(date).max(1));
+    match record.form {
+        Form::Omitted => {}
+        Form::String => target.set(db, key, value, ttl_ms),
+        Form::Dump => target.restore(db, key, value, ttl_ms),
+        Form::Piece {
+            kind,
+            is_first,
+            is_last,
+        } => {
             if is_first {
-                push(&[Word(b"DEL"), key]);
+                target.begin_pieces(db, key);
             }
-            push(&[Word(kind.put()), key, value]);
-            if let Some(ttl) = ttl.filter(|_| is_last) {
-                push(&[Word(b"PEXPIRE"), key, ttl]);
+            let name = target.name_for_pieces(key);
+            target.push_arguments(db, &[Word(kind.put()), Word(&name), value]);
+            match is_last {
+                true => target.end_pieces(db, key, ttl_ms),
+                false => target.note_piece(db, key),
             }
         }
     }

@@ -41,15 +41,19 @@ impl Copy<'_> {
                 gone.push(key.clone());
                 continue;
             }
-            let mut writer = Writer::new(&mut self.targets[number], keys.db, key);
+            let name = self.targets[number].name_for_pieces(key);
+            let mut writer = Writer::new(&mut self.targets[number], keys.db, &name);
             match outline.current(kind, values, self.features) {
-                None => writer.refuse(Unsupported::Type(kind.to_owned())),
+                None => writer
+                    .target
+                    .refuse(keys.db, key, Unsupported::Type(kind.to_owned())),
                 Some(current) if current != outline => again.push((key.clone(), current)),
                 Some(_) => {
+                    writer.target.begin_pieces(keys.db, key);
                     let written = writer.whole(&outline, values);
                     written.ok_or("unexpected reply to the read of a key")?;
                     let ends_in = ends_in(Some(ttl));
-                    writer.expire(ends_in);
+                    writer.target.end_pieces(keys.db, key, ends_in);
                     warn_if_blocking(key, writer.bytes);
                     copied.keys += 1;
                     copied.bytes += writer.bytes as u64;
@@ -64,9 +68,8 @@ impl Copy<'_> {
 }
 
 impl Writer<'_> {
-    /// Replaces the key at the target. Returns `None` if the replies do not match the outline.
+    /// Creates the key at the target. Returns `None` if the replies do not match the outline.
     fn whole(&mut self, outline: &Outline, values: &[Value]) -> Option<()> {
-        self.push(b"DEL", &[""; 0]);
         let first = values.first()?;
         let elements =
             || -> Option<Vec<&[u8]>> { first.as_array()?.iter().map(Value::as_bytes).collect() };
