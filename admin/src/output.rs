@@ -217,6 +217,14 @@ pub fn local_time(seconds: i64) -> String {
     local.strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
+/// Formats milliseconds since 1970 in the local time zone, with its offset.
+pub fn zoned_time(millis: i64) -> String {
+    let time = Timestamp::from_millisecond(millis).unwrap_or(Timestamp::MAX);
+    time.to_zoned(TimeZone::system())
+        .strftime("%Y-%m-%d %H:%M:%S%.f%:z")
+        .to_string()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,16 +3,17 @@
 
 mod exact;
 mod positions;
+pub(crate) mod targets;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use codis_core::api::{Cut, Cuts, CutsQuery, Follower, Sources};
+use codis_core::api::{Cut, Cuts, CutsQuery, DataSize, Sequence, Sources};
 use codis_core::stamp::ProductId;
 use codis_runtime::peer::Peer;
-use codis_topom::{Cluster, cut, edit};
+use codis_topom::cut;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
@@ -20,23 +21,17 @@ pub(crate) use exact::cut;
 
 use crate::context::Context;
 use crate::failure::Failure;
-use crate::state::Audit;
 
 const CUT_EVERY: Duration = Duration::from_millis(500);
 /// How long cuts are kept, and taken after the last request.
 const KEPT_FOR: Duration = Duration::from_secs(60);
-/// How long a silent follower keeps its target.
-const CLAIM_FOR: Duration = Duration::from_secs(3);
-/// The most followed targets, and the most bytes of a follower's texts.
-const TARGETS_MAX: usize = 16;
-const TEXT_BYTES_MAX: usize = 4096;
 
 /// The state of one term.
 pub(crate) struct Backups {
     state: Mutex<State>,
     /// Wakes [`keep_cutting`].
     wanted: Notify,
-    began_ms: i64,
+    began: Instant,
 }
 
 #[derive(Default)]
@@ -47,7 +42,9 @@ struct State {
     /// The last known replication id of each group's master.
     histories: BTreeMap<u32, String>,
     /// The last report about each target.
-    followers: BTreeMap<String, (Follower, Instant)>,
+    followers: BTreeMap<String, targets::Report>,
+    /// The data of each group at its last position.
+    sizes: BTreeMap<u32, DataSize>,
     /// Idle connections, by address.
     peers: BTreeMap<String, Peer>,
 }
@@ -63,7 +60,7 @@ impl Default for Backups {
         Self {
             state: Mutex::default(),
             wanted: Notify::new(),
-            began_ms: now_ms(),
+            began: Instant::now(),
         }
     }
 }
@@ -72,54 +69,12 @@ impl Backups {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
-
-    /// Returns the state of each target on record. Without a report, it is as old as this term.
-    pub(crate) fn followers(&self, cluster: &Cluster) -> Vec<Follower> {
-        let state = self.state();
-        let of_target = |target: &String| {
-            let reported = state.followers.get(target);
-            let mut follower = reported.map(|it| it.0.clone()).unwrap_or_default();
-            follower.target.clone_from(target);
-            if follower.newest_ms == 0 {
-                follower.newest_ms = self.began_ms;
-            }
-            if reported.is_none_or(|it| it.1.elapsed() > CLAIM_FOR) {
-                "no follower reports to this dashboard".clone_into(&mut follower.error);
-            }
-            follower
-        };
-        cluster
-            .maintenance()
-            .followed
-            .iter()
-            .map(of_target)
-            .collect()
-    }
 }
 
-impl State {
-    /// Records a report. Returns false if another process has its target.
-    fn report(&mut self, mut follower: Follower) -> Result<bool, Failure> {
-        let texts = [&follower.target, &follower.process, &follower.error];
-        let known = self.followers.get(&follower.target);
-        if texts.iter().any(|it| it.len() > TEXT_BYTES_MAX)
-            || known.is_none() && self.followers.len() >= TARGETS_MAX
-        {
-            return Err(Failure::new(format!(
-                "a product may have {TARGETS_MAX} followed targets, with names of \
-                 {TEXT_BYTES_MAX} bytes: run codis-admin backup forget"
-            )));
-        }
-        if let Some((last, at)) = known {
-            if last.process != follower.process && at.elapsed() < CLAIM_FOR {
-                return Ok(false);
-            }
-            follower.newest_ms = follower.newest_ms.max(last.newest_ms);
-        }
-        self.followers
-            .insert(follower.target.clone(), (follower, Instant::now()));
-        Ok(true)
-    }
+/// Returns the sequence of this instant.
+fn sequence(context: &Context) -> Sequence {
+    let micros = u64::try_from(context.backups.began.elapsed().as_micros());
+    Sequence::new(context.lease.term().0, micros.unwrap_or(u64::MAX))
 }
 
 fn now_ms() -> i64 {
@@ -152,7 +107,12 @@ pub(crate) fn cuts(context: &Context, query: CutsQuery) -> Result<Cuts, Failure>
         };
         Some((group.id, sources))
     });
-    let later = state.cuts.iter().filter(|it| it.time_ms > query.after_ms);
+    let now = sequence(context);
+    let later = state.cuts.iter().filter(|it| match query.after {
+        // The records have gone back if the caller is ahead.
+        Some(after) => it.sequence > after || after > now,
+        None => it.time_ms > query.after_ms && it.missing.is_empty(),
+    });
     Ok(Cuts {
         product: context.settings.product_name.clone(),
         product_id: ProductId::format_optional(cluster.stamp().id),
@@ -164,37 +124,8 @@ pub(crate) fn cuts(context: &Context, query: CutsQuery) -> Result<Cuts, Failure>
         cuts: later.cloned().collect(),
         error: state.error.clone(),
         is_taken: !is_own,
+        revision: (now.term, context.state.view().revision),
     })
-}
-
-/// Ends the findings about a target that is no longer followed.
-pub(crate) async fn forget(context: &Context, audit: Audit, target: &str) -> Result<(), Failure> {
-    let followed = context.state.cluster().maintenance().followed.clone();
-    if !followed.contains(target) {
-        let all = Vec::from_iter(followed).join(", ");
-        return Err(Failure::new(format!(
-            "{target} is not a followed target; those are [{all}]"
-        )));
-    }
-    let reported_at = context.backups.state().followers.get(target).map(|it| it.1);
-    if reported_at.is_some_and(|at| at.elapsed() < CLAIM_FOR) {
-        return Err(Failure::new(
-            "its follower is running: stop that first, and wait 3 s",
-        ));
-    }
-    context.backups.state().followers.remove(target);
-    store(context, audit, target.to_owned(), false).await
-}
-
-async fn store(
-    context: &Context,
-    audit: Audit,
-    target: String,
-    is_followed: bool,
-) -> Result<(), Failure> {
-    let decide = move |it: &Cluster| Ok(edit::follow_backup(it, target, is_followed));
-    context.state.edit(audit, decide).await?;
-    Ok(())
 }
 
 /// Takes cuts while they are wanted, and stores new targets. Runs until the term ends.
@@ -220,32 +151,26 @@ pub(crate) async fn keep_cutting(context: Arc<Context>) {
         }
         let began = Instant::now();
         let read = positions::read(&context, positions::WITHIN_A_SECOND).await;
-        let new = record(&context, read.map(|it| it.cut));
-        if let Some(target) = new.filter(|_| context.store.health().error.is_none())
-            && let Err(error) = store(&context, Audit::own("backup/follow"), target, true).await
-        {
+        record(&context, read.map(|it| it.cut));
+        if let Err(error) = targets::store_reports(&context).await {
             tracing::warn!(%error, "cannot store the target of a backup; retrying");
         }
         sleep_until(began + CUT_EVERY).await;
     }
 }
 
-/// Keeps a cut. Returns a target that has a backup, and is not on record yet.
-fn record(context: &Context, cut: Result<Cut, Failure>) -> Option<String> {
-    let (cluster, mut state) = (context.state.cluster(), context.backups.state());
-    state.error = cut
-        .as_ref()
-        .err()
-        .map(ToString::to_string)
-        .unwrap_or_default();
+/// Keeps a cut, and drops the old ones.
+fn record(context: &Context, cut: Result<Cut, Failure>) {
+    let (now, mut state) = (sequence(context), context.backups.state());
+    state.error = match &cut {
+        Ok(cut) => cut::first_missing(cut)
+            .map(|it| it.to_string())
+            .unwrap_or_default(),
+        Err(error) => error.to_string(),
+    };
     state.cuts.extend(cut);
-    let oldest = now_ms() - KEPT_FOR.as_millis() as i64;
-    state.cuts.retain(|it| it.time_ms > oldest);
-    let followed = &cluster.maintenance().followed;
+    let age_max = Some(KEPT_FOR.as_millis() as i64);
     state
-        .followers
-        .retain(|target, it| followed.contains(target) || it.1.elapsed() < KEPT_FOR);
-    let mut reports = state.followers.values().map(|it| &it.0);
-    let new = reports.find(|it| it.newest_ms > 0 && !followed.contains(&it.target));
-    new.map(|it| it.target.clone())
+        .cuts
+        .retain(|it| now.millis_since(it.sequence) < age_max);
 }

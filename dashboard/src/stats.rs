@@ -33,6 +33,7 @@ pub fn status(context: &Context) -> Status {
     let stats = overview.stats.clone();
     let mut status = Status::of(overview, unixtime());
     (status.hosts, status.zones) = hosts::if_lost(context, &status, &stats);
+    status.backups = crate::backups::targets::status(context);
     context.health.series().set_rates(&mut status);
     status
 }
@@ -112,7 +113,7 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
         store_error: store.error.as_deref(),
         store_usage: store.usage,
         usage: &usage,
-        followers: &context.backups.followers(cluster),
+        followers: &crate::backups::targets::followers(context, cluster),
         coordinators: &context.polls.coordinators(),
         objection: objection.as_ref(),
         unconfirmed: &Vec::from_iter(unconfirmed.into_keys()),

@@ -99,6 +99,7 @@ export const FINDINGS = {
   "The backup in {target} is not up to date.": "{target} 中的备份不是最新的。",
   "A restore would lack the latest writes.": "恢复时会缺少最近的写入。",
   "Start `backup follow`, and read its log. If that target is no longer in use, forget it.": "请启动 `backup follow` 并查看其日志。如果不再使用该目标，请将其移除。",
+  "The follower of {target} cannot begin a backup.": "{target} 的跟随进程无法开始备份。",
   "The backup in {target} has a gap of {seconds} s.": "{target} 中的备份有 {seconds} 秒的缺口。",
   "The times within it cannot be restored.": "缺口内的时间点无法恢复。",
   "If the follower was running, raise ha_backlog_span or speed up its target.": "如果跟随进程当时在运行，请调高 ha_backlog_span 或加快其目标存储。",

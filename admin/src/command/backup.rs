@@ -1,18 +1,21 @@
 //! The sub-commands for backups.
 
+use std::fmt;
 use std::str::FromStr;
 
 use clap::{Args, Subcommand};
+use codis_backup::slots::SlotSet;
 use codis_core::units::ByteSize;
-use jiff::civil::{DateTime, Time};
+use jiff::fmt::temporal::Pieces;
 use jiff::{Timestamp, Zoned};
 
 use super::values::seconds;
 
 pub const BACKUP_HELP: &str = "\
 TARGET is a folder or s3://BUCKET/PREFIX. S3 uses AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
-AWS_REGION and AWS_ENDPOINT. The password of the servers is in CODIS_PRODUCT_AUTH or
-CODIS_PRODUCT_AUTH_FILE. For an ACL user, set CODIS_PRODUCT_AUTH_USER and CODIS_PRODUCT_AUTH_PASS.
+AWS_REGION and AWS_ENDPOINT, or AWS_PROFILE. The password of the servers is in CODIS_PRODUCT_AUTH
+or CODIS_PRODUCT_AUTH_FILE. For an ACL user, set CODIS_PRODUCT_AUTH_USER and
+CODIS_PRODUCT_AUTH_PASS.
 
 Examples:
   codis-admin backup create /var/backups/codis/demo
@@ -22,6 +25,7 @@ Examples:
 
 /// A command for backups.
 #[derive(Debug, Subcommand)]
+#[expect(clippy::large_enum_variant, reason = "a process has one")]
 pub enum BackupCommand {
     /// Save the records and all keys as of one instant
     Create(Writing),
@@ -30,7 +34,7 @@ pub enum BackupCommand {
         #[allow(missing_docs, reason = "a comment would replace the help")]
         #[command(flatten)]
         writing: Writing,
-        /// Begin a new backup with new snapshots this often
+        /// Begin a new backup with new snapshots at least this often
         #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = period)]
         base_every: u64,
     },
@@ -53,17 +57,26 @@ pub enum BackupCommand {
     Prune {
         /// A folder, or s3://BUCKET/PREFIX
         target: String,
-        /// A time such as 7d or 12h, or a number of backups
+        /// A time such as 4w, 7d, 12h or 30m (minutes), or a number of backups
         #[arg(long)]
         keep: Keep,
         /// Delete them [default: only list them]
         #[arg(long)]
         confirm: bool,
     },
-    /// End the findings about a target that is no longer followed; its files stay
+    /// Remove a target that is no longer used from the status; its files stay
     Forget {
         /// The target, as the status names it
         target: String,
+    },
+    /// Let prune delete a backup that it keeps beyond the retention
+    #[non_exhaustive]
+    Release {
+        /// A folder, or s3://BUCKET/PREFIX
+        target: String,
+        /// The backup
+        #[arg(long)]
+        id: String,
     },
 }
 
@@ -75,6 +88,9 @@ pub struct Writing {
     /// Accept a target whose backups are of a lost product with the same name
     #[arg(long)]
     pub adopt: bool,
+    /// Adopt it even while that product still writes to it
+    #[arg(long, requires = "adopt")]
+    pub force: bool,
     /// The local disk space for writes that are not in the target yet
     #[arg(long, value_name = "SIZE", default_value = "2gb")]
     pub spool_max: ByteSize,
@@ -88,9 +104,18 @@ pub struct Restoring {
     /// The backup, as of its start [default: the newest time]
     #[arg(long, conflicts_with = "time")]
     pub id: Option<String>,
-    /// The local 14:04:30 or '2026-03-01 14:04:30', 2026-03-01T14:04:30Z, or seconds since 1970
+    /// 14:04:30 or '2026-03-01 14:04:30', local or with Z or +02:00; or seconds since 1970
     #[arg(long, value_parser = |text: &str| time(text, &Zoned::now()))]
     pub time: Option<Timestamp>,
+    /// Which one, from 1, if the target has that time more than once
+    #[arg(long, value_name = "N", requires = "time")]
+    pub occurrence: Option<usize>,
+    /// Take the slots that were not saved at that time from the last time that has them
+    #[arg(long)]
+    pub mixed: bool,
+    /// Only these slots, such as 0-340,700
+    #[arg(long)]
+    pub slots: Option<SlotSet>,
     /// Only this database
     #[arg(long, value_name = "N")]
     pub db: Option<u16>,
@@ -126,35 +151,53 @@ impl FromStr for Keep {
     }
 }
 
+impl fmt::Display for Keep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (count, unit) = match *self {
+            Self::Count(count) => (count as u64, "backup"),
+            Self::Seconds(all) => {
+                let mut units = [(86_400, "day"), (3600, "hour"), (60, "minute")].into_iter();
+                units
+                    .find(|it| all % it.0 == 0)
+                    .map_or((all, "second"), |it| (all / it.0, it.1))
+            }
+        };
+        match count {
+            1 => write!(f, "the last {unit}"),
+            _ => write!(f, "the last {count} {unit}s"),
+        }
+    }
+}
+
 impl BackupCommand {
     /// Returns true if it calls the dashboard.
     pub const fn needs_dashboard(&self) -> bool {
         !matches!(
             self,
-            Self::List { .. } | Self::Verify { .. } | Self::Prune { .. }
+            Self::List { .. } | Self::Verify { .. } | Self::Prune { .. } | Self::Release { .. }
         )
     }
 }
 
-/// Parses a duration that may have days, into seconds.
-fn period(text: &str) -> Result<u64, &'static str> {
-    let total = match text.split_once('d') {
-        None => seconds(text).ok(),
-        Some((days, rest)) => {
-            let rest = if rest.is_empty() {
-                Some(0)
-            } else {
-                seconds(rest).ok()
-            };
-            days.parse::<u16>()
-                .ok()
-                .zip(rest)
-                .map(|(days, rest)| rest.saturating_add(u64::from(days) * 86_400))
+/// Parses a duration that may have weeks and days, into seconds.
+fn period(mut text: &str) -> Result<u64, &'static str> {
+    let (invalid, mut total) = (
+        "expected a duration such as 30m (minutes), 12h, 7d or 4w",
+        0,
+    );
+    for (unit, length) in [('w', 7 * 86_400), ('d', 86_400)] {
+        if let Some((count, rest)) = text.split_once(unit) {
+            total += u64::from(count.parse::<u16>().or(Err(invalid))?) * length;
+            text = rest;
         }
-    };
-    total
-        .filter(|it| (1..=u64::from(u32::MAX)).contains(it))
-        .ok_or("expected a duration such as 30m, 12h or 7d")
+    }
+    if !text.is_empty() {
+        total = total.saturating_add(seconds(text).or(Err(invalid))?);
+    }
+    (1..=u64::from(u32::MAX))
+        .contains(&total)
+        .then_some(total)
+        .ok_or(invalid)
 }
 
 /// Parses a time. One without a date is the last such time before `now`.
@@ -170,25 +213,32 @@ fn time(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     {
         return Timestamp::from_millisecond((seconds * 1000.0) as i64)
             .map_err(|_| invalid.to_owned());
-    } else if let Ok(time) = text.parse() {
-        return Ok(time);
     }
-    let of_day = |time: Time| {
-        let date = if time > now.time() {
-            now.date().yesterday().ok()?
-        } else {
-            now.date()
-        };
-        Some(date.to_datetime(time))
+    let text = text
+        .replace(" UTC", "Z")
+        .replace(" +", "+")
+        .replace(" -", "-");
+    let of_day = format!("1970-01-01T{}", text.trim_start_matches(['T', 't']));
+    let dated = Pieces::parse(&text).ok();
+    let has_date = dated.is_some();
+    let pieces = dated
+        .or_else(|| Pieces::parse(&of_day).ok())
+        .ok_or(invalid)?;
+    let zone = match pieces.to_numeric_offset() {
+        Some(offset) => Some(offset.to_time_zone()),
+        None => pieces.to_time_zone().map_err(|it| it.to_string())?,
     };
-    let local = text
-        .parse::<DateTime>()
-        .ok()
-        .or_else(|| of_day(text.parse().ok()?));
-    let local = now
-        .time_zone()
-        .to_ambiguous_timestamp(local.ok_or(invalid)?);
-    local
+    let (now, time) = (
+        zone.map_or(now.clone(), |it| now.with_time_zone(it)),
+        pieces.time().unwrap_or_default(),
+    );
+    let date = match has_date {
+        true => pieces.date(),
+        false if time > now.time() => now.date().yesterday().or(Err(invalid))?,
+        false => now.date(),
+    };
+    now.time_zone()
+        .to_ambiguous_timestamp(date.to_datetime(time))
         .unambiguous()
         .map_err(|_| "the clocks change at that time: add the offset, such as +02:00".to_owned())
 }
@@ -214,6 +264,10 @@ mod tests {
             ("14:05:30", "2026-02-28T13:05:30Z"),
             ("2026-02-01 14:05:30", "2026-02-01T13:05:30Z"),
             ("2026-02-01T14:05:30+02:00", "2026-02-01T12:05:30Z"),
+            ("14:04:55+02:00", "2026-03-01T12:04:55Z"),
+            ("14:04:55 -0500", "2026-02-28T19:04:55Z"),
+            ("12:30 UTC", "2026-03-01T12:30:00Z"),
+            ("2026-02-01 14:05:30.25+05:30", "2026-02-01T08:35:30.25Z"),
             ("1772366400.5", "2026-03-01T12:00:00.5Z"),
         ] {
             assert_eq!(time(text, &now()).unwrap().to_string(), expected);
@@ -222,6 +276,15 @@ mod tests {
             time("2025-10-26 02:30", &now())
                 .unwrap_err()
                 .contains("offset")
+        );
+    }
+
+    #[test]
+    fn a_retention_says_what_it_means() {
+        let said = ["6m", "1w2d", "1"].map(|it| it.parse::<Keep>().unwrap().to_string());
+        assert_eq!(
+            said,
+            ["the last 6 minutes", "the last 9 days", "the last backup"]
         );
     }
 

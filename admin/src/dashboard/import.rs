@@ -13,7 +13,7 @@ pub(super) mod files;
 pub(super) mod masters;
 pub(super) mod members;
 mod pause;
-pub(super) mod preflight;
+mod preflight;
 pub(super) mod running;
 pub(super) mod sources;
 mod unfinished;
@@ -27,13 +27,11 @@ use claim::Claim;
 use codis_runtime::peer::{self, Login};
 use codis_runtime::secret::Secret;
 use codis_runtime::signals::{self, SIGHUP, SIGINT, SIGTERM, Signals};
-use codis_transfer::{
-    Comparison, Error, Manifest, Names, Obstacle, Progress, Route, compare_pinned,
-};
+use codis_transfer::{Comparison, Error, Manifest, Names, Obstacle, Progress, compare_pinned};
 use futures_util::future::{FutureExt as _, join_all, select_all};
 use masters::{Masters, PinsChanged};
 use pause::{Pause, SWITCH};
-use running::Running;
+use running::{Purpose, Running};
 use serde_json::json;
 use sources::Source;
 use tokio::task::JoinSet;
@@ -263,15 +261,14 @@ impl Import<'_> {
         let mut copies = JoinSet::new();
         for (source, manifest) in self.sources.iter().zip(&self.manifests) {
             let shown = (progress.clone(), self.names.hold());
-            let route = Route {
-                master: source.addr.clone(),
-                replica: None,
-                login: source.login.clone(),
-                target_login: self.product.clone(),
+            let purpose = match source.is_file() {
+                true => Purpose::File(manifest.clone()),
+                false if source.must_be_idle() => Purpose::IdleServer(manifest.clone()),
+                false => Purpose::Server(manifest.clone()),
             };
             copies.spawn(Running::copy(
-                (route, source.must_be_idle()),
-                manifest.clone(),
+                source.route(self.product),
+                purpose,
                 shown,
                 masters.clone(),
             ));

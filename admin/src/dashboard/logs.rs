@@ -47,6 +47,8 @@ impl Entry {
             },
             match self.order.as_ref().zip(self.to.as_ref()) {
                 Some((order, to)) => format!("{order} to {to}"),
+                // The rest is the name of a target.
+                None if self.what.starts_with("backup/") => self.what.replacen('/', " ", 2),
                 None => self
                     .what
                     .replacen("adopt ", "new master of group ", 1)

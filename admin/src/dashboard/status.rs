@@ -11,7 +11,7 @@ use codis_runtime::http::ClientError;
 use serde::Serialize;
 
 use super::{Dashboard, failovers, hosts, spares, standard, views};
-use crate::output::{Answer, elapsed, local_time, note, printable};
+use crate::output::{Answer, elapsed, local_time, note, printable, table, zoned_time};
 use crate::verbose_client::is_locked;
 
 /// How long `status` waits for new polls after a change, and how often it asks meanwhile.
@@ -160,6 +160,7 @@ fn text(report: &Report) -> String {
     blocks.extend((!status.proxies.is_empty()).then(|| views::proxy_table(status)));
     blocks.extend((!status.sentinels.is_empty()).then(|| views::sentinel_table(status)));
     blocks.extend((!status.spares.is_empty()).then(|| spares::spare_table(&status.spares)));
+    blocks.extend((!status.backups.is_empty()).then(|| backup_table(status)));
     blocks.extend((status.hosts.len() > 1).then(|| hosts::loss_table(status)));
     let unchecked = printable(&status.without_ids.join(", "));
     blocks.extend(
@@ -171,6 +172,27 @@ fn text(report: &Report) -> String {
     blocks
         .extend((!report.failovers.is_empty()).then(|| failovers::with_header(&report.failovers)));
     blocks.join("\n")
+}
+
+fn backup_table(status: &Status) -> String {
+    let time = |millis: i64| match millis / 1000 {
+        0 => "-".to_owned(),
+        at => format!(
+            "{} ({} ago)",
+            zoned_time(at * 1000),
+            elapsed(status.time - at)
+        ),
+    };
+    let rows = status.backups.iter().map(|it| {
+        let kind = if it.followed { "followed" } else { "created" };
+        vec![
+            it.target.clone(),
+            time(it.oldest_ms),
+            time(it.newest_ms),
+            kind.to_owned(),
+        ]
+    });
+    table("BACKUPS OLDEST NEWEST KIND", rows.collect())
 }
 
 fn finding(finding: &Finding, now: i64) -> String {

@@ -1,9 +1,13 @@
 //! Backups of real products, in folders and in S3.
 
+mod clock;
 mod faults;
+mod following;
+mod gateway;
 mod hazards;
 mod kills;
 mod old;
+mod restoring;
 mod s3;
 mod workload;
 
@@ -13,10 +17,28 @@ use codis_bed::backup::{Target, at, now_ms, product_of};
 use codis_bed::need;
 use codis_bed::operator::admin;
 use codis_bed::plain::{Server, Text as _};
-use codis_bed::product::{HALVES, until};
+use codis_bed::product::{Dashboard, HALVES, until};
 
 use crate::import::versions::{data, start, state};
 use crate::tool::stdout;
+
+const AT_ONCE: [&str; 2] = ["--repl-diskless-sync-delay", "0"];
+
+/// Starts a server that sends a snapshot at once.
+fn server() -> Server {
+    Server::start(&AT_ONCE)
+}
+
+async fn until_stale(board: &Dashboard, cause: &str) {
+    until(cause, async || {
+        board.finding("backup-stale").await.detail.contains(cause)
+    })
+    .await;
+}
+
+fn say(server: &Server, line: &str) -> String {
+    server.run(&Vec::from_iter(line.split(' '))).text()
+}
 
 /// Saves all types in a snapshot and in a stream, and restores them into two groups and back.
 async fn all_types_survive(version: &str) {

@@ -86,7 +86,9 @@ impl Target {
         let (now, mut end) = (now_ms(), 0);
         until("the follower has saved this time", async || {
             tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-            end = self.spans(board).iter().map(|it| it.1).max().unwrap_or(0);
+            let ends = self.spans(board).into_iter().map(|it| it.1);
+            // A clock may have been ahead.
+            end = ends.filter(|it| *it <= now_ms()).max().unwrap_or(0);
             end > now
         })
         .await;

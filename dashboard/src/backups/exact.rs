@@ -6,12 +6,15 @@ use std::time::Duration;
 use codis_core::api::{CutPause, CutQuery, TakenCut};
 use codis_core::model::Proxy;
 use codis_runtime::http::ClientError;
+use codis_topom::cut::first_missing;
+use codis_topom::inquiry::ServerState;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
 use super::positions::{self, Reading};
 use crate::context::Context;
 use crate::failure::Failure;
+use crate::servers::knock;
 
 /// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -23,7 +26,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 enum Answer {
     /// Whether its pause lasts.
     Lasts(bool),
-    /// It refuses connections, so it has no clients.
+    /// Both of its ports refuse connections, so it has no clients.
     Absent,
     Failed(String),
 }
@@ -45,9 +48,13 @@ pub(crate) async fn cut(context: &Context, query: CutQuery) -> Result<TakenCut, 
         let exact = paused(context, &proxies, id, pause).await;
         paused_us = u64::try_from(began.elapsed().as_micros()).ok();
         match exact {
+            Ok(exact) if !exact.cut.missing.is_empty() => doubt = substitute(&exact),
             Ok(exact) => (doubt, reading) = (check(context, &exact, &proxies).await, exact),
             Err(why) => doubt = Some(why),
         }
+    }
+    if let Some(missing) = first_missing(&reading.cut).filter(|_| !query.partial) {
+        return Err(Failure::new(missing.to_string()));
     }
     Ok(TakenCut {
         doubt: doubt.unwrap_or_default(),
@@ -102,7 +109,7 @@ async fn check(context: &Context, reading: &Reading, paused: &[Proxy]) -> Option
         servers.skip(1).map(|server| (&server.addr, &it.history))
     });
     let succeeds = async |(addr, history): (&String, &String)| {
-        let report = positions::report(context, addr, ANSWER_MAX).await?;
+        let (report, _) = positions::report(context, addr, ANSWER_MAX).await?;
         let is_successor = report.is_master && report.previous?.0 == *history;
         is_successor.then(|| format!("{addr} may have replaced its master"))
     };
@@ -112,7 +119,8 @@ async fn check(context: &Context, reading: &Reading, paused: &[Proxy]) -> Option
 }
 
 fn substitute(reading: &Reading) -> Option<String> {
-    let group = reading.substituted?;
+    let missing = reading.cut.missing.keys().next().copied();
+    let group = missing.or(reading.substituted)?;
     Some(format!("the master of group {group} does not answer"))
 }
 
@@ -121,6 +129,11 @@ fn failure(answers: &BTreeMap<String, Answer>) -> Option<String> {
         Answer::Failed(why) => Some(format!("proxy {addr} {why}")),
         Answer::Lasts(_) | Answer::Absent => None,
     })
+}
+
+/// Returns true if the proxy's port for clients refuses connections.
+async fn has_no_clients(proxy: &Proxy, limit: Duration) -> bool {
+    timeout(limit, knock(&proxy.proxy_addr)).await == Ok(ServerState::Gone)
 }
 
 /// Returns the answers by admin address.
@@ -133,7 +146,9 @@ async fn ask_all(
     let ask = async |proxy: &Proxy| {
         let answer = match timeout(limit, context.proxies.query(proxy, "cut", &order)).await {
             Ok(Ok(lasts)) => Answer::Lasts(lasts),
-            Ok(Err(error)) if error.is_refused() => Answer::Absent,
+            Ok(Err(error)) if error.is_refused() && has_no_clients(proxy, limit).await => {
+                Answer::Absent
+            }
             Ok(Err(ClientError::Status { code: 404, .. })) => {
                 Answer::Failed("is too old to pause writes".to_owned())
             }

@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_core::api::Cut;
+use codis_core::api::{Cut, DataSize};
 use codis_core::copy::Report;
 use codis_core::model::Group;
+use codis_runtime::peer::Fields;
 use codis_topom::Cluster;
 use codis_topom::confirm::Unconfirmed;
 use codis_topom::cut::{self, NoCut};
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
-use super::now_ms;
+use super::{now_ms, sequence};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::{servers, witnesses, write_ack};
@@ -38,34 +39,39 @@ pub(super) fn sets(context: &Context, cluster: &Cluster) -> BTreeMap<u32, Vec<St
     members.flatten().collect()
 }
 
-/// Takes a cut within `limit`, without a pause.
+/// Takes a cut within `limit`, without a pause. It may have missing slots.
 pub(super) async fn read(context: &Context, limit: Duration) -> Result<Reading, Failure> {
     let deadline = Instant::now() + limit;
     let mut silent = Vec::new();
     loop {
-        let (cluster, time_ms) = (context.state.cluster(), now_ms());
+        let (cluster, time_ms, sequence) = (context.state.cluster(), now_ms(), sequence(context));
         let left = deadline.saturating_duration_since(Instant::now());
         let groups = Vec::from_iter(cluster.groups().filter(|it| !it.servers.is_empty()));
         let ask = |group| position(context, (&cluster, group), &silent, left);
         let answers = join_all(groups.iter().copied().map(ask)).await;
         let all = || groups.iter().map(|it| it.id).zip(&answers);
+        // The sentinels may have replaced a master.
+        let unconfirmed = witnesses::unconfirmed(context, &cluster);
         let positions = all()
+            .filter(|(id, _)| !matches!(unconfirmed.get(id), Some(Unconfirmed::Newer { .. })))
             .filter_map(|(id, it)| Some((id, it.clone()?)))
             .collect();
         // The next attempt does not wait for them, so that it fits between two flips.
         let lacks_master = |it: &Option<Report>| it.as_ref().is_none_or(|it| !it.is_master);
         silent = Vec::from_iter(all().filter(|it| lacks_master(it.1)).map(|it| it.0));
-        let cut = match cut::assemble([&cluster, &context.state.cluster()], &positions, time_ms) {
+        let records = [&*cluster, &context.state.cluster()];
+        let mut cut = match cut::assemble_partial(records, &positions, time_ms) {
             Err(NoCut::Changed) if Instant::now() < deadline => continue,
             assembled => assembled.map_err(|it| Failure::new(it.to_string()))?,
         };
-        // Another leader may have moved slots, and the sentinels may have replaced a master.
+        // Another leader may have moved slots.
         context.order()?;
-        let mut unconfirmed = witnesses::unconfirmed(context, &cluster).into_values();
-        if let Some(newer) = unconfirmed.find(|it| matches!(it, Unconfirmed::Newer { .. })) {
-            return Err(Failure::new(newer.to_string()));
-        } else if Instant::now() > deadline {
+        if Instant::now() > deadline {
             return Err(Failure::new("the servers answer too slowly"));
+        }
+        cut.sequence = sequence;
+        for (id, group) in &mut cut.groups {
+            group.size = context.backups.state().sizes.get(id).copied();
         }
         let substituted = silent.into_iter().find(|it| cut.groups.contains_key(it));
         return Ok(Reading {
@@ -85,12 +91,10 @@ async fn position(
 ) -> Option<Report> {
     if !silent.contains(&group.id) {
         let master = report(context, cluster.master(group.id), limit / 2).await;
-        if let Some(master) = master.filter(|it| it.is_master) {
-            context
-                .backups
-                .state()
-                .histories
-                .insert(group.id, master.at.stream.clone());
+        if let Some((master, size)) = master.filter(|it| it.0.is_master) {
+            let mut state = context.backups.state();
+            state.histories.insert(group.id, master.at.stream.clone());
+            state.sizes.insert(group.id, size);
             return Some(master);
         }
     }
@@ -98,7 +102,7 @@ async fn position(
     let all = || Vec::from_iter(group.servers.iter().skip(1).map(|it| it.addr.clone()));
     let (has_set, replicas) = (set.is_some(), set.unwrap_or_else(all));
     let reports = join_all(replicas.iter().map(|it| report(context, it, limit / 3))).await;
-    let reports = Vec::from_iter(reports.into_iter().flatten());
+    let reports = Vec::from_iter(reports.into_iter().flatten().map(|it| it.0));
     let histories = &mut context.backups.state().histories;
     // A term may begin while the master is down.
     let first = reports
@@ -111,7 +115,11 @@ async fn position(
 }
 
 /// Returns what a server reports within `limit`.
-pub(super) async fn report(context: &Context, addr: &str, limit: Duration) -> Option<Report> {
+pub(super) async fn report(
+    context: &Context,
+    addr: &str,
+    limit: Duration,
+) -> Option<(Report, DataSize)> {
     let idle = context.backups.state().peers.remove(addr);
     let ask = async {
         if let Some(mut peer) = idle
@@ -126,5 +134,24 @@ pub(super) async fn report(context: &Context, addr: &str, limit: Duration) -> Op
     let (peer, info) = timeout(limit, ask).await.ok()??;
     context.backups.state().peers.insert(addr.to_owned(), peer);
     let is_loading = info.get("loading").is_some_and(|it| it == "1");
-    Report::read(|name| info.get(name).map(String::as_str)).filter(|_| !is_loading)
+    let report = Report::read(|name| info.get(name).map(String::as_str))?;
+    (!is_loading).then(|| (report, size_of(&info)))
+}
+
+fn size_of(info: &Fields) -> DataSize {
+    let keys = |line: &String| {
+        line.strip_prefix("keys=")?
+            .split(',')
+            .next()?
+            .parse::<u64>()
+            .ok()
+    };
+    // The figure wraps around if the server overestimates its buffers.
+    let bytes = info
+        .get("used_memory_dataset")
+        .and_then(|it| it.parse::<i64>().ok());
+    DataSize::new(
+        info.values().filter_map(keys).sum(),
+        bytes.map_or(0, i64::unsigned_abs),
+    )
 }

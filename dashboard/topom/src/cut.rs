@@ -62,6 +62,24 @@ pub fn substitute(replicas: Vec<Report>, history: &str, has_set: bool) -> Option
 /// # Errors
 /// See [`NoCut`].
 pub fn assemble(
+    records: [&Cluster; 2],
+    positions: &BTreeMap<u32, Report>,
+    time_ms: i64,
+) -> Result<Cut, NoCut> {
+    let cut = assemble_partial(records, positions, time_ms)?;
+    first_missing(&cut).map_or(Ok(cut), Err)
+}
+
+/// Returns why a cut has missing slots, if it has any.
+pub fn first_missing(cut: &Cut) -> Option<NoCut> {
+    cut.missing.keys().next().copied().map(NoCut::Silent)
+}
+
+/// Like [`assemble`], but a group without a position only makes its slots missing.
+///
+/// # Errors
+/// See [`NoCut`].
+pub fn assemble_partial(
     [before, after]: [&Cluster; 2],
     positions: &BTreeMap<u32, Report>,
     time_ms: i64,
@@ -76,23 +94,26 @@ pub fn assemble(
     if !is_same {
         return Err(NoCut::Changed);
     }
-    let group = |(id, slots)| {
-        let at = &positions.get(&id).ok_or(NoCut::Silent(id))?.at;
-        let (history, offset) = (at.stream.clone(), at.offset);
-        Ok((
-            id,
-            GroupCut {
-                slots,
-                history,
-                offset,
-            },
-        ))
-    };
-    Ok(Cut {
+    let mut cut = Cut {
         time_ms,
         pins: before.pins().clone(),
-        groups: slots.into_iter().map(group).collect::<Result<_, _>>()?,
-    })
+        restored: before.maintenance().restored.clone(),
+        ..Cut::default()
+    };
+    for (id, slots) in slots {
+        if let Some(Report { at, .. }) = positions.get(&id) {
+            let group = GroupCut {
+                slots,
+                history: at.stream.clone(),
+                offset: at.offset,
+                size: None,
+            };
+            cut.groups.insert(id, group);
+        } else {
+            cut.missing.insert(id, slots);
+        }
+    }
+    Ok(cut)
 }
 
 #[cfg(test)]

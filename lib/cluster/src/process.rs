@@ -120,6 +120,11 @@ impl Process {
         })
     }
 
+    /// Sets a variable for the next restart.
+    pub fn set_env(&mut self, name: &str, value: impl AsRef<std::ffi::OsStr>) {
+        self.command.env(name, value);
+    }
+
     /// Kills the process if it runs, and starts the same command again on the same files.
     ///
     /// # Errors

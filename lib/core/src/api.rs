@@ -18,7 +18,10 @@ mod sync;
 mod traffic;
 mod usage;
 
-pub use backup::{Cut, CutPause, CutQuery, Cuts, CutsQuery, Follower, GroupCut, Sources, TakenCut};
+pub use backup::{
+    BackupStatus, Cut, CutPause, CutQuery, Cuts, CutsQuery, DataSize, Follower, GroupCut, Restored,
+    Sequence, Sources, TakenCut,
+};
 pub use certificate::{Certificate, Validity};
 pub use clients::{
     ClientFilter, ClientInfo, ClientLoad, ClientQuery, ClientRanking, GroupBy, Membership,

@@ -243,6 +243,12 @@ pub struct Maintenance {
     /// The targets that `backup follow` must keep up to date.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub followed: BTreeSet<String>,
+    /// The first and the last millisecond that each target was last known to have.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub backups: BTreeMap<String, (i64, i64)>,
+    /// The products whose backups were restored into this one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub restored: Vec<crate::api::Restored>,
 }
 
 /// The drain of a host.

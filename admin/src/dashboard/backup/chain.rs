@@ -1,19 +1,23 @@
 //! The feeds of one backup, and the cuts that they have reached.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use codis_backup::history::Reach;
+use codis_backup::index::Tail;
 use codis_core::api::Cut;
 
 use super::feed::Feed;
-use super::history::Reach;
-use super::index::{Place, Point, Tail};
 use super::product::Product;
 use super::report;
 use super::spool::Piece;
 
 /// The longest pause between two snapshots of a group that fail.
 const RETRY_MAX: Duration = Duration::from_secs(60);
+/// The same while no server forks, as when the group is down.
+const DOWN_RETRY_MAX: Duration = Duration::from_secs(2);
+/// A stream that has not grown for this long no longer delays the cuts of the other groups.
+const STALLED_AFTER: Duration = Duration::from_secs(4);
 /// A feed that has lasted this long was no failed attempt.
 const STABLE_AFTER: Duration = Duration::from_secs(120);
 
@@ -26,6 +30,7 @@ pub struct Chain<'a> {
 struct Failure {
     count: usize,
     at: Instant,
+    pause: Duration,
     cause: String,
 }
 
@@ -48,10 +53,8 @@ impl<'a> Chain<'a> {
         let shared = &self.product.shared;
         for &group in shared.groups.borrow().keys() {
             let failure = self.failures.get(&group);
-            let pause =
-                |it: &Failure| Duration::from_secs((1 << it.count.min(8)) / 4).min(RETRY_MAX);
             if !self.feeds.contains_key(&group)
-                && failure.is_none_or(|it| it.at.elapsed() >= pause(it))
+                && failure.is_none_or(|it| it.at.elapsed() >= it.pause)
             {
                 let attempt = failure.map_or(0, |it| it.count);
                 self.feeds
@@ -76,27 +79,68 @@ impl<'a> Chain<'a> {
     /// Drops the feeds of these groups.
     pub fn remove(&mut self, groups: &[u32]) {
         for group in groups {
-            let cause = self.feeds.remove(group).and_then(|it| it.tape().end.take());
+            let feed = self.feeds.remove(group);
+            let has_forked = feed.as_ref().is_some_and(|it| it.tape().history.is_some());
+            let cause = feed.and_then(|it| it.tape().end.take());
             let before = self
                 .failures
                 .remove(group)
                 .filter(|it| it.at.elapsed() < STABLE_AFTER);
             if let Some(cause) = cause {
-                report(format_args!("group {group} needs a new snapshot: {cause}"));
+                if has_forked || before.as_ref().is_none_or(|it| it.cause != cause) {
+                    report(format_args!("group {group} needs a new snapshot: {cause}"));
+                }
                 let (count, at) = (before.map_or(0, |it| it.count) + 1, Instant::now());
-                self.failures.insert(*group, Failure { count, at, cause });
+                let limit = if has_forked {
+                    RETRY_MAX
+                } else {
+                    DOWN_RETRY_MAX
+                };
+                let pause = Duration::from_secs((1 << count.min(8)) / 4).min(limit);
+                self.failures.insert(
+                    *group,
+                    Failure {
+                        count,
+                        at,
+                        pause,
+                        cause,
+                    },
+                );
             }
         }
     }
 
-    /// Returns the most attempts that have failed for a group with slots.
-    pub fn failed_attempts(&self) -> usize {
-        let groups = self.product.shared.groups.borrow();
-        let needed = self
-            .failures
+    /// Returns true if a feed with a snapshot has ended.
+    pub fn has_lost_stream(&self) -> bool {
+        self.ended()
             .iter()
-            .filter(|it| groups.get(it.0).is_some_and(|it| it.is_owner));
-        needed.map(|it| it.1.count).max().unwrap_or(0)
+            .any(|it| self.feeds[it].tape().has_snapshot)
+    }
+
+    /// Returns the number of a group's snapshots that have failed; 0 while one is arriving.
+    pub fn failed_attempts(&self, group: u32) -> usize {
+        let is_arriving = self
+            .feeds
+            .get(&group)
+            .is_some_and(|it| it.tape().receiving.is_some());
+        self.failures
+            .get(&group)
+            .filter(|_| !is_arriving)
+            .map_or(0, |it| it.count)
+    }
+
+    /// Returns the groups whose streams do not grow.
+    pub fn stalled(&self) -> BTreeSet<u32> {
+        let is_stalled = |it: &Feed| {
+            it.tape()
+                .active_at
+                .is_none_or(|it| it.elapsed() > STALLED_AFTER)
+        };
+        self.feeds
+            .iter()
+            .filter(|it| is_stalled(it.1))
+            .map(|it| *it.0)
+            .collect()
     }
 
     /// Returns the groups with slots that have no snapshot yet.
@@ -127,34 +171,18 @@ impl<'a> Chain<'a> {
             .unwrap_or_else(|| self.product.trouble.borrow().clone())
     }
 
-    /// Returns the cut as the backup stores it, or whether the feeds can still reach it.
-    pub fn point(&self, cut: &Cut) -> Result<Point, Reach> {
-        let (mut worst, mut groups) = (Reach::Now, BTreeMap::new());
-        for (id, at) in &cut.groups {
-            let feed = self.feeds.get(id);
-            worst = worst.max(feed.map_or(Reach::Later, |it| it.reach(&at.history, at.offset)));
-            let base = feed.map(Feed::base).unwrap_or_default().to_owned();
-            groups.insert(
-                *id,
-                Place {
-                    slots: at.slots.clone(),
-                    base,
-                    offset: at.offset,
-                },
-            );
-        }
-        match worst {
-            Reach::Now => Ok(Point {
-                time_ms: cut.time_ms,
-                pins: cut.pins.clone(),
-                groups,
-            }),
-            other => Err(other),
-        }
+    /// Returns whether the feeds have reached a cut, apart from those of the `omitted` groups.
+    pub fn reach(&self, cut: &Cut, omitted: &[u32]) -> Reach {
+        let groups = cut.groups.iter().filter(|it| !omitted.contains(it.0));
+        let all = groups.map(|(id, at)| {
+            self.feeds
+                .get(id)
+                .map_or(Reach::Later, |it| it.reach(&at.history, at.offset))
+        });
+        all.max().unwrap_or(Reach::Never)
     }
 
-    /// Returns the files since the last call, and where the streams end. They have each cut that
-    /// [`Self::point`] has returned.
+    /// Returns the files since the last call, and where the streams end.
     pub fn seal(&self) -> std::io::Result<(Vec<Piece>, BTreeMap<u32, Tail>)> {
         let (mut pieces, mut tails) = (Vec::new(), BTreeMap::new());
         for (group, feed) in &self.feeds {

@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use codis_backup::history::{History, Reach};
+use codis_backup::index::{Part, Tail};
 use codis_core::api::Sources;
 use codis_core::copy::Report;
 use codis_runtime::peer::{Fields, Login, Peer};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::history::{History, Reach};
-use super::index::{Part, Tail};
 use super::spool::{Piece, Spool};
 
 const ANSWER_MAX: Duration = Duration::from_secs(3);
@@ -59,6 +59,8 @@ pub struct Tape {
     pub end: Option<String>,
     /// Why the stream is not being read; empty if it is.
     pub trouble: String,
+    /// When the stream has last grown, or has waited for the spool.
+    pub active_at: Option<Instant>,
     complete: Vec<Piece>,
     open: Option<(Piece, BufWriter<File>)>,
 }
@@ -72,13 +74,14 @@ impl Feed {
         attempt: usize,
     ) -> io::Result<Self> {
         let (base, history) = match tail {
-            Some(Tail { base, history }) => (base, Some(history)),
+            Some(Tail { base, history, .. }) => (base, Some(history)),
             None => (format!("{:016x}", codis_runtime::identity::random()?), None),
         };
         let has_snapshot = history.is_some();
         let tape = Mutex::new(Tape {
             history,
             has_snapshot,
+            active_at: Some(Instant::now()),
             ..Tape::default()
         });
         let reader = Arc::new(Reader {
@@ -133,7 +136,7 @@ impl Feed {
         let base = self.base().to_owned();
         Ok(Some((
             std::mem::take(&mut tape.complete),
-            Tail { base, history },
+            Tail::new(base, history),
         )))
     }
 }
@@ -180,13 +183,7 @@ impl Reader {
     /// Creates an empty file at this offset.
     fn piece(&self, offset: u64) -> io::Result<(Piece, File)> {
         let (file, path) = self.shared.spool.file()?;
-        let part = Part {
-            group: self.group,
-            base: self.base.clone(),
-            keys: None,
-            start: offset,
-            end: offset,
-        };
+        let part = Part::new(self.group, self.base.clone(), offset);
         Ok((
             Piece {
                 path,
@@ -219,6 +216,7 @@ impl Reader {
         }
         history.offset += bytes.len() as u64;
         piece.part.end = history.offset;
+        tape.active_at = Some(Instant::now());
         piece.charge.add(bytes.len() as u64);
         Ok(())
     }

@@ -1,228 +1,222 @@
 //! `backup follow`: appends a segment every few seconds, and begins a new backup now and then.
 
+mod append;
+mod upkeep;
+
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use futures_util::future::try_join;
-use tokio::time::sleep;
+use anyhow::{Context as _, bail};
+use codis_backup::catalog::{Backup, Catalog};
+use codis_backup::index::Index;
+use codis_backup::slots::SlotSet;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
-use super::catalog::{self, Backup};
+use super::catalog::{self, Depth};
 use super::chain::Chain;
-use super::create::{first_cut, manifest};
-use super::index::CUTS_APART_MS_MAX;
-use super::product::{Product, Taken};
+use super::create::first_cut;
+use super::product::Product;
 use super::writer::Writer;
 use super::{now_ms, report};
-use crate::command::Writing;
-use crate::dashboard::Dashboard;
-use crate::output::Answer;
 
-const SEGMENT_EVERY: Duration = Duration::from_secs(4);
-const TICK: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(2);
 /// The longest pause between two attempts to begin a backup. Each makes the servers fork.
 const BEGIN_RETRY_MAX: Duration = Duration::from_secs(300);
 /// A backup that is this much older than `--base-every` is not continued.
 const OVERDUE_MS: i64 = 3_600_000;
-/// The most characters of an error that the dashboard gets.
-const ERROR_CHARS_MAX: usize = 500;
+pub const UNSAVED: &str = "the last writes are not saved";
 
 /// The backup that is being written.
 struct Current<'a> {
     product: &'a Product,
-    chain: Chain<'a>,
-    writer: Writer,
-    /// A stream has ended since the last cut.
-    is_broken: bool,
+    writer: RefCell<Writer>,
+    /// The revision of the records that it has.
+    revision: Cell<Option<(u64, u64)>>,
+    /// Asks for the next backup before its time.
+    due: CancellationToken,
+    /// The last index that can be restored, if no later one will be.
+    broken: RefCell<Option<Index>>,
+    /// The next backup has begun.
+    is_replaced: Cell<bool>,
 }
 
+/// Follows until `stop`, and then saves the last writes.
 pub async fn run(
-    dashboard: &Dashboard,
-    writing: &Writing,
-    base_every: u64,
-) -> anyhow::Result<Answer> {
-    let (product, backups) = Product::open(dashboard, writing, true).await?;
-    let is_own = |it: &Backup| !it.last.tails.is_empty() && it.last.product_id == product.id;
-    let before = backups.into_iter().rfind(is_own);
-    tokio::select! {
-        error = product.poll() => Err(error),
-        Err(error) = follow(&product, before, base_every as i64 * 1000) => Err(error),
+    product: &Product,
+    catalog: &Catalog,
+    every_ms: i64,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
+    let first = stop
+        .run_until_cancelled(resume(product, catalog, every_ms))
+        .await;
+    let (mut current, mut chain) =
+        first.context("stopped before its first backup was complete")??;
+    loop {
+        let left_ms = (every_ms - current.writer.borrow().last.series_ms()).max(0);
+        let (left, mut next) = (Duration::from_millis(left_ms.unsigned_abs()), None);
+        let replace = async {
+            let is_early = timeout(left, current.due.cancelled()).await.is_ok();
+            next = Some(begin(product, Some((&current, is_early))).await);
+            current.is_replaced.set(true);
+            std::future::pending().await
+        };
+        tokio::select! {
+            appended = Box::pin(current.keep_appending(&mut chain, stop)) => appended?,
+            Err(error) = Box::pin(current.keep_up()) => return Err(error),
+            () = Box::pin(replace) => {}
+        }
+        let Some(next) = next else {
+            return Box::pin(current.save_all(&mut chain))
+                .await
+                .context(UNSAVED);
+        };
+        let before = current
+            .broken
+            .take()
+            .unwrap_or(current.writer.into_inner().last);
+        (current, chain) = next;
+        current.writer.get_mut().last.note_gap_after(&before);
     }
 }
 
-async fn follow(
-    product: &Product,
-    before: Option<Backup>,
+/// Continues the product's last followed backup, or else begins one.
+async fn resume<'a>(
+    product: &'a Product,
+    catalog: &Catalog,
     every_ms: i64,
-) -> anyhow::Result<Infallible> {
-    let is_usable =
-        |it: &Backup| it.hole.is_none() && now_ms() < it.last.start_ms() + every_ms + OVERDUE_MS;
-    let mut current = match before {
-        Some(Backup {
-            id, number, last, ..
-        }) if before.as_ref().is_some_and(is_usable) => {
-            report(format_args!("continuing {}/{id}", product.target));
-            let chain = Chain::new(product, last.tails.clone())?;
-            Current {
-                product,
-                chain,
-                writer: Writer { id, number, last },
-                is_broken: false,
-            }
-        }
-        _ => {
-            let mut new = begin(product).await;
-            let last = &mut new.writer.last;
-            last.gap_ms = before.map(|it| (it.last.end_ms(), last.start_ms()));
-            new
-        }
+) -> anyhow::Result<(Current<'a>, Chain<'a>)> {
+    let before = catalog
+        .backups
+        .iter()
+        .rfind(|it| it.is_followed() && it.owner() == product.id);
+    let is_usable = |it: &&Backup| {
+        let is_recent = now_ms() < it.last.start_ms() + every_ms + OVERDUE_MS;
+        let is_owner = catalog
+            .backups
+            .last()
+            .is_some_and(|it| it.owner() == product.id);
+        let is_last = catalog.unusable.iter().all(|other| other.id < it.id);
+        is_recent && is_owner && is_last && it.is_intact() && catalog.may_continue(&it.manifest)
     };
-    loop {
-        current.show("");
-        let age_ms = now_ms() - current.writer.last.start_ms();
-        let left = Duration::from_millis((every_ms - age_ms).clamp(0, every_ms).unsigned_abs());
-        let (due, is_replaced) = (tokio::sync::Notify::new(), std::cell::Cell::new(false));
-        let next = async {
-            tokio::select! {
-                () = sleep(left) => {}
-                () = due.notified() => {}
-            }
-            let next = begin(product).await;
-            is_replaced.set(true);
-            Ok(next)
-        };
-        let append = async {
-            // The last segment reaches to the start of the next backup.
-            while !is_replaced.get() {
-                if !current.append(|| is_replaced.get()).await? {
-                    due.notify_one();
-                    break;
-                }
-            }
-            anyhow::Ok(())
-        };
-        let (mut next, ()) = try_join(next, append).await?;
-        let (old, new) = (&current.writer.last, &mut next.writer.last);
-        let gap = Some((old.end_ms(), new.start_ms())).filter(|it| it.1 - it.0 > CUTS_APART_MS_MAX);
-        new.gap_ms = gap.or(old.gap_ms);
-        current = next;
+    let Some(Backup {
+        id,
+        manifest,
+        segments,
+        last,
+        ..
+    }) = before.filter(is_usable).cloned()
+    else {
+        let (mut current, chain) = Box::pin(begin(product, None)).await;
+        if let Some(before) = before {
+            current.writer.get_mut().last.note_gap_after(&before.last);
+        }
+        return Ok((current, chain));
+    };
+    until_writable(product).await;
+    report(format_args!("continuing {}/{id}", product.target));
+    let chain = Chain::new(product, last.tails.clone())?;
+    let writer = Writer {
+        id,
+        manifest,
+        number: segments.count(),
+        last,
+    };
+    Ok((Current::new(product, writer, None), chain))
+}
+
+/// Waits while the target refuses writes, so that no server forks in vain.
+async fn until_writable(product: &Product) {
+    let mut has_failed = false;
+    while let Err(error) = product.target.probe().await {
+        if !std::mem::replace(&mut has_failed, true) {
+            report(format_args!("cannot begin a backup: {error:#}; retrying"));
+        }
+        product.show_failure(Some(&error));
+        sleep(RETRY).await;
+    }
+    if has_failed {
+        product.show_failure(None);
     }
 }
+
+/// The backup that a new one replaces, and whether that happens before its time.
+type Before<'a> = Option<(&'a Current<'a>, bool)>;
 
 /// Begins a new backup, however many attempts that takes.
-async fn begin(product: &Product) -> Current<'_> {
+async fn begin<'a>(product: &'a Product, before: Before<'_>) -> (Current<'a>, Chain<'a>) {
     let mut pause = RETRY;
     loop {
-        let attempt = async {
-            product.shared.spool.recreate()?;
-            let mut chain = Chain::new(product, BTreeMap::new())?;
-            let (taken, point) = first_cut(product, &mut chain, &[]).await?;
-            let mut manifest = manifest(product, &taken, point);
-            let pieces;
-            (pieces, manifest.tails) = chain.seal()?;
-            let writer = Writer::begin(&product.target, manifest, &taken.records, &pieces).await?;
-            anyhow::Ok(Current {
-                product,
-                chain,
-                writer,
-                is_broken: false,
-            })
-        };
-        match attempt.await {
-            Ok(current) => {
-                report(format_args!(
-                    "saved {}/{}; following",
-                    product.target, current.writer.id
-                ));
-                return current;
-            }
-            Err(error) => {
-                report(format_args!("cannot begin a backup: {error:#}; retrying"));
-                show_error(product, &format!("{error:#}"));
-            }
+        until_writable(product).await;
+        let outcome = try_begin(product, before).await;
+        product.show_failure(outcome.as_ref().err());
+        match outcome {
+            Ok(begun) => return begun,
+            Err(error) => report(format_args!("cannot begin a backup: {error:#}; retrying")),
         }
         sleep(pause).await;
         pause = (pause * 2).min(BEGIN_RETRY_MAX);
     }
 }
 
-fn show_error(product: &Product, error: &str) {
-    if let Some(follower) = product.follower.borrow_mut().as_mut() {
-        follower.error = error.chars().take(ERROR_CHARS_MAX).collect();
+async fn try_begin<'a>(
+    product: &'a Product,
+    before: Before<'_>,
+) -> anyhow::Result<(Current<'a>, Chain<'a>)> {
+    let catalog = &catalog::read(&product.target, Depth::Newest).await?;
+    product.shared.spool.recreate()?;
+    let (mut chain, revision) = (
+        Chain::new(product, BTreeMap::new())?,
+        product.revision.get(),
+    );
+    let (taken, mut manifest, pieces) = first_cut(product, catalog, &mut chain, &[]).await?;
+    if let Some((current, is_early)) = before.filter(|it| !it.0.is_broken()) {
+        let Writer { id, last, .. } = &*current.writer.borrow();
+        if manifest.missing() - last.missing() != SlotSet::NONE {
+            bail!("it would lack slots that {id} has: {}", chain.trouble());
+        }
+        let first = last.series.as_ref().map_or(id, |it| &it.0);
+        manifest.series = is_early.then(|| (first.clone(), last.series_ms()));
     }
+    let writer = Writer::begin(&product.target, manifest, &taken.records, &pieces).await?;
+    report(format_args!(
+        "saved {}/{}; following",
+        product.target, writer.id
+    ));
+    Ok((Current::new(product, writer, Some(revision)), chain))
 }
 
-impl Current<'_> {
-    /// Updates what the dashboard is sent.
-    fn show(&self, error: &str) {
-        show_error(self.product, error);
-        if let Some(follower) = self.product.follower.borrow_mut().as_mut() {
-            let last = &self.writer.last;
-            (follower.newest_ms, follower.gap_ms) = (last.end_ms(), last.gap_ms);
+impl<'a> Current<'a> {
+    fn new(product: &'a Product, writer: Writer, revision: Option<(u64, u64)>) -> Self {
+        Self {
+            product,
+            writer: writer.into(),
+            revision: revision.into(),
+            due: CancellationToken::new(),
+            broken: RefCell::default(),
+            is_replaced: Cell::new(false),
         }
     }
 
-    /// Waits until a segment is due, and appends it. Returns false if the backup cannot continue.
-    async fn append(&mut self, is_last: impl Fn() -> bool) -> anyhow::Result<bool> {
-        let began = Instant::now();
-        while began.elapsed() < SEGMENT_EVERY && self.chain.ended().is_empty() && !is_last() {
-            self.chain.start_feeds()?;
-            sleep(TICK).await;
+    fn is_broken(&self) -> bool {
+        self.broken.borrow().is_some()
+    }
+
+    /// Asks for the next backup.
+    fn renew(&self, why: &str) {
+        if !self.due.is_cancelled() {
+            report(format_args!("{why}; beginning a new backup"));
+            self.due.cancel();
         }
-        let (product, ended, mut index) =
-            (self.product, self.chain.ended(), self.writer.last.next());
-        let cuts = product.cuts.borrow().clone();
-        for cut in cuts
-            .iter()
-            .filter(|it| it.time_ms > self.writer.last.end_ms())
-        {
-            if let Ok(point) = self.chain.point(cut) {
-                index.add(point, std::mem::take(&mut self.is_broken));
-            }
-        }
-        let Ok((pieces, tails)) = self
-            .chain
-            .seal()
-            .inspect_err(|it| report(format_args!("cannot write to the spool: {it}")))
-        else {
-            return Ok(false);
-        };
-        self.is_broken |= ended.iter().any(|it| tails.contains_key(it));
-        self.chain.remove(&ended);
-        self.chain.start_feeds()?;
-        index.tails = tails;
-        let process = product
-            .follower
-            .borrow()
-            .as_ref()
-            .map(|it| it.process.clone())
-            .unwrap_or_default();
-        let mut last_error = String::new();
-        while !(pieces.is_empty() && index.cuts.is_empty())
-            && let Err(error) = self
-                .writer
-                .append(&product.target, &process, index.clone(), &pieces)
-                .await
-        {
-            anyhow::ensure!(!error.is::<Taken>(), error);
-            let error = format!("{error:#}");
-            self.show(&error);
-            if std::mem::replace(&mut last_error, error).is_empty() {
-                report(format_args!("{last_error}; retrying"));
-            }
-            if is_last() || !product.shared.spool.path().exists() {
-                return Ok(false);
-            }
-            sleep(RETRY).await;
-        }
-        // A segment without its manifest restores nothing.
-        let has_spool = product.shared.spool.path().exists();
-        if !has_spool || catalog::is_deleted(&product.target, &self.writer.id).await {
-            report(format_args!("files of {} were deleted", self.writer.id));
-            return Ok(false);
-        }
-        self.show(&self.chain.trouble());
-        Ok(true)
+    }
+
+    /// Ends this backup at `usable`, or at its last index.
+    fn abandon(&self, why: &str, usable: Option<Index>) {
+        let usable = usable.unwrap_or_else(|| self.writer.borrow().last.clone());
+        self.product.show(&usable, why);
+        self.broken.replace(Some(usable));
+        self.renew(why);
     }
 }

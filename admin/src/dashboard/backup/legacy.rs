@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use codis_backup::index::{self, File, Index, Part, Point, RECORDS, SUMS};
 use codis_core::records::PinRecord;
-use codis_core::slot::SLOTS;
+use codis_core::slot::{SLOTS, SlotId};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::catalog::Damaged;
-use super::index::{self, File, Index, Part, Place, Point, RECORDS, SUMS};
 use super::target::{Listing, Target};
 
 const TABLE: &str = "slots.json";
@@ -51,7 +51,7 @@ pub async fn manifest(
         vec![groups; SLOTS]
     };
     let point = point_of(time_ms, &records, table);
-    let mut manifest = Index::default();
+    let mut manifest = Index::of_snapshots(point.clone());
     let snapshots = point.groups.keys().map(|it| format!("group-{it}.rdb"));
     let others = [TABLE, RECORDS]
         .into_iter()
@@ -66,24 +66,13 @@ pub async fn manifest(
             ));
         }
         let bytes = listing.files.get(&name).copied().unwrap_or(0);
-        // The number of keys is unknown.
-        let part = |group| Part {
-            group,
-            base: String::new(),
-            keys: Some(u64::MAX),
-            start: 0,
-            end: 0,
-        };
-        manifest.bytes += bytes;
-        manifest.files.push(File {
-            part: group_of(&name).map(part),
-            name,
-            bytes,
-            sha256,
+        let part = group_of(&name).map(|group| {
+            let mut part = Part::new(group, String::new(), 0);
+            part.keys = Some(u64::MAX);
+            part
         });
+        manifest.add_file(File::new(name, (bytes, sha256), part));
     }
-    "its groups were saved one after another".clone_into(&mut manifest.doubt);
-    manifest.add(point, false);
     Ok(Some(manifest))
 }
 
@@ -94,24 +83,17 @@ fn group_of(name: &str) -> Option<u32> {
 
 fn point_of(time_ms: Option<i64>, records: &Value, table: Vec<Vec<u32>>) -> Point {
     let pins = serde_json::from_value::<PinRecord>(records["ha"]["group-pins"].clone());
-    let mut point = Point {
-        time_ms: time_ms.unwrap_or(0),
-        pins: pins.unwrap_or_default().databases,
-        ..Point::default()
-    };
-    for (slot, groups) in (0..SLOTS as u16).zip(table) {
+    let mut point = Point::default();
+    (point.time_ms, point.pins) = (time_ms.unwrap_or(0), pins.unwrap_or_default().databases);
+    for (slot, groups) in SlotId::all().zip(table) {
         for group in groups {
-            let place: &mut Place = point.groups.entry(group).or_default();
-            place.slots.push((slot, slot));
+            point.groups.entry(group).or_default().slots.insert(slot);
         }
     }
     point
 }
 
 async fn json<T: DeserializeOwned>(target: &Target, name: &str) -> anyhow::Result<T> {
-    let bytes = target
-        .read(name)
-        .await?
-        .ok_or_else(|| Damaged::missing(target, name))?;
+    let bytes = target.require(name, 0..u64::MAX).await?;
     Ok(codis_core::json::decode(&bytes).map_err(|error| Damaged::of(target, name, error))?)
 }

@@ -1,23 +1,25 @@
 //! What the dashboard says about the product while a backup is written.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, anyhow, bail, ensure};
-use codis_core::api::{Cut, CutQuery, Cuts, CutsQuery, Follower, TakenCut};
+use anyhow::{anyhow, bail, ensure};
+use codis_backup::catalog::Catalog;
+use codis_backup::index::Index;
+use codis_core::api::{BackupStatus, Cut, CutQuery, Cuts, CutsQuery, Follower, Sequence, TakenCut};
 use codis_runtime::http::ClientError;
 use codis_runtime::peer::Login;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
 
-use super::catalog::{self, Backup};
 use super::feed::Shared;
+use super::report;
 use super::spool::Spool;
-use super::target::Target;
+use super::target::{self, Target};
 use crate::command::Writing;
-use crate::dashboard::Dashboard;
+use crate::dashboard::{Dashboard, can_retry_read};
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
 const POLL_MAX: Duration = Duration::from_secs(2);
@@ -28,6 +30,10 @@ const CLAIM_MAX: Duration = Duration::from_secs(5);
 const CUTS_MAX: usize = 7200;
 /// The snapshots that are taken at once.
 const FORKS_MAX: usize = 8;
+/// The most characters of an error that the dashboard gets.
+const ERROR_CHARS_MAX: usize = 500;
+/// How far the first cut of a backup may be ahead of the periodic ones.
+const AHEAD_MS_MAX: i64 = 10_000;
 
 /// Another process writes what this one would.
 #[derive(Debug, thiserror::Error)]
@@ -45,20 +51,22 @@ pub struct Product {
     /// Why the dashboard supplies no cuts; empty if it does.
     pub trouble: RefCell<String>,
     /// What the dashboard is sent, if this process follows the target.
-    pub follower: RefCell<Option<Follower>>,
+    follower: RefCell<Option<Follower>>,
+    /// The term of the dashboard, and the revision of its records.
+    pub revision: Cell<(u64, u64)>,
 }
 
 impl Product {
-    /// Checks that the product may write to the target. Also returns the backups there.
+    /// Reads the product. A follower also claims its target at the dashboard.
     pub async fn open(
         dashboard: &Dashboard,
         writing: &Writing,
         follows: bool,
-    ) -> anyhow::Result<(Self, Vec<Backup>)> {
-        let target = Target::open(&writing.target)?;
+    ) -> anyhow::Result<Self> {
+        let target = target::name_of(&writing.target)?;
         let process = format!("{:08x}", codis_runtime::identity::random()? as u32);
         let follower = follows.then(|| Follower {
-            target: target.to_string(),
+            target,
             process,
             ..Follower::default()
         });
@@ -68,19 +76,17 @@ impl Product {
             ..dashboard.clone()
         };
         let first = first_answer(&dashboard, follower.clone()).await?;
-        let backups = Vec::from_iter(
-            catalog::all(&target)
-                .await?
-                .into_iter()
-                .filter_map(|it| it.1.ok()),
-        );
-        check_owner(&backups, &first, writing.adopt)
-            .with_context(|| format!("cannot write to {target}"))?;
-        let shared = Shared {
-            login: Login::from_environment(None)?,
-            spool: Spool::near(&target, writing.spool_max.as_usize().max(1) as u64)?,
-            groups: watch::Sender::default(),
-            forks: Semaphore::new(FORKS_MAX),
+        let (target, shared) = match prepare(writing) {
+            Ok(prepared) => prepared,
+            Err(error) => {
+                let follower = follower.map(|it| Follower {
+                    failure: short(&format!("{error:#}")),
+                    ..it
+                });
+                // The status then shows the cause too.
+                let _ = ask(&dashboard, &query(None, follower)).await;
+                return Err(error);
+            }
         };
         let product = Self {
             dashboard,
@@ -91,18 +97,17 @@ impl Product {
             cuts: RefCell::default(),
             trouble: RefCell::default(),
             follower: RefCell::new(follower),
+            revision: Cell::default(),
         };
         product.take(first)?;
-        Ok((product, backups))
+        Ok(product)
     }
 
     /// Polls the dashboard until this process must stop.
     pub async fn poll(&self) -> anyhow::Error {
         loop {
             sleep(POLL_EVERY).await;
-            let after_ms = self.cuts.borrow().back().map_or(0, |it| it.time_ms);
-            let follower = self.follower.borrow().clone();
-            match ask(&self.dashboard, &CutsQuery { after_ms, follower }).await {
+            match self.ask().await {
                 Err(error) => drop(self.trouble.replace(format!("{error:#}"))),
                 Ok(answer) => {
                     if let Err(error) = self.take(answer) {
@@ -111,6 +116,70 @@ impl Product {
                 }
             }
         }
+    }
+
+    async fn ask(&self) -> anyhow::Result<Cuts> {
+        let mut follower = self.follower.borrow().clone();
+        if let Some((follower, trouble)) = follower.as_mut().zip(self.target.trouble()) {
+            follower.error = short(&trouble);
+        }
+        let query = query(self.cuts.borrow().back(), follower);
+        ask(&self.dashboard, &query).await
+    }
+
+    /// Sends a follower's last state, and aborts unfinished uploads.
+    pub async fn close(&self) {
+        if self.follower.borrow().is_some() {
+            let _ = self.ask().await;
+        }
+        self.target.abort_uploads().await;
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Follower)) {
+        self.follower.borrow_mut().as_mut().map(change);
+    }
+
+    /// Reports the last index, and why no later one has all slots.
+    pub fn show(&self, last: &Index, error: &str) {
+        self.update(|follower| {
+            if let Some(span) = last.last_whole() {
+                (follower.newest_ms, follower.newest) = (span.to_ms, span.last);
+            }
+            let missing = Some(last.missing()).filter(|it| !it.is_empty());
+            let missing = missing
+                .map(|it| format!("slots {it} are not saved; "))
+                .unwrap_or_default();
+            (follower.error, follower.gap_ms) = (short(&(missing + error)), last.gap_ms);
+        });
+    }
+
+    /// Reports whether the last attempt to begin a backup has failed.
+    pub fn show_failure(&self, error: Option<&anyhow::Error>) {
+        self.update(|it| {
+            it.failure = error
+                .map(|it| short(&format!("{it:#}")))
+                .unwrap_or_default()
+        });
+    }
+
+    pub fn show_oldest(&self, time_ms: i64) {
+        self.update(|it| it.oldest_ms = time_ms);
+    }
+
+    /// Reports the first and the last time in the target, after `create`.
+    pub async fn note_saved(&self, reach_ms: (i64, i64)) {
+        note_reach(&self.dashboard, &self.target, reach_ms).await;
+    }
+
+    /// Returns true if the dashboard's cuts no longer follow this one.
+    pub fn has_gone_back(&self, end: Sequence) -> bool {
+        let ahead_ms = self
+            .cuts
+            .borrow()
+            .back()
+            .and_then(|it| end.millis_since(it.sequence));
+        self.trouble.borrow().is_empty()
+            && (self.revision.get().0 < end.term || ahead_ms > Some(AHEAD_MS_MAX))
     }
 
     fn take(&self, answer: Cuts) -> anyhow::Result<()> {
@@ -123,7 +192,13 @@ impl Product {
         self.shared.groups.send_replace(answer.groups);
         self.trouble.replace(answer.error);
         let mut cuts = self.cuts.borrow_mut();
-        cuts.extend(answer.cuts);
+        self.revision.set(answer.revision);
+        for cut in answer.cuts.into_iter().map(with_sequence) {
+            if cuts.back().is_some_and(|it| it.sequence >= cut.sequence) {
+                cuts.clear();
+            }
+            cuts.push_back(cut);
+        }
         let surplus = cuts.len().saturating_sub(CUTS_MAX);
         cuts.drain(..surplus);
         Ok(())
@@ -131,9 +206,100 @@ impl Product {
 
     /// Asks for a cut with the records.
     pub async fn cut(&self, pause_ms: u64) -> anyhow::Result<TakenCut> {
-        within(&self.dashboard, CUT_MAX)
-            .query("backup/cut", &CutQuery { pause_ms })
-            .await
+        let query = CutQuery {
+            pause_ms,
+            partial: true,
+        };
+        let mut taken: TakenCut = within(&self.dashboard, CUT_MAX)
+            .query("backup/cut", &query)
+            .await?;
+        taken.cut = with_sequence(taken.cut);
+        Ok(taken)
+    }
+}
+
+fn prepare(writing: &Writing) -> anyhow::Result<(Target, Shared)> {
+    let target = Target::open(&writing.target)?;
+    let shared = Shared {
+        login: Login::from_environment(None)?,
+        spool: Spool::near(&target, writing.spool_max.as_usize().max(1) as u64)?,
+        groups: watch::Sender::default(),
+        forks: Semaphore::new(FORKS_MAX),
+    };
+    Ok((target, shared))
+}
+
+fn short(text: &str) -> String {
+    text.chars().take(ERROR_CHARS_MAX).collect()
+}
+
+/// A dashboard of version 0.3 sends only times.
+fn with_sequence(mut cut: Cut) -> Cut {
+    if cut.sequence.term == 0 {
+        cut.sequence = Sequence::of_time(cut.time_ms);
+    }
+    cut
+}
+
+fn query(last: Option<&Cut>, follower: Option<Follower>) -> CutsQuery {
+    let (after_ms, after) = last.map(|it| (it.time_ms, it.sequence)).unwrap_or_default();
+    CutsQuery {
+        after_ms,
+        after: Some(after),
+        follower,
+    }
+}
+
+/// Returns the id of the product; empty if its dashboard is too old for backups.
+pub async fn id(dashboard: &Dashboard) -> anyhow::Result<String> {
+    let query = CutsQuery {
+        after_ms: i64::MAX,
+        ..CutsQuery::default()
+    };
+    match dashboard.query::<Cuts>("backup/cuts", &query).await {
+        Err(error) if is_old(&error) => Ok(String::new()),
+        answer => Ok(answer?.product_id),
+    }
+}
+
+fn is_old(error: &anyhow::Error) -> bool {
+    matches!(
+        error.downcast_ref(),
+        Some(ClientError::Status { code: 404, .. })
+    )
+}
+
+/// Sends a note that may arrive twice.
+pub async fn put(
+    dashboard: &Dashboard,
+    (call, parameters): (&str, &[&str]),
+    body: &(impl serde::Serialize + Sync),
+) -> anyhow::Result<()> {
+    let (client, path) = (
+        dashboard.client.within(CLAIM_MAX),
+        dashboard.path(call, parameters),
+    );
+    let put = async |addr: &str| client.put_json(addr, &path, body).await;
+    let _: serde_json::Value = dashboard.call_with_retry(put, can_retry_read).await?;
+    Ok(())
+}
+
+async fn note_reach(dashboard: &Dashboard, target: &Target, reach_ms: (i64, i64)) {
+    let mut status = BackupStatus::default();
+    (status.target, (status.oldest_ms, status.newest_ms)) = (target.to_string(), reach_ms);
+    if let Err(error) = put(dashboard, ("backup/saved", &[]), &status).await
+        && !is_old(&error)
+    {
+        report(format_args!(
+            "warning: the status of {target} is not updated: {error:#}"
+        ));
+    }
+}
+
+/// Reports what is left in a target, if the dashboard's product has backups there.
+pub async fn note_pruned(dashboard: &Dashboard, target: &Target, left: &Catalog) {
+    if let Some(reach_ms) = id(dashboard).await.ok().and_then(|it| left.reach_ms(&it)) {
+        note_reach(dashboard, target, reach_ms).await;
     }
 }
 
@@ -153,13 +319,7 @@ async fn ask(dashboard: &Dashboard, query: &CutsQuery) -> anyhow::Result<Cuts> {
 
 /// Waits briefly for a leader, and for the claim of a follower that has been killed to expire.
 async fn first_answer(dashboard: &Dashboard, follower: Option<Follower>) -> anyhow::Result<Cuts> {
-    let (query, began) = (
-        CutsQuery {
-            after_ms: 0,
-            follower,
-        },
-        Instant::now(),
-    );
+    let (query, began) = (query(None, follower), Instant::now());
     loop {
         let error = match ask(dashboard, &query).await {
             Ok(answer) if answer.is_taken => anyhow!(Taken),
@@ -167,32 +327,7 @@ async fn first_answer(dashboard: &Dashboard, follower: Option<Follower>) -> anyh
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        let is_old = matches!(
-            error.downcast_ref(),
-            Some(ClientError::Status { code: 404, .. })
-        );
-        ensure!(!is_old && began.elapsed() < CLAIM_MAX, error);
+        ensure!(!is_old(&error) && began.elapsed() < CLAIM_MAX, error);
         sleep(POLL_EVERY).await;
     }
-}
-
-fn check_owner(backups: &[Backup], product: &Cuts, adopts: bool) -> anyhow::Result<()> {
-    let mut owners = backups
-        .iter()
-        .map(|it| &it.last)
-        .filter(|it| !it.product.is_empty());
-    let Some(newest) = owners.next_back() else {
-        return Ok(());
-    };
-    let name = &newest.product;
-    ensure!(
-        *name == product.product,
-        "it has backups of product {name}: choose another target"
-    );
-    ensure!(
-        adopts || newest.product_id == product.product_id,
-        "it has backups of another product with this name: choose another target, or add --adopt \
-         if this product replaces that one"
-    );
-    Ok(())
 }

@@ -1,261 +1,361 @@
-//! `backup restore`: finds the cut, and restores one group after another.
+//! `backup restore`: checks each group that the plan needs, and then copies one after another.
 
+mod clean;
 mod copy;
+mod meter;
 mod select;
+mod words;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use codis_core::api::DatabaseStatus;
+use codis_backup::index::{Place, Point};
+use codis_backup::plan::{self, Plan, Request};
+use codis_backup::slots::SlotSet;
+use codis_core::api::{DatabaseStatus, Restored};
 use codis_core::model::ActionState;
-use codis_runtime::peer::{Login, Peer};
-use jiff::Timestamp;
-use serde::Serialize;
+use codis_core::pins::Pins;
+use codis_runtime::peer::Login;
+use codis_transfer::KeyFilter;
+use meter::Meter;
+use select::{Needs, Selected};
+use tokio_util::sync::CancellationToken;
+use words::Outcome;
 
-use super::catalog::{self, Backup};
-use super::index::{EARLIER_MS_MAX, Index, LATER_MS_MAX, Point};
-use super::spool::Spool;
-use super::stage::{self, Staged};
+use super::catalog::{self, Depth};
+use super::reader::{self, Reader};
 use super::target::Target;
-use super::{list, report};
+use super::{now_ms, product, report, unless};
 use crate::command::Restoring;
 use crate::dashboard::Dashboard;
 use crate::dashboard::import::masters::Masters;
-use crate::output::{Answer, local_time};
-use crate::progress::Bar;
+use crate::output::Answer;
 
 pub const INCOMPLETE: &str = "the restore is incomplete: repeat this command. Cause";
 const UNCHANGED: &str = "nothing was changed";
-/// The names of keys that are being restored with `--missing`.
-const STAGING: &str = "codis:tmp:restore:";
+/// The keys of the product's own steps.
+const TEMPORARY: &[u8] = b"codis:tmp:";
 const MIGRATIONS_MAX: Duration = Duration::from_secs(600);
-const ANSWER_MAX: Duration = Duration::from_secs(30);
-
-/// What a restore has done, or would do.
-#[derive(Debug, Default, Serialize)]
-struct Outcome {
-    id: String,
-    time_ms: i64,
-    confirmed: bool,
-    /// The keys that are written.
-    keys: u64,
-    /// The keys that the product has already. A restore that overwrites them does not count them.
-    present: u64,
-    /// The keys that clients may have changed before the comparison.
-    unverified: u64,
-}
+/// Temporary servers with this much memory in all stay loaded after their check.
+const KEPT_BYTES_MAX: u64 = 128 << 20;
 
 /// What the restore of each group needs.
 struct Restore<'a> {
     dashboard: &'a Dashboard,
     login: Login,
     wanted: &'a Restoring,
-    point: &'a Point,
+    request: &'a Request,
+    /// The pins of the product once the restore has added those of the backup.
+    pins: Pins,
+    meter: Meter,
+    stop: &'a CancellationToken,
 }
 
-pub async fn run(dashboard: &Dashboard, wanted: &Restoring) -> anyhow::Result<Answer> {
-    let (target, spool) = (Target::open(&wanted.target)?, Spool::temporary(u64::MAX)?);
+/// One group at one cut.
+struct Job<'a> {
+    reader: &'a Reader<'a>,
+    group: u32,
+    place: &'a Place,
+    /// The slots of the product that can receive its keys.
+    slots: SlotSet,
+    filter: KeyFilter,
+    /// The size of its snapshot and its stream.
+    bytes: u64,
+}
+
+pub async fn run(
+    dashboard: &Dashboard,
+    wanted: &Restoring,
+    stop: &CancellationToken,
+) -> anyhow::Result<Answer> {
+    let (target, login) = (
+        Target::open(&wanted.target)?,
+        Login::from_environment(None)?,
+    );
+    let request = request(dashboard, wanted).await.context(UNCHANGED)?;
+    let depth = if wanted.id.is_some() && !wanted.mixed {
+        Depth::Newest
+    } else {
+        Depth::All
+    };
+    let catalog = unless(stop, catalog::read(&target, depth))
+        .await
+        .context(UNCHANGED)?;
+    catalog::warn_of_unusable(&catalog);
+    let plan = plan::plan(&catalog, &request, now_ms());
+    let plan = plan
+        .map_err(|it| words::refusal(&it, (&target, wanted), &request, &dashboard.addrs.join(",")))
+        .context(UNCHANGED)?;
+    let readers = Vec::from_iter(
+        plan.pieces
+            .iter()
+            .map(|it| Reader::new(&target, it.backup, it.moment)),
+    );
+    let cuts = unless(stop, cuts(&readers)).await.context(UNCHANGED)?;
+    let mut outcome = Outcome::new(&plan, &cuts, wanted);
+    words::announce(&plan, (&target, wanted), &request);
+    let pins = pins_after(dashboard, &request, &cuts[0].pins)
+        .await
+        .context(UNCHANGED)?;
+    let restore = Restore {
+        dashboard,
+        login,
+        wanted,
+        request: &request,
+        pins,
+        meter: Meter::new(),
+        stop,
+    };
+    let jobs = restore
+        .jobs(&plan, &readers, &cuts)
+        .await
+        .context(UNCHANGED)?;
+    let has_older = catalog.backups.len() > 1 || wanted.slots.is_some();
+    let work = restore.execute(&jobs, (&target, &plan), has_older, &mut outcome);
+    restore.meter.show_during(work).await?;
+    Ok(Answer::lines(outcome.describe(wanted), &outcome)?.unwell_if(!plan.missing.is_empty()))
+}
+
+async fn request(dashboard: &Dashboard, wanted: &Restoring) -> anyhow::Result<Request> {
     let pattern = wanted.pattern.as_deref().unwrap_or_default();
     ensure!(
         codis_core::glob::is_bounded(pattern.as_bytes()),
         "the pattern is too long"
     );
-    let login = Login::from_environment(None)?;
-    let (backup, indexes, point, is_chosen) = find(&target, wanted).await.context(UNCHANGED)?;
-    let restore = Restore {
-        dashboard,
-        login,
-        wanted,
-        point: &point,
-    };
-    restore.masters().await.context(UNCHANGED)?;
-    let groups = prepare((&target, &backup), &indexes, &point, &spool)
-        .await
-        .context(UNCHANGED)?;
-    let mut outcome = Outcome {
-        id: backup.id,
-        time_ms: point.time_ms,
-        confirmed: wanted.confirm,
-        ..Outcome::default()
-    };
-    let work = async {
-        restore.pin().await?;
-        for (group, staged) in groups {
-            restore
-                .group(group, staged, &mut outcome)
-                .await
-                .with_context(|| format!("group {group}"))?;
-        }
-        anyhow::Ok(())
-    };
-    let worked = work.await;
-    let swept = match wanted.missing && wanted.confirm {
-        true => restore.sweep().await,
-        false => Ok(()),
-    };
-    worked.and(swept).context(if wanted.confirm {
-        INCOMPLETE
-    } else {
-        UNCHANGED
-    })?;
-    let is_whole = wanted.db.is_none() && wanted.pattern.is_none();
-    // After a total loss, the timer may have saved the new, empty product.
-    ensure!(
-        !is_chosen || !is_whole || outcome.keys + outcome.present > 0,
-        "the newest backup, {}, has no keys: choose an older one with --id or --time",
-        outcome.id
+    let mut request = Request::default();
+    request.product_id = product::id(dashboard).await?;
+    (request.id, request.time_ms) = (wanted.id.clone(), wanted.time.map(|it| it.as_millisecond()));
+    (request.occurrence, request.is_mixed) = (wanted.occurrence, wanted.mixed);
+    (request.slots, request.db, request.pattern) =
+        (wanted.slots, wanted.db, wanted.pattern.clone());
+    Ok(request)
+}
+
+/// Returns the cut of each piece, and checks the files that no group has.
+async fn cuts(readers: &[Reader<'_>]) -> anyhow::Result<Vec<Point>> {
+    let mut cuts = Vec::new();
+    for reader in readers {
+        let others = reader
+            .backup
+            .manifest
+            .files
+            .iter()
+            .filter(|it| it.part.is_none());
+        reader::check(reader.folder(), others).await?;
+        cuts.push(reader.cut().await?);
+    }
+    Ok(cuts)
+}
+
+/// Returns the pins of the product, and those of the backup whose databases are empty.
+async fn pins_after(
+    dashboard: &Dashboard,
+    request: &Request,
+    saved: &Pins,
+) -> anyhow::Result<Pins> {
+    let stats = dashboard.fresh_stats().await?;
+    let (databases, mut pins) = (
+        DatabaseStatus::all(&stats),
+        Vec::from_iter(stats.pins.iter()),
     );
-    Answer::lines(outcome.describe(wanted), &outcome)
-}
-
-impl Outcome {
-    fn describe(&self, wanted: &Restoring) -> String {
-        let Self {
-            id,
-            keys,
-            present,
-            unverified,
-            ..
-        } = self;
-        let time = if self.time_ms == 0 {
-            String::new()
-        } else {
-            format!(", as of {}", local_time(self.time_ms / 1000))
-        };
-        let what = match (wanted.confirm, wanted.missing) {
-            (true, true) => format!("restored {keys} keys, and left {present} that exist"),
-            (true, false) => format!("restored {keys} keys"),
-            (false, true) => format!("would create {keys} keys, and leave {present} that exist"),
-            (false, false) => format!("would create {keys} keys, and overwrite {present}"),
-        };
-        let end = match (wanted.confirm, unverified) {
-            (false, _) => "\nNothing was changed; add --confirm.".to_owned(),
-            (true, 0) => String::new(),
-            (true, _) => format!("\n{unverified} of them differ by now, and clients were writing."),
-        };
-        format!("backup {id}{time}: {what}{end}\n")
-    }
-}
-
-/// Returns the backup, its indexes up to the cut, the cut, and whether it is just the newest of
-/// several.
-async fn find(
-    target: &Target,
-    wanted: &Restoring,
-) -> anyhow::Result<(Backup, Vec<Index>, Point, bool)> {
-    let mut all = catalog::some(target, wanted.id.as_deref()).await?;
-    let (backup, time_ms, is_chosen) = if let Some(time) = wanted.time {
-        (covering(all, time)?, time.as_millisecond(), false)
-    } else {
-        let end = |(id, it): &(String, anyhow::Result<Backup>)| {
-            it.as_ref()
-                .map_or(super::index::time_of(id).unwrap_or(0), |it| {
-                    it.last.end_ms()
-                })
-        };
-        all.sort_by_key(end);
-        let (id, newest) = all.pop().context("no backup")?;
-        let newest = newest.with_context(|| {
-            format!("backup {id} is unusable: choose another with --id or --time")
-        })?;
-        if wanted.id.is_some() {
-            (newest, i64::MIN, false)
-        } else {
-            ensure!(
-                all.is_empty() || newest.last.end_ms() < super::now_ms() + super::SKEW_MS_MAX,
-                "{id} is dated in the future, so the newest backup is unknown: choose one with --id"
-            );
-            if let Some(number) = newest.hole {
-                let name = super::index::name(number);
-                bail!(
-                    "{target}/{id}/{name} is damaged or missing: choose an earlier time with --time"
-                );
-            }
-            let end = newest.last.end_ms();
-            (newest, end, !all.is_empty())
+    for (db, slot) in saved.iter().filter(|it| stats.pins.slot(it.0).is_none()) {
+        if request.db.is_some_and(|it| it != db)
+            || request.slots.is_some_and(|it| !it.contains(slot))
+        {
+            continue;
         }
-    };
-    let indexes = backup.indexes(target, time_ms).await?;
-    let cuts = || indexes.iter().flat_map(|it| &it.cuts);
-    let earlier =
-        cuts().rfind(|it| (time_ms.saturating_sub(EARLIER_MS_MAX)..=time_ms).contains(&it.time_ms));
-    let later = || {
-        cuts().find(|it| {
-            it.time_ms > time_ms && (wanted.time.is_none() || it.time_ms <= time_ms + LATER_MS_MAX)
-        })
-    };
-    let point = earlier
-        .or_else(later)
-        .context("the backup has no cut for that time")?
-        .clone();
-    if backup.manifest.files.iter().any(|it| it.sha256.is_empty()) {
-        report(format_args!("warning: {target} has no checksums"));
-    }
-    Ok((backup, indexes, point, is_chosen))
-}
-
-/// Returns the newest backup that has this time.
-fn covering(all: Vec<(String, anyhow::Result<Backup>)>, time: Timestamp) -> anyhow::Result<Backup> {
-    let (time_ms, mut spans, mut hints) = (time.as_millisecond(), Vec::new(), Vec::new());
-    for (id, backup) in all.into_iter().rev() {
-        match backup {
-            Ok(backup) if backup.last.covers(time_ms) => return Ok(backup),
-            Ok(backup) => spans.extend(backup.last.spans_ms),
-            Err(error) => hints.push(format!("; backup {id} is unusable: {error:#}")),
+        match databases.iter().any(|it| it.db == db && it.keys > Some(0)) {
+            true => report(format_args!(
+                "warning: database {db} was pinned, and stays sharded because it has keys"
+            )),
+            false => pins.push((db, slot)),
         }
     }
-    let before = spans
-        .iter()
-        .filter(|it| it.1 < time_ms)
-        .max_by_key(|it| it.1);
-    let after = spans.iter().filter(|it| it.0 > time_ms).min();
-    let nearest = [
-        before.map(|it| list::seconds(*it)[1].clone()),
-        after.map(|it| list::seconds(*it)[0].clone()),
-    ];
-    let nearest = Vec::from_iter(
-        nearest
-            .into_iter()
-            .flatten()
-            .map(|it| format!("--time '{it}'")),
-    );
-    let time = local_time(time.as_second());
-    bail!(
-        "no backup has {time}; the nearest are: {}{}",
-        nearest.join(" and "),
-        hints.concat()
-    )
-}
-
-/// Checks all files that the cut needs.
-async fn prepare(
-    from @ (_, backup): (&Target, &Backup),
-    indexes: &[Index],
-    point: &Point,
-    spool: &Spool,
-) -> anyhow::Result<Vec<(u32, Staged)>> {
-    for file in backup.manifest.files.iter().filter(|it| it.part.is_none()) {
-        stage::copy(from, file, 0, &mut std::io::sink()).await?;
+    let pins = Pins::from_iter(pins);
+    if request.slots.is_some() && pins != *saved {
+        report(
+            "warning: the pins differ from those of the backup, and --slots selects only the \
+             keys that are in these slots under both",
+        );
     }
-    let (bar, mut groups) = (Bar::new("groups checked", point.groups.len()), Vec::new());
-    for (&group, place) in &point.groups {
-        groups.push((
-            group,
-            Staged::new(from, &stage::needed(indexes, group, place)?, spool).await?,
-        ));
-        bar.step();
-    }
-    Ok(groups)
+    Ok(pins)
 }
 
 impl Restore<'_> {
-    /// Waits until no slot migrates.
-    async fn masters(&self) -> anyhow::Result<Masters> {
+    /// Checks the jobs, and writes their keys if that is confirmed.
+    async fn execute(
+        &self,
+        jobs: &[Job<'_>],
+        (target, plan): (&Target, &Plan<'_>),
+        has_older: bool,
+        outcome: &mut Outcome,
+    ) -> anyhow::Result<()> {
+        let wanted = self.wanted;
+
+        let checked = unless(self.stop, Box::pin(self.check(jobs, outcome))).await;
+        let (loaded, keys) = checked.context(UNCHANGED)?;
+        // After a loss, the timer or the follower may have saved the empty servers.
+        let is_chosen = wanted.id.is_none() && wanted.time.is_none() && has_older;
+        ensure!(
+            keys > 0 || !is_chosen || wanted.db.is_some() || wanted.pattern.is_some(),
+            "the newest backup, {}, has no keys to restore: choose an older one with --id or \
+             --time",
+            outcome.id
+        );
+        if !wanted.confirm {
+            return Ok(());
+        }
+        self.audit(&format!("began {}", outcome.summary(target, wanted)), None)
+            .await;
+        let written = Box::pin(self.write(jobs.iter().zip(loaded), outcome)).await;
+        let (end, mark) = if written.is_ok() {
+            ("finished", plan.mark.as_ref())
+        } else {
+            ("failed", None)
+        };
+        self.audit(
+            &format!("{end} {} with {} keys", outcome.id, outcome.keys),
+            mark,
+        )
+        .await;
+        written.context(INCOMPLETE)
+    }
+
+    /// Returns the groups that can have wanted keys.
+    async fn jobs<'a>(
+        &self,
+        plan: &Plan<'_>,
+        readers: &'a [Reader<'a>],
+        cuts: &'a [Point],
+    ) -> anyhow::Result<Vec<Job<'a>>> {
+        let mut jobs = Vec::new();
+        for ((piece, reader), cut) in plan.pieces.iter().zip(readers).zip(cuts) {
+            for (&group, place) in &cut.groups {
+                let saved = place.slots & piece.slots & self.request.slots_under(&cut.pins);
+                if saved.is_empty() {
+                    continue;
+                }
+                let slots = if cut.pins == self.pins {
+                    saved
+                } else {
+                    self.request.slots_under(&self.pins)
+                };
+                let ([own, newest, live], request) = (
+                    [&cut.pins, &cuts[0].pins, &self.pins].map(Pins::clone),
+                    self.request.clone(),
+                );
+                let is_wanted = move |db: u16, key: &[u8]| {
+                    saved.contains(own.slot_of(db, key))
+                        && (live.slot(db) == own.slot(db) || slots.contains(live.slot_of(db, key)))
+                        // A database was empty when its pin changed.
+                        && newest.slot(db) == own.slot(db)
+                        && !key.starts_with(TEMPORARY)
+                        && request.matches(db, key)
+                };
+                let filter: KeyFilter =
+                    Arc::new(move |db, key| db.try_into().is_ok_and(|db| is_wanted(db, key)));
+                let bytes = reader
+                    .needed(group, place)
+                    .await?
+                    .iter()
+                    .map(|it| it.1)
+                    .sum();
+                jobs.push(Job {
+                    reader,
+                    group,
+                    place,
+                    slots,
+                    filter,
+                    bytes,
+                });
+            }
+        }
+        Ok(jobs)
+    }
+
+    /// Loads each group, and checks that the product can take all of them. Returns the servers that
+    /// stay loaded, and the number of keys.
+    async fn check(
+        &self,
+        jobs: &[Job<'_>],
+        outcome: &mut Outcome,
+    ) -> anyhow::Result<(Vec<Option<Selected>>, u64)> {
+        for (place, job) in jobs.iter().enumerate() {
+            let writing = meter::COPY + meter::COMPARE + if place > 0 { meter::LOAD } else { 0 };
+            let selecting = if self.must_scan() { meter::SELECT } else { 0 };
+            self.meter.expect(
+                job.bytes * (meter::LOAD + selecting + writing * u64::from(self.wanted.confirm)),
+            );
+        }
+        self.masters(SlotSet::ALL).await?;
+        let (mut loaded, mut needs, mut keys, mut memory) = (Vec::new(), Needs::default(), 0, 0);
+        for (place, job) in jobs.iter().enumerate().rev() {
+            let selected = self.select(job).await?;
+            self.add_needs(&selected, &mut needs).await?;
+            keys += selected.keys + selected.present;
+            if !self.wanted.confirm {
+                outcome.add(
+                    selected.keys,
+                    selected.present,
+                    selected.group.expired().await?,
+                );
+            }
+            memory += selected.group.figure("used_memory_rss").await?;
+            let stays = self.wanted.confirm && (place == 0 || memory <= KEPT_BYTES_MAX);
+            loaded.insert(0, stays.then_some(selected));
+        }
+        needs.check()?;
+        Ok((loaded, keys))
+    }
+
+    async fn write<'a>(
+        &self,
+        jobs: impl Iterator<Item = (&'a Job<'a>, Option<Selected>)>,
+
+        outcome: &mut Outcome,
+    ) -> anyhow::Result<()> {
+        self.pin().await?;
+        for (job @ Job { group, .. }, loaded) in jobs {
+            let selected = match loaded {
+                Some(selected) => selected,
+                None => unless(self.stop, self.select(job)).await?,
+            };
+            let writes = self.writes().await;
+            let copied = self
+                .copy(job, &selected)
+                .await
+                .with_context(|| format!("group {group}"))?;
+            if copied.unverified > 0 && writes.is_some() && self.writes().await == writes {
+                bail!(
+                    "no client has written, but keys differ: {}",
+                    copied.named.join(", ")
+                );
+            }
+            outcome.add(
+                copied.keys,
+                selected.present + copied.present,
+                selected.group.expired().await?,
+            );
+            outcome.unverified += copied.unverified;
+            report(format_args!(
+                "restored {} keys of group {group}",
+                copied.keys
+            ));
+        }
+        Ok(())
+    }
+
+    /// Waits until no slot migrates, and returns the masters of these slots.
+    async fn masters(&self, slots: SlotSet) -> anyhow::Result<Masters> {
         for second in 0..MIGRATIONS_MAX.as_secs() {
             let stats = self.dashboard.fresh_stats().await?;
             if (stats.slots.iter()).all(|it| it.action.state == ActionState::Nothing) {
-                return Masters::of(&stats);
+                let mut masters = Masters::of(&stats)?;
+                masters.by_slot.retain(|slot, _| slots.contains(*slot));
+                masters.pins.clone_from(&self.pins);
+                return Ok(masters);
             } else if stats.slot_action.disabled {
                 break;
             } else if second == 0 {
@@ -263,34 +363,21 @@ impl Restore<'_> {
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        let text = "migrations are paused or slow: finish them, or run codis-admin slots cancel \
-                    0-1023";
+        let text =
+            "migrations are paused or slow: finish them, or run codis-admin slots cancel 0-1023";
         bail!(copy::Final(text.to_owned()))
     }
 
-    /// Connects to a server, and selects a database.
-    async fn connect((addr, login): (&str, &Login), db: u16) -> anyhow::Result<Peer> {
-        let mut peer = Peer::connect_as(addr, login, ANSWER_MAX).await?;
-        peer.call::<()>(redis::cmd("SELECT").arg(db)).await?;
-        Ok(peer)
-    }
-
-    /// Pins the databases that were pinned, if they are empty.
+    /// Pins the databases that were pinned.
     async fn pin(&self) -> anyhow::Result<()> {
-        let stats = self.dashboard.fresh_stats().await?;
-        let (databases, mut empty) = (DatabaseStatus::all(&stats), BTreeMap::<_, Vec<_>>::new());
-        for (db, slot) in self.point.pins.iter() {
-            if stats.pins.slot(db).is_some() || self.wanted.db.is_some_and(|it| it != db) {
-                continue;
-            }
-            match databases.iter().any(|it| it.db == db && it.keys > Some(0)) {
-                true => report(format_args!(
-                    "warning: database {db} was pinned, and stays sharded because it has keys"
-                )),
-                false => empty.entry(slot.get()).or_default().push(db.to_string()),
-            }
+        let (now, mut new) = (
+            self.dashboard.fresh_stats().await?.pins,
+            BTreeMap::<_, Vec<_>>::new(),
+        );
+        for (db, slot) in self.pins.iter().filter(|it| now.slot(it.0).is_none()) {
+            new.entry(slot.get()).or_default().push(db.to_string());
         }
-        for (slot, dbs) in empty.into_iter().filter(|_| self.wanted.confirm) {
+        for (slot, dbs) in new {
             let dbs = dbs.join(",");
             let path = self.dashboard.path("db/pin", &[&dbs]) + &format!("?slot={slot}");
             self.dashboard.put_path::<serde_json::Value>(&path).await?;
@@ -299,19 +386,12 @@ impl Restore<'_> {
         Ok(())
     }
 
-    async fn group(&self, group: u32, staged: Staged, outcome: &mut Outcome) -> anyhow::Result<()> {
-        let source = [staged.load().await?];
-        let (keys, present) = self.select(&source[0], group).await?;
-        outcome.present += present;
-        if !self.wanted.confirm {
-            outcome.keys += keys;
-            return Ok(());
+    /// Adds a step to the audit log. An emergency must not depend on that.
+    async fn audit(&self, step: &str, mark: Option<&Restored>) {
+        if let Err(error) = product::put(self.dashboard, ("backup/restore", &[step]), &mark).await {
+            report(format_args!(
+                "warning: the dashboard has not recorded the restore: {error}"
+            ));
         }
-        let copied = self.copy(&source).await?;
-        outcome.keys += keys.saturating_sub(copied.present);
-        outcome.present += copied.present;
-        outcome.unverified += copied.unverified;
-        report(format_args!("restored {keys} keys of group {group}"));
-        Ok(())
     }
 }

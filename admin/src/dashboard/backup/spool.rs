@@ -1,19 +1,19 @@
 //! A local folder for files on their way to or from a target.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufReader, Write};
+use std::io::{self, BufReader};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::Context as _;
+use codis_backup::digest::{Digest, Hashing};
+use codis_backup::index::Part;
 use codis_core::buffers::MIB;
 use codis_runtime::usage;
-use ring::digest::{Context, SHA256};
 use tempfile::{NamedTempFile, TempDir, TempPath};
 
-use super::index::Part;
 use super::target::Target;
 use crate::dashboard::import::files::private_folder;
 
@@ -36,12 +36,7 @@ pub struct Spool {
 impl Spool {
     /// Creates one in the directory for temporary files.
     pub fn temporary(limit: u64) -> anyhow::Result<Self> {
-        // `/tmp` is often in memory.
-        let chosen = std::env::var_os("TMPDIR").filter(|it| !it.is_empty());
-        Self::new(
-            &chosen.map_or_else(|| "/var/tmp".into(), PathBuf::from),
-            limit,
-        )
+        Self::new(&temporary_dir(), limit)
     }
 
     /// Creates one for writing to a target. In a local folder, the files then need no copy.
@@ -120,6 +115,12 @@ impl Spool {
     }
 }
 
+/// Returns the directory for temporary files. `/tmp` is often in memory.
+pub fn temporary_dir() -> PathBuf {
+    let chosen = std::env::var_os("TMPDIR").filter(|it| !it.is_empty());
+    chosen.map_or_else(|| "/var/tmp".into(), PathBuf::from)
+}
+
 /// Deletes the spools of processes that were killed.
 pub fn remove_abandoned(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
@@ -162,47 +163,6 @@ pub struct Piece {
     pub charge: Charge,
 }
 
-/// The size and the SHA-256 of a file.
-pub type Digest = (u64, String);
-
-/// Computes the [`Digest`] of what it writes.
-pub struct Hashing<W> {
-    pub inner: W,
-    context: Context,
-    bytes: u64,
-}
-
-impl<W> Hashing<W> {
-    pub fn new(inner: W) -> Self {
-        Self {
-            inner,
-            context: Context::new(&SHA256),
-            bytes: 0,
-        }
-    }
-
-    pub fn finish(self) -> Digest {
-        let hash = self.context.finish();
-        (
-            self.bytes,
-            hash.as_ref().iter().map(|it| format!("{it:02x}")).collect(),
-        )
-    }
-}
-
-impl<W: Write> Write for Hashing<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let len = self.inner.write(bytes)?;
-        self.context.update(&bytes[..len]);
-        self.bytes += len as u64;
-        Ok(len)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.inner.flush()
-    }
-}
-
 pub fn digest_of_file(path: &Path) -> io::Result<Digest> {
     let mut hashing = Hashing::new(io::sink());
     io::copy(
@@ -210,10 +170,4 @@ pub fn digest_of_file(path: &Path) -> io::Result<Digest> {
         &mut hashing,
     )?;
     Ok(hashing.finish())
-}
-
-pub fn digest_of(bytes: &[u8]) -> Digest {
-    let mut hashing = Hashing::new(io::sink());
-    let _infallible = hashing.write_all(bytes);
-    hashing.finish()
 }

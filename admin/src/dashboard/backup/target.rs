@@ -2,16 +2,29 @@
 
 mod bucket;
 mod folder;
+mod retry;
+mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use bucket::Bucket;
 use codis_runtime::secret::check_address;
+use futures_util::FutureExt as _;
 
+use super::catalog::Damaged;
+
+/// The reads that one task has in flight.
+pub const READS_AT_ONCE: usize = 32;
+/// How long a command tries to delete what it has left unfinished.
+pub const CLEAN_UP_MAX: Duration = Duration::from_secs(5);
+/// Two archives are equal if these bytes are, because they have the checksum of the index.
+const HEAD: Range<u64> = 0..1024;
 const S3: &str = "s3://";
 
 /// A place for backups. It displays as its absolute name.
@@ -22,7 +35,7 @@ pub struct Target {
 
 enum Store {
     Folder(PathBuf),
-    Bucket(Bucket),
+    Bucket(Box<Bucket>),
 }
 
 /// The contents of one folder.
@@ -33,8 +46,16 @@ pub struct Listing {
     pub files: BTreeMap<String, u64>,
 }
 
-/// Receives the bytes of a file in order.
-pub type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> io::Result<()>;
+/// Quotes a word for a shell, if it needs that.
+pub fn quoted(word: &str) -> String {
+    match word
+        .chars()
+        .all(|it| it.is_ascii_alphanumeric() || "/:._-".contains(it))
+    {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
 
 /// Returns the name by which the dashboard knows a target.
 pub fn name_of(text: &str) -> anyhow::Result<String> {
@@ -60,9 +81,11 @@ impl Target {
     pub fn open(text: &str) -> anyhow::Result<Self> {
         let name = name_of(text)?;
         let store = match name.strip_prefix(S3) {
-            Some(path) => {
-                Store::Bucket(Bucket::open(path).with_context(|| format!("open {name}"))?)
-            }
+            Some(path) => Store::Bucket(
+                Bucket::open(path)
+                    .with_context(|| format!("open {name}"))?
+                    .into(),
+            ),
             None => Store::Folder(PathBuf::from(&name)),
         };
         Ok(Self { name, store })
@@ -80,29 +103,87 @@ impl Target {
     pub async fn list(&self, dir: &str) -> anyhow::Result<Listing> {
         let listed = match &self.store {
             Store::Folder(root) => folder::list(&root.join(dir)).map_err(Into::into),
-            Store::Bucket(bucket) => bucket.list(dir).await,
+            Store::Bucket(bucket) => bucket.list(dir).boxed_local().await,
         };
         listed.with_context(|| format!("list {self}/{dir}"))
     }
 
-    /// Reads a file. Returns false if it does not exist.
-    pub async fn fetch(&self, name: &str, sink: Sink<'_>) -> anyhow::Result<bool> {
-        let fetched = match &self.store {
-            Store::Folder(root) => folder::fetch(&root.join(name), sink)
-                .await
-                .map_err(Into::into),
-            Store::Bucket(bucket) => bucket.fetch(name, sink).await,
+    /// Returns the start of a command for this target.
+    pub fn command(&self, verb: &str) -> String {
+        format!("codis-admin backup {verb} {}", quoted(&self.name))
+    }
+
+    /// Returns why requests are being retried, if they are.
+    pub fn trouble(&self) -> Option<String> {
+        Some(self.bucket()?.retries.trouble.borrow().clone()).filter(|it| !it.is_empty())
+    }
+
+    fn bucket(&self) -> Option<&Bucket> {
+        match &self.store {
+            Store::Folder(_) => None,
+            Store::Bucket(bucket) => Some(bucket),
+        }
+    }
+
+    /// Returns the bytes that a file has within a range, if it exists.
+    async fn read_range(&self, name: &str, range: Range<u64>) -> anyhow::Result<Option<Vec<u8>>> {
+        let read = match &self.store {
+            Store::Folder(root) => {
+                let path = root.join(name);
+                aside(move || folder::read(&path, range)).await
+            }
+            Store::Bucket(bucket) => bucket.read(name, range).boxed_local().await,
         };
-        fetched.with_context(|| format!("copy {self}/{name}"))
+        read.with_context(|| format!("read {self}/{name}"))
     }
 
     /// Returns a small file, if it exists.
     pub async fn read(&self, name: &str) -> anyhow::Result<Option<Vec<u8>>> {
-        let mut all = Vec::new();
-        let exists = self
-            .fetch(name, &mut |it| io::Write::write_all(&mut all, it))
-            .await?;
-        Ok(exists.then_some(all))
+        self.read_range(name, 0..u64::MAX).await
+    }
+
+    /// Returns a range of a file that must exist.
+    pub async fn require(&self, name: &str, range: Range<u64>) -> anyhow::Result<Vec<u8>> {
+        Ok(self
+            .read_range(name, range)
+            .await?
+            .ok_or_else(|| Damaged::missing(self, name))?)
+    }
+
+    /// Checks that files can be written and read.
+    pub async fn probe(&self) -> anyhow::Result<()> {
+        let name = format!(".probe-{:016x}", codis_runtime::identity::random()?);
+        self.create(&name, b"probe").await?;
+        let read = self.require(&name, 0..u64::MAX).await;
+        if let Some(bucket) = self.bucket() {
+            bucket.test_conditions(&name).await;
+        }
+        // A writer needs no right to delete.
+        let _ = self.remove(&name).await;
+        read.map(drop)
+    }
+
+    /// Aborts the uploads that this process has not finished.
+    pub async fn abort_uploads(&self) {
+        if let Some(bucket) = self.bucket() {
+            bucket.abort_own_uploads().await;
+        }
+    }
+
+    /// Like [`Self::create`], for a local archive of any size.
+    pub async fn create_from(&self, name: &str, local: &Path) -> anyhow::Result<bool> {
+        if std::fs::metadata(local)?.len() <= bucket::PART_BYTES {
+            return self.create(name, &std::fs::read(local)?).await;
+        }
+        if let Store::Folder(root) = &self.store {
+            let (file, path) = (std::fs::File::open(local)?, root.join(name));
+            aside(move || folder::create(file, &path))
+                .await
+                .with_context(|| format!("write {self}/{name}"))?;
+        } else if self.read_range(name, HEAD).await?.is_none() {
+            self.put(name, local).await?;
+        }
+        Ok(self.read_range(name, HEAD).await? == folder::read(local, HEAD)?)
     }
 
     /// Stores a local file durably.
@@ -112,7 +193,7 @@ impl Target {
                 let (local, path) = (local.to_owned(), root.join(name));
                 aside(move || folder::put(&local, &path)).await
             }
-            Store::Bucket(bucket) => bucket.put(name, local).await,
+            Store::Bucket(bucket) => bucket.put(name, local).boxed_local().await,
         };
         stored.with_context(|| format!("write {self}/{name}"))
     }
@@ -122,9 +203,9 @@ impl Target {
         let created = match &self.store {
             Store::Folder(root) => {
                 let (bytes, path) = (bytes.to_owned(), root.join(name));
-                aside(move || folder::create(&bytes, &path)).await
+                aside(move || folder::create(&bytes[..], &path)).await
             }
-            Store::Bucket(bucket) => bucket.create(name, bytes).await,
+            Store::Bucket(bucket) => bucket.create(name, bytes).boxed_local().await,
         };
         // An earlier attempt may have succeeded without an answer.
         Ok(created.with_context(|| format!("write {self}/{name}"))?
@@ -138,7 +219,7 @@ impl Target {
                 let path = root.join(name);
                 aside(move || folder::remove(&path)).await
             }
-            Store::Bucket(bucket) => bucket.remove(name).await,
+            Store::Bucket(bucket) => bucket.remove(name).boxed_local().await,
         };
         removed.with_context(|| format!("delete {self}/{name}"))
     }

@@ -1,24 +1,43 @@
-//! Puts the files of a segment into the target, and then its index.
+//! Puts a new backup, and then its segments, into the target.
 
 use std::collections::BTreeMap;
+use std::fs;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
+use codis_backup::digest::digest_of;
+use codis_backup::index::{self, File, Index, MANIFEST, RECORDS, SUMS};
+use codis_backup::log::{Archive, Segments};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde_json::Value;
+use tempfile::TempPath;
 
-use super::index::{self, File, Index, RECORDS, SUMS};
+use super::archive::{Builder, Merger};
+use super::catalog::{self, Damaged};
 use super::product::Taken;
-use super::spool::{Piece, digest_of, digest_of_file};
-use super::target::{Target, aside};
+use super::spool::{Piece, Spool, digest_of_file};
+use super::target::{CLEAN_UP_MAX, READS_AT_ONCE, Target, aside};
 
 /// The files that are stored at once.
 const FILES_AT_ONCE: usize = 4;
 
 /// The end of one backup.
+#[derive(Clone)]
 pub struct Writer {
     pub id: String,
-    /// The number of the last index, and that index.
+    pub manifest: Index,
+    /// The number of the last segment, and its index.
     pub number: u64,
     pub last: Index,
+}
+
+/// A segment in the spool.
+pub struct Segment {
+    index: Index,
+    archive: TempPath,
+    /// The files outside the archive, by name.
+    others: Vec<(String, TempPath)>,
+    /// They count against the limit of the spool until the segment is stored.
+    _streams: Vec<Piece>,
 }
 
 impl Writer {
@@ -26,7 +45,7 @@ impl Writer {
     pub async fn begin(
         target: &Target,
         mut manifest: Index,
-        records: &serde_json::Value,
+        records: &Value,
         pieces: &[Piece],
     ) -> anyhow::Result<Self> {
         // The first file claims the name. Another backup may have the same second and records.
@@ -39,101 +58,177 @@ impl Writer {
         {
             time_ms += 1000;
         }
-        let (id, (bytes, sha256)) = (index::id(time_ms), digest_of(&records));
+        let id = index::id(time_ms);
+        manifest.add_file(File::new(RECORDS.to_owned(), digest_of(&records), None));
         let stored = async {
-            manifest.files = vec![File {
-                name: RECORDS.to_owned(),
-                bytes,
-                sha256,
-                part: None,
-            }];
-            manifest.files.extend(put(target, (&id, ""), pieces).await?);
-            manifest.bytes = manifest.files.iter().map(|it| it.bytes).sum();
+            put(target, &id, pieces)
+                .await?
+                .into_iter()
+                .for_each(|it| manifest.add_file(it));
             let encoded = manifest.encode()?;
             let sums = manifest
                 .files
                 .iter()
                 .map(|it| format!("{}  {}\n", it.sha256, it.name));
-            let own = format!("{}  {}\n", digest_of(&encoded).1, index::MANIFEST);
-            let sums: String = sums.chain([own]).collect();
-            ensure!(
-                target
-                    .create(&format!("{id}/{SUMS}"), sums.as_bytes())
-                    .await?,
-                Taken
-            );
-            ensure!(
-                target
-                    .create(&format!("{id}/{}", index::MANIFEST), &encoded)
-                    .await?,
-                Taken
-            );
+            let sums: String = sums
+                .chain([format!("{}  {MANIFEST}\n", digest_of(&encoded).1)])
+                .collect();
+            for (name, bytes) in [(SUMS, sums.as_bytes()), (MANIFEST, &encoded)] {
+                ensure!(target.create(&format!("{id}/{name}"), bytes).await?, Taken);
+            }
             Ok(())
         };
         if let Err(error) = stored.await {
             // If this fails too, `prune` deletes the files.
-            let _ = super::prune::delete(target, &id).await;
+            let _ = tokio::time::timeout(CLEAN_UP_MAX, super::prune::delete(target, &id)).await;
             return Err(error);
         }
+        let stored = catalog::open(target, &id, &format!("{id}/")).await?;
+        ensure!(
+            stored.is_some_and(|it| it.is_intact()),
+            "files of {target}/{id} were deleted while it was written"
+        );
         Ok(Self {
             id,
             number: 0,
-            last: manifest,
+            last: manifest.clone(),
+            manifest,
         })
     }
 
-    /// Appends a segment. After an error it may be called again with the same one.
-    pub async fn append(
-        &mut self,
-        target: &Target,
-        process: &str,
+    /// Compresses the next segment. `records` is `None` if they have not changed.
+    pub async fn prepare(
+        &self,
+        spool: &Spool,
         mut index: Index,
-        pieces: &[Piece],
-    ) -> anyhow::Result<()> {
-        let number = self.number + 1;
-        index.files = put(
-            target,
-            (&self.id, &format!("log/{number:08}-{process}-")),
-            pieces,
-        )
-        .await?;
-        index.bytes += index.files.iter().map(|it| it.bytes).sum::<u64>();
-        let name = format!("{}/{}", self.id, index::name(number));
-        ensure!(target.create(&name, &index.encode()?).await?, Taken);
-        (self.number, self.last) = (number, index);
+        pieces: Vec<Piece>,
+        records: Option<&Value>,
+    ) -> anyhow::Result<Segment> {
+        let (number, mut others) = (self.number + 1, Vec::new());
+        if let Some(bytes) = records.map(codis_core::json::encode) {
+            let (digest, path) = (digest_of(&bytes), spool.file()?.1);
+            let name = format!("records/{number:08}-{}.json", &digest.1[..8]);
+            fs::write(&path, bytes)?;
+            index.add_file(File::new(name.clone(), digest, None));
+            index.records = Some(name.clone());
+            others.push((name, path));
+        }
+        let mut streams: BTreeMap<String, Vec<Piece>> = BTreeMap::new();
+        for piece in pieces {
+            let (group, base) = (piece.part.group, &piece.part.base);
+            let stem = match self
+                .manifest
+                .tails
+                .get(&group)
+                .is_some_and(|it| it.base == *base)
+            {
+                true => format!("group-{group}"),
+                false => format!("snapshot-{base}.group-{group}"),
+            };
+            if piece.part.keys.is_none() {
+                streams
+                    .entry(format!("{stem}.aof.gz"))
+                    .or_default()
+                    .push(piece);
+                continue;
+            }
+            let file = describe(format!("{stem}.rdb"), &piece).await?;
+            index
+                .snapshots
+                .push((number, file.name.clone(), file.bytes));
+            others.push((file.name.clone(), piece.path));
+            index.add_file(file);
+        }
+        let (mut builder, (output, archive)) = (Builder::new(index, spool.path()), spool.file()?);
+        aside(move || {
+            for (name, pieces) in &streams {
+                let mut part = pieces[0].part.clone();
+                part.end = pieces[pieces.len() - 1].part.end;
+                let inputs: Result<Vec<_>, _> =
+                    pieces.iter().map(|it| fs::File::open(&it.path)).collect();
+                builder.add(name.clone(), Some(part), inputs?)?;
+            }
+            let _streams = streams.into_values().flatten().collect();
+            Ok(Segment {
+                index: builder.finish(output)?,
+                archive,
+                others,
+                _streams,
+            })
+        })
+        .await
+    }
+
+    /// Stores a segment. After an error it may be called again with the same one.
+    pub async fn append(&mut self, target: &Target, segment: &Segment) -> anyhow::Result<()> {
+        let (id, number) = (&self.id, self.number + 1);
+        for (name, path) in &segment.others {
+            target.put(&format!("{id}/{name}"), path).await?;
+        }
+        let name = format!("{id}/{}", Archive::name_of(number, number));
+        ensure!(target.create_from(&name, &segment.archive).await?, Taken);
+        (self.number, self.last) = (number, segment.index.next());
         Ok(())
     }
 }
 
+/// Merges the archives that are due, and deletes those that an earlier call has merged.
+pub async fn merge(target: &Target, id: &str, segments: &Segments) -> anyhow::Result<()> {
+    let name = |it: &Archive| format!("{id}/{}", it.name);
+    if let run @ [first, .., last] = segments.to_merge() {
+        let read =
+            async |name: String| anyhow::Ok((target.require(&name, 0..u64::MAX).await?, name));
+        let (mut all, mut merger) = (
+            stream::iter(run)
+                .map(name)
+                .map(read)
+                .buffered(READS_AT_ONCE),
+            Merger::default(),
+        );
+        while let Some((bytes, name)) = all.try_next().await? {
+            merger
+                .add(&bytes)
+                .map_err(|it| Damaged::of(target, &name, it))?;
+        }
+        let (name, bytes) = (
+            format!("{id}/{}", Archive::name_of(first.first, last.last)),
+            merger.finish()?,
+        );
+        target.create(&name, &bytes).await?;
+        if target.require(&name, 0..u64::MAX).await? != bytes {
+            target.remove(&name).await?;
+            anyhow::bail!("{target}/{name} was not stored as it was sent");
+        }
+    }
+    let deleted = stream::iter(&segments.merged).map(async |it| target.remove(&name(it)).await);
+    let deleted = deleted.buffer_unordered(FILES_AT_ONCE).try_collect().await;
+    deleted.context("merged segments stay in the target")
+}
+
+async fn describe(name: String, piece: &Piece) -> anyhow::Result<File> {
+    let path = piece.path.to_path_buf();
+    let digest = match piece.digest.clone() {
+        Some(digest) => digest,
+        None => aside(move || digest_of_file(&path)).await?,
+    };
+    Ok(File::new(name, digest, Some(piece.part.clone())))
+}
+
 /// Stores files under names that sort in the order in which a server loads them.
-async fn put(
-    target: &Target,
-    (id, prefix): (&str, &str),
-    pieces: &[Piece],
-) -> anyhow::Result<Vec<File>> {
+async fn put(target: &Target, id: &str, pieces: &[Piece]) -> anyhow::Result<Vec<File>> {
     let mut counts = BTreeMap::new();
     let named = pieces.iter().map(|piece| {
         let group = piece.part.group;
         let count: &mut u32 = counts.entry(group).or_default();
         *count += u32::from(piece.part.keys.is_none());
         match piece.part.keys {
-            Some(_) => (format!("{prefix}group-{group}.rdb"), piece),
-            None => (format!("{prefix}group-{group}.{count}.aof"), piece),
+            Some(_) => (format!("group-{group}.rdb"), piece),
+            None => (format!("group-{group}.{count}.aof"), piece),
         }
     });
     let put = async |(name, piece): (String, &Piece)| {
-        let path = piece.path.to_path_buf();
-        let (bytes, sha256) = match piece.digest.clone() {
-            Some(digest) => digest,
-            None => aside(move || digest_of_file(&path)).await?,
-        };
         target.put(&format!("{id}/{name}"), &piece.path).await?;
-        anyhow::Ok(File {
-            name,
-            bytes,
-            sha256,
-            part: Some(piece.part.clone()),
-        })
+        describe(name, piece).await
     };
     stream::iter(named)
         .map(put)
@@ -141,3 +236,6 @@ async fn put(
         .try_collect()
         .await
 }
+
+#[cfg(test)]
+mod tests;

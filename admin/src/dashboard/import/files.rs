@@ -9,6 +9,7 @@ mod input;
 use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use codis_runtime::tls::{self, Dialer};
 use tempfile::TempDir;
 
 use super::sources;
-pub use input::{APPEND_ONLY, Format};
+pub use input::Format;
 
 /// How long loading a file may take.
 const LOAD_MAX: Duration = Duration::from_secs(3600);
@@ -30,7 +31,36 @@ const DATABASES: &str = "1024";
 /// The servers that are tried. Neither reads the newest files of the other.
 const PROGRAMS: [&str; 2] = ["redis-server", "valkey-server"];
 /// Lines of the server's log that an error quotes.
-const QUOTED_LINES: usize = 3;
+const QUOTED_LINES: usize = 6;
+/// The variable that names a file of more settings, such as `loadmodule`.
+const CONF: &str = "CODIS_TEMPORARY_SERVER_CONF";
+/// What helps if the server refuses intact data.
+pub const ADVICE: &str = "If the data is of a newer version, put that redis-server or \
+    valkey-server first in PATH; if it needs modules, set CODIS_TEMPORARY_SERVER_CONF to a file \
+    with their `loadmodule` lines";
+/// The server is copied by a snapshot, and may be filled as a replica. Neither uses its disk.
+const SETTINGS: &str = "\
+repl-diskless-sync yes
+repl-diskless-sync-delay 0
+repl-diskless-load on-empty-db
+repl-timeout 86400
+rdbcompression no
+maxmemory 0
+proto-max-bulk-len 64gb
+client-query-buffer-limit 64gb
+client-output-buffer-limit pubsub 0 0 0
+daemonize no
+";
+/// Ends the server and deletes its folder when this process closes the pipe, even by its death.
+const GUARD: &str = r#"read -r _; kill -KILL "$1"; command -p rm -rf -- "$2""#;
+
+/// No server has accepted the data.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{0}. {ADVICE}; if it is damaged or truncated, check a copy with redis-check-rdb or \
+     redis-check-aof"
+)]
+pub struct Refused(String);
 
 /// The server of a file. It is killed when this value is dropped.
 #[derive(Debug)]
@@ -38,18 +68,22 @@ pub struct Loaded {
     pub addr: String,
     pub login: Login,
     process: Child,
+    /// `None` on a system without a shell.
+    guard: Option<Child>,
     folder: Arc<TempDir>,
 }
 
 impl Drop for Loaded {
     fn drop(&mut self) {
-        let _ended = self.process.kill();
-        let _status = self.process.wait();
+        for process in self.guard.iter_mut().chain([&mut self.process]) {
+            let _ended = process.kill();
+            let _status = process.wait();
+        }
     }
 }
 
 impl Loaded {
-    fn log(&self) -> String {
+    pub fn log(&self) -> String {
         let log = std::fs::read(self.folder.path().join("log")).unwrap_or_default();
         String::from_utf8_lossy(&log).into_owned()
     }
@@ -69,7 +103,7 @@ pub async fn load(path: &Path) -> anyhow::Result<Loaded> {
     let name = path.display();
     let folder = private_folder(&std::env::temp_dir(), ".tmp")?;
     let format = input::stage(path, folder.path()).with_context(|| format!("read {name}"))?;
-    serve(folder, format, &name.to_string()).await
+    serve_with(folder, format, &name.to_string(), async |_| Ok(true)).await
 }
 
 /// Creates a temporary folder that other users cannot read.
@@ -87,11 +121,26 @@ pub fn private_folder(parent: &Path, prefix: &str) -> anyhow::Result<TempDir> {
     })
 }
 
-/// Like [`load`], for a file that is in the folder of the server already.
-pub async fn serve(folder: TempDir, format: Format, name: &str) -> anyhow::Result<Loaded> {
+/// Starts a server in a folder. `fill` may send it more data, and returns false if it refuses that.
+pub async fn serve_with(
+    folder: TempDir,
+    format: Format,
+    name: &str,
+    fill: impl AsyncFn(&Loaded) -> anyhow::Result<bool>,
+) -> anyhow::Result<Loaded> {
     let (folder, mut failures) = (Arc::new(folder), Vec::new());
+    let extra = std::env::var_os(CONF)
+        .filter(|it| !it.is_empty())
+        .map(std::fs::read_to_string);
+    let extra = extra
+        .transpose()
+        .with_context(|| format!("read the file that {CONF} names"))?;
+    let extra = extra
+        .unwrap_or_default()
+        .trim_start_matches('\u{feff}')
+        .replace('\r', "\n");
     for program in PROGRAMS {
-        let mut loaded = match start(program, folder.clone(), format) {
+        let mut loaded = match start(program, folder.clone(), format, &extra) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             started => started.with_context(|| format!("start {program} to load {name}"))?,
         };
@@ -102,6 +151,12 @@ pub async fn serve(folder: TempDir, format: Format, name: &str) -> anyhow::Resul
             let warnings = loaded.warnings();
             failures.push(format!(
                 "{program} can't load {name} ({status}): {warnings}"
+            ));
+            continue;
+        } else if !fill(&loaded).await? {
+            failures.push(format!(
+                "{program} can't load {name}: {}",
+                loaded.warnings()
             ));
             continue;
         }
@@ -117,11 +172,7 @@ pub async fn serve(folder: TempDir, format: Format, name: &str) -> anyhow::Resul
         !failures.is_empty(),
         "neither redis-server nor valkey-server is in PATH: install one to load {name}"
     );
-    bail!(
-        "{}. If the file is of a newer version, put that redis-server or valkey-server first in \
-         PATH; if it is damaged or truncated, check a copy with redis-check-rdb or redis-check-aof",
-        failures.join(". ")
-    )
+    bail!(Refused(failures.join(". ")))
 }
 
 /// Waits until the server has loaded its file. Returns its exit status if it ends instead.
@@ -137,7 +188,7 @@ async fn wait(loaded: &mut Loaded) -> anyhow::Result<Option<ExitStatus>> {
     Ok(None)
 }
 
-fn start(program: &str, folder: Arc<TempDir>, format: Format) -> io::Result<Loaded> {
+fn start(program: &str, folder: Arc<TempDir>, format: Format, extra: &str) -> io::Result<Loaded> {
     let port = std::net::TcpListener::bind("127.0.0.1:0")?
         .local_addr()?
         .port();
@@ -149,19 +200,32 @@ fn start(program: &str, folder: Arc<TempDir>, format: Format) -> io::Result<Load
     let password = format!("{:016x}{:016x}", identity::random()?, identity::random()?);
     std::fs::write(
         folder.path().join("conf"),
-        format!("requirepass {password}\n"),
+        format!("{extra}\n{SETTINGS}requirepass {password}\n"),
     )?;
     let process = Command::new(program)
         .arg("./conf")
         .args(["--bind", "127.0.0.1", "--port", &port.to_string()])
         .args(["--save", "", "--databases", DATABASES, "--logfile", "log"])
         .args(["--appendonly", is_appended, "--appendfsync", "no"])
+        .arg("--dir")
+        .arg(std::path::absolute(folder.path())?)
         .args(["--aof-load-truncated", "no"])
         .args(["--auto-aof-rewrite-percentage", "0"])
         .current_dir(folder.path())
         .stdin(Stdio::null())
         .stdout(Stdio::null())
+        // After Ctrl-C, a restore still needs it to clean up.
+        .process_group(0)
         .spawn()?;
+    let guard = Command::new("/bin/sh")
+        .args(["-c", GUARD, "guard", &process.id().to_string()])
+        .arg(folder.path())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .process_group(0)
+        .spawn()
+        .ok();
     let addr = format!("127.0.0.1:{port}");
     // This server has no TLS, whatever the product uses.
     tls::set_dialer(&addr, Dialer::default());
@@ -169,6 +233,7 @@ fn start(program: &str, folder: Arc<TempDir>, format: Format) -> io::Result<Load
         addr,
         login: Login::with_password(&password),
         process,
+        guard,
         folder,
     })
 }

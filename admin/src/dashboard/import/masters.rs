@@ -59,8 +59,11 @@ impl Masters {
 
     /// Fails if newer statistics have other masters or pins.
     pub fn check_unchanged(&self, stats: &Stats) -> anyhow::Result<()> {
+        let now = self.refreshed(stats)?.by_slot;
         ensure!(
-            self.refreshed(stats)?.by_slot == self.by_slot,
+            self.by_slot
+                .iter()
+                .all(|(slot, addr)| now.get(slot) == Some(addr)),
             "a master of the product was replaced, or slots have migrated"
         );
         Ok(())

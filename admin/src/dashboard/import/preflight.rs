@@ -109,21 +109,6 @@ pub async fn run(
     Ok(report)
 }
 
-/// Returns why the product cannot take the keys of temporary servers.
-pub async fn targets(
-    sources: &[Source],
-    product: &Login,
-    masters: &Masters,
-) -> anyhow::Result<Vec<String>> {
-    let (mut report, mut last_db) = (Report::default(), 0);
-    for source in sources {
-        let survey = Survey::of_source(&source.addr, &source.login).await?;
-        last_db = last_db.max(survey.keys.keys().last().copied().unwrap_or(0));
-    }
-    survey_targets(&mut report, (sources, last_db), product, masters).await?;
-    Ok(report.obstacles)
-}
-
 async fn survey_targets(
     report: &mut Report,
     (sources, last_db): (&[Source], u32),

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::anyhow;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_transfer::{
-    Copier, Done, Failure, Limits, Manifest, Name, Pace, Progress, Request, Route,
+    Copier, Done, Failure, Limits, Manifest, Name, Pace, Progress, Replacement, Request, Route,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -17,8 +17,21 @@ use super::Masters;
 /// How long replicas of the product may take to receive the last changes.
 const LATE_MAX: Duration = Duration::from_secs(30);
 
+/// What is copied.
+pub enum Purpose {
+    /// A server whose writes are followed.
+    Server(Arc<Manifest>),
+    /// A server that must take no writes.
+    IdleServer(Arc<Manifest>),
+    /// The temporary server of a file.
+    File(Arc<Manifest>),
+    /// The temporary server of a backup, while clients use its keys.
+    Restore(Arc<Replacement>),
+}
+
 /// A running copy. Dropping it ends the copy.
 pub struct Running {
+    slots: Vec<SlotId>,
     requests: mpsc::Sender<Request>,
     ended: JoinHandle<Result<(), Failure>>,
 }
@@ -31,30 +44,47 @@ impl Drop for Running {
 }
 
 impl Running {
-    /// Copies all slots of a source. Returns when the copy is in sync.
+    /// Copies the slots that have masters. Returns when the copy is in sync.
     pub async fn copy(
-        (route, is_idle): (Route, bool),
-        manifest: Arc<Manifest>,
+        route: Route,
+        purpose: Purpose,
         (progress, name): (Arc<Progress>, Name),
         masters: Masters,
     ) -> anyhow::Result<Self> {
         let (source, login) = (route.master.clone(), route.login.clone());
-        let pace = Pace::new(Limits::default);
+        let is_temporary = matches!(purpose, Purpose::File(_) | Purpose::Restore(_));
+        let snapshot_memory = if is_temporary { u64::MAX } else { 0 };
+        let pace = Pace::new(move || Limits {
+            snapshot_memory,
+            ..Limits::default()
+        });
         let copier = Copier::begin(route, name, pace, progress).await;
         let mut copier = copier.map_err(|why| error(Failure::of(&why)))?;
         let Masters { by_slot, pins } = masters;
         copier.use_pins(move || pins.clone());
-        if is_idle {
-            copier.assume_idle();
+        match &purpose {
+            Purpose::Server(_) => {}
+            Purpose::IdleServer(_) => copier.assume_idle(),
+            Purpose::File(_) => copier.assume_private(),
+            Purpose::Restore(keys) => copier.replace_keys(keys.clone()),
         }
-        let earlier_tries = manifest.end();
-        copier.list_keys_in(manifest.clone());
+        let mut earlier_tries = None;
+        if let Purpose::Server(manifest) | Purpose::IdleServer(manifest) | Purpose::File(manifest) =
+            purpose
+        {
+            earlier_tries = Some((manifest.end(), manifest.clone()));
+            copier.list_keys_in(manifest);
+        }
         let (requests, mut received) = mpsc::channel(SLOTS);
         let ended = tokio::spawn(async move {
             let outcome = copier.run(&mut received).await;
             outcome.map_err(|error| Failure::of(&error))
         });
-        let mut running = Self { requests, ended };
+        let mut running = Self {
+            slots: by_slot.keys().copied().collect(),
+            requests,
+            ended,
+        };
         let mut slots: BTreeMap<String, Vec<SlotId>> = BTreeMap::new();
         for (slot, master) in by_slot {
             slots.entry(master).or_default().push(slot);
@@ -74,10 +104,11 @@ impl Running {
             let copied = running.answer(answer).await;
             copied.map_err(error)?;
         }
-        let source = (source.as_str(), &login);
-        manifest
-            .prune(earlier_tries, source, &running.requests)
-            .await?;
+        if let Some((end, manifest)) = earlier_tries {
+            manifest
+                .prune(end, (&source, &login), &running.requests)
+                .await?;
+        }
         Ok(running)
     }
 
@@ -108,7 +139,7 @@ impl Running {
     pub async fn complete(&mut self) -> anyhow::Result<()> {
         let deadline = Instant::now() + LATE_MAX;
         loop {
-            let slots = SlotId::all().collect();
+            let slots = self.slots.clone();
             let answer = self.ask(|done| Request::Complete { slots, done }).await;
             match self.answer(answer).await {
                 Ok(()) => return Ok(()),

@@ -11,7 +11,7 @@ use codis_core::findings::is_tls_failure;
 use codis_runtime::peer::{Error, Fields, Login, Peer, diagnose};
 use codis_runtime::secret::Secret;
 use codis_runtime::tls::{self, Dialer};
-use codis_transfer::Obstacle;
+use codis_transfer::{Obstacle, Route};
 use redis::Value;
 
 use super::files::{self, Loaded};
@@ -82,6 +82,16 @@ impl Source {
 
     pub fn server(&self) -> (&str, &Login) {
         (&self.addr, &self.login)
+    }
+
+    /// Returns the route of a copy to servers with this login.
+    pub fn route(&self, target_login: &Login) -> Route {
+        Route {
+            master: self.addr.clone(),
+            replica: None,
+            login: self.login.clone(),
+            target_login: target_login.clone(),
+        }
     }
 
     /// Returns the run id of the server, or its address if it reports none.

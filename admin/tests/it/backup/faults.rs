@@ -1,7 +1,10 @@
 //! Backups and a follower under checked clients, while masters fail and slots migrate.
 //!
+//! In each run, the dashboard's clock steps, a group is down, and S3 delays and refuses requests.
+//!
 //! `CODIS_TEST_SEEDS=1-50` runs more seeds, and `CODIS_TEST_SEEDS=7` one of them.
 
+use std::sync::Mutex;
 use std::time::Duration;
 
 use codis_bed::plain::Server;
@@ -11,8 +14,10 @@ use codis_core::model::ActionState;
 use codis_core::rng::SplitMix64;
 use serde_json::Value;
 
+use super::clock::Clock;
+use super::gateway::Gateway;
 use super::workload::{Workload, Written};
-use super::{HALVES, Target, admin, at, now_ms, product_of};
+use super::{HALVES, Target, admin, at, now_ms, product_of, s3};
 use crate::tool::{admin_with, stdout};
 
 pub async fn until_redundant(product: &Product) {
@@ -70,6 +75,48 @@ async fn disturb(product: &mut Product, follower: &mut Process, rng: &mut SplitM
     }
 }
 
+/// Suspends both servers of a group until the follower has saved a time without it.
+async fn suspend_group(product: &mut Product, target: &Target, group: usize) {
+    until_redundant(product).await;
+    let (board, servers, began) = (&product.board, &mut product.groups[group], now_ms());
+    servers.iter_mut().for_each(|it| it.process.freeze());
+    until("a partial time is saved", async || {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        partial_ends(&target.json(board, "list"))
+            .into_iter()
+            .any(|it| true_time(it) > began)
+    })
+    .await;
+    servers.iter_mut().for_each(|it| it.process.thaw());
+}
+
+fn partial_ends(listed: &Value) -> Vec<i64> {
+    let spans = listed
+        .as_array()
+        .unwrap()
+        .iter()
+        .flat_map(|it| it["partial_spans"].as_array().unwrap());
+    spans.map(|it| it["to_ms"].as_i64().unwrap()).collect()
+}
+
+/// The clock steps by whole hours, and no test takes half an hour.
+fn true_time(label_ms: i64) -> i64 {
+    const HOUR_MS: i64 = 3_600_000;
+    label_ms - (label_ms - now_ms() + HOUR_MS / 2).div_euclid(HOUR_MS) * HOUR_MS
+}
+
+/// Delays each request, and refuses some.
+fn make_unreliable(target: &mut Target, rng: SplitMix64) {
+    let rng = Mutex::new(rng);
+    Gateway::before(target).set(move |_| {
+        let number = rng.lock().unwrap().below(40);
+        std::thread::sleep(Duration::from_millis(number));
+        [(503, "SlowDown"), (500, "InternalError")]
+            .get(number as usize)
+            .copied()
+    });
+}
+
 /// Restores into an empty server of another product.
 pub struct Judge {
     server: Server,
@@ -90,20 +137,48 @@ impl Judge {
         stdout(&target.run(&self.product.board, &format!("restore {flag} --confirm")));
     }
 
+    /// The writes since the oldest piece may be missing, and no others.
+    fn check_mixed(&self, target: &Target, written: &Written, time: i64) {
+        self.server.run(&["FLUSHALL"]);
+        let line = format!("restore {} --mixed --confirm --output=json", at(time));
+        let output = target.run(&self.product.board, &line);
+        let outcome: Value =
+            serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+        let older = outcome["older"].as_array().unwrap().iter();
+        let oldest = older
+            .map(|it| true_time(it["time_ms"].as_i64().unwrap()))
+            .min();
+        assert_eq!(output.status.success(), oldest.is_none(), "{output:?}");
+        let time = true_time(time);
+        written.check(
+            &self.server,
+            (oldest.unwrap_or(time - 1000), time + 1000),
+            false,
+        );
+    }
+
     /// Checks each listed backup, and some times of each span. Returns the number of exact ones.
     pub fn check_all(&self, target: &Target, written: &Written, rng: &mut SplitMix64) -> usize {
         let board = &self.product.board;
         stdout(&target.run(board, "verify"));
-        let listed: Vec<Value> = serde_json::from_value(target.json(board, "list")).unwrap();
-        for backup in &listed {
+        let listed = target.json(board, "list");
+        for time in partial_ends(&listed) {
+            self.check_mixed(target, written, time);
+        }
+        let listed = listed.as_array().unwrap();
+        for backup in listed
+            .iter()
+            .filter(|it| it["spans"][0]["from_ms"] == it["time_ms"])
+        {
             self.restore(target, &format!("--id={}", backup["id"].as_str().unwrap()));
-            let time = backup["time_ms"].as_i64().unwrap();
+            let time = true_time(backup["time_ms"].as_i64().unwrap());
             written.check(&self.server, (time, time + 2000), backup["exact"] == true);
         }
         for (from, to) in target.spans(board) {
             for _ in 0..=(to - from) / 4000 {
                 let time = from + rng.within(0..=(to - from).unsigned_abs()) as i64;
                 self.restore(target, &at(time));
+                let time = true_time(time);
                 written.check(&self.server, (time - 1000, time + 1000), false);
             }
         }
@@ -118,12 +193,19 @@ async fn run(seed: u64) {
         .proxies(2)
         .start()
         .await;
-    let target = Target::folder(&product);
+    let clock = Clock::of(&mut product).await;
+    let (_store, mut target) = s3::start(&product).await;
+    make_unreliable(&mut target, rng.fork());
     let workload = Workload::start(&product.data_addrs());
     let mut follower = target.spawn(&product.board, "follow --base-every 12s");
     target.until_saved(&product.board).await;
     let began = now_ms();
-    for _ in 0..3 {
+    let down_in = rng.below(3);
+    for round in 0..3 {
+        clock.set(rng.pick(&[-7200, -3600, 3600, 7200]).copied().unwrap());
+        if round == down_in {
+            suspend_group(&mut product, &target, rng.below(2) as usize).await;
+        }
         let mut create = target.spawn(&product.board, "create");
         let delay = rng.span_below(Duration::from_millis(700));
         create.freeze();
@@ -135,6 +217,7 @@ async fn run(seed: u64) {
         until("the backup has ended", async || create.status().is_some()).await;
         assert!(create.status().unwrap().success(), "{}", create.log());
     }
+    clock.set(0);
     let ended = target.until_saved(&product.board).await;
     let written = workload.stop();
     follower.stop();
@@ -142,13 +225,18 @@ async fn run(seed: u64) {
     let is_covered = |time: &i64| {
         spans
             .iter()
-            .any(|it| (it.0 - 500..=it.1 + 1000).contains(time))
+            .any(|it| (true_time(it.0) - 500..=true_time(it.1) + 1000).contains(time))
     };
     let missing = (began..ended)
         .step_by(100)
         .filter(|it| !is_covered(it))
         .count();
-    let exact = Judge::start().await.check_all(&target, &written, rng);
+    product.board.process.kill();
+    (product.sentinels, product.proxies) = Default::default();
+    let judge = Judge::start().await;
+    let exact = judge.check_all(&target, &written, rng);
+    judge.restore(&target, "");
+    written.check(&judge.server, (now_ms(), now_ms()), true);
     let snapshots = follower.log().matches("needs a new snapshot").count();
     let seconds = (ended - began) / 1000;
     println!(

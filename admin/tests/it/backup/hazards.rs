@@ -6,31 +6,108 @@ use codis_bed::need;
 use codis_bed::plain::{Server, Text as _};
 use codis_bed::process::Signal;
 use codis_bed::product::{Product, until};
+use codis_core::rng::SplitMix64;
 
-use super::{HALVES, Target, admin, now_ms, product_of};
-use crate::import::versions::{data::run, start};
+use super::{HALVES, Target, admin, now_ms, product_of, say};
+use crate::import::versions::{data::run, start, state};
 use crate::tool::{refusal, stdout};
 
-/// Runs the commands under a follower, and restores them after two seconds.
+/// Runs the commands under a follower, and restores them when their short TTLs have ended.
+/// The result must equal the live server.
 async fn restored_later(version: &str, commands: &[&str]) -> Server {
     let server = start(version);
     let product = product_of(&[&server]).await;
     let (board, mut target) = (&product.board, Target::folder(&product));
-    let folder = need::peer(version).parent().unwrap().to_owned();
-    target
-        .env
-        .push(("PATH".to_owned(), folder.display().to_string()));
+    if version != "redis-7.0" {
+        let folder = need::peer(version).parent().unwrap().to_owned();
+        target
+            .env
+            .push(("PATH".to_owned(), folder.display().to_string()));
+    }
     let mut follower = target.spawn(board, "follow");
     target.until_saved(board).await;
     for command in commands {
-        run(&server, command);
+        say(&server, command);
     }
-    let deadline = now_ms() + 2000;
+    let deadline = now_ms() + 3000;
     while target.until_saved(board).await < deadline {}
     follower.stop();
+    let live = state::read(&server);
     run(&server, "FLUSHALL");
     stdout(&target.run(board, "restore --confirm"));
+    state::assert_equal(&live, &state::read(&server));
     server
+}
+
+/// `K` is a key, `F` a field, and `T` a short or a long TTL. Older servers refuse some of them.
+const COMMANDS: [&str; 34] = [
+    "SET sK 1 PX T",
+    "INCR sK",
+    "APPEND sK 0",
+    "PEXPIRE sK T",
+    "PERSIST sK",
+    "SET sK 5 XX KEEPTTL",
+    "GETEX sK PX T",
+    "RENAME sK sK",
+    "SETNX sK 9",
+    "SADD eK F",
+    "PEXPIRE eK T",
+    "SUNIONSTORE eK eK eK",
+    "HSET hK F 1000 F 2000",
+    "HSETEX hK PX T FIELDS 2 F 1000 F 7",
+    "HINCRBY hK F 1",
+    "HINCRBYFLOAT hK F 1",
+    "HPEXPIRE hK T FIELDS 1 F",
+    "HPEXPIRE hK T GT FIELDS 2 F F",
+    "HPEXPIRE hK T NX FIELDS 1 F",
+    "HPEXPIRE hK T LT FIELDS 1 F",
+    "HPERSIST hK FIELDS 1 F",
+    "HSETNX hK F 3",
+    "HSETEX hK FXX KEEPTTL FIELDS 1 F 4",
+    "HSETEX hK FNX PX T FIELDS 1 F 5",
+    "HGETEX hK PX T FIELDS 1 F",
+    "HGETEX hK PERSIST FIELDS 1 F",
+    "HGETDEL hK FIELDS 1 F",
+    "HDEL hK F",
+    "COPY hK hK REPLACE",
+    "RENAME hK hK",
+    "PEXPIRE hK T",
+    "PERSIST hK",
+    "SORT eK ALPHA GET hK->F STORE lK",
+    "HSET hK wide this-value-has-more-than-64-bytes-and-so-turns-the-hash-into-a-table",
+];
+
+#[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make backups"]
+async fn random_histories_with_deadlines_equal_the_live_server() {
+    let (rng, mut commands) = (&mut SplitMix64::new(1), Vec::new());
+    for number in 0..9000 {
+        let words = rng.pick(&COMMANDS).unwrap().split(' ').map(|word| {
+            let (key, field) = (
+                format!("{}-{}", number / 40, rng.below(2)),
+                format!("f{}", rng.below(3)),
+            );
+            match word {
+                "T" => rng
+                    .pick(&[2, 1500, 1500, 900_000, 900_000])
+                    .unwrap()
+                    .to_string(),
+                _ if word == "F" || word.starts_with(char::is_lowercase) => {
+                    word.replace('K', &key).replace('F', &field)
+                }
+                _ => word.to_owned(),
+            }
+        });
+        commands.push(Vec::from_iter(words).join(" "));
+    }
+    for version in ["redis-8", "valkey-9", "redis-7.0", "redis-6.2"] {
+        println!("{version}");
+        restored_later(
+            version,
+            &Vec::from_iter(commands.iter().map(String::as_str)),
+        )
+        .await;
+    }
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
@@ -41,9 +118,13 @@ async fn deadlines_are_those_of_the_master() {
             "HSETEX h PX 1000 FIELDS 4 a 1 b 2 c 3 d 4",
             "HPERSIST h FIELDS 1 a",
             "HGETEX h PERSIST FIELDS 1 b",
+            "HSETEX counter PX 1000 FIELDS 1 n 1000",
+            "HINCRBY counter n 1",
+            "HEXPIRE counter 999 FIELDS 1 n",
             "HSETEX h FXX EX 999 FIELDS 1 c 5",
         ];
         let server = restored_later(version, &commands).await;
+        assert_eq!(say(&server, "HGET counter n"), "1001");
         assert_eq!(
             server.run(&["HMGET", "h", "a", "b", "c", "d"]).text(),
             "1 2 5 (nil)"

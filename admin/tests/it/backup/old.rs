@@ -67,7 +67,8 @@ async fn old_backups_are_restored_and_pruned() {
         stdout(&counted).contains("create 5 keys") && stderr(&counted).contains("no checksums")
     );
 
-    // Neither a damaged backup nor a wrong date pushes out a good one.
+    // Neither a damaged backup nor a wrong date pushes out a good one. The clock may be what is
+    // wrong, so the last one stays too.
     save(&source, &folder(2999));
     assert!(refusal(&target.run(board, "restore")).contains("dated in the future"));
     std::fs::write(
@@ -85,6 +86,6 @@ async fn old_backups_are_restored_and_pruned() {
     stdout(&target.run(board, "prune --keep 2 --confirm"));
     assert_eq!(
         (exist(), mine.exists()),
-        ([false, true, true, true, false], true)
+        ([false, true, true, true, true], true)
     );
 }

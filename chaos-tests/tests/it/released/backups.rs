@@ -1,10 +1,14 @@
 //! Restores the backups that a release has made, into a new product.
 
+use std::path::Path;
 use std::process::Command;
 
+use codis_bed::backup::Target;
 use codis_bed::plain::Client;
 use codis_bed::process::neighbour;
 use codis_bed::product::Product;
+use codis_bed::state::copy_dir;
+use codis_bed::tool::{refusal, stdout};
 
 use super::{FIXTURES, RELEASES};
 
@@ -49,4 +53,55 @@ async fn restored(target: &str) -> Product {
         assert!(output.status.success(), "{output:?}");
     }
     product
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_follower_continues_in_a_released_target_whose_damage_is_listed() {
+    let fixture = format!("{FIXTURES}/5/backups/followed");
+    let product = restored(&fixture).await;
+    let (board, target) = (&product.board, Target::folder(&product));
+    copy_dir(fixture.as_ref(), target.name.as_ref());
+    let mut follower = target.spawn(board, "follow --adopt --force");
+    target.until_saved(board).await;
+    product.set("later").await;
+    follower.stop();
+    assert_eq!(target.json(board, "restore --db 0")["present"], 5);
+    assert_eq!(
+        stdout(&target.run(board, "verify"))
+            .matches("intact")
+            .count(),
+        2
+    );
+
+    let old = Path::new(&target.name).join(target.json(board, "list")[0]["id"].as_str().unwrap());
+    std::fs::remove_dir_all(old.join("log")).unwrap();
+    let (from_ms, to_ms) = target.spans(board)[0];
+    assert_eq!(from_ms, to_ms);
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make upgrade"]
+async fn the_last_release_restores_a_created_backup_and_prunes_no_followed_one() {
+    let product = restored(&format!("{FIXTURES}/5/backups/created")).await;
+    let (board, target) = (&product.board, Target::folder(&product));
+    let released = |line| {
+        let mut plan = target.plan(board, line);
+        plan.program = Path::new(&std::env::var("CODIS_RELEASED_BIN").unwrap()).join("codis-admin");
+        plan
+    };
+    let run = |line| released(line).command().output().unwrap();
+    target.json(board, "create");
+    assert!(stdout(&run("restore --confirm")).contains("restored 6 keys"));
+    for plan in [released("follow"), target.plan(board, "follow")] {
+        let mut follower = plan.start().unwrap();
+        target.until_saved(board).await;
+        follower.stop();
+    }
+    assert!(refusal(&run("prune --keep 1 --confirm")).contains("it has format 2"));
+    assert_eq!(
+        stdout(&target.run(board, "verify"))
+            .matches("intact")
+            .count(),
+        3
+    );
 }

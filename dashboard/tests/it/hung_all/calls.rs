@@ -276,6 +276,9 @@ impl<'a> Calls<'a> {
             let answer = self.timed("POST", &path, "{}").await;
             self.check(&path, &answer, end);
         }
+        self.put("backup/saved/X", r#"{"target": "/a"}"#, End::Well)
+            .await;
+        self.put("backup/restore/X/began", "null", End::Well).await;
         self.put("backup/forget/X/none", "", End::Fails).await;
         let more = &self.world.more.addr;
         for change in [

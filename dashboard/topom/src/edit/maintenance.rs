@@ -2,10 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use codis_core::api::{BackupStatus, Restored};
 use codis_core::records::{Acknowledgement, Drain, Maintenance, Pause};
 
 use super::Edit;
 use crate::{Change, Cluster, Refusal};
+
+/// The most targets without a follower, and the most restored products.
+const REMEMBERED_MAX: usize = 8;
 
 /// Pauses the automatic failover of a group, or resumes it.
 ///
@@ -41,7 +45,41 @@ pub fn drain_host(cluster: &Cluster, host: String, drain: Option<Drain>) -> Vec<
 pub fn follow_backup(cluster: &Cluster, target: String, is_followed: bool) -> Vec<Change> {
     changed(cluster, |record| match is_followed {
         true => drop(record.followed.insert(target)),
-        false => drop(record.followed.remove(&target)),
+        false => {
+            record.followed.remove(&target);
+            record.backups.remove(&target);
+        }
+    })
+}
+
+/// Records the times that a target has. Beyond a limit, the least recent target is forgotten.
+pub fn note_backup(cluster: &Cluster, status: BackupStatus) -> Vec<Change> {
+    changed(cluster, |record| {
+        record
+            .followed
+            .extend(status.followed.then(|| status.target.clone()));
+        record
+            .backups
+            .insert(status.target, (status.oldest_ms, status.newest_ms));
+        let others = || {
+            record
+                .backups
+                .iter()
+                .filter(|it| !record.followed.contains(it.0))
+        };
+        let oldest = others().min_by_key(|it| it.1.1).map(|it| it.0.clone());
+        if let Some(target) = oldest.filter(|_| others().count() > REMEMBERED_MAX) {
+            record.backups.remove(&target);
+        }
+    })
+}
+
+/// Records that the product has taken over the data of another one.
+pub fn note_restore(cluster: &Cluster, restored: Restored) -> Vec<Change> {
+    changed(cluster, |record| {
+        record.restored.retain(|it| it.owner != restored.owner);
+        record.restored.insert(0, restored);
+        record.restored.truncate(REMEMBERED_MAX);
     })
 }
 

@@ -21,7 +21,10 @@ pub use actions::{
 };
 pub use groups::{create_group, group_id, mark_out_of_sync, mark_synced, remove_group};
 pub use lent::{Lent, give_back, lend, lent};
-pub use maintenance::{acknowledge, drain_host, expire_maintenance, follow_backup, pause_failover};
+pub use maintenance::{
+    acknowledge, drain_host, expire_maintenance, follow_backup, note_backup, note_restore,
+    pause_failover,
+};
 pub use placement::{add_spare, remove_spare, set_zone};
 pub use proxies::{Newcomers, create_proxy, keep_proxy, leave_proxy, online_proxy, remove_proxy};
 pub use sentinels::{add_sentinel, mark_sentinels, remove_sentinel, sentinel_left};

@@ -7,6 +7,77 @@ use serde::{Deserialize, Serialize};
 use crate::identity::ServerId;
 use crate::pins::Pins;
 
+/// Orders the cuts of a product, whatever its clocks show.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Sequence {
+    /// The term of the dashboard; 0 for one before version 0.4.
+    pub term: u64,
+    /// The monotonic time since the start of that term.
+    pub micros: u64,
+}
+
+impl Sequence {
+    /// Creates a sequence.
+    pub const fn new(term: u64, micros: u64) -> Self {
+        Self { term, micros }
+    }
+
+    /// Returns the sequence of a cut that has only a time.
+    pub fn of_time(time_ms: i64) -> Self {
+        Self::new(0, time_ms.max(0).unsigned_abs().saturating_mul(1000))
+    }
+
+    /// Returns the milliseconds since an earlier sequence of the same term.
+    pub fn millis_since(self, earlier: Self) -> Option<i64> {
+        let micros = self.micros.checked_sub(earlier.micros)?;
+        (self.term == earlier.term).then_some((micros / 1000).cast_signed())
+    }
+}
+
+/// How much data a server has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DataSize {
+    /// The keys of all databases.
+    pub keys: u64,
+    /// Their memory.
+    pub bytes: u64,
+}
+
+impl DataSize {
+    /// Creates a size.
+    pub const fn new(keys: u64, bytes: u64) -> Self {
+        Self { keys, bytes }
+    }
+}
+
+/// The last cut of another product, which was restored into this one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Restored {
+    /// The id of that product.
+    pub owner: String,
+    /// The generation of the backup, and the sequence of the cut.
+    pub end: (u64, Sequence),
+}
+
+/// The times that a target can restore. It is also the body of `backup/saved`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct BackupStatus {
+    /// The folder or URL.
+    pub target: String,
+    /// The first time with all slots; 0 if it is unknown.
+    pub oldest_ms: i64,
+    /// The last one; 0 if it is unknown.
+    pub newest_ms: i64,
+    /// A follower should keep it up to date.
+    pub followed: bool,
+}
+
 /// A position in each group's replication stream, at one time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -17,6 +88,12 @@ pub struct Cut {
     pub pins: Pins,
     /// The groups that own slots.
     pub groups: BTreeMap<u32, GroupCut>,
+    /// Its place among the other cuts.
+    pub sequence: Sequence,
+    /// The slots of each group whose position is unknown.
+    pub missing: BTreeMap<u32, Vec<(u16, u16)>>,
+    /// The products whose data this one has taken over.
+    pub restored: Vec<Restored>,
 }
 
 /// One group of a [`Cut`].
@@ -29,6 +106,8 @@ pub struct GroupCut {
     pub history: String,
     /// The replication offset.
     pub offset: u64,
+    /// Its data.
+    pub size: Option<DataSize>,
 }
 
 /// The body of `backup/cut`.
@@ -37,6 +116,8 @@ pub struct GroupCut {
 pub struct CutQuery {
     /// For how long writes may be paused; 0 for no pause.
     pub pause_ms: u64,
+    /// The cut may have missing slots.
+    pub partial: bool,
 }
 
 /// The answer to `backup/cut`.
@@ -59,6 +140,8 @@ pub struct TakenCut {
 pub struct CutsQuery {
     /// Only later cuts are wanted.
     pub after_ms: i64,
+    /// Replaces `after_ms`, and also asks for the cuts with missing slots.
+    pub after: Option<Sequence>,
     /// The state of the caller, if it follows a target.
     pub follower: Option<Follower>,
 }
@@ -73,6 +156,12 @@ pub struct Follower {
     pub process: String,
     /// The time of the newest cut in the target; 0 before the first.
     pub newest_ms: i64,
+    /// The sequence of that cut.
+    pub newest: Sequence,
+    /// The time of the oldest cut in the target; 0 if it is unknown.
+    pub oldest_ms: i64,
+    /// Why it cannot begin a backup; empty if no attempt has failed.
+    pub failure: String,
     /// The cuts before and after the last gap.
     pub gap_ms: Option<(i64, i64)>,
     /// Why it makes no progress; empty if it does.
@@ -97,6 +186,8 @@ pub struct Cuts {
     pub error: String,
     /// Another process follows the caller's target.
     pub is_taken: bool,
+    /// The term, and the number of changes of the records in it.
+    pub revision: (u64, u64),
 }
 
 /// The servers that have the stream of a group.

@@ -60,6 +60,8 @@ pub struct Status {
     pub zones: Vec<super::ZoneStatus>,
     /// The spares and the retired servers.
     pub spares: Vec<super::SpareStatus>,
+    /// The targets of backups. [`Status::of`] leaves them empty.
+    pub backups: Vec<super::BackupStatus>,
 }
 
 /// A planned change of a group's master.
@@ -240,6 +242,7 @@ impl Status {
             server_settings: stats.server_settings.clone(),
             hosts: Vec::new(),
             zones: Vec::new(),
+            backups: Vec::new(),
             spares: stats.spares.clone(),
             product: model.product_name.clone(),
             dashboard: model.admin_addr.clone(),

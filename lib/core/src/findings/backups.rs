@@ -11,16 +11,24 @@ const STALE_AFTER: i64 = 15;
 pub(super) fn check(followers: &[Follower], now: i64, out: &mut Vec<Symptom>) {
     for follower in followers {
         let (target, newest) = (&follower.target, follower.newest_ms / 1000);
-        if now > newest + STALE_AFTER {
+        let is_stale = now > newest + STALE_AFTER;
+        if is_stale || !follower.failure.is_empty() {
+            let summary = match follower.failure.is_empty() {
+                true => format!("The backup in {target} is not up to date."),
+                false => format!("The follower of {target} cannot begin a backup."),
+            };
             let stale = Symptom::new(Warning, Code::BackupStale, target)
-                .summary(format!("The backup in {target} is not up to date."))
+                .summary(summary)
                 .effect("A restore would lack the latest writes.")
                 .advice(
                     "Start `backup follow`, and read its log. If that target is no longer in use, \
                      forget it.",
                 )
                 .last_resort(format!("backup forget {}", quoted(target)));
-            out.push(stale.detail(&follower.error).began(newest + STALE_AFTER));
+            out.push(match follower.failure.is_empty() {
+                true => stale.detail(&follower.error).began(newest + STALE_AFTER),
+                false => stale.detail(&follower.failure),
+            });
         }
         let is_recent = |it: &(i64, i64)| now.abs_diff(it.1 / 1000) < LOSS_SHOWN_FOR.as_secs();
         if let Some((from, to)) = follower.gap_ms.filter(is_recent) {

@@ -5,13 +5,13 @@ use std::fs::File;
 use std::io::Write as _;
 
 use anyhow::{Context as _, bail, ensure};
+use codis_backup::digest::Hashing;
+use codis_backup::history::History;
 use codis_core::api::Sources;
 use codis_core::resp::encode_command;
 use codis_transfer::{Download, stream_database};
 use futures_util::future::try_join;
 
-use super::super::history::History;
-use super::super::spool::Hashing;
 use super::{Probe, Reader};
 
 impl Reader {
@@ -21,13 +21,7 @@ impl Reader {
         let room = self.shared.spool.room()?;
         let (download, probe) = self.fork(attempt).await?;
         let (id, start) = (download.position.id.clone(), download.position.offset);
-        let history = History {
-            start,
-            id,
-            offset: start,
-            earlier: Vec::new(),
-        };
-        self.tape().history = Some(history);
+        self.tape().history = Some(History::new(id, start));
         let addr = probe.peer.addr().to_owned();
         let save = async {
             let _turn = turn;

@@ -4,11 +4,11 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use codis_backup::history::{History, Reach};
 use codis_runtime::peer::Peer;
 use codis_transfer::{Position, ReplicationStream};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::super::history::{History, Reach};
 use super::{Probe, Reader};
 
 /// How often the server is checked, and the connection kept alive.
@@ -89,10 +89,10 @@ impl Reader {
         current: Option<&Attached>,
         lost: Option<&(String, Instant)>,
     ) -> anyhow::Result<Option<Attached>> {
-        ensure!(
-            !self.shared.spool.is_full(),
-            "the spool has reached --spool-max"
-        );
+        if self.shared.spool.is_full() {
+            self.tape().active_at = Some(Instant::now().into());
+            bail!("the spool has reached --spool-max");
+        }
         let (sources, mut failures) = (self.sources(), Vec::new());
         let own = current.map(|it| it.peer.addr());
         if sources.replicas.iter().any(|it| Some(&**it) == own) {
@@ -120,8 +120,8 @@ impl Reader {
         let oldest = oldest.and_then(|it| it.parse().ok()).unwrap_or(u64::MAX);
         match history.continues_at(&probe.report, oldest, current) {
             Reach::Never => bail!(Lost),
-            Reach::Later => bail!("{addr} is not in sync with the master"),
             Reach::Now => {}
+            _ => bail!("{addr} is not in sync with the master"),
         }
         let position = Position {
             id: history.id.clone(),

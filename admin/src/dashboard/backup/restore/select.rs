@@ -1,34 +1,72 @@
-//! Leaves only the wanted keys and libraries in the temporary server.
+//! Loads a group, leaves only the wanted keys and libraries, and checks that the product has room.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::time::Duration;
 
-use codis_core::glob;
-use codis_core::slot::{SLOTS, SlotId};
+use anyhow::{Context as _, ensure};
+use codis_backup::slots::SlotSet;
 use codis_runtime::peer::{Login, Peer};
-use codis_transfer::Slots;
+use codis_transfer::{Survey, needed_memory};
 use redis::{Value, cmd};
 
+use super::super::load::{Group, Loading};
 use super::super::report;
-use super::{Restore, STAGING};
+use super::copy::{Final, retry};
+use super::{Job, Restore, meter};
 use crate::dashboard::import::masters::Masters;
 use crate::dashboard::import::sources::{self, Source};
 
-/// The keys of the product's own steps.
-const TEMPORARY: &[u8] = b"codis:tmp:";
+const SKEW_SECONDS_MAX: u64 = 60;
 const PAGE_KEYS: u32 = 1000;
+const ANSWER_MAX: Duration = Duration::from_secs(30);
+
+/// A group that is ready to be copied.
+pub struct Selected {
+    pub group: Group,
+    /// The slots of the product that receive its keys or libraries.
+    pub slots: SlotSet,
+    /// Its keys, without those that are counted as present.
+    pub keys: u64,
+    /// The keys that the product has. A restore that overwrites them does not count them.
+    pub present: u64,
+}
+
+/// What all groups together need of each master: its highest database, and bytes of memory.
+#[derive(Default)]
+pub struct Needs(BTreeMap<String, (Survey, u32, u64)>);
+
+impl Needs {
+    pub fn check(&self) -> anyhow::Result<()> {
+        let obstacles = self.0.values().flat_map(|(survey, last_db, bytes)| {
+            survey
+                .obstacles_as_target(*last_db, *bytes)
+                .into_iter()
+                .chain(survey.state_obstacle())
+        });
+        let obstacles = Vec::from_iter(obstacles.map(|it| it.to_string()));
+        ensure!(obstacles.is_empty(), obstacles.join("; "));
+        Ok(())
+    }
+}
+
+/// Connects to a server, and selects a database.
+pub async fn connect((addr, login): (&str, &Login), db: u16) -> anyhow::Result<Peer> {
+    let mut peer = Peer::connect_as(addr, login, ANSWER_MAX).await?;
+    peer.call::<()>(cmd("SELECT").arg(db)).await?;
+    Ok(peer)
+}
 
 /// The keys of one database, page by page.
 pub struct Pages {
     pub peer: Peer,
-    pattern: String,
     cursor: Option<u64>,
 }
 
 impl Pages {
-    pub async fn of(server: (&str, &Login), db: u16, prefix: &str) -> anyhow::Result<Self> {
+    pub async fn of(server: (&str, &Login), db: u16) -> anyhow::Result<Self> {
         Ok(Self {
-            peer: Restore::connect(server, db).await?,
-            pattern: format!("{prefix}*"),
+            peer: connect(server, db).await?,
             cursor: Some(0),
         })
     }
@@ -38,11 +76,7 @@ impl Pages {
             return Ok(None);
         };
         let mut scan = cmd("SCAN");
-        scan.arg(cursor)
-            .arg("MATCH")
-            .arg(&self.pattern)
-            .arg("COUNT")
-            .arg(PAGE_KEYS);
+        scan.arg(cursor).arg("COUNT").arg(PAGE_KEYS);
         let (cursor, keys) = self.peer.call(&scan).await?;
         self.cursor = Some(cursor).filter(|it| *it != 0);
         Ok(Some(keys))
@@ -57,43 +91,26 @@ impl Pages {
     }
 }
 
-/// Connections to the product's masters, in one database.
-pub struct Owners<'a> {
-    masters: &'a Masters,
-    db: u16,
-    peers: BTreeMap<&'a String, Peer>,
-}
-
-impl<'a> Owners<'a> {
-    pub async fn connect(masters: &'a Masters, login: &Login, db: u16) -> anyhow::Result<Self> {
-        let mut peers = BTreeMap::new();
-        for addr in masters.addrs() {
-            peers.insert(addr, Restore::connect((addr, login), db).await?);
-        }
-        Ok(Self { masters, db, peers })
+/// Returns those of the keys that a server has.
+pub async fn existing(peer: &mut Peer, keys: Vec<Vec<u8>>) -> anyhow::Result<Vec<Vec<u8>>> {
+    let count = if keys.is_empty() {
+        0
+    } else {
+        peer.call(cmd("EXISTS").arg(&keys)).await?
+    };
+    if count == keys.len() {
+        return Ok(keys);
     }
-
-    /// Sends a command for each key to its owner. Returns the keys with the replies.
-    pub async fn ask(
-        &mut self,
-        mut keys: Vec<Vec<u8>>,
-        command: impl Fn(&[u8]) -> redis::Cmd,
-    ) -> anyhow::Result<Vec<(Vec<u8>, Value)>> {
-        let mut answers = Vec::new();
-        for (addr, peer) in &mut self.peers {
-            let own = Vec::from_iter(
-                keys.extract_if(.., |it| self.masters.of_key(self.db, it) == Some(addr)),
-            );
-            if !own.is_empty() {
-                let mut commands = redis::pipe();
-                for key in &own {
-                    commands.add_command(command(key));
-                }
-                answers.extend(own.into_iter().zip(peer.call_all(&commands).await?));
-            }
+    let (mut commands, mut found) = (redis::pipe(), Vec::new());
+    if count > 0 {
+        for key in &keys {
+            commands.exists(key);
         }
-        Ok(answers)
+        for (key, reply) in keys.into_iter().zip(peer.call_all(&commands).await?) {
+            found.extend((reply.extract_error()? == Value::Int(1)).then_some(key));
+        }
     }
+    Ok(found)
 }
 
 /// Returns the databases that have keys.
@@ -104,67 +121,157 @@ pub async fn databases((addr, login): (&str, &Login)) -> anyhow::Result<Vec<u16>
         .collect())
 }
 
-/// Returns the name that a staged key stands for.
-pub fn unstaged(key: &[u8]) -> &[u8] {
-    key.iter()
-        .position(|it| *it == b'}')
-        .map_or(key, |at| &key[at + 1..])
+/// Keys expire by the clock of the temporary server, so that must be about the master's.
+async fn check_clock(source: (&str, &Login), (addr, login): (&str, &Login)) -> anyhow::Result<()> {
+    let (here, there) = (
+        sources::info(source.0, source.1).await?,
+        sources::info(addr, login).await?,
+    );
+    let has_ttls = here.get("expired_keys").is_some_and(|it| it != "0")
+        || here
+            .values()
+            .any(|it| it.starts_with("keys=") && !it.contains(",expires=0,"));
+    let [own, other] = [here, there].map(|it| it.get("server_time_usec")?.parse::<u64>().ok());
+    let seconds = own
+        .zip(other)
+        .map_or(0, |it| it.0.abs_diff(it.1) / 1_000_000);
+    ensure!(
+        seconds <= SKEW_SECONDS_MAX || !has_ttls,
+        Final(format!(
+            "the clocks of this host and of {addr} differ by {seconds} s, so keys would get \
+             wrong TTLs: correct the clock"
+        ))
+    );
+    Ok(())
 }
 
 impl Restore<'_> {
-    /// Returns the number of keys that are left, and of those that were dropped because the product
-    /// has them.
-    pub(super) async fn select(&self, source: &Source, group: u32) -> anyhow::Result<(u64, u64)> {
-        let ranges = self.point.groups[&group].slots.iter();
-        let slots = Slots::new(
-            &self.point.pins,
-            ranges.flat_map(|it| it.0..=it.1).filter_map(SlotId::new),
-        );
-        let (wanted, masters, mut present) = (self.wanted, self.settled_masters().await?, 0);
-        for db in databases(source.server()).await? {
-            let mut pages = Pages::of(source.server(), db, "").await?;
-            if wanted.db.is_some_and(|it| it != db) || !slots.has_database(db.into()) {
+    /// Returns false if almost all keys are copied, so that the filter of the copy suffices.
+    pub(super) fn must_scan(&self) -> bool {
+        !self.request.is_whole() || self.wanted.missing || !self.wanted.confirm
+    }
+
+    pub(super) async fn select(&self, job: &Job<'_>) -> anyhow::Result<Selected> {
+        let progress = &|bytes| self.meter.advance(bytes as u64 * meter::LOAD);
+        let loading = Loading {
+            reader: job.reader,
+            group: job.group,
+            place: job.place,
+            progress,
+        };
+        let context = || format!("group {}", job.group);
+        let group = Box::pin(loading.run(job.filter.clone()))
+            .await
+            .with_context(context)?;
+        let (source, mut deleted) = (&group.source, 0);
+        let select = async || {
+            let masters = self.masters(job.slots).await?;
+            self.select_libraries(source, &masters).await?;
+            self.scan(job, (source, &masters), &mut deleted).await
+        };
+        let (mut slots, keys, overwritten) =
+            retry(self.stop, select).await.with_context(context)?;
+        if self.wanted.db.is_none() && self.wanted.pattern.is_none() {
+            slots = job.slots;
+        }
+        Ok(Selected {
+            group,
+            slots,
+            keys: keys.saturating_sub(overwritten),
+            present: overwritten + deleted,
+        })
+    }
+
+    /// Deletes the unwanted keys, and with `--missing` those that the product has. Returns the
+    /// slots of the others, their number, and how many of them a counting run has found there.
+    async fn scan(
+        &self,
+        job: &Job<'_>,
+        (source, masters): (&Source, &Masters),
+        deleted: &mut u64,
+    ) -> anyhow::Result<(SlotSet, u64, u64)> {
+        let count =
+            async || anyhow::Ok(sources::keys_at(&source.addr, &source.login).await? as u64);
+        let (mut slots, mut overwritten, mut seen) = (SlotSet::NONE, 0, 0);
+        let show = self.meter.step(job.bytes * meter::SELECT, count().await?);
+        for db in databases(source.server())
+            .await?
+            .into_iter()
+            .filter(|_| self.must_scan())
+        {
+            let (mut pages, mut peers) = (Pages::of(source.server(), db).await?, BTreeMap::new());
+            if self.wanted.db.is_some_and(|it| it != db) {
                 pages.peer.call::<()>(cmd("FLUSHDB").arg("ASYNC")).await?;
-                continue;
             }
-            let is_wanted = |key: &Vec<u8>| {
-                slots.has_key(db.into(), key)
-                    && !key.starts_with(TEMPORARY)
-                    && wanted
-                        .pattern
-                        .as_ref()
-                        .is_none_or(|it| glob::matches(it.as_bytes(), key))
-            };
-            let mut owners = match wanted.missing || !wanted.confirm {
-                true => Some(Owners::connect(&masters, &self.login, db).await?),
-                false => None,
-            };
             while let Some(keys) = pages.next().await? {
-                let (keys, unwanted): (Vec<_>, Vec<_>) = keys.into_iter().partition(is_wanted);
-                pages.delete(&unwanted).await?;
-                let Some(owners) = &mut owners else {
-                    continue;
-                };
-                let mut existing = Vec::new();
-                for (key, reply) in owners.ask(keys, |it| cmd("EXISTS").arg(it).take()).await? {
-                    existing.extend((reply.extract_error()? == Value::Int(1)).then_some(key));
+                seen += keys.len() as u64;
+                let (mut batches, mut unwanted) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+                for key in keys {
+                    match (job.filter)(db.into(), &key)
+                        .then(|| masters.of_key(db, &key))
+                        .flatten()
+                    {
+                        None => unwanted.push(key),
+                        Some(addr) => {
+                            slots.insert(masters.pins.slot_of(db, &key));
+                            batches.entry(addr).or_default().push(key);
+                        }
+                    }
                 }
-                present += pages.delete(&existing).await?;
-            }
-            if wanted.missing && wanted.confirm {
-                stage(Pages::of(source.server(), db, "").await?).await?;
+                pages.delete(&unwanted).await?;
+                for (addr, keys) in batches
+                    .into_iter()
+                    .filter(|_| self.wanted.missing || !self.wanted.confirm)
+                {
+                    let peer = match peers.entry(addr) {
+                        Entry::Occupied(known) => known.into_mut(),
+                        Entry::Vacant(new) => new.insert(connect((addr, &self.login), db).await?),
+                    };
+                    let present = existing(peer, keys).await?;
+                    match self.wanted.missing {
+                        true => *deleted += pages.delete(&present).await?,
+                        false => overwritten += present.len() as u64,
+                    }
+                }
+                show(seen);
             }
         }
-        self.select_libraries(source, &masters).await?;
-        Ok((
-            sources::keys_at(&source.addr, &source.login).await? as u64,
-            present,
-        ))
+        Ok((slots, count().await?, overwritten))
+    }
+
+    /// Adds what a group needs of the masters. Keys that it overwrites count as free room.
+    pub(super) async fn add_needs(
+        &self,
+        selected: &Selected,
+        needs: &mut Needs,
+    ) -> anyhow::Result<()> {
+        let source = selected.group.source.server();
+        let last_db = databases(source).await?.into_iter().max().unwrap_or(0);
+        let measure = async || {
+            let (masters, mut all) = (self.masters(selected.slots).await?, Vec::new());
+            for addr in masters.addrs() {
+                let survey = Survey::of_target(addr, &self.login).await?;
+                check_clock(source, (addr, &self.login)).await?;
+                let bytes = match survey.memory.free() {
+                    Some(_) => {
+                        needed_memory(source, (addr, &self.login), &masters.slots_of(addr)).await?
+                    }
+                    None => 0,
+                };
+                all.push((survey, bytes));
+            }
+            Ok(all)
+        };
+        for (survey, bytes) in retry(self.stop, measure).await? {
+            let need = needs.0.entry(survey.addr.clone()).or_insert((survey, 0, 0));
+            (need.1, need.2) = (need.1.max(last_db.into()), need.2 + bytes);
+        }
+        Ok(())
     }
 
     /// A partial restore has no libraries, and no restore replaces one.
     async fn select_libraries(&self, source: &Source, masters: &Masters) -> anyhow::Result<()> {
-        let mut peer = Self::connect(source.server(), 0).await?;
+        let mut peer = connect(source.server(), 0).await?;
         let mut own = libraries(&mut peer).await;
         own.remove(codis_core::copy::RECEIPT_LIBRARY);
         if own.is_empty() {
@@ -173,7 +280,7 @@ impl Restore<'_> {
             return Ok(peer.call(cmd("FUNCTION").arg("FLUSH")).await?);
         }
         for addr in masters.addrs() {
-            for (name, code) in libraries(&mut Self::connect((addr, &self.login), 0).await?).await {
+            for (name, code) in libraries(&mut connect((addr, &self.login), 0).await?).await {
                 if own.get(&name).is_some_and(|it| *it != code) {
                     report(format_args!(
                         "warning: the product keeps its own code of the library {name}"
@@ -200,38 +307,4 @@ async fn libraries(peer: &mut Peer) -> BTreeMap<String, Value> {
         ))
     };
     listed.into_iter().flatten().filter_map(library).collect()
-}
-
-/// Renames each key to a temporary name of the same slot.
-async fn stage(mut pages: Pages) -> anyhow::Result<()> {
-    let mut tags = BTreeMap::new();
-    for tag in (0_u32..).map(|it| it.to_string()) {
-        tags.entry(SlotId::of_key(tag.as_bytes())).or_insert(tag);
-        if tags.len() == SLOTS {
-            break;
-        }
-    }
-    while let Some(keys) = pages.next().await? {
-        let mut commands = redis::pipe();
-        for key in keys.iter().filter(|it| !it.starts_with(TEMPORARY)) {
-            let prefix = format!("{STAGING}{{{}}}", tags[&SlotId::of_key(key)]);
-            commands
-                .cmd("RENAME")
-                .arg(key)
-                .arg([prefix.as_bytes(), key].concat());
-        }
-        if !commands.is_empty() {
-            // A key may have expired, or be listed twice.
-            for error in pages
-                .peer
-                .call_all(&commands)
-                .await?
-                .into_iter()
-                .filter_map(|it| it.extract_error().err())
-            {
-                anyhow::ensure!(error.to_string().contains("no such key"), error);
-            }
-        }
-    }
-    Ok(())
 }

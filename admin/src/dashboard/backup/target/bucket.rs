@@ -1,68 +1,71 @@
 //! A target in S3.
 
-use std::env;
-use std::time::Duration;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
 
-use anyhow::ensure;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::aws::AmazonS3;
+use object_store::multipart::MultipartStore as _;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{
-    ClientConfigKey, Error, ObjectStore as _, ObjectStoreExt as _, PutMode, RetryConfig,
-    WriteMultipart,
+    Error, GetOptions, GetRange, ObjectStore as _, ObjectStoreExt as _, PutMode, PutPayload,
 };
-use tokio::io::AsyncReadExt as _;
+use tokio::sync::Semaphore;
 
-use super::{Listing, Sink};
+use super::retry::{Retries, status_of};
+use super::{Listing, settings};
 
-/// Allows the credentials of a cloud's metadata service.
-const METADATA: &str = "CODIS_BACKUP_METADATA_CREDENTIALS";
-/// The size of one request, and how many of one file are in flight.
-const PART_BYTES: u64 = 8 << 20;
-const PARTS_AT_ONCE: usize = 2;
+/// The size of one upload, and how many are in flight.
+pub const PART_BYTES: u64 = 8 << 20;
+const PARTS_AT_ONCE: usize = 4;
 /// S3 accepts 10,000 parts.
 const PARTS_MAX: u64 = 9000;
+const DELETES_AT_ONCE: usize = 16;
+/// The end of the name of a file that has the id of an unfinished upload.
+const UPLOAD: &str = ".upload";
 
-pub struct Bucket(PrefixStore<AmazonS3>);
+pub struct Bucket {
+    store: PrefixStore<AmazonS3>,
+    pub retries: Retries,
+    /// The store can refuse a write to a name that exists.
+    is_conditional: Cell<bool>,
+    parts: Semaphore,
+    /// The ids of this process's unfinished uploads.
+    uploads: RefCell<BTreeMap<String, String>>,
+}
+
+/// Takes a missing object for `None`.
+fn found<T>(outcome: Result<T, Error>) -> Result<Option<T>, Error> {
+    match outcome {
+        Err(Error::NotFound { .. }) => Ok(None),
+        other => other.map(Some),
+    }
+}
 
 impl Bucket {
     /// Opens `BUCKET/PREFIX`.
     pub fn open(path: &str) -> anyhow::Result<Self> {
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
-        let mut builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
-        let has = |key| {
-            builder
-                .get_config_value(&key)
-                .is_some_and(|it| !it.is_empty())
-        };
-        ensure!(
-            has(Key::AccessKeyId)
-                || has(Key::WebIdentityTokenFile) && has(Key::RoleArn)
-                || env::var(METADATA).is_ok_and(|it| it == "yes"),
-            "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or {METADATA}=yes \
-             for those of this machine"
-        );
-        let endpoints = ["AWS_ENDPOINT", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"];
-        if endpoints
-            .iter()
-            .any(|it| env::var(it).is_ok_and(|it| it.starts_with("http://")))
-        {
-            builder = builder.with_config(Key::Client(ClientConfigKey::AllowHttp), "true");
-        }
-        let retry = RetryConfig {
-            max_retries: 5,
-            retry_timeout: Duration::from_secs(30),
-            ..RetryConfig::default()
-        };
-        // An error means that it is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let store = builder.with_retry(retry).build()?;
-        Ok(Self(PrefixStore::new(store, Path::parse(prefix)?)))
+        Ok(Self {
+            store: PrefixStore::new(settings::open(bucket)?, Path::parse(prefix)?),
+            retries: Retries::default(),
+            is_conditional: Cell::new(false),
+            parts: Semaphore::new(PARTS_AT_ONCE),
+            uploads: RefCell::default(),
+        })
     }
 
     pub async fn list(&self, dir: &str) -> anyhow::Result<Listing> {
-        let listed = self.0.list_with_delimiter(Some(&dir.into())).await?;
+        let dir = Path::from(dir);
+        let listed = self
+            .retries
+            .run(0, async |_| {
+                self.store.list_with_delimiter(Some(&dir)).await
+            })
+            .await?;
         let name = |path: &Path| path.filename().map(str::to_owned);
         let files = listed.objects.iter();
         Ok(Listing {
@@ -73,68 +76,170 @@ impl Bucket {
         })
     }
 
-    pub async fn fetch(&self, name: &str, sink: Sink<'_>) -> anyhow::Result<bool> {
-        let path = Path::from(name);
-        let size = match self.0.head(&path).await {
-            Err(Error::NotFound { .. }) => return Ok(false),
-            head => head?.size,
+    /// Each attempt continues where the last one has ended.
+    pub async fn read(&self, name: &str, range: Range<u64>) -> anyhow::Result<Option<Vec<u8>>> {
+        let (path, mut all) = (Path::from(name), Vec::new());
+        let get = async |progress: &dyn Fn()| {
+            let range = match (range.start + all.len() as u64, range.end) {
+                (0, u64::MAX) => None,
+                (start, u64::MAX) => Some(GetRange::Offset(start)),
+                (start, end) if start < end => Some(GetRange::Bounded(start..end)),
+                _ => return Ok(true),
+            };
+            let options = GetOptions {
+                range,
+                ..GetOptions::default()
+            };
+            let mut body = match self.store.get_opts(&path, options).await {
+                Err(Error::NotFound { .. }) => return Ok(false),
+                // The object ends before the range.
+                Err(error) if status_of(&error) == Some(416) => return Ok(true),
+                response => response?.into_stream(),
+            };
+            while let Some(bytes) = body.try_next().await? {
+                all.extend_from_slice(&bytes);
+                progress();
+            }
+            Ok(true)
         };
-        let starts = (0..size.div_ceil(PART_BYTES)).map(|it| it * PART_BYTES);
-        let get = |start| self.0.get_range(&path, start..size.min(start + PART_BYTES));
-        let mut parts = stream::iter(starts).map(get).buffered(2 * PARTS_AT_ONCE);
-        while let Some(part) = parts.next().await {
-            sink(&part?)?;
-        }
-        Ok(true)
+        let exists = self.retries.run(0, get).await?;
+        Ok(exists.then_some(all))
+    }
+
+    async fn write(&self, name: &str, bytes: Vec<u8>) -> anyhow::Result<()> {
+        let (path, len, bytes) = (Path::from(name), bytes.len(), PutPayload::from(bytes));
+        self.retries
+            .run(len, async |_| {
+                self.store.put(&path, bytes.clone()).await.map(drop)
+            })
+            .await
     }
 
     pub async fn put(&self, name: &str, local: &std::path::Path) -> anyhow::Result<()> {
-        let mut file = tokio::fs::File::open(local).await?;
-        let (path, size) = (Path::from(name), file.metadata().await?.len());
+        let file = std::fs::File::open(local)?;
+        let (path, size) = (Path::from(name), file.metadata()?.len());
         if size <= PART_BYTES {
-            self.0
-                .put(&path, tokio::fs::read(local).await?.into())
-                .await?;
-            return Ok(());
+            return self.write(name, tokio::fs::read(local).await?).await;
         }
-        let part_bytes = PART_BYTES.max(size / PARTS_MAX).try_into()?;
-        let mut upload =
-            WriteMultipart::new_with_chunk_size(self.0.put_multipart(&path).await?, part_bytes);
-        let mut chunk = vec![0; 1 << 20];
-        let sent = async {
-            while let len @ 1.. = file.read(&mut chunk).await? {
-                upload.wait_for_capacity(PARTS_AT_ONCE).await?;
-                upload.write(&chunk[..len]);
-            }
-            anyhow::Ok(())
+        let id = self
+            .retries
+            .run(0, async |_| self.store.create_multipart(&path).await)
+            .await?;
+        self.uploads
+            .borrow_mut()
+            .insert(name.to_owned(), id.clone());
+        let part_bytes = PART_BYTES.max(size / PARTS_MAX);
+        let send = async |number: u64| {
+            let (_turn, start) = (self.parts.acquire().await?, number * part_bytes);
+            let mut bytes = vec![0; part_bytes.min(size - start).try_into()?];
+            file.read_exact_at(&mut bytes, start)?;
+            let (number, len, bytes) = (number.try_into()?, bytes.len(), PutPayload::from(bytes));
+            self.retries
+                .run(len, async |_| {
+                    self.store.put_part(&path, &id, number, bytes.clone()).await
+                })
+                .await
         };
-        if let Err(error) = sent.await {
-            // The first error has the cause.
-            let _ = upload.abort().await;
-            return Err(error);
+        let upload = async {
+            self.write(&format!("{name}{UPLOAD}"), id.clone().into())
+                .await?;
+            let parts = stream::iter(0..size.div_ceil(part_bytes)).map(send);
+            let parts: Vec<_> = parts.buffered(PARTS_AT_ONCE).try_collect().await?;
+            let complete = async |_: &dyn Fn()| match self
+                .store
+                .complete_multipart(&path, &id, parts.clone())
+                .await
+            {
+                // An earlier attempt may have succeeded without an answer.
+                Err(_) if self.store.head(&path).await.is_ok_and(|it| it.size == size) => Ok(()),
+                outcome => outcome.map(drop),
+            };
+            self.retries.run(0, complete).await
+        };
+        let outcome = upload.await;
+        self.end_upload(name, outcome.is_err().then_some(&id)).await;
+        outcome
+    }
+
+    /// Aborts an upload if it has an id, and deletes its note. If that fails, `prune` repeats it.
+    async fn end_upload(&self, name: &str, id: Option<&String>) {
+        let end = async {
+            if let Some(id) = id {
+                found(self.store.abort_multipart(&name.into(), id).await)?;
+            }
+            self.store.delete(&format!("{name}{UPLOAD}").into()).await
+        };
+        let _ = tokio::time::timeout(super::CLEAN_UP_MAX, end).await;
+        self.uploads.borrow_mut().remove(name);
+    }
+
+    pub async fn abort_own_uploads(&self) {
+        for (name, id) in self.uploads.take() {
+            self.end_upload(&name, Some(&id)).await;
         }
-        upload.finish().await?;
-        Ok(())
+    }
+
+    /// Finds out whether the store refuses to create this name, which exists.
+    pub async fn test_conditions(&self, name: &str) {
+        self.is_conditional.set(true);
+        let is_refused = self
+            .create(name, b"probe")
+            .await
+            .is_ok_and(|is_new| !is_new);
+        self.is_conditional.set(is_refused);
+    }
+
+    async fn exists(&self, name: &str) -> anyhow::Result<bool> {
+        Ok(self.read(name, 0..1).await?.is_some())
     }
 
     pub async fn create(&self, name: &str, bytes: &[u8]) -> anyhow::Result<bool> {
-        let (path, bytes) = (Path::from(name), bytes.to_vec().into());
-        match self.0.put_opts(&path, bytes, PutMode::Create.into()).await {
-            Err(Error::AlreadyExists { .. }) => Ok(false),
-            created => Ok(created.map(|_| true)?),
+        if !self.is_conditional.get() {
+            return match self.exists(name).await? {
+                true => Ok(false),
+                false => self.write(name, bytes.to_vec()).await.map(|()| true),
+            };
         }
+        let (path, payload) = (Path::from(name), PutPayload::from(bytes.to_vec()));
+        let create = async |_: &dyn Fn()| match self
+            .store
+            .put_opts(&path, payload.clone(), PutMode::Create.into())
+            .await
+        {
+            Err(error @ Error::AlreadyExists { .. }) if status_of(&error) != Some(409) => Ok(false),
+            created => created.map(|_| true),
+        };
+        self.retries.run(bytes.len(), create).await
+    }
+
+    async fn delete(&self, path: &Path) -> anyhow::Result<()> {
+        self.retries
+            .run(0, async |_| found(self.store.delete(path).await).map(drop))
+            .await
     }
 
     pub async fn remove(&self, name: &str) -> anyhow::Result<()> {
         let path = Path::from(name);
-        if name.ends_with('/') {
-            let all = self.0.list(Some(&path)).map_ok(|it| it.location).boxed();
-            self.0.delete_stream(all).try_collect::<Vec<_>>().await?;
-            return Ok(());
+        if !name.ends_with('/') {
+            return self.delete(&path).await;
         }
-        match self.0.delete(&path).await {
-            Err(Error::NotFound { .. }) => Ok(()),
-            deleted => Ok(deleted?),
-        }
+        let list = async |progress: &dyn Fn()| {
+            let all = self.store.list(Some(&path)).inspect(|_| progress());
+            all.map_ok(|it| it.location).try_collect::<Vec<_>>().await
+        };
+        let delete = async |path: Path| {
+            if let Some(name) = path.as_ref().strip_suffix(UPLOAD)
+                && let Some(id) = self.read(path.as_ref(), 0..u64::MAX).await?
+            {
+                self.end_upload(name, Some(&String::from_utf8_lossy(&id).into()))
+                    .await;
+            }
+            self.delete(&path).await
+        };
+        let all = stream::iter(self.retries.run(0, list).await?);
+        all.map(delete)
+            .buffer_unordered(DELETES_AT_ONCE)
+            .try_collect()
+            .await
     }
 }

@@ -1,13 +1,12 @@
 //! A target in the file system. Only its owner can read it.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Read, Seek as _, SeekFrom};
+use std::ops::Range;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
-use super::{Listing, Sink};
-
-const CHUNK_BYTES: usize = 1 << 20;
+use super::Listing;
 
 /// Takes a missing file for `None`.
 fn found<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
@@ -31,19 +30,18 @@ pub fn list(dir: &Path) -> io::Result<Listing> {
     Ok(listing)
 }
 
-pub async fn fetch(path: &Path, sink: Sink<'_>) -> io::Result<bool> {
+pub fn read(path: &Path, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
     let Some(mut file) = found(File::open(path))? else {
-        return Ok(false);
+        return Ok(None);
     };
-    let len = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
-    let mut chunk = vec![0; len.clamp(1, CHUNK_BYTES)];
-    loop {
-        match file.read(&mut chunk)? {
-            0 => return Ok(true),
-            len => sink(&chunk[..len])?,
-        }
-        tokio::task::yield_now().await;
-    }
+    let len = range
+        .end
+        .min(file.metadata()?.len())
+        .saturating_sub(range.start);
+    let mut bytes = Vec::with_capacity(len.try_into().unwrap_or(0));
+    file.seek(SeekFrom::Start(range.start))?;
+    file.take(len).read_to_end(&mut bytes)?;
+    Ok(Some(bytes))
 }
 
 /// Creates the folder of a file, and returns it.
@@ -67,10 +65,10 @@ pub fn put(local: &Path, path: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-pub fn create(bytes: &[u8], path: &Path) -> io::Result<bool> {
+pub fn create(mut contents: impl Read, path: &Path) -> io::Result<bool> {
     let dir = parent(path)?;
     let mut file = tempfile::NamedTempFile::new_in(dir)?;
-    file.write_all(bytes)?;
+    io::copy(&mut contents, file.as_file_mut())?;
     file.as_file().sync_all()?;
     let is_new = match file.persist_noclobber(path) {
         Err(failed) if failed.error.kind() == ErrorKind::AlreadyExists => false,

@@ -8,11 +8,13 @@ const EARLIER_MAX: usize = 8;
 
 /// The stream of a group since its snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct History {
     /// The offset of the snapshot.
     pub start: u64,
-    /// The present replication id, and the offset that was received.
+    /// The present replication id.
     pub id: String,
+    /// The offset that was received.
     pub offset: u64,
     /// Former ids, each with the offset at which its successor has left it.
     pub earlier: Vec<(String, u64)>,
@@ -20,13 +22,28 @@ pub struct History {
 
 /// Whether a stream has a position. Worse cases sort last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum Reach {
+    /// It has.
     Now,
+    /// It may receive it.
     Later,
+    /// It cannot.
     Never,
 }
 
 impl History {
+    /// Returns the empty stream after a snapshot.
+    pub const fn new(id: String, start: u64) -> Self {
+        Self {
+            start,
+            id,
+            offset: start,
+            earlier: Vec::new(),
+        }
+    }
+
+    /// Returns whether it has a position.
     pub fn reach(&self, id: &str, offset: u64) -> Reach {
         let end = match self.earlier.iter().find(|it| it.0 == id) {
             Some((_, end)) => *end,

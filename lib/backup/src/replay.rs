@@ -1,0 +1,194 @@
+//! Makes a replication stream independent of the time at which it is replayed.
+//!
+//! A replica expires nothing for the commands of its master, with these exceptions. Redis 6.2
+//! replicates relative TTLs. `HPERSIST` and `HSETEX FXX` of Redis 8 skip a field whose deadline has
+//! passed.
+
+use codis_core::resp::{Limits, ProtocolError, RequestScanner, encode_command};
+
+/// A deadline in the year 3000. Redis refuses those above 2^46.
+const NEVER_MS: &[u8] = b"32503680000000";
+
+/// Why a replay cannot continue.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Stop {
+    /// It continues after [`Replay::set_times`].
+    #[error("the stream has a relative TTL, and no later cut")]
+    NeedsTimes,
+    /// The bytes are no commands.
+    #[error("the stream is invalid: {0}")]
+    Invalid(#[from] ProtocolError),
+}
+
+/// Rewrites a stream that arrives in pieces.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Replay {
+    scanner: RequestScanner,
+    pending: Vec<u8>,
+    /// The bytes of the stream that are not rewritten yet.
+    left: u64,
+    times: Vec<(u64, i64)>,
+}
+
+impl Replay {
+    /// Creates one for a stream of `len` bytes.
+    pub fn new(len: u64) -> Self {
+        let limits = Limits {
+            array_len_max: 1 << 31,
+            bulk_bytes_max: 1 << 40,
+            ..Limits::default()
+        };
+        Self {
+            scanner: RequestScanner::new(limits),
+            pending: Vec::new(),
+            left: len,
+            times: Vec::new(),
+        }
+    }
+
+    /// Sets the cuts in order: the number of bytes after each, and its time.
+    pub fn set_times(&mut self, times: Vec<(u64, i64)>) {
+        self.times = times;
+    }
+
+    /// Returns true if the whole stream is rewritten.
+    pub const fn is_done(&self) -> bool {
+        self.left == 0
+    }
+
+    /// Takes the next bytes, and writes the commands that are complete.
+    ///
+    /// # Errors
+    /// See [`Stop`].
+    pub fn push(&mut self, bytes: &[u8], output: &mut Vec<u8>) -> Result<(), Stop> {
+        self.pending.extend_from_slice(bytes);
+        let (mut rest, mut words, mut outcome) = (&self.pending[..], Vec::new(), Ok(()));
+        while let Some(len) = self.scanner.scan(rest)? {
+            words.clear();
+            words.extend(self.scanner.args().iter().map(|it| &rest[it.clone()]));
+            let left = self.left.saturating_sub(len as u64);
+            if let Some(ttl_ms) = relative_ttl_ms(&words) {
+                let Some(cut) = self.times.get(self.times.partition_point(|it| it.0 > left)) else {
+                    outcome = Err(Stop::NeedsTimes);
+                    break;
+                };
+                let deadline = cut.1.saturating_add(ttl_ms).to_string();
+                output.extend_from_slice(&rest[..len]);
+                encode_command(output, &[b"PEXPIREAT", words[1], deadline.as_bytes()]);
+            } else if !rewrite(&words, output) {
+                output.extend_from_slice(&rest[..len]);
+            }
+            self.scanner.reset();
+            (rest, self.left) = (&rest[len..], left);
+        }
+        self.pending.drain(..self.pending.len() - rest.len());
+        outcome
+    }
+}
+
+fn is(word: &[u8], wanted: &str) -> bool {
+    word.eq_ignore_ascii_case(wanted.as_bytes())
+}
+
+/// Writes the commands that replace this one. Returns false if it stays as it is.
+fn rewrite(command: &[&[u8]], output: &mut Vec<u8>) -> bool {
+    match *command {
+        [name, ..]
+            if ["PING", "PUBLISH", "REPLCONF"]
+                .iter()
+                .any(|it| is(name, it)) => {}
+        [name, key, ref fields @ ..] if is(name, "HPERSIST") => {
+            let extend: [&[u8]; 4] = [b"HPEXPIREAT", key, NEVER_MS, b"XX"];
+            encode_command(output, &[&extend, fields].concat());
+            encode_command(output, command);
+        }
+        [name, _, ref rest @ ..] if is(name, "HSETEX") => {
+            // The condition has held at the master.
+            let mut options = rest.iter().take_while(|it| !is(it, "FIELDS"));
+            let Some(place) = options.position(|it| is(it, "FXX")) else {
+                return false;
+            };
+            encode_command(
+                output,
+                &[&command[..place + 2], &rest[place + 1..]].concat(),
+            );
+        }
+        _ => return false,
+    }
+    true
+}
+
+/// Returns the TTL that a command sets, if that counts from the time at which it runs.
+fn relative_ttl_ms(command: &[&[u8]]) -> Option<i64> {
+    let [name, _, first, options @ ..] = command else {
+        return None;
+    };
+    let is_relative_dump =
+        || is(name, "RESTORE") && !options.iter().skip(1).any(|it| is(it, "ABSTTL"));
+    let (ttl, unit_ms) = if is(name, "SET") {
+        options.windows(2).find_map(|it| {
+            let unit_ms = is(it[0], "PX").then_some(1);
+            Some((&it[1], unit_ms.or(is(it[0], "EX").then_some(1000))?))
+        })?
+    } else if is(name, "EXPIRE") || is(name, "SETEX") {
+        (first, 1000)
+    } else if is(name, "PEXPIRE") || is(name, "PSETEX") || is_relative_dump() {
+        (first, 1)
+    } else {
+        return None;
+    };
+    let ttl: i64 = str::from_utf8(ttl).ok()?.parse().ok()?;
+    ttl.checked_mul(unit_ms).filter(|it| *it > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn stream(lines: &str) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for line in lines.split("; ") {
+            encode_command(&mut bytes, &Vec::from_iter(line.split(' ')));
+        }
+        bytes
+    }
+
+    fn replayed(input: &[u8], times: &[(u64, i64)]) -> Option<Vec<u8>> {
+        let (mut replay, mut output) = (Replay::new(input.len() as u64), Vec::new());
+        for piece in input.chunks(7) {
+            if replay.push(piece, &mut output) == Err(Stop::NeedsTimes) {
+                replay.set_times(times.to_vec());
+                replay.push(&[], &mut output).unwrap();
+            }
+        }
+        replay.is_done().then_some(output)
+    }
+
+    #[test]
+    fn a_relative_ttl_counts_from_the_next_cut() {
+        let later = "set b EX px 7; RESTORE c 0 x; SET d v PXAT 5; HSETEX h FXX FIELDS 1 FXX v";
+        let times = [(stream(later).len() as u64, 100), (0, 200)];
+        let output = replayed(&stream(&format!("EXPIRE a 2; {later}")), &times);
+        let expected = "EXPIRE a 2; PEXPIREAT a 2100; set b EX px 7; PEXPIREAT b 207; \
+                        RESTORE c 0 x; SET d v PXAT 5; HSETEX h FIELDS 1 FXX v";
+        assert_eq!(output.unwrap(), stream(expected));
+    }
+
+    proptest! {
+        #[test]
+        fn other_commands_stay_and_a_part_is_refused(
+            arguments in prop::collection::vec(any::<Vec<u8>>(), 0..4),
+            end: prop::sample::Index,
+        ) {
+            let mut input = Vec::new();
+            encode_command(&mut input, &[vec![b"RPUSH".to_vec()], arguments].concat());
+            prop_assert_eq!(&replayed(&input, &[(0, 0)]).unwrap(), &input);
+            let part = &input[..1 + end.index(input.len() - 1)];
+            prop_assert!(replayed(part, &[(0, 0)]).is_none());
+        }
+    }
+}
