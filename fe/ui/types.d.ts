@@ -43,6 +43,7 @@ interface Status {
   quorum: number; slots: SlotRange[]; databases?: Database[];
   drained?: Record<string, { by: string; at: number; note: string }>;
   hosts?: { host: string; zone: string; if_lost: string[] }[]; zones?: { zone: string; if_lost: string[] }[]; spares?: Spare[];
+  backups?: Backup[];
   server_settings?: { all: Record<string, string>; groups: Record<number, Record<string, string>> };
   migration: {
     interval: number; disabled: boolean; progress: { status: string };
@@ -51,6 +52,7 @@ interface Status {
   };
 }
 
+interface Backup { target: string; oldest_ms: number; newest_ms: number; followed: boolean }
 interface Spare { addr: string; zone: string; state: string; group: number; detail: string }
 
 interface Summary { product: string; findings: Finding[]; groups: number; requests: number; memory: number }

@@ -130,6 +130,7 @@ async fn every_dialog_works_with_its_defaults() {
     operations::load(&mut operator, &bed, &spare).await;
     operations::hosts(&mut operator, &spare).await;
     operations::spares(&mut operator, &bed).await;
+    operations::backups(&mut operator).await;
 
     operator.page.check();
     operator.submitted.sort();

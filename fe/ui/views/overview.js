@@ -1,9 +1,9 @@
 // The cluster on one screen.
 
 import { h } from "../dom.js";
-import { count } from "../format.js";
+import { count, duration, moment } from "../format.js";
 import { t } from "../i18n.js";
-import { empty, health, mono, section, sign } from "../parts.js";
+import { empty, health, mono, section, sign, table } from "../parts.js";
 import { href } from "../route.js";
 import { failoverList, known } from "./failovers.js";
 import { findingList } from "./findings.js";
@@ -26,6 +26,13 @@ function members(all, now) {
   }));
 }
 
+/** @param {Backup[]} all @param {number} now */
+function backups(all, now) {
+  const time = (/** @type {number} */ millis) => (millis === 0 ? "–" : t("{time} ({age} ago)", { time: moment(millis / 1000), age: duration(now - millis / 1000) }));
+  const rows = all.map((it) => ({ key: it.target, cells: [mono(it.target), time(it.oldest_ms), time(it.newest_ms), it.followed ? t("Every second") : t("Single instants")] }));
+  return all.length > 0 && section("backups", t("Backups"), "", table([t("Target"), t("Reaches back to"), t("Newest point"), t("Restores")], rows));
+}
+
 /** @param {View} view */
 export function overview(view) {
   const { status, product } = view;
@@ -44,6 +51,7 @@ export function overview(view) {
     h("div", { key: "members", class: "columns" },
       section("proxies", t("Proxies"), link("proxies", t("{up} of {all} up", up(proxies))), members(proxies, status.time)),
       section("sentinels", t("Sentinels"), link("sentinels", t("{up} of {all} up, {quorum} needed", up(sentinels))), members(sentinels, status.time))),
+    backups(status.backups ?? [], status.time),
     h("dl", { key: "about", class: "about" }, [
       [t("Dashboard"), status.dashboard], [t("Coordinator"), status.coordinator], ["proxy_write_ack", status.write_ack], [t("Version"), status.version],
     ].map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)))),

@@ -143,3 +143,14 @@ async fn zones(operator: &mut Operator<'_>) {
     }
     operator.page.shows(&first, "127.0.0.2").await;
 }
+
+/// The overview shows how far a target reaches back.
+pub(super) async fn backups(operator: &mut Operator<'_>) {
+    let [oldest, newest] = [50, 3].map(|hours| codis_bed::backup::now_ms() - hours * 3_610_000);
+    let saved = format!(r#"{{"target":"/<b>","oldest_ms":{oldest},"newest_ms":{newest}}}"#);
+    operator.dashboard.put_body("backup/saved/X", &saved).await;
+    operator.page.go("overview").await;
+    for text in ["/<b>", "(50 h ago)", "(3 h ago)"] {
+        operator.page.shows("#backups tbody", text).await;
+    }
+}
