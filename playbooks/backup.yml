@@ -91,3 +91,11 @@
         - name: Delete the temporary folder
           ansible.builtin.file: {path: "{{ backup_remote.path }}", state: absent}
           when: backup_remote.path is defined
+
+        - name: Remove the temporary folder from the status
+          codis_run:
+            cmd: codis-admin backup forget {{ backup_remote.path | quote }}
+            env: "{{ codis_environment }}"
+          # It is not there after a failed backup, or with an older version.
+          failed_when: false
+          when: backup_remote.path is defined

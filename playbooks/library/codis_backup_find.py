@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 from pathlib import Path
 from typing import Any
@@ -25,12 +26,39 @@ DATED = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]T[0-9][0-9][0-9][0-9][0-9][0-
 CLOCK_SKEW_SECONDS = 300
 
 
+def manifest_of(folder: Path) -> dict[str, Any]:
+    try:
+        return dict(json.loads((folder / "manifest.json").read_bytes()))
+    except (OSError, ValueError):
+        return {}
+
+
+def check_newest(folder: Path, dated: list[Path]) -> None:
+    """Refuses the backup with the latest name if the manifests make that choice doubtful."""
+
+    def end(manifest: dict[str, Any]) -> tuple[int, int, int]:
+        last = manifest.get("spans", [{}])[-1].get("last", {})
+        return manifest.get("generation", 0), last.get("term", 0), last.get("micros", 0)
+
+    own, others = manifest_of(folder), [(it, manifest_of(it)) for it in dated if not (it / "released").exists()]
+    restored = {mark["owner"] for _, it in others for mark in it.get("restored", [])}
+    for other, manifest in sorted(others, reverse=True) if own.get("generation") else []:
+        owner = manifest.get("product_id")
+        if owner == own["product_id"] and end(manifest) > end(own):
+            raise ValueError(f"{other.name} may be newer than {folder.name}: name one in backup_folder")
+        if owner and owner not in {own["product_id"], *restored} and (own["peak"] or {"keys": 1})["keys"]:
+            raise ValueError(f"{other.name} is of a former product, and was not restored: name one in backup_folder")
+
+
 def find(module: Any) -> None:
     path, is_data = Path(module.params["path"]).resolve(), module.params["what"] == "data"
     dated = [it for it in path.glob(DATED) if (it / "manifest.json").exists() or (it / "slots.json").exists()]
     folder = max(dated, default=path)
     if folder != path and folder.name > time.strftime(NAME_FORMAT, time.gmtime(time.time() + CLOCK_SKEW_SECONDS)):
         raise ValueError(f"{folder.name} is dated in the future, so the newest is unknown: name one in backup_folder")
+    check_newest(folder, dated)
+    if not is_data and (folder / "records").exists():
+        raise ValueError(f"{folder.name}/records has newer records: restore its last file with --config-restore")
     if is_data and (folder / "segments").exists():
         raise ValueError(f"a follower has written {folder.name}: restore it with `codis-admin backup restore`")
     sums = {}
