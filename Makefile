@@ -28,7 +28,7 @@ help:
 	@echo 'make bench-cluster  measure failovers and CPU time beside Redis Cluster, with 3 and 30 groups'
 	@echo 'make bench-size  measure 200 groups with 100 simulated proxies'
 	@echo 'make bench-large  measure how long a group of 3 GB under load has one copy after a fault'
-	@echo 'make bench-backups  measure the backups and the restore of a group of 3 GB'
+	@echo 'make bench-backups  measure the backups and the restore of a group of 3 GB, and of a day in S3'
 	@echo 'make bench-dashboard  measure the cost of a dashboard with 400 servers and 100 proxies'
 	@echo 'make bench-slots  measure a migration of 512 slots between two servers under load'
 	@echo 'make quorums  compare the failover times of codis-sentinel and Redis Sentinel, and test mixed quorums'
@@ -122,7 +122,8 @@ bench-large: build setup
 	@chaos-tests/bench/large/main.py $(OPTIONS)
 
 bench-backups: build setup
-	@chaos-tests/bench/large/backups.py $(OPTIONS)
+	@scripts/setup backups
+	@old=$$(scripts/build-release $(RELEASED)) && chaos-tests/bench/large/backups.py --released "$$old" $(OPTIONS)
 
 bench-dashboard:
 	@scripts/setup run
@@ -208,7 +209,7 @@ containers: image
 # 8342883 has no in-sync sets.
 upgrade: build setup
 	@for release in $(UPGRADED); do echo "from $$release"; \
-		case $$release in 8342883) tests=a_rolling;; *) tests=;; esac; \
+		case $$release in 8342883) tests=a_rolling;; $(RELEASED)) tests=' released::backups::';; *) tests=;; esac; \
 		old=$$(scripts/build-release $$release) && CODIS_RELEASED_BIN="$$old" \
 		CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored released::upgrade::$$tests || exit; \
 	done
@@ -218,7 +219,7 @@ versions: setup
 
 backups:
 	@scripts/setup backups
-	@scripts/test-run --ignored backup::all_types backup::hazards:: backup::kills:: backup::faults::a_follower
+	@scripts/test-run --ignored backup::all_types backup::hazards:: backup::kills:: backup::faults::a_follower backup::following:: backup::s3::
 	@for seed in $(SEEDS); do CODIS_TEST_SEEDS=$$seed scripts/test-run --ignored backup::faults::each_ || exit; done
 
 applications: build

@@ -19,6 +19,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "cluster"))
 
+import backup_day
 import options
 from resp import Client, call, until
 from seed import BASE, Seed
@@ -48,7 +49,7 @@ class Filled(Product):
 
 
 def row(what: str, ours: float, baseline: str, theirs: float) -> None:
-    print(f"| {what} | {ours:.1f} | {baseline} | {theirs:.1f} | {ours / theirs:.2f} |", flush=True)
+    print(f"| {what} | {ours:.1f} | {baseline} | {theirs:.1f} | {ours / theirs:.2g} |", flush=True)
 
 
 def timed(*command: object) -> tuple[float, float]:
@@ -124,37 +125,47 @@ def is_empty(server: str) -> bool:
     return call(server, "DBSIZE") == 0 and "lazyfree_pending_objects:0" in call(server, "INFO", "memory")
 
 
-def restore(product: Filled) -> None:
+def restore(released: Path, product: Filled) -> None:
     target = product.state / "restored"
     output(*ADMIN, "backup", "create", target)
 
-    def into_empty(*words: object) -> float:
+    def into_empty(folder: Path, *words: object) -> tuple[float, float]:
         call(product.master(0), "FLUSHALL", "ASYNC")
         for server in product.pairs[0]:
             until("the keys are freed", functools.partial(is_empty, server), WAIT_MAX)
         until("the group has two copies", product.is_redundant, WAIT_MAX)
-        return timed(*ADMIN, *words)[0]
+        return timed(folder / "codis-admin", *ADMIN[1:], *words)
 
-    theirs = into_empty("import", "run", next(target.glob("*/group-1.rdb")))
-    row("`restore`, s", into_empty("backup", "restore", target, "--confirm"), "`import run`", theirs)
+    for words in (("import", "run", next(target.glob("*/group-1.rdb"))), ("backup", "restore", target, "--confirm")):
+        (ours, memory), (theirs, _) = (into_empty(it, *words) for it in (BIN, released))
+        row(f"`{words[0]} {words[1]}` in {memory:.0f} MB, s", ours, "the last release", theirs)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--size", type=options.size, default="3GB", help="the memory of the keys")
-    rows = {it.__name__: it for it in (create, pause, follow, restore)}
-    parser.add_argument("--rows", nargs="+", choices=rows, default=list(rows))
+    parser.add_argument("--released", type=Path, required=True, help="the folder of the last release's programs")
+    names = ["day", "create", "pause", "follow", "restore"]
+    parser.add_argument("--rows", nargs="+", choices=names, default=names)
     given = parser.parse_args()
     if os.getpid() != 1:
         with tempfile.TemporaryDirectory(prefix="bench-backups-", dir=options.TARGET) as state:
+            if "day" in given.rows:
+                backup_day.generate(Path(state))
             return subprocess.run(unshared(), env=os.environ | {"TMPDIR": state}, check=False).returncode
     output("ip", "link", "set", "lo", "up")
-    product = Filled(Path(os.environ["TMPDIR"]), given.size)
-    product.start()
-    until("the group has two copies", product.is_redundant, WAIT_MAX)
     print("| | Backup | Baseline | | Ratio |\n|---|---|---|---|---|")
-    for name in filter(given.rows.__contains__, rows):
-        rows[name](product)
+    folder, released = Path(os.environ["TMPDIR"]), given.released.resolve()
+    if "day" in given.rows:
+        for what, ours, theirs in backup_day.measure(folder, released):
+            row(what, ours, "the last release, scaled", theirs)
+    steps: list[Callable[[Filled], None]] = [create, pause, follow, functools.partial(restore, released)]
+    if chosen := [step for name, step in zip(names[1:], steps, strict=True) if name in given.rows]:
+        product = Filled(folder, given.size)
+        product.start()
+        until("the group has two copies", product.is_redundant, WAIT_MAX)
+        for step in chosen:
+            step(product)
     return 0
 
 
