@@ -58,8 +58,8 @@ class Gateway:
 def generate(state: Path) -> None:
     """Has the writer of codis-admin store the day. In memory, its 21,600 segments wait for no disk."""
     with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:
-        test = ["cargo", "test", "--profile=quick", "--package=codis-admin", "--lib", "a_day_has", "--", "--ignored"]
-        output("env", f"CODIS_TEST_TARGET={folder}", *test)
+        test = ["cargo", "test", "--config=scripts/fast-build.toml", "--workspace", "--lib", "a_day_has"]
+        output("env", f"CODIS_TEST_TARGET={folder}", *test, "--", "--ignored")
         shutil.copytree(folder, state / "day" / "generated")
 
 

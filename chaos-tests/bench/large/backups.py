@@ -8,6 +8,7 @@ import argparse
 import functools
 import json
 import os
+import re
 import statistics
 import subprocess
 import sys
@@ -53,11 +54,17 @@ def row(what: str, ours: float, baseline: str, theirs: float) -> None:
 
 
 def timed(*command: object) -> tuple[float, float]:
-    """Returns the seconds and the peak MB of a command."""
-    with tempfile.NamedTemporaryFile("r") as file:
-        output("/usr/bin/time", "--format=%e %M", f"--output={file.name}", *command)
-        seconds, kib = file.read().split()
-    return float(seconds), int(kib) * 1024 / 1e6
+    """Returns the seconds and the peak MB of a command, without its temporary server."""
+    began, kib = time.monotonic(), 0
+    with tempfile.TemporaryFile("w+") as log, subprocess.Popen(list(map(str, command)), stdout=log, stderr=log) as child:
+        while child.poll() is None:
+            if peak := re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{child.pid}/status").read_text()):
+                kib = int(peak[1])
+            time.sleep(0.02)
+        if child.returncode:
+            log.seek(0)
+            raise OSError(f"{command[0]}: {log.read()}")
+    return time.monotonic() - began, kib * 1024 / 1e6
 
 
 def longest_write(product: Filled, event: Callable[[], object]) -> float:

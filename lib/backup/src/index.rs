@@ -79,7 +79,7 @@ pub struct Index {
     pub peak: Option<DataSize>,
     /// The products whose data the owner has taken over.
     pub restored: Vec<Restored>,
-    /// The groups that were emptied, and have not received their keys again.
+    /// The recent and the evident losses, newest first.
     pub losses: Vec<Loss>,
     /// Each group at the last cut that has it.
     pub(crate) groups: BTreeMap<u32, Seen>,
@@ -175,7 +175,7 @@ pub struct Tail {
     pub history: History,
 }
 
-/// A group that has returned with less than half of its keys.
+/// A group that may have lost keys: it was flushed, or has returned with another stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Loss {
@@ -183,9 +183,11 @@ pub struct Loss {
     pub slots: SlotSet,
     /// The last time that has the keys.
     pub time_ms: i64,
-    /// The loss has ended when the owners of these slots have gained nine tenths of this many keys.
+    /// It has returned with less than half of its keys, and nine tenths are not back yet.
+    pub is_evident: bool,
+    /// The keys that it had.
     pub(crate) keys: u64,
-    /// The other keys that each of those owners had.
+    /// The other keys that each later owner of its slots had.
     pub(crate) others: BTreeMap<u32, u64>,
 }
 

@@ -3,6 +3,7 @@
 mod request;
 
 use std::cmp::Reverse;
+use std::ops::BitOr;
 
 use codis_core::api::Restored;
 pub use request::Request;
@@ -56,6 +57,8 @@ pub struct Choice<'a> {
     pub occurrence: Option<usize>,
     /// Selected slots are missing then.
     pub is_partial: bool,
+    /// It is meant for these slots alone, which have lost keys just after it.
+    pub lost: Option<SlotSet>,
 }
 
 /// Why no restore is planned.
@@ -99,7 +102,7 @@ pub enum Reason {
     #[error("slots {0} were not saved at that time")]
     Partial(SlotSet),
     /// The newest time has these slots as they were after a loss.
-    #[error("slots {0} have lost most of their keys before the newest time")]
+    #[error("slots {0} may have lost keys before the newest time")]
     Emptied(SlotSet),
 }
 
@@ -179,7 +182,10 @@ impl<'a> Planner<'a, '_> {
             Choice {
                 backup: offer.backup,
                 time_ms,
-                occurrence: place.filter(|_| all.len() > 1).map(|it| it + 1),
+                occurrence: place
+                    .filter(|_| all.len() > 1 || self.is_of_adopter(offer))
+                    .map(|it| it + 1),
+                lost: None,
                 is_partial: !self.request.missing_in(offer.span).is_empty(),
             }
         };
@@ -187,6 +193,16 @@ impl<'a> Planner<'a, '_> {
             reason: reason.into(),
             choices: choices.into_iter().map(choice).collect(),
         }
+    }
+
+    /// Returns true if its owner has taken the target from the product that receives the keys.
+    fn is_of_adopter(&self, offer: Offer<'_>) -> bool {
+        let is_own = |it: &Offer<'_>| it.backup.owner() == self.request.product_id;
+        !is_own(&offer)
+            && self
+                .offers
+                .iter()
+                .any(|it| is_own(it) && it.start() < offer.start())
     }
 
     fn last_of(&self, is_meant: impl Fn(&Backup) -> bool) -> Option<At<'a>> {
@@ -249,6 +265,12 @@ impl<'a> Planner<'a, '_> {
             let before = ends.filter(|it| it.1 < time_ms).max_by_key(|it| it.1);
             let after = starts.filter(|it| it.1 > time_ms).min_by_key(|it| it.1);
             return Err(self.refuse(Reason::NoTime, before.into_iter().chain(after)));
+        }
+        if let ([(offer, _)], None) = (&all[..], self.request.occurrence)
+            && self.is_of_adopter(*offer)
+        {
+            let own = self.last_of(|it| it.owner() == self.request.product_id);
+            return Err(self.refuse(Reason::Owners, own.into_iter().chain([(*offer, time_ms)])));
         }
         let number = self.request.occurrence.or((all.len() == 1).then_some(1));
         let chosen = number.and_then(|it| all.get(it.checked_sub(1)?)).copied();
@@ -395,15 +417,29 @@ impl<'a> Planner<'a, '_> {
     /// Returns the losses at the end of a backup, each with the span that has its keys.
     fn losses(&self, backup: &'a Backup) -> Vec<(&'a Loss, Offer<'a>)> {
         let with_span = |loss| Some((loss, self.catalog.before(loss, backup.owner())?));
-        backup.last.losses.iter().filter_map(with_span).collect()
+        // An operator who selects slots has a loss in mind.
+        let counts = |it: &&Loss| it.is_evident || self.request.slots.is_some();
+        backup
+            .last
+            .losses
+            .iter()
+            .filter(counts)
+            .filter_map(with_span)
+            .collect()
     }
 
     /// Like [`Self::complete`], but it falls back to the last whole cut.
     fn complete_newest(&self, at @ (anchor, _): At<'a>) -> Result<Plan<'a>, Refusal<'a>> {
         let wanted = self.request.slots_under(&anchor.span.pins);
-        let mut losses = self.losses(anchor.backup).into_iter();
-        if let Some((loss, before)) = losses.find(|it| it.0.slots.intersects(wanted)) {
-            return Err(self.refuse(Reason::Emptied(loss.slots), [(before, loss.time_ms), at]));
+        let mut losses = self.losses(anchor.backup);
+        losses.retain(|it| it.0.slots.intersects(wanted));
+        if let Some(slots) = losses.iter().map(|it| it.0.slots).reduce(BitOr::bitor) {
+            let times = losses.iter().map(|(loss, before)| (*before, loss.time_ms));
+            let mut refusal = self.refuse(Reason::Emptied(slots), times.chain([at]));
+            for (choice, (loss, _)) in refusal.choices.iter_mut().zip(losses) {
+                (choice.lost, choice.is_partial) = (Some(loss.slots & wanted), false);
+            }
+            return Err(refusal);
         }
         self.complete(at).or_else(|refusal| {
             let whole = self.last_whole(at).ok_or(refusal)?;

@@ -45,7 +45,7 @@ pub enum Warning {
     #[error("has more than twice the data of newer backups")]
     Larger,
     /// A group was emptied after it.
-    #[error("has keys that a group has lost since")]
+    #[error("has keys that a group may have lost since")]
     BeforeLoss,
     /// No successor has its data.
     #[error("is the last of a former owner, and was not restored")]

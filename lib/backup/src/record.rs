@@ -19,6 +19,12 @@ const STREAM_BYTES_MIN: u64 = 64 << 20;
 /// An early backup lasts a quarter of its series so far, within these bounds. That limits a day to
 /// about 50 backups.
 const LASTS_MS: (i64, i64) = (10_000, 3_600_000);
+/// New keys can hide a loss, so it is remembered this long even if the count has recovered.
+const SUSPECTED_MS: i64 = 7 * 86_400_000;
+/// The most such losses for each group.
+const SUSPECTED_MAX: usize = 3;
+/// A group with fewer keys can lose most of them by an ordinary deletion.
+const FLUSHED_MIN: u64 = 100;
 
 impl Index {
     fn reach(&self, group: u32, at: &GroupCut) -> Reach {
@@ -140,7 +146,7 @@ impl Index {
         });
     }
 
-    /// Updates the peak, and finds the groups that have returned without their keys.
+    /// Updates the peak, the losses and the last state of each group.
     fn note_sizes(&mut self, cut: &Cut, groups: &BTreeMap<u32, Place>, missing: SlotSet) {
         let sizes: Option<Vec<_>> = groups.keys().map(|id| cut.groups[id].size).collect();
         if let Some(sizes) = &sizes {
@@ -150,42 +156,10 @@ impl Index {
                 peak.bytes.max(sizes.iter().map(|it| it.bytes).sum()),
             ));
         }
-        let keys = |id: &u32| cut.groups[id].size.map_or(0, |it| it.keys);
-        let regained = |loss: &mut Loss| {
-            let owners = groups.iter().filter(|it| it.1.slots.intersects(loss.slots));
-            let gains = owners.map(|(id, _)| {
-                let before = self.groups.get(id).map_or(0, |it| it.keys);
-                keys(id).saturating_sub(*loss.others.entry(*id).or_insert(before))
-            });
-            gains.sum::<u64>()
-        };
-        self.losses.retain_mut(|it| regained(it) * 10 < it.keys * 9);
-        for (id, seen) in self
-            .groups
-            .iter()
-            .filter(|it| !it.1.slots.intersects(missing))
-        {
-            let is_replaced = cut
-                .groups
-                .get(id)
-                .map_or(seen.is_missing, |it| it.history != seen.history);
-            if is_replaced && sizes.is_some() {
-                let Seen {
-                    slots,
-                    time_ms,
-                    keys,
-                    ..
-                } = *seen;
-                let mut loss = Loss {
-                    slots,
-                    time_ms,
-                    keys,
-                    others: [(*id, 0)].into(),
-                };
-                self.losses
-                    .extend((regained(&mut loss) * 2 < keys).then_some(loss));
-            }
+        if sizes.is_some() {
+            self.note_losses(cut, groups, missing);
         }
+        let keys = |id: &u32| cut.groups[id].size.map_or(0, |it| it.keys);
         self.groups.retain(|_, seen| {
             seen.is_missing = true;
             seen.slots.intersects(missing)
@@ -201,6 +175,59 @@ impl Index {
             };
             self.groups.insert(*id, seen);
         }
+    }
+
+    /// Compares the groups of a cut with their last state.
+    fn note_losses(&mut self, cut: &Cut, groups: &BTreeMap<u32, Place>, missing: SlotSet) {
+        let keys = |id: &u32| cut.groups[id].size.map_or(0, |it| it.keys);
+        let regained = |loss: &mut Loss| {
+            let owners = groups.iter().filter(|it| it.1.slots.intersects(loss.slots));
+            let gains = owners.map(|(id, _)| {
+                let before = self.groups.get(id).map_or(0, |it| it.keys);
+                keys(id).saturating_sub(*loss.others.entry(*id).or_insert(before))
+            });
+            gains.sum::<u64>()
+        };
+        self.losses.retain_mut(|it| {
+            it.is_evident &= regained(it) * 10 < it.keys * 9;
+            it.is_evident || cut.time_ms - it.time_ms < SUSPECTED_MS
+        });
+        let present = self
+            .groups
+            .iter()
+            .filter(|it| !it.1.slots.intersects(missing));
+        for (id, seen) in present.filter(|it| it.1.keys > 0) {
+            let Seen {
+                slots,
+                time_ms,
+                keys,
+                ..
+            } = *seen;
+            let mut loss = Loss {
+                slots,
+                time_ms,
+                is_evident: false,
+                keys,
+                others: [(*id, 0)].into(),
+            };
+            let (left, now) = (regained(&mut loss), groups.get(id));
+            let is_replaced = cut
+                .groups
+                .get(id)
+                .map_or(seen.is_missing, |it| it.history != seen.history);
+            // A stream continues through a failover, but each backup has new snapshots.
+            let is_broken = now.is_none_or(|it| it.base != seen.base)
+                && (self.elapsed_ms > 0 || left * 10 < keys * 9);
+            let is_flushed =
+                now.is_some_and(|it| it.slots == slots) && keys >= FLUSHED_MIN && left * 4 < keys;
+            loss.is_evident = is_replaced && left * 2 < keys;
+            if loss.is_evident || is_replaced && is_broken || is_flushed {
+                self.losses.insert(0, loss);
+            }
+        }
+        let mut places = 0..SUSPECTED_MAX * groups.len();
+        self.losses
+            .retain(|it| it.is_evident || places.next().is_some());
     }
 
     /// Records the gap between the follower's last backup and this one, if there is any.

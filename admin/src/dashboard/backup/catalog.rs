@@ -100,7 +100,7 @@ pub async fn read(target: &Target, depth: Depth<'_>) -> anyhow::Result<Catalog> 
     Ok(Catalog::new(backups, unusable.collect().await, incomplete))
 }
 
-async fn describe(
+pub async fn describe(
     target: &Target,
     (id, prefix, error): (String, String, anyhow::Error),
 ) -> Unusable {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{bail, ensure};
-use codis_backup::catalog::Catalog;
+use codis_backup::catalog::{Backup, Catalog};
 use codis_backup::index::{MANIFEST, RELEASED, SUMS};
 use codis_backup::prune::{Retention, Warning, prune};
 use serde_json::json;
@@ -33,7 +33,7 @@ pub async fn run(
         Keep::Count(count) => (Retention::Count(count), count),
         Keep::Seconds(seconds) => (Retention::Millis(seconds.cast_signed() * 1000), 1),
     };
-    find_damage(target, &mut catalog, count).await?;
+    find_damage(target, &mut catalog, count).await;
     let verdict = prune(&catalog, retention, now_ms());
     let describe = |&(id, warning): &(&str, Warning)| match warning.needs_release() {
         true => format!(
@@ -73,26 +73,46 @@ pub async fn run(
     ))
 }
 
-/// Reads the first files of the backups that count in a folder. A bucket has checksums of its own.
-async fn find_damage(target: &Target, catalog: &mut Catalog, count: usize) -> anyhow::Result<()> {
+/// Tests the first files of the backups that count.
+async fn find_damage(target: &Target, catalog: &mut Catalog, count: usize) {
     let mut checked = BTreeSet::new();
-    while target.folder().is_some() {
+    loop {
         let counted = prune(catalog, Retention::Count(count), now_ms()).counted;
         let next = counted
             .into_iter()
-            .map(str::to_owned)
-            .find(|it| checked.insert(it.clone()));
-        let Some(backup) = catalog
-            .backups
-            .iter_mut()
-            .find(|it| Some(&it.id) == next.as_ref())
-        else {
-            break;
+            .find(|it| checked.insert((*it).to_owned()));
+        let Some(place) = catalog.backups.iter().position(|it| Some(&*it.id) == next) else {
+            return;
         };
-        match reader::check((target, &backup.prefix), &backup.manifest.files).await {
-            Err(error) if error.is::<Damaged>() => backup.damage = Some(error.to_string()),
-            outcome => outcome?,
+        match test_files(target, &catalog.backups[place]).await {
+            Ok(()) => {}
+            Err(error) if error.is::<Damaged>() => {
+                catalog.backups[place].damage = Some(error.to_string())
+            }
+            Err(error) => {
+                let Backup { id, prefix, .. } = catalog.backups.remove(place);
+                catalog
+                    .unusable
+                    .push(catalog::describe(target, (id, prefix, error)).await);
+            }
         }
+    }
+}
+
+/// A bucket has checksums of its own, but it may have archived the large files.
+async fn test_files(
+    target: &Target,
+    Backup {
+        prefix, manifest, ..
+    }: &Backup,
+) -> anyhow::Result<()> {
+    if target.folder().is_some() {
+        return reader::check((target, prefix), &manifest.files).await;
+    }
+    for file in &manifest.files {
+        target
+            .require(&format!("{prefix}{}", file.name), 0..1)
+            .await?;
     }
     Ok(())
 }

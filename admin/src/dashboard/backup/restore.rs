@@ -200,8 +200,7 @@ impl Restore<'_> {
         let is_chosen = wanted.id.is_none() && wanted.time.is_none() && has_older;
         ensure!(
             keys > 0 || !is_chosen || wanted.db.is_some() || wanted.pattern.is_some(),
-            "the newest backup, {}, has no keys to restore: choose an older one with --id or \
-             --time",
+            "the newest backup, {}, has no keys to restore: choose an earlier --time or --id",
             outcome.id
         );
         if !wanted.confirm {
@@ -294,7 +293,9 @@ impl Restore<'_> {
         for (place, job) in jobs.iter().enumerate().rev() {
             let selected = self.select(job).await?;
             self.add_needs(&selected, &mut needs).await?;
-            keys += selected.keys + selected.present;
+            // A lost group cannot have all the keys of the right time.
+            let is_of_loss = self.wanted.slots.is_some() && self.wanted.missing;
+            keys += selected.keys + if is_of_loss { 0 } else { selected.present };
             if !self.wanted.confirm {
                 outcome.add(
                     selected.keys,

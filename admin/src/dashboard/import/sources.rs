@@ -151,7 +151,10 @@ impl Source {
 
     /// Returns the sentinels that watch the server.
     pub async fn sentinels(&self) -> Result<Vec<String>, codis_transfer::Error> {
-        codis_transfer::sentinels(&self.addr, &self.login).await
+        match self.is_file() {
+            true => Ok(Vec::new()),
+            false => codis_transfer::sentinels(&self.addr, &self.login).await,
+        }
     }
 
     /// Returns the obstacle that these sentinels are, if there are any.

@@ -133,6 +133,21 @@ async fn stores_that_refuse_work_or_name_the_cause() {
             "{output:?}"
         );
     }
+
+    // The last backup that can be restored stays if only the snapshots of a newer one are archived.
+    gateway.set(|_| None);
+    let [readable, newest] = [(); 2].map(|()| target.json(board, "create")["id"].clone());
+    let snapshot = format!("{}/group-1.rdb", newest.as_str().unwrap().to_lowercase());
+    gateway.set(move |it| {
+        it.contains(&snapshot)
+            .then_some((403, "InvalidObjectState"))
+    });
+    let pruned = target.json(board, "prune --keep 1");
+    assert!(
+        ![readable, newest]
+            .iter()
+            .any(|it| pruned["deleted"].as_array().unwrap().contains(it))
+    );
 }
 
 #[codis_bed::test(flavor = "multi_thread")]

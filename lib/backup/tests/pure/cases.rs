@@ -117,6 +117,10 @@ fn a_former_owner_counts_until_its_last_time_is_restored_or_released() {
             Err(Reason::Owners),
             "production after a rehearsal"
         );
+        assert_eq!(
+            restored(&world, |it| it.time_ms = Some(world.now_ms)),
+            Err(Reason::Owners)
+        );
     }
 }
 
@@ -157,6 +161,15 @@ fn a_failover_leaves_no_partial_time_and_a_lost_group_does() {
     assert_eq!(restored(&world, |_| {}), Err(Reason::Emptied(lost)));
     world.keys = [500; 2];
     world.run(1);
+    // Those may be other keys.
+    assert!(restored(&world, |_| {}).is_ok());
+    assert_eq!(
+        restored(&world, |it| it.slots = Some(lost)),
+        Err(Reason::Emptied(lost))
+    );
+    assert_eq!(pruned(&world), (vec![1], vec![Warning::BeforeLoss]));
+    world.now_ms += 8 * 24 * HOUR_MS;
+    world.run(1);
     assert_eq!(pruned(&world), (vec![0, 1], vec![]));
 }
 
@@ -169,6 +182,8 @@ fn data_that_only_a_stream_has_survives_a_flush() {
         world.keys = [keys; 2];
         world.run(1);
     }
+    world.now_ms += 8 * 24 * HOUR_MS;
+    world.run(1);
     assert_eq!(pruned(&world), (vec![0, 1, 3], vec![Warning::Larger]));
 }
 
@@ -207,4 +222,20 @@ fn a_partial_backup_does_not_replace_the_last_whole_one_with_data() {
         world.begin(false);
     }
     assert_eq!(pruned(&world), (vec![], vec![Warning::Larger; 2]));
+}
+
+#[test]
+fn a_flush_of_one_group_or_a_restart_under_writes_is_remembered() {
+    for (keys, history) in [(20, ""), (400, "new")] {
+        let mut world = followed();
+        (world.keys[1], world.history) = (keys, history.to_owned());
+        world.begin(true);
+        let lost = "512-1023".parse().unwrap();
+        assert_eq!(
+            restored(&world, |it| it.slots = Some(lost)),
+            Err(Reason::Emptied(lost))
+        );
+        assert!(restored(&world, |it| it.slots = "0-511".parse().ok()).is_ok());
+        assert_eq!(pruned(&world), (vec![], vec![Warning::BeforeLoss]));
+    }
 }

@@ -101,12 +101,15 @@ impl World {
                 self.now_ms as u64,
                 index.tails.get(&group).map(|it| it.history.offset),
             );
-            let mut part = Part::new(group, String::new(), before.unwrap_or(now));
+            let mut part = Part::new(group, self.history.clone(), before.unwrap_or(now));
             (part.end, part.keys) = (
                 now,
                 before.is_none().then_some(self.keys[group as usize - 1]),
             );
-            let new = Tail::new(String::new(), History::new(self.history.clone(), now));
+            let new = Tail::new(
+                self.history.clone(),
+                History::new(self.history.clone(), now),
+            );
             index.tails.entry(group).or_insert(new).history.offset = now;
             index.add_file(File::new(
                 "file".to_owned(),

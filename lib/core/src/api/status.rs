@@ -240,12 +240,10 @@ impl Status {
             migration: stats.slot_action.clone(),
             drained: stats.drained.clone(),
             server_settings: stats.server_settings.clone(),
-            hosts: Vec::new(),
-            zones: Vec::new(),
-            backups: Vec::new(),
             spares: stats.spares.clone(),
             product: model.product_name.clone(),
             dashboard: model.admin_addr.clone(),
+            ..Self::default()
         }
     }
 }

@@ -49,6 +49,17 @@ impl Current<'_> {
             if !catalog.may_continue(&self.writer.borrow().manifest) {
                 self.renew("the target was adopted again");
             }
+            if let Some(other) = catalog
+                .owners()
+                .first()
+                .filter(|it| it.owner() != product.id)
+            {
+                report(format_args!(
+                    "warning: the product with the id {} has adopted this target, so a restore \
+                     needs --time",
+                    other.owner()
+                ));
+            }
             *last = Some((ids, Instant::now()));
         }
         Ok(())

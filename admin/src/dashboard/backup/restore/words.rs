@@ -74,7 +74,7 @@ impl Outcome {
             "{}{} from {target}{}",
             self.id,
             as_of(self.time_ms),
-            flags(wanted)
+            flags(wanted, None)
         )
     }
 
@@ -130,9 +130,9 @@ fn as_of(time_ms: i64) -> String {
 }
 
 /// Returns the flags that select keys, each after a blank.
-fn flags(wanted: &Restoring) -> String {
+fn flags(wanted: &Restoring, slots: Option<SlotSet>) -> String {
     let flags = [
-        wanted.slots.map(|it| format!(" --slots {it}")),
+        slots.or(wanted.slots).map(|it| format!(" --slots {it}")),
         wanted.db.map(|it| format!(" --db {it}")),
         wanted
             .pattern
@@ -189,6 +189,7 @@ pub fn refusal(
         time_ms,
         occurrence,
         is_partial,
+        lost,
         ..
     } in &refusal.choices
     {
@@ -197,11 +198,17 @@ pub fn refusal(
             (false, true) => ", with older copies of its missing slots",
             (false, false) => "",
         };
-        text += &format!(
-            "\nFor backup {} of {}{note}, run:\n  ",
-            backup.id,
-            whose(backup, request)
-        );
+        let (id, owner) = (&backup.id, whose(backup, request));
+        text += &match (lost, occurrence) {
+            (Some(slots), _) => format!("\nFor the keys that slots {slots} had before"),
+            _ if matches!(*refusal.reason, Reason::Emptied(_)) => {
+                "\nThen, if the product lacks the other keys and the later writes too".to_owned()
+            }
+            (None, Some(1)) => format!("\nFor its earliest occurrence, in {id} of {owner}{note}"),
+            (None, Some(_)) => format!("\nFor a later occurrence, in {id} of {owner}{note}"),
+            (None, None) => format!("\nFor backup {id} of {owner}{note}"),
+        };
+        text += ", run:\n  ";
         text += &format!(
             "{} --time '{}'",
             target.command("restore"),
@@ -209,7 +216,7 @@ pub fn refusal(
         );
         text.extend(occurrence.map(|it| format!(" --occurrence {it}")));
         text.extend(is_partial.then_some(" --mixed"));
-        text += &flags(wanted);
+        text += &flags(wanted, *lost);
         text.extend((!is_default).then(|| format!(" --dashboard {}", quoted(dashboards))));
         text.extend(wanted.confirm.then_some(" --confirm"));
     }

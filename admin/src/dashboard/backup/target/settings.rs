@@ -115,8 +115,8 @@ fn read() -> anyhow::Result<Settings> {
         }
     }
     ensure!(
-        settings.contains_key(KEY),
-        "the profile {name} has no {KEY}: set the variables that `aws configure \
+        settings.contains_key(KEY) && settings.contains_key("aws_secret_access_key"),
+        "the profile {name} lacks a key or secret: set the variables that `aws configure \
          export-credentials --format env` prints"
     );
     Ok(settings)
@@ -134,7 +134,9 @@ fn section(bytes: &[u8], name: &str) -> anyhow::Result<Settings> {
     let setting = |(name, value): (String, Option<String>)| {
         Some((
             format!("aws_{}", name.to_lowercase().trim_start_matches("aws_")),
-            value?,
+            value
+                .map(|it| it.trim_matches(['"', '\'']).to_owned())
+                .filter(|it| !it.is_empty())?,
         ))
     };
     Ok(section.into_iter().flatten().filter_map(setting).collect())
