@@ -48,23 +48,30 @@ async fn writes_after_clock_steps_are_saved_and_a_repeated_time_needs_a_choice()
     let (board, target) = (&product.board, Target::folder(&product));
     say(&master, "SET k first");
     let mut follower = target.spawn(board, "follow");
-    let time = target.until_saved(board).await;
+    for _ in 0..2 {
+        target.until_saved(board).await;
+    }
+    let first = target.spans(board);
     clock.set(3600);
     until("the step is listed", async || {
         stdout(&target.run(board, "list")).contains("step of +3600 s")
     })
     .await;
     say(&master, "SET k second");
-    clock.set((time - now_ms()) / 1000 - 4);
-    let is_repeated = || {
-        target
-            .spans(board)
+    // The clock keeps returning to the start, until some time has cuts twice.
+    let (began, mut repeated) = (now_ms(), None);
+    until("a time is repeated", async || {
+        clock.set((first[0].0 - began) / 1000 - 2 - (now_ms() - began) / 15_000 * 15);
+        tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+        let spans = target.spans(board);
+        let mut pairs = spans[first.len()..]
             .iter()
-            .filter(|it| it.0 - 500 <= time && time <= it.1 + 1000)
-            .count()
-            > 1
-    };
-    until("the time is repeated", async || is_repeated()).await;
+            .flat_map(|new| first.iter().map(move |old| (old, new)));
+        repeated = pairs.find_map(|(old, new)| (old.0.max(new.0)..=old.1.min(new.1)).next());
+        repeated.is_some()
+    })
+    .await;
+    let time = repeated.unwrap();
     say(&master, "SET k last");
     follower.stop();
     assert!(follower.status().unwrap().success());

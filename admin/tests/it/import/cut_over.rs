@@ -16,7 +16,9 @@ use crate::tool::{refusal, stdout};
 
 /// Starts an import over a slow network, and returns while it compares values.
 async fn comparing(board: &Dashboard, source: &Server) -> (Child, Relay) {
-    source.run(&["DEBUG", "POPULATE", "5000"]);
+    // Hashes are compared one by one, which takes seconds here.
+    let fill = "for i=1,5000 do redis.call('HSET', 'key:'..i, 'f', i) end";
+    source.run(&["EVAL", fill, "0"]);
     let relay = Relay::before(source.addr()).await;
     relay.set(Mode::Delay(Duration::from_millis(15)));
     // A test that runs in the background inherits an ignored SIGINT.
@@ -29,7 +31,7 @@ async fn comparing(board: &Dashboard, source: &Server) -> (Child, Relay) {
         .spawn()
         .unwrap();
     let stats = || source.run(&["INFO", "commandstats"]).text();
-    until("it compares", async || stats().contains("cmdstat_get:")).await;
+    until("it compares", async || stats().contains("cmdstat_hgetall:")).await;
     (child, relay)
 }
 
@@ -72,7 +74,7 @@ async fn a_write_that_gets_through_the_pause_fails_the_import() {
     let source = Server::start(&[]);
     let (child, _relay) = comparing(board, &source).await;
     let mut client = source.client();
-    client.send_raw(b"CLIENT UNPAUSE\r\nSET key:1 late\r\n");
+    client.send_raw(b"CLIENT UNPAUSE\r\nHSET key:1 f late\r\n");
     let message = refusal(&child.wait_with_output().unwrap());
     assert!(message.contains("ended during the cut-over"), "{message}");
     assert!(serves_within(&source, Duration::from_secs(5)));

@@ -31,20 +31,33 @@ fn held(stats: &Stats, group: u32) -> SlotSet {
 }
 
 impl Restore<'_> {
-    /// Makes the staged keys of a copy expire now.
+    /// Makes the staged keys of a copy expire now. A migration or a failover may have moved them.
     pub(super) async fn expire_staged(
         &self,
         copy: &Replacement,
         masters: &Masters,
     ) -> anyhow::Result<()> {
+        let leftovers = copy.leftovers();
+        if leftovers.is_empty() {
+            return Ok(());
+        }
+        let now = self
+            .dashboard
+            .fresh_stats()
+            .await
+            .and_then(|it| Masters::of(&it));
         let mut batches = BTreeMap::<_, redis::Pipeline>::new();
-        for (db, name) in copy.leftovers() {
+        for (db, name) in leftovers {
             let db = db.try_into()?;
-            if let Some(addr) = masters.of_key(db, &name) {
+            for addr in now
+                .iter()
+                .chain([masters])
+                .filter_map(|it| it.of_key(db, &name))
+            {
                 batches
                     .entry((addr, db))
                     .or_default()
-                    .pexpire(name, STAGED_FOR.as_millis() as i64);
+                    .pexpire(&name, STAGED_FOR.as_millis() as i64);
             }
         }
         for ((addr, db), commands) in &batches {
@@ -53,9 +66,7 @@ impl Restore<'_> {
                 .call_all(commands)
                 .await?;
         }
-        if !batches.is_empty() {
-            tokio::time::sleep(STAGED_FOR).await;
-        }
+        tokio::time::sleep(STAGED_FOR).await;
         Ok(())
     }
 
