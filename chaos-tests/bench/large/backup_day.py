@@ -25,7 +25,7 @@ FOLLOWED = 120
 GATEWAY, S3, FILER = 9000, 8333, 8888
 LOGIN = {"accessKey": "key", "secretKey": "secret"}
 USERS = {"identities": [{"name": "bench", "actions": ["Admin"], "credentials": [LOGIN]}]}
-SERVER = "server -dir=. -ip=127.0.0.1 -filer -s3 -s3.config=conf -master.telemetry=false -volume.max=40"
+SERVER = "server -dir=. -ip=127.0.0.1 -filer -s3 -s3.config=conf -master.telemetry=false -volume.max=40 -volume.port=8090"
 
 
 class Gateway:
@@ -113,6 +113,4 @@ def measure(state: Path, released: Path) -> Iterator[tuple[str, float, float]]:
     names = ("one key from a day in S3, s", f"its requests; `list` makes {gateway.requests - before}")
     for name, own, start, end in zip(names, ours, short, long, strict=True):
         yield name, own, start + (end - start) * DAY / (last - first)
-    for process in product.processes.values():
-        process.kill()
-        process.wait()
+    product.stop()
