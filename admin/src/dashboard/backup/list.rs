@@ -88,6 +88,7 @@ fn rows_of(backup: &Backup) -> Vec<Vec<String>> {
     );
     notes.extend(backup.is_released.then(|| "released".to_owned()));
     let (mut rows, mut size, mut before) = (Vec::new(), bytes(backup.last.bytes), None);
+    let mut whole = None;
     for span in &spans(backup) {
         // The first and the last whole second.
         let from = (span.from_ms + 999) / 1000;
@@ -99,7 +100,14 @@ fn rows_of(backup: &Backup) -> Vec<Vec<String>> {
             }
         };
         let [from, to] = [from, from.max(span.to_ms / 1000)].map(time);
-        notes.extend(before.replace(span).and_then(|it| between(it, span)));
+        // The finding `backup-gap` counts from the last time with all slots too.
+        let last = before.replace(span);
+        let since = span
+            .is_whole()
+            .then(|| whole.replace(span))
+            .flatten()
+            .or(last);
+        notes.extend(since.and_then(|it| between(it, span)));
         notes.extend((!span.is_whole()).then(|| format!("without slots {}", span.missing)));
         let (size, note) = (
             std::mem::take(&mut size),
