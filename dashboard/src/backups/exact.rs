@@ -20,13 +20,15 @@ use crate::servers::knock;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How long a process may take to answer outside the pause.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
+/// Heartbeats and expiring keys move the positions too, so a reading is repeated this often.
+const READINGS_MAX: usize = 8;
 
 /// What a proxy has answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Answer {
     /// Whether its pause lasts.
     Lasts(bool),
-    /// Both of its ports refuse connections, so it has no clients.
+    /// Both of its ports refuse connections. It has stopped, or is behind a firewall.
     Absent,
     Failed(String),
 }
@@ -81,10 +83,8 @@ async fn paused(
             "proxy {addr} has not finished its requests in time"
         )),
         None => {
-            let left = end.saturating_duration_since(Instant::now());
-            positions::read(context, left)
-                .await
-                .map_err(|it| it.to_string())
+            let absent = begun.iter().find(|it| *it.1 == Answer::Absent);
+            read_at_rest(context, end, absent.map(|it| &**it.0)).await
         }
     };
     let ended = ask_all(context, proxies, CutPause::End(id), ANSWER_MAX).await;
@@ -93,6 +93,34 @@ async fn paused(
         Some((addr, _)) => Err(format!("the pause of proxy {addr} has not lasted")),
         None => Ok(reading),
     }
+}
+
+/// Reads the positions. An `absent` proxy may still write, so two readings must then agree.
+async fn read_at_rest(
+    context: &Context,
+    end: Instant,
+    absent: Option<&str>,
+) -> Result<Reading, String> {
+    let read = async || {
+        let left = end.saturating_duration_since(Instant::now());
+        positions::read(context, left)
+            .await
+            .map_err(|it| it.to_string())
+    };
+    let offsets = |it: &Reading| Vec::from_iter(it.cut.groups.values().map(|it| it.offset));
+    let mut reading = read().await?;
+    let Some(addr) = absent else {
+        return Ok(reading);
+    };
+    for _ in 0..READINGS_MAX {
+        let earlier = std::mem::replace(&mut reading, read().await?);
+        if offsets(&earlier) == offsets(&reading) {
+            return Ok(reading);
+        }
+    }
+    Err(format!(
+        "proxy {addr} refuses connections, and writes continue"
+    ))
 }
 
 /// Returns why a cut within a pause is not exact.
@@ -132,7 +160,7 @@ fn failure(answers: &BTreeMap<String, Answer>) -> Option<String> {
 }
 
 /// Returns true if the proxy's port for clients refuses connections.
-async fn has_no_clients(proxy: &Proxy, limit: Duration) -> bool {
+async fn refuses_clients(proxy: &Proxy, limit: Duration) -> bool {
     timeout(limit, knock(&proxy.proxy_addr)).await == Ok(ServerState::Gone)
 }
 
@@ -146,7 +174,7 @@ async fn ask_all(
     let ask = async |proxy: &Proxy| {
         let answer = match timeout(limit, context.proxies.query(proxy, "cut", &order)).await {
             Ok(Ok(lasts)) => Answer::Lasts(lasts),
-            Ok(Err(error)) if error.is_refused() && has_no_clients(proxy, limit).await => {
+            Ok(Err(error)) if error.is_refused() && refuses_clients(proxy, limit).await => {
                 Answer::Absent
             }
             Ok(Err(ClientError::Status { code: 404, .. })) => {

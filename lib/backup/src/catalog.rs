@@ -212,6 +212,14 @@ impl Catalog {
         newest
     }
 
+    /// Returns the last backups of the former owners that have data, and are not released.
+    pub(crate) fn former_owners(&self) -> impl Iterator<Item = &Backup> {
+        self.owners().into_iter().skip(1).filter(|last| {
+            let offers = self.offers_of(last.owner());
+            !last.is_released && offers.iter().any(|it| !it.backup.is_empty())
+        })
+    }
+
     /// Returns the last backups of the former owners whose data no successor has.
     pub(crate) fn unrestored(&self) -> Vec<&Backup> {
         let is_needed = |last: &&Backup| {
@@ -224,15 +232,9 @@ impl Catalog {
                 .iter()
                 .filter(is_whole)
                 .flat_map(|it| &it.last.restored);
-            !last.is_released
-                && offers.iter().any(|it| !it.backup.is_empty())
-                && !marks.any(has_all)
+            !marks.any(has_all)
         };
-        self.owners()
-            .into_iter()
-            .skip(1)
-            .filter(is_needed)
-            .collect()
+        self.former_owners().filter(is_needed).collect()
     }
 
     /// Returns the empty manifest of a new backup. The catalog must be older than its cut.

@@ -47,8 +47,8 @@ pub enum Warning {
     /// A group was emptied after it.
     #[error("has keys that a group may have lost since")]
     BeforeLoss,
-    /// No successor has its data.
-    #[error("is the last of a former owner, and was not restored")]
+    /// Its successor may be a rehearsal, even if that has restored it.
+    #[error("is the last of a former owner")]
     FormerOwner,
 }
 
@@ -256,7 +256,7 @@ impl<'a> Pruning<'a> {
             .backups
             .last()
             .into_iter()
-            .chain(catalog.unrestored())
+            .chain(catalog.former_owners())
             .enumerate()
         {
             let (mut left, mut has_whole) = (SlotSet::ALL, false);

@@ -30,6 +30,7 @@ pub struct Replay {
     /// The bytes of the stream that are not rewritten yet.
     left: u64,
     times: Vec<(u64, i64)>,
+    sorted: Option<Vec<u8>>,
 }
 
 impl Replay {
@@ -45,6 +46,7 @@ impl Replay {
             pending: Vec::new(),
             left: len,
             times: Vec::new(),
+            sorted: None,
         }
     }
 
@@ -56,6 +58,12 @@ impl Replay {
     /// Returns true if the whole stream is rewritten.
     pub const fn is_done(&self) -> bool {
         self.left == 0
+    }
+
+    /// Returns the last key that `SORT` has stored from fields of hashes. A Valkey master hides
+    /// an expired field from that command, and a replica does not.
+    pub fn sorted_from_fields(&self) -> Option<&[u8]> {
+        self.sorted.as_deref()
     }
 
     /// Takes the next bytes, and writes the commands that are complete.
@@ -80,6 +88,9 @@ impl Replay {
             } else if !rewrite(&words, output) {
                 output.extend_from_slice(&rest[..len]);
             }
+            if let Some(key) = sorted_from_fields(&words) {
+                self.sorted = Some(key.to_vec());
+            }
             self.scanner.reset();
             (rest, self.left) = (&rest[len..], left);
         }
@@ -90,6 +101,13 @@ impl Replay {
 
 fn is(word: &[u8], wanted: &str) -> bool {
     word.eq_ignore_ascii_case(wanted.as_bytes())
+}
+
+fn sorted_from_fields<'a>(command: &[&'a [u8]]) -> Option<&'a [u8]> {
+    let options = command.get(2..).filter(|_| is(command[0], "SORT"))?;
+    let has_field = |word: &&[u8]| word.windows(2).any(|it| it == b"->");
+    let store = options.windows(2).rfind(|it| is(it[0], "STORE"))?;
+    options.iter().any(has_field).then_some(store[1])
 }
 
 /// Writes the commands that replace this one. Returns false if it stays as it is.

@@ -27,12 +27,16 @@ use crate::dashboard::import::files::{self, Loaded, private_folder};
 use crate::dashboard::import::sources::{self, Source};
 
 const ANSWER_MAX: Duration = Duration::from_secs(30);
+/// The start of a snapshot of Valkey 9 and later, whose hash fields can expire.
+const VALKEY_9: &[u8] = b"VALKEY";
 /// How long the last notifications of expired keys may take.
 const NOTIFIED_MAX: Duration = Duration::from_secs(2);
 
 /// A temporary server with the keys of one group.
 pub struct Group {
     pub source: Source,
+    /// Why some of its keys may differ from what the master had.
+    pub doubt: Option<String>,
     /// The keys that have expired there, and the wanted ones among them.
     expired: Arc<[AtomicU64; 2]>,
     _counting: AbortOnDropHandle<()>,
@@ -52,9 +56,10 @@ impl Loading<'_> {
     pub async fn run(&self, filter: KeyFilter) -> anyhow::Result<Group> {
         let needed = self.reader.needed(self.group, self.place).await?;
         let name = format!("{}{}", self.reader.backup.prefix, needed[0].0.name);
+        let mut doubt = None;
         let server = match needed[0].0.sha256.is_empty() {
             true => self.load_unchecked(&name, &needed).await?,
-            false => self.replicate_to_any(&name, &needed).await?,
+            false => self.replicate_to_any(&name, &needed, &mut doubt).await?,
         };
         let mut peer = Peer::connect_as(&server.addr, &server.login, ANSWER_MAX).await?;
         let failed = peer.info().await?.remove("unexpected_error_replies");
@@ -76,6 +81,7 @@ impl Loading<'_> {
             .await?;
         Ok(Group {
             source: Source::of_loaded(&name, server).await?,
+            doubt,
             expired,
             _counting,
         })
@@ -93,11 +99,19 @@ impl Loading<'_> {
         files::load(&path).await
     }
 
-    async fn replicate_to_any(&self, name: &str, needed: &[(File, u64)]) -> anyhow::Result<Loaded> {
+    async fn replicate_to_any(
+        &self,
+        name: &str,
+        needed: &[(File, u64)],
+        doubt: &mut Option<String>,
+    ) -> anyhow::Result<Loaded> {
         let folder = private_folder(&spool::temporary_dir(), "codis-restore-")?;
         let fill = async |server: &Loaded| match self.replicate(server, needed).await {
             Err(error) if error.is::<Closed>() => Ok(false),
-            outcome => outcome.map(|()| true),
+            outcome => {
+                *doubt = outcome?;
+                Ok(true)
+            }
         };
         match files::serve_with(folder, files::Format::Snapshot, name, fill).await {
             // Damage shows at the end of a file, which the server may not have reached.
@@ -112,10 +126,17 @@ impl Loading<'_> {
         }
     }
 
-    async fn replicate(&self, server: &Loaded, needed: &[(File, u64)]) -> anyhow::Result<()> {
+    /// Returns [`Group::doubt`].
+    async fn replicate(
+        &self,
+        server: &Loaded,
+        needed: &[(File, u64)],
+    ) -> anyhow::Result<Option<String>> {
         let (snapshot, stream) = needed.split_at(1);
         let mut link = Link::open(server, snapshot[0].1).await?;
+        let mut magic = Vec::<u8>::new();
         let send = async |bytes: &[u8]| {
+            magic.extend(bytes.iter().take(VALKEY_9.len() - magic.len()));
             (self.progress)(bytes.len());
             Ok(link.send(bytes).await?)
         };
@@ -139,7 +160,15 @@ impl Loading<'_> {
         if !replay.is_done() {
             bail!("the stream of group {} ends within a command", self.group);
         }
-        Ok(link.finish().await?)
+        link.finish().await?;
+        let sorted = replay.sorted_from_fields().filter(|_| magic == VALKEY_9);
+        Ok(sorted.map(|key| {
+            format!(
+                "SORT has stored keys from fields of hashes, last {}. If those fields have TTLs, \
+             such keys may have expired values: sort them again.",
+                key.escape_ascii()
+            )
+        }))
     }
 
     /// Returns the cuts as [`Replay::set_times`] takes them.

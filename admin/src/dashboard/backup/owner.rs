@@ -23,6 +23,11 @@ pub async fn check(product: &Product, writing: &Writing) -> anyhow::Result<Catal
         .iter()
         .rfind(|it| !it.manifest.product.is_empty())
     else {
+        ensure!(
+            writing.adopt || catalog.unusable.iter().all(|it| it.is_released),
+            "none of its backups can be read, so its owner is unknown: choose another target, \
+             or add --adopt if it belongs to this product"
+        );
         return Ok(catalog);
     };
     let name = &newest.manifest.product;

@@ -115,7 +115,8 @@ pub async fn run(
     let has_older = catalog.backups.len() > 1 || wanted.slots.is_some();
     let work = restore.execute(&jobs, (&target, &plan), has_older, &mut outcome);
     restore.meter.show_during(work).await?;
-    Ok(Answer::lines(outcome.describe(wanted), &outcome)?.unwell_if(!plan.missing.is_empty()))
+    let is_whole = plan.missing.is_empty() && outcome.doubts.is_empty();
+    Ok(Answer::lines(outcome.describe(wanted), &outcome)?.unwell_if(!is_whole))
 }
 
 async fn request(dashboard: &Dashboard, wanted: &Restoring) -> anyhow::Result<Request> {
@@ -292,6 +293,7 @@ impl Restore<'_> {
         let (mut loaded, mut needs, mut keys, mut memory) = (Vec::new(), Needs::default(), 0, 0);
         for (place, job) in jobs.iter().enumerate().rev() {
             let selected = self.select(job).await?;
+            outcome.doubts.extend(selected.group.doubt.clone());
             self.add_needs(&selected, &mut needs).await?;
             // A lost group cannot have all the keys of the right time.
             let is_of_loss = self.wanted.slots.is_some() && self.wanted.missing;
@@ -314,7 +316,6 @@ impl Restore<'_> {
     async fn write<'a>(
         &self,
         jobs: impl Iterator<Item = (&'a Job<'a>, Option<Selected>)>,
-
         outcome: &mut Outcome,
     ) -> anyhow::Result<()> {
         self.pin().await?;
@@ -328,11 +329,9 @@ impl Restore<'_> {
                 .copy(job, &selected)
                 .await
                 .with_context(|| format!("group {group}"))?;
-            if copied.unverified > 0 && writes.is_some() && self.writes().await == writes {
-                bail!(
-                    "no client has written, but keys differ: {}",
-                    copied.named.join(", ")
-                );
+            if copied.unverified > 0 {
+                let writes = self.writes().await.since(&writes);
+                outcome.doubts.extend(copied.doubt(*group, writes));
             }
             outcome.add(
                 copied.keys,

@@ -126,7 +126,7 @@ pub async fn serve_with(
     folder: TempDir,
     format: Format,
     name: &str,
-    fill: impl AsyncFn(&Loaded) -> anyhow::Result<bool>,
+    mut fill: impl AsyncFnMut(&Loaded) -> anyhow::Result<bool>,
 ) -> anyhow::Result<Loaded> {
     let (folder, mut failures) = (Arc::new(folder), Vec::new());
     let extra = std::env::var_os(CONF)

@@ -8,6 +8,7 @@ use codis_bed::process::Signal;
 use codis_bed::product::{Product, until};
 use codis_core::rng::SplitMix64;
 
+use super::following::{newest, unwell};
 use super::{HALVES, Target, admin, now_ms, product_of, say};
 use crate::import::versions::{data::run, start, state};
 use crate::tool::{refusal, stdout};
@@ -172,4 +173,42 @@ async fn a_follower_reports_the_gap_before_a_new_backup_in_an_emptied_target() {
     let folder = Path::new(&target.name).join(id.as_str().unwrap());
     std::fs::remove_file(folder.join("manifest.json")).unwrap();
     assert!(refusal(&target.run(board, "verify")).contains("manifest.json is missing"));
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make backups"]
+async fn a_sort_that_may_have_seen_an_expired_field_is_reported() {
+    let server = start("valkey-9");
+    let product = product_of(&[&server]).await;
+    let (board, mut target) = (&product.board, Target::folder(&product));
+    let folder = need::peer("valkey-9")
+        .parent()
+        .unwrap()
+        .display()
+        .to_string();
+    target.env.push(("PATH".to_owned(), folder));
+    let mut follower = target.spawn(board, "follow");
+    target.until_saved(board).await;
+    for line in [
+        "RPUSH l 1",
+        "HSETEX h1 PX 1 FIELDS 1 f v",
+        "SORT l GET h*->f STORE out",
+    ] {
+        say(&server, line);
+    }
+    follower.stop();
+    let text = unwell(&target.run(board, "restore --confirm"));
+    assert!(text.contains("from fields of hashes, last out"), "{text}");
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_target_with_an_unknown_owner_must_be_adopted() {
+    let server = super::server();
+    let product = product_of(&[&server]).await;
+    let (board, target) = (&product.board, Target::folder(&product));
+    target.json(board, "create");
+    std::fs::write(newest(&target, board).0.join("manifest.json"), "{").unwrap();
+    assert!(refusal(&target.run(board, "create")).contains("add --adopt"));
+    target.json(board, "create --adopt");
+    target.json(board, "create");
 }

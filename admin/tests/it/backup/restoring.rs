@@ -82,6 +82,24 @@ async fn a_large_key_is_replaced_in_one_step_whatever_happens_to_the_restore() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
+async fn a_key_that_vanishes_without_a_write_at_a_proxy_fails_the_restore() {
+    let master = server();
+    let product = product_of(&[&master]).await;
+    let (board, target) = (&product.board, Target::folder(&product));
+    repeat(&master, 300_000, "'RPUSH', 'low', i");
+    say(&master, "SET small 1");
+    target.json(board, "create");
+    say(&master, "FLUSHALL");
+    let (mut restore, mut client) = (target.spawn(board, "restore --confirm"), master.client());
+    while client.text(&["DEL", "small"]) == "0" {
+        assert_eq!(restore.status(), None);
+    }
+    assert!(!succeeds(&mut restore).await);
+    assert!(restore.log().contains("only 0 writes: small is missing"));
+    assert_eq!(target.json(board, "restore --confirm")["keys"], 2);
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_restore_that_is_suspended_during_a_migration_leaves_no_stray_key() {
     let (first, second) = (server(), server());
     let product = product_of(&[&first, &second]).await;

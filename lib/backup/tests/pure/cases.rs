@@ -92,7 +92,7 @@ fn a_time_that_occurs_twice_needs_a_choice_and_a_step_is_no_gap() {
 }
 
 #[test]
-fn a_former_owner_counts_until_its_last_time_is_restored_or_released() {
+fn a_former_owner_is_a_choice_until_it_is_restored_and_stays_until_it_is_released() {
     for is_released in [false, true] {
         let mut world = followed();
         world.change_owner();
@@ -110,7 +110,11 @@ fn a_former_owner_counts_until_its_last_time_is_restored_or_released() {
         world.restored.extend(last.filter(|_| !is_released));
         world.run(1);
         assert_eq!(restored(&world, |_| {}), Ok(vec![HOUR_MS + 11_000]));
-        assert_eq!(pruned(&world), (vec![0], vec![]));
+        let expected = match is_released {
+            true => (vec![0], vec![]),
+            false => (vec![], vec![Warning::FormerOwner]),
+        };
+        assert_eq!(pruned(&world), expected);
         world.change_owner();
         assert_eq!(
             restored(&world, |_| {}),

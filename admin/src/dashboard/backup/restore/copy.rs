@@ -1,10 +1,12 @@
 //! Copies the keys of a temporary server to the product's masters, and verifies them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::api::ProxyStats;
 use codis_core::command::{self, Access};
+use codis_core::model::Proxy;
 use codis_core::slot::SlotId;
 use codis_runtime::identity::random;
 use codis_transfer::{Comparison, Names, Progress, Replacement, compare_filtered};
@@ -36,6 +38,31 @@ pub struct Copied {
     /// The keys that differ, and some of their names.
     pub unverified: u64,
     pub named: Vec<String>,
+}
+
+impl Copied {
+    /// Returns why the copy is not verified, if more keys differ than clients have sent writes.
+    pub fn doubt(&self, group: u32, writes: u64) -> Option<String> {
+        let (keys, named) = (self.unverified, self.named.join(", "));
+        (keys > writes).then(|| {
+            format!(
+                "{keys} keys of group {group} differ, but the proxies have counted only {writes} \
+             writes: {named}. Unless clients have changed these keys, repeat this command."
+            )
+        })
+    }
+}
+
+/// The writes that each proxy has counted, by its token. One that does not answer is left out.
+#[derive(Debug, Default)]
+pub struct Writes(BTreeMap<String, u64>);
+
+impl Writes {
+    /// Returns the writes that are known to have happened between two counts.
+    pub fn since(&self, earlier: &Self) -> u64 {
+        let added = |(token, count): (_, &u64)| count.checked_sub(*earlier.0.get(token)?);
+        self.0.iter().filter_map(added).sum()
+    }
 }
 
 /// No other attempt would succeed.
@@ -169,30 +196,21 @@ impl Restore<'_> {
         Ok(found)
     }
 
-    /// Returns the number of writes that each proxy has counted; `None` if one does not answer.
-    pub(super) async fn writes(&self) -> Option<Vec<u64>> {
-        let stats = self.dashboard.fresh_stats().await.ok()?;
-        let client = self.dashboard.client.within(PROXY_MAX);
-        let count = async |addr: &str| {
-            let stats: ProxyStats = client.get(addr, "/proxy/stats").await.ok()?;
-            let may_write = |name: &str| {
-                name == "EXEC"
-                    || !command::lookup(name.as_bytes())
-                        .is_ok_and(|it| it.access() != Access::Write)
-            };
-            Some(
-                stats
-                    .ops
-                    .cmd
-                    .iter()
-                    .filter(|it| may_write(&it.opstr))
-                    .map(|it| it.calls)
-                    .sum(),
-            )
+    pub(super) async fn writes(&self) -> Writes {
+        let Ok(stats) = self.dashboard.fresh_stats().await else {
+            return Writes::default();
         };
-        join_all(stats.proxy.models.iter().map(|it| count(&it.admin_addr)))
-            .await
-            .into_iter()
-            .collect()
+        let client = self.dashboard.client.within(PROXY_MAX);
+        let count = async |proxy: &Proxy| {
+            let stats: ProxyStats = client.get(&proxy.admin_addr, "/proxy/stats").await.ok()?;
+            let writes = stats.ops.cmd.iter().filter(|it| may_write(&it.opstr));
+            Some((proxy.token.clone(), writes.map(|it| it.calls).sum()))
+        };
+        let counts = join_all(stats.proxy.models.iter().map(count)).await;
+        Writes(counts.into_iter().flatten().collect())
     }
+}
+
+fn may_write(name: &str) -> bool {
+    name == "EXEC" || !command::lookup(name.as_bytes()).is_ok_and(|it| it.access() != Access::Write)
 }

@@ -28,6 +28,8 @@ pub struct Outcome {
     expired: u64,
     /// The keys that clients may have changed before the comparison.
     pub unverified: u64,
+    /// Why the result is not verified.
+    pub doubts: Vec<String>,
     older: Vec<Older>,
     /// The slots that no backup has.
     absent_slots: String,
@@ -96,12 +98,13 @@ impl Outcome {
         };
         let mut lines = vec![format!("backup {id}{}: {what}", as_of(self.time_ms))];
         lines.extend(
-            (*unverified > 0)
+            (*unverified > 0 && self.doubts.is_empty())
                 .then(|| format!("{unverified} of them differ by now, and clients were writing.")),
         );
         lines.extend(
             (*expired > 0).then(|| format!("{expired} keys have expired since, and are left out.")),
         );
+        lines.extend_from_slice(&self.doubts);
         for Older {
             slots,
             time_ms,
