@@ -21,6 +21,8 @@ class Application:
     packages: str = "python"
     # Whether `make test-slow` runs it.
     is_quick: bool = False
+    # Applications that name the same channels never run together: all databases share channels.
+    channels: str | None = None
 
 
 # The application's prefix setting has a hash tag.
@@ -37,6 +39,18 @@ def node(words):
     return ["node", *words.split()]
 
 
+def php(words):
+    return ["php", *words.split()]
+
+
+def php_cache(name, words, sharded):
+    return Application(name, php(words), [], 0, sharded, calls=("result", "finish"))
+
+
+def php_queue(name, file, sharded):
+    return Application(name, php(file), [php(f"{file} worker")], 1, sharded, calls=())
+
+
 def channels(name, layer, sharded):
     producer, worker = (python(f"channels_job.py {it} {layer}") for it in ("producer", "worker"))
     return Application(name, producer, [worker], None, sharded, calls=())
@@ -44,15 +58,16 @@ def channels(name, layer, sharded):
 
 def socket_io(adapter, is_quick):
     producer, worker = (node(f"socket_io.mjs {it} {adapter}") for it in ("producer", "worker"))
-    return Application(f"socket.io-{adapter}", producer, [worker], None, [set()], is_quick=is_quick)
+    name = f"socket.io-{adapter}"
+    return Application(
+        name, producer, [worker], None, [set()], is_quick=is_quick, channels="socket.io"
+    )
 
 
 CELERY_WORKER = python("-m celery --app celery_job worker --concurrency 1")
 BEAT = python("-m celery --app redbeat_job beat -S redbeat.RedBeatScheduler --max-interval 1")
 
 APPLICATIONS = [
-    # The two adapters must not run at the same time: they use the same channels, and all databases
-    # share their channels.
     socket_io("redis-adapter", is_quick=True),
     # It prefetches four tasks for each process, and runs one.
     Application("celery", python("celery_job.py"), [CELERY_WORKER], 5, [{TAG}], is_quick=True),
@@ -101,4 +116,11 @@ APPLICATIONS = [
         [{SPLIT}],
         calls=("finish",),
     ),
+    php_cache("laravel-cache", "laravel_cache.php", [{TAG}, {SPLIT}]),
+    php_queue("laravel-queue", "laravel_queue.php", [{TAG}]),
+    # Its script deletes keys that it does not declare, and its namespace cannot have a hash tag.
+    php_cache("symfony-redis-tags", "symfony_cache.php RedisTagAwareAdapter", []),
+    php_cache("symfony-cache", "symfony_cache.php TagAwareAdapter", [set()]),
+    Application("symfony-lock", php("symfony_lock.php"), [], 0, [set()]),
+    php_queue("symfony-messenger", "symfony_messenger.php", [set()]),
 ]

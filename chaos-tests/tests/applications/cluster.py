@@ -96,8 +96,8 @@ class Cluster:
 
         wait_until("all replicas are in sync", is_healthy)
 
-    def flush(self):
-        answer = redis(self.proxies[0], "FLUSHDB")
+    def flush(self, db):
+        answer = redis(self.proxies[0], "-n", str(db), "FLUSHDB")
         if answer != "OK":
             raise Failure(f"FLUSHDB: {answer}")
 
