@@ -142,6 +142,16 @@ export const FINDINGS = {
   "It refuses writes (OOM).": "它拒绝写入（OOM）。",
   "Master {addr} uses {percent} % of its maxmemory.": "Master {addr} 已使用 maxmemory 的 {percent} %。",
   "At the limit it evicts keys.": "达到上限后它会淘汰 key。",
+  "That is normal for a cache. Otherwise raise the limit.": "对缓存而言这是正常的。否则请提高上限。",
+  "Clients write directly to master {addr}: {clients}.": "有客户端直接写入 master {addr}：{clients}。",
+  "The proxies miss such keys, and a migration or a failover can lose them.":
+    "Proxy 找不到这些 key，迁移或故障转移可能使其丢失。",
+  "Connect them to a proxy as to a single Redis, without Sentinel mode.":
+    "请让它们像连接单个 Redis 一样连接 proxy，不要使用 Sentinel 模式。",
+  "{count} requests have recently got CROSSSLOT: {clients}.":
+    "最近有 {count} 个请求收到 CROSSSLOT：{clients}。",
+  "They need their keys on one group, so they have not run.": "这些请求的 key 必须位于同一个 group，因此没有执行。",
+  "Pin an empty database, and configure the application to use it.": "请固定一个空数据库，并让应用改用它。",
   "At the limit it refuses writes.": "达到上限后它会拒绝写入。",
   "Master {addr} uses {percent} % of the memory of its host.": "Master {addr} 已使用主机内存的 {percent} %。",
   "The kernel may kill it.": "内核可能会终止该进程。",

@@ -3,6 +3,7 @@
 //! Each test creates a situation with real daemons, takes the command from the text that an
 //! operator would read, and runs it.
 
+mod applications;
 mod causes;
 mod clients;
 mod findings;

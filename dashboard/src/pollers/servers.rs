@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::api::Limited;
+use codis_core::api::{EVICTION_FIELD, Limited, WRITERS_FIELD};
 use codis_core::findings::DISK_IS_FULL;
+use codis_core::time::Time;
+use codis_topom::writers::Writers;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
@@ -40,6 +42,7 @@ pub async fn poll(context: Arc<Context>, addr: String) {
     let mut connection = None;
     let mut followed = Followed::default();
     let mut is_full = None;
+    let (mut writers, origin) = (Writers::default(), Instant::now());
     loop {
         let begun = std::time::Instant::now();
         let asked = tokio::time::timeout(ANSWER_MAX, ask(&context, &addr, &mut connection)).await;
@@ -48,6 +51,11 @@ pub async fn poll(context: Arc<Context>, addr: String) {
             let cause = tokio::time::timeout(CAUSE_MAX, causes::find(&context, &addr, info)).await;
             if let Ok(Some((name, value))) = cause {
                 info.push(name, &value);
+            }
+            let now = Time::from_origin(origin.elapsed());
+            add_writers(&context, &addr, info, (&mut writers, now)).await;
+            if context.settings.migration_allow_eviction {
+                info.push(EVICTION_FIELD, "1");
             }
         }
         let master = asked.as_ref().ok().and_then(master_in);
@@ -69,6 +77,35 @@ pub async fn poll(context: Arc<Context>, addr: String) {
             followed.identify(&context, &master).await;
         }
         context.polls.pace().next_of_server(turn).await;
+    }
+}
+
+/// Adds the clients that write to a master directly.
+async fn add_writers(
+    context: &Context,
+    addr: &str,
+    info: &mut Info,
+    (writers, now): (&mut Writers, Time),
+) {
+    let changes = info
+        .field("rdb_changes_since_last_save")
+        .and_then(|it| it.parse().ok());
+    let (Some(changes), Some("master")) = (changes, info.field("role")) else {
+        *writers = Writers::default();
+        return;
+    };
+    let list = async {
+        let mut peer = context.connect(addr, CAUSE_MAX).await?;
+        peer.call::<String>(redis::cmd("CLIENT").arg(&["LIST", "TYPE", "normal"]))
+            .await
+    };
+    if writers.poll_due(now, changes)
+        && let Ok(list) = tokio::time::timeout(CAUSE_MAX, list).await
+    {
+        writers.handle_sample(now, changes, &list.unwrap_or_default());
+    }
+    if let Some(clients) = writers.describe() {
+        info.push(WRITERS_FIELD, &clients);
     }
 }
 

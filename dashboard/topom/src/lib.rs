@@ -46,6 +46,7 @@ pub mod sync;
 pub mod tally;
 pub mod watchlist;
 pub mod write_ack;
+pub mod writers;
 
 mod arrivals;
 mod change;

@@ -1,5 +1,6 @@
 //! Bodies of the HTTP APIs, as Codis 3.2 sends and reads them.
 
+mod applications;
 mod backup;
 mod certificate;
 mod clients;
@@ -18,6 +19,7 @@ mod sync;
 mod traffic;
 mod usage;
 
+pub use applications::{CrossSlotErrors, EVICTION_FIELD, WRITERS_FIELD};
 pub use backup::{
     BackupStatus, Cut, CutPause, CutQuery, Cuts, CutsQuery, DataSize, Follower, GroupCut, Restored,
     Sequence, Sources, TakenCut,

@@ -7,6 +7,7 @@
 //!
 //! `fe/ui/zh-findings.js` translates them by their format strings, so these use named arguments.
 
+mod applications;
 mod backups;
 mod causes;
 mod certificates;
@@ -238,6 +239,7 @@ impl Judge {
         sentinels::check(seen, &mut symptoms);
         proxies::check(seen, &mut symptoms);
         operations::check(seen, &mut symptoms);
+        applications::check(seen, &mut symptoms);
         spares::check(seen, &mut symptoms);
         placement::check(seen, &mut symptoms);
         self.load.check(seen, &mut symptoms);

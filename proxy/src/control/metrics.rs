@@ -307,6 +307,7 @@ impl Metrics {
                 mem: raw.vm_rss,
                 raw,
             },
+            cross_slot: self.shared.cross_slot.recent(),
             runtime: (flags & FLAG_RUNTIME != 0).then(|| self.runtime()),
             ..ProxyStats::default()
         }

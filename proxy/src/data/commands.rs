@@ -59,6 +59,9 @@ pub(crate) fn interpret(mut call: Call<'_>) -> (u16, Action) {
 /// Returns the error for a request that `Command::resolve` has refused.
 #[cold]
 fn explain<A: Args + ?Sized>(command: Command, args: &A, refusal: &NotAllowed) -> bytes::Bytes {
+    if command.name() == "SENTINEL" {
+        return reply::error(reply::NO_SENTINEL);
+    }
     let zero_byte = command.check_words(args).err();
     reply::error(&zero_byte.map_or_else(|| refusal.to_string(), |it| it.to_string()))
 }
@@ -68,20 +71,22 @@ impl Call<'_> {
     #[inline(always)]
     fn proceed(&mut self, command: Command) -> Action {
         self.note(command);
-        if self.client.tracking.is_some() {
+        let action = if self.client.tracking.is_some() {
             self.tracked(command)
         } else {
             self.run(command)
+        };
+        if command.access() == Access::Write {
+            self.note_write(command, &action);
         }
+        action
     }
 
     /// Records what later commands depend on, whether this one is sent now or queued.
     #[inline]
     fn note(&mut self, command: Command) {
         self.client.last_command = Some(command);
-        if command.access() == Access::Write {
-            self.note_write();
-        }
+
         if matches!(command.keys(), Keys::Counted { .. }) {
             self.note_script(command);
         }

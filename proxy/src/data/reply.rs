@@ -227,6 +227,17 @@ pub(crate) fn aborted(cause: &[u8]) -> Bytes {
     Bytes::from([ABORTED.as_bytes(), cause].concat())
 }
 
+/// A command in a transaction that has failed with the error reply `cause`.
+pub(crate) fn not_queued(cause: &[u8]) -> Bytes {
+    let start = b"-EXECABORT this command will not run: send DISCARD. Its transaction has got ";
+    Bytes::from([start, &cause[1..]].concat())
+}
+
+/// The reply to `SENTINEL`.
+pub(crate) const NO_SENTINEL: &str = "ERR handle request, command 'SENTINEL' is not allowed: \
+    connect to this proxy as to a single Redis, without Sentinel mode. It follows failovers by \
+    itself";
+
 /// A request that is not RESP.
 pub fn protocol_error(reason: &str) -> Bytes {
     error(&format!("ERR Protocol error: {reason}"))

@@ -28,7 +28,7 @@ use codis_core::resp::Protocol;
 use crate::data::net::outgoing::Outgoing;
 use crate::data::net::poller::PeerId;
 use crate::data::net::stream::Stream;
-use crate::data::reply::{Outcome, Reply};
+use crate::data::reply::{ABORTED, Outcome, Reply};
 use crate::data::session::buffer_pool::Busy;
 use crate::data::session::local::Local;
 use crate::data::session::ring::{Done, Meta};
@@ -349,10 +349,30 @@ impl Session {
         let micros = self.local.now().saturating_sub(meta.born);
         let counters = self.local.counters();
         counters.delivered(meta.command, micros, reply.bytes());
+        if reply.bytes().starts_with(b"-") {
+            self.note_error(meta.command, reply.bytes());
+        }
         match (out, reply) {
             (Some(out), Reply::Slice(slice)) => out.copy(slice),
             (Some(out), Reply::Shared(bytes)) => out.push(bytes),
             (None, _) => {}
+        }
+    }
+
+    #[cold]
+    fn note_error(&self, command: u16, error: &[u8]) {
+        const NAME_BYTES_MAX: usize = 40;
+        let cause = error
+            .strip_prefix(ABORTED.as_bytes())
+            .unwrap_or(&error[1..]);
+        if cause.starts_with(b"CROSSSLOT") {
+            let mut client = self
+                .peer
+                .map_or("unix".to_owned(), |it| it.ip().to_string());
+            if let Some(name) = &*self.name.borrow() {
+                client += &format!(" {}", name[..name.len().min(NAME_BYTES_MAX)].escape_ascii());
+            }
+            self.local.shared.cross_slot.add(command, client);
         }
     }
 

@@ -38,6 +38,7 @@ use crate::data::shared::scripts::Scripts;
 use crate::data::shared::tls_port::TlsPort;
 use crate::data::shared::users::Users;
 use crate::data::stats::counters::Counters;
+use crate::data::stats::cross_slot::CrossSlotLog;
 use crate::data::stats::hot::HotKeys;
 use crate::data::stats::log_limit::LogLimit;
 use crate::data::stats::metrics::{Info, LinkMetrics, Refusals};
@@ -70,6 +71,7 @@ pub struct Shared {
     pub(crate) token: OnceLock<String>,
     /// Runs the handshakes of clients; none without `proxy_tls_addr`.
     pub tls_port: Option<Arc<TlsPort>>,
+    pub(crate) cross_slot: CrossSlotLog,
     /// Open sessions.
     pub alive: AtomicUsize,
     /// Clients that wait in a blocking command.
@@ -213,6 +215,7 @@ impl Shared {
             handed_over: AtomicBool::new(false),
             token: OnceLock::new(),
             tls_port: None,
+            cross_slot: CrossSlotLog::default(),
             alive: AtomicUsize::new(0),
             blocked: AtomicUsize::new(0),
             blocked_bytes: AtomicUsize::new(0),

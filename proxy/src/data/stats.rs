@@ -1,6 +1,7 @@
 //! What the workers count and the control side reads: counters, latencies, hot keys, the slow log.
 
 pub mod counters;
+pub(crate) mod cross_slot;
 pub(crate) mod hot;
 pub mod latency;
 pub mod log_limit;

@@ -128,7 +128,9 @@ fn what_command_says_is_what_a_server_says() {
         let Some(real) = real.get(name) else {
             continue;
         };
-        assert_eq!(ours.arity, real.arity, "{name}");
+        // Redis 7.2 added `WITHSCORE` to these.
+        let is_rank = ["ZRANK", "ZREVRANK"].contains(&name.as_str());
+        assert_eq!(ours.arity, if is_rank { -3 } else { real.arity }, "{name}");
         if !ON_PURPOSE_OTHER_KEYS.contains(&name.as_str()) {
             assert_eq!(ours.keys, real.keys, "{name}");
         }

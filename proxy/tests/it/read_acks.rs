@@ -128,7 +128,8 @@ fn a_missing_lease_flushes_caches_and_with_read_leases_closes_subscribers() {
     let mut caching = plain.client();
     pipeline(&mut caching, &["HELLO 3", "CLIENT TRACKING ON", "GET k"]);
     sentinels[1..].iter().for_each(|it| it.signal(Signal::STOP));
-    assert!(caching.read().text().starts_with("invalidate"));
+    assert_eq!(caching.read().text(), "invalidate k");
+    assert_eq!(caching.read().text(), "invalidate (nil)");
     caching.run(&["GET", "k"]);
     assert_eq!(caching.read().text(), "invalidate k");
     assert!(closed.try_read().is_none());

@@ -66,7 +66,10 @@ fn expect_after_flushes(client: &mut Client, message: &str) {
 
 /// The client sends plain lines, another client writes those with `!`, and `<` reads a message.
 /// Each session ends with a message, which a superfluous earlier one would displace.
-const SESSIONS: [&str; 9] = [
+const SESSIONS: [&str; 11] = [
+    "CLIENT TRACKING ON; MGET {t}1 {t}2; !MSET {t}1 1 {t}2 1; <; <; MGET {t}1 {t}2; \
+     DEL {t}1 {t}2; <; <",
+    "CLIENT TRACKING ON BCAST; !MSET {t}1 1 {t}2 1; <",
     "CLIENT TRACKING ON; GET A; GET B; !SET B 1; <; !SET B 2; !SET A 1; <; GET A; !DEL A; <",
     "CLIENT TRACKING on; MGET A B; !SET A 1; <; SET B 1; <; SUNION A s; !DEL A; <",
     "CLIENT TRACKING ON OPTIN; GET A; CLIENT CACHING NO; CLIENT CACHING YES; CLIENT TRACKINGINFO; \
@@ -117,7 +120,8 @@ fn replies_and_invalidations_are_those_of_one_server() {
 }
 
 /// `S` is the id of the recipient, `<` reads its next message, and `!` is another client.
-const REDIRECTED: [&str; 4] = [
+const REDIRECTED: [&str; 5] = [
+    "CLIENT TRACKING ON REDIRECT S; EXISTS {t}1 {t}2; !MSET {t}1 1 {t}2 1; <; <",
     "CLIENT TRACKING ON REDIRECT S; GET A; ECHO x; !SET B 1; !SET A 1; <; GET B; SET B 2; <",
     "CLIENT TRACKING ON REDIRECT S BCAST PREFIX p; !SET q 1; !SET p\u{e9}\\x41 1; <",
     "CLIENT TRACKING ON REDIRECT S; GET A; RESET; CLIENT GETREDIR; !SET A 2; \
@@ -215,10 +219,13 @@ fn everything_is_invalidated_when_notices_may_be_missing() {
         &|| fixture.fill(&spread(&servers.each_ref(), 1)).unwrap(),
         &|| fixture.fill(&[slot(id, 2, &servers[1].addr(), 1)]).unwrap(),
     ];
-    for fault in faults {
+    for (number, fault) in faults.iter().enumerate() {
         let mut client = tracking(fixture.client(), "ON");
         run(&mut client, "GET A");
         fault();
+        if number > 0 {
+            expect(&mut client, "invalidate A");
+        }
         expect(&mut client, FLUSH);
         send(&mut client, "EXISTS A");
         while matches!(client.read(), Value::Push(_)) {}
@@ -295,4 +302,25 @@ fn keys_beyond_the_limit_are_invalidated_and_reads_go_to_the_master() {
         let metrics = super::http::get(&fixture, "/metrics").text();
         metrics.contains("tracking_bytes 0") && metrics.contains("tracking_clients 0")
     });
+}
+
+#[codis_bed::test]
+fn a_recipient_gets_the_tracked_keys_that_fit_its_limit_when_slots_move() {
+    for (kib, expected) in [(1024, 1000..=1000), (16, 100..=999)] {
+        let (servers, fixture) = start(Settings {
+            session_max_push_bytes: ByteSize::from_kib(kib),
+            ..patient()
+        });
+        let mut recipient = tracking(fixture.client(), "OFF");
+        let id = run(&mut recipient, "CLIENT ID");
+        let mut client = tracking(fixture.client(), &format!("ON REDIRECT {id}"));
+        let keys = Vec::from_iter((0..1000).map(|it| format!("key{it}")));
+        run(&mut client, &format!("MGET {}", keys.join(" ")));
+        fixture.fill(&[slot(0, 2, &servers[1].addr(), 0)]).unwrap();
+        let messages = std::iter::repeat_with(|| recipient.read().text());
+        let named = BTreeSet::from_iter(messages.take_while(|it| it != FLUSH));
+        assert!(expected.contains(&named.len()), "{}", named.len());
+        send(&mut recipient, "ECHO open");
+        expect_after_flushes(&mut recipient, "open");
+    }
 }

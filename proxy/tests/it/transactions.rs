@@ -39,6 +39,7 @@ fn keys_on_two_groups_are_refused_and_the_remedies_work() {
     let (set_a, set_b) = (format!("SET {a} 1"), format!("SET {b} 1"));
     let replies = pipeline(&mut client, &["MULTI", &set_a, &set_b, &set_a, "EXEC"]);
     assert!(replies[2].starts_with("-CROSSSLOT") && replies[2].contains("pinned database"));
+    assert!(replies[3].starts_with("-EXECABORT") && replies[3].contains("send DISCARD"));
     assert_eq!(replies[4], PREVIOUS_ERRORS);
     // A watch that has failed must not leave a pipelined transaction unguarded.
     let watch = format!("WATCH {a} {b}");

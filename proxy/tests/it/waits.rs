@@ -49,6 +49,19 @@ fn wait_counts_the_replicas_of_the_slowest_group() {
     assert_eq!(client.text(&["WAIT", "1", "30"]), "0");
     client.send(&["WAIT", "1", "0"]);
     assert_eq!(fixture.client().text(&["GET", &key]), "2", "not blocked");
+    let (near, mut other) = (key_on(0, 2, 0), fixture.client());
+    for words in [
+        &["MULTI"][..],
+        &["SET", &near, "1"],
+        &["EXEC"],
+        &["GET", &key],
+        &["INCR", &near],
+    ] {
+        other.run(words);
+    }
+    assert_eq!(other.text(&["WAIT", "1", "0"]), "1", "its slots only");
+    other.run(&["MSET", &near, "1", &key, "2"]);
+    assert_eq!(other.text(&["WAIT", "1", "30"]), "0");
     pinned.run(&["SELECT", "1"]);
     pinned.run(&["SET", "k", "v"]);
     assert_eq!(pinned.text(&["WAIT", "1", "0"]), "1", "its group only");

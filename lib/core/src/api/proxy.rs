@@ -143,6 +143,9 @@ pub struct ProxyStats {
     /// Extension: the keys whose changes it asks the masters for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tracked_keys: Option<u64>,
+    /// Extension: who has recently got `CROSSSLOT`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub cross_slot: Vec<super::CrossSlotErrors>,
     /// Runtime statistics; only with flag 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runtime: Option<Runtime>,

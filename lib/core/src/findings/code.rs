@@ -102,6 +102,8 @@ codes! {
     ServerReplaced "server-replaced",
     SpareUnfit "spare-unfit",
     NoSpare "no-spare",
+    DirectWrites "direct-writes",
+    CrossSlot "cross-slot",
 }
 
 impl Code {

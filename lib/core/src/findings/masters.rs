@@ -5,7 +5,7 @@ use super::observed::{Down, Info, Observed, Poll, host};
 use super::symptom::quoted;
 use super::{Code, Symptom, sentinels};
 use crate::api::Problem;
-use crate::api::Severity::{Critical, Warning};
+use crate::api::Severity::{self, Critical, Warning};
 use crate::model::Group;
 
 /// The part of its memory above which a server is nearly full; `CodisMemoryNearFull` has it too.
@@ -248,10 +248,11 @@ fn memory(gid: u32, addr: &str, info: Info<'_>) -> Option<Symptom> {
             .advice("Raise the limit, or migrate slots to other groups.")
             .admin(format!("server set maxmemory BYTES --group {gid}"))
     };
+    let uses = |percent| format!("Master {addr} uses {percent} % of its maxmemory.");
     let percent = |part: u64, whole: u64| part.saturating_mul(100).checked_div(whole);
     let buffers = info.number("mem_not_counted_for_evict");
     let used = info.number("used_memory").saturating_sub(buffers);
-    let evicts = !["", "noeviction"].contains(&info.text("maxmemory_policy"));
+    let evicts = can_evict(info);
     let of_host = percent(
         info.number("used_memory_rss"),
         info.number("total_system_memory"),
@@ -262,13 +263,9 @@ fn memory(gid: u32, addr: &str, info: Info<'_>) -> Option<Symptom> {
                 .effect("It refuses writes (OOM).")
                 .problem(Problem::WRITES_FAIL, "maxmemory"),
         ),
-        (Some(percent @ NEARLY_FULL_PERCENT..), _) => {
-            let summary = format!("Master {addr} uses {percent} % of its maxmemory.");
-            Some(raise(full(Warning).summary(summary)).effect(match evicts {
-                true => "At the limit it evicts keys.",
-                false => "At the limit it refuses writes.",
-            }))
-        }
+        (Some(percent @ NEARLY_FULL_PERCENT..), _) if !evicts => Some(
+            raise(full(Warning).summary(uses(percent))).effect("At the limit it refuses writes."),
+        ),
         (_, Some(percent @ NEARLY_FULL_PERCENT..)) => Some(
             full(Warning)
                 .summary(format!(
@@ -279,7 +276,22 @@ fn memory(gid: u32, addr: &str, info: Info<'_>) -> Option<Symptom> {
                 .advice("Migrate slots to other groups.")
                 .admin(format!("slots move --from {gid} --count COUNT --to GROUP")),
         ),
+        (Some(percent @ NEARLY_FULL_PERCENT..), _) => Some(
+            raise(full(Severity::Info).summary(uses(percent)))
+                .effect("At the limit it evicts keys.")
+                .advice("That is normal for a cache. Otherwise raise the limit."),
+        ),
         _ => None,
+    }
+}
+
+/// Returns true if a server has keys that its policy may evict.
+fn can_evict(info: Info<'_>) -> bool {
+    let mut databases = info.0.values().filter(|it| it.starts_with("keys="));
+    match info.text("maxmemory_policy").split('-').next() {
+        Some("allkeys") => databases.next().is_some(),
+        Some("volatile") => databases.any(|it| !it.contains(",expires=0")),
+        _ => false,
     }
 }
 

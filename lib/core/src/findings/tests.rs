@@ -232,8 +232,8 @@ fn each_state_of_a_master_has_its_finding_and_its_problem() {
             ("critical memory-full", "maxmemory"),
         ),
         (
-            "used_memory:9 maxmemory:8 maxmemory_policy:allkeys-lru",
-            ("warning memory-full", ""),
+            "used_memory:9 maxmemory:8 maxmemory_policy:allkeys-lru db0:keys=1",
+            ("info memory-full", ""),
         ),
         ("used_memory:90 maxmemory:100", ("warning memory-full", "")),
         ("used_memory:89 maxmemory:100", ("", "")),

@@ -39,9 +39,14 @@ pub(crate) const NAME_BYTES_MAX: usize = 512;
 
 /// Receives notices.
 pub(crate) trait Listener: Debug {
-    /// A key has changed, and is no longer tracked. `None` stands for all keys: a database was
-    /// flushed, the connection was lost, or the server is no longer a master.
+    /// A key has changed, and is no longer tracked. `None` stands for all keys: the connection was
+    /// lost, or the server is no longer a master.
     fn on_change(&self, key: Option<&[u8]>);
+
+    /// A database was flushed, so no key is tracked any more.
+    fn on_flush(&self) {
+        self.on_change(None);
+    }
 }
 
 /// A request for the tracking connection, and the receiver of its reply.
@@ -204,7 +209,7 @@ async fn run(
     backends.trackers.borrow_mut().remove(&backend);
     tracker.ended.replace(reason);
     backends.local.tick();
-    tracker.notify_all();
+    tracker.notify_all(|it| it.on_change(None));
 }
 
 async fn open(backends: &Backends, backend: BackendId, options: &[&[u8]]) -> Result<Plain, String> {
@@ -274,7 +279,7 @@ fn changed_keys(push: &Bytes) -> Option<Vec<Bytes>> {
 impl Tracker {
     fn on_notice(&self, keys: Option<Vec<Bytes>>) {
         let Some(keys) = keys else {
-            return self.notify_all();
+            return self.notify_all(|it| it.on_flush());
         };
         for key in &keys {
             let listeners = self.keys.borrow_mut().remove(key);
@@ -284,10 +289,10 @@ impl Tracker {
         }
     }
 
-    fn notify_all(&self) {
+    fn notify_all(&self, notify: fn(&dyn Listener)) {
         let listeners: BTreeMap<_, _> = self.keys.take().into_values().flatten().collect();
         for listener in listeners.into_values() {
-            listener.on_change(None);
+            notify(&*listener);
         }
     }
 }

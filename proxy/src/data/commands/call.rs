@@ -266,10 +266,6 @@ impl<'a> Call<'a> {
         if command.takes(self.count()) {
             return Ok(());
         }
-        // The table has the arities of Redis 7.0. Redis 7.2 added `WITHSCORE` to these.
-        if self.count() == 4 && matches!(command.name(), "ZRANK" | "ZREVRANK") {
-            return Ok(());
-        }
         let mut name = Name::shown(self.get(0));
         if name != command.name() && !command.name().is_empty() {
             name = format!("{name}|{}", command.name());

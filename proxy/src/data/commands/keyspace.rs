@@ -1,7 +1,8 @@
 //! Commands for all keys of a database, and `WAIT`.
 
 use bytes::Bytes;
-use codis_core::command::{Command, Keyspace};
+use codis_core::command::{Args as _, Command, Handling, Keyspace};
+use codis_core::slot::SlotId;
 
 use super::call::{Action, Call};
 use crate::data::jobs::keyspace::members::Scan;
@@ -10,14 +11,13 @@ use crate::data::jobs::keyspace::wait::{self, Wait};
 use crate::data::jobs::keyspace::{keys, scan, writes};
 use crate::data::jobs::{Answer, Job, Task};
 use crate::data::reply;
+use crate::route::{SLOT_WORDS, SlotSet};
 
 /// What `WAIT` needs to know about the earlier writes of a client.
 #[derive(Debug, Default)]
 pub(crate) struct Writes {
-    /// The database of the last one.
-    db: Option<u16>,
-    /// They have not all gone to that database.
-    is_mixed: bool,
+    /// Their slots; `None` before the first one.
+    slots: Option<Box<SlotSet>>,
     /// The version of the table at the first one that no `WAIT` has confirmed.
     pub since: Option<u64>,
 }
@@ -90,11 +90,20 @@ impl Call<'_> {
 
     fn wait_for_writes(&mut self) -> Action {
         let writes = &self.client.writes;
-        let pin = self.pins.slot(writes.db.unwrap_or(self.client.db));
+        let slots = match (
+            writes.slots.as_deref().filter(|it| !it.is_empty()),
+            self.pin(),
+        ) {
+            (Some(written), _) => SlotId::all()
+                .filter(|it| written.contains(it.get()))
+                .collect(),
+            (None, Some(pin)) => vec![pin],
+            (None, None) => SlotId::all().collect(),
+        };
         let request = Wait {
             args: self.args().map(Bytes::copy_from_slice).collect(),
-            pin: pin.filter(|_| !writes.is_mixed),
-            has_written: writes.db.is_some(),
+            slots,
+            has_written: writes.slots.is_some(),
             since: writes.since,
         };
         self.run_job(|task, _| wait::wait(task, request))
@@ -102,21 +111,43 @@ impl Call<'_> {
 
     /// Records a write for a later `WAIT`.
     #[inline]
-    pub(super) fn note_write(&mut self) {
-        let writes = &self.client.writes;
-        if writes.since.is_none() || writes.db != Some(self.client.db) {
-            self.note_first_write();
+    pub(super) fn note_write(&mut self, command: Command, action: &Action) {
+        let (env, writes) = (self.env, &mut self.client.writes);
+        writes.since.get_or_insert_with(|| env.table().version);
+        let slots = writes.slots.get_or_insert_default();
+        match action {
+            Action::Forward(_, slot) => slots.insert(slot.get()),
+            _ => self.note_written_keys(command),
         }
     }
 
-    #[cold]
-    fn note_first_write(&mut self) {
-        let (db, env, writes) = (self.client.db, self.env, &mut self.client.writes);
-        writes.is_mixed |= writes.db.replace(db).is_some_and(|before| before != db);
-        writes.since.get_or_insert_with(|| env.table().version);
+    #[inline(never)]
+    fn note_written_keys(&mut self, command: Command) {
+        let db = self
+            .client
+            .queue
+            .as_ref()
+            .map_or(self.client.db, |it| it.db);
+        let slots = match command.handling() {
+            _ if !command.takes(self.count()) => return,
+            Handling::Local(_)
+            | Handling::PubSub(_)
+            | Handling::Special(_)
+            | Handling::Transaction(_) => return,
+            Handling::Databases(kind) => {
+                self.slots_in_both(db, kind, command).unwrap_or_default().0
+            }
+            _ => self.slots_in(db, command),
+        };
+        // A script without keys may write to any.
+        if slots.is_empty() {
+            return self.note_write_everywhere();
+        }
+        let written = self.client.writes.slots.get_or_insert_default();
+        slots.iter().for_each(|it| written.insert(it.get()));
     }
 
     pub(super) fn note_write_everywhere(&mut self) {
-        self.client.writes.is_mixed = true;
+        self.client.writes.slots = Some(Box::new(SlotSet([u64::MAX; SLOT_WORDS])));
     }
 }

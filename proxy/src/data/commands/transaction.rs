@@ -48,6 +48,9 @@ pub(crate) struct Queue {
     deferred: usize,
     /// A command was refused, so `EXEC` runs nothing.
     is_aborted: bool,
+    /// The reply to all commands after one that a single Redis would have queued. A library that
+    /// throws at that error may never end the transaction, and would take `QUEUED` for a success.
+    failure: Option<Bytes>,
     /// The database of the next command.
     pub(super) db: u16,
     pins: Vec<(u16, Option<SlotId>)>,
@@ -184,6 +187,9 @@ impl Call<'_> {
     }
 
     fn enqueue(&mut self, command: Command) -> Action {
+        if let Some(failure) = self.client.queue.as_ref().and_then(|it| it.failure.clone()) {
+            return Action::refuse(failure);
+        }
         let Some(mut queue) = self.client.queue.take() else {
             return self.not_allowed();
         };
@@ -192,6 +198,7 @@ impl Call<'_> {
         if refusal.is_some() || queue.is_aborted {
             queue.abort();
         }
+        queue.failure = refusal.as_deref().map(reply::not_queued);
         self.client.queue = Some(queue);
         refusal.map_or(Action::answer(QUEUED), Action::refuse)
     }
@@ -373,9 +380,7 @@ impl Call<'_> {
         if let Err(error) = self.recheck(queue.rules, remote) {
             return Action::answer(reply::aborted(&error));
         }
-        if queue.pins.iter().any(|(db, _)| *db != self.client.db) {
-            self.note_write_everywhere();
-        }
+
         let steps = match self.steps(queue.commands) {
             Ok(steps) => steps,
             Err(error) => return Action::refuse(reply::aborted(&error)),

@@ -141,9 +141,10 @@ impl Cache {
         }
     }
 
-    /// Invalidates everything if any key is tracked.
+    /// Handles the flush of a database. Like Redis, it names no keys.
     pub fn flush_tracked(&self) {
         if self.bytes.get() > 0 {
+            self.clear();
             self.flush();
         }
     }
@@ -161,8 +162,9 @@ impl Cache {
         }
     }
 
-    /// Invalidates everything.
+    /// Invalidates everything. Some libraries ignore that, so the tracked keys are named first.
     pub fn flush(&self) {
+        self.invalidate(self.entries.take().into_keys().map(|it| it.1).collect());
         self.clear();
         self.push(None);
         let head = self.session.places().start;
@@ -244,9 +246,13 @@ impl Cache {
     }
 
     fn push(&self, keys: Option<Vec<Bytes>>) {
-        match &*self.redirect.borrow() {
-            Some(redirect) => redirect.push(keys),
-            None => self.session.push(&invalidation(keys)),
+        let send = |keys| self.session.push(&invalidation(keys));
+        match (&*self.redirect.borrow(), keys) {
+            (Some(redirect), keys) => redirect.push(keys),
+            (None, Some(keys)) if self.feed.borrow().is_none() => {
+                self.session.invalidate_each(keys, send)
+            }
+            (None, keys) => send(keys),
         }
     }
 
@@ -291,6 +297,7 @@ impl Drop for Cache {
     fn drop(&mut self) {
         // The recipient of a redirection may not notice that the tracking connection has ended.
         if self.session.is_closed() && (self.bytes.get() > 0 || self.feed.get_mut().is_some()) {
+            self.push_keys(self.entries.take().into_keys().map(|it| it.1).collect());
             self.push(None);
         }
         self.clear();
@@ -307,8 +314,14 @@ impl Listener for Notices {
         match (self.cache.upgrade(), key) {
             (Some(cache), Some(key)) => cache.forget([(self.master, Bytes::copy_from_slice(key))]),
             // Each read has a listener of its own, and the first one flushes for all.
-            (Some(cache), None) => cache.flush_tracked(),
-            (None, _) => {}
+            (Some(cache), None) if cache.bytes.get() > 0 => cache.flush(),
+            _ => {}
+        }
+    }
+
+    fn on_flush(&self) {
+        if let Some(cache) = self.cache.upgrade() {
+            cache.flush_tracked();
         }
     }
 }

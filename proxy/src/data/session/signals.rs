@@ -116,9 +116,9 @@ impl Session {
         }
         match signal.effect {
             SignalEffect::Unblock { fails } => return self.unblock(fails),
-            SignalEffect::Invalidate(keys) if keys.is_empty() => {}
             SignalEffect::Invalidate(keys) => {
-                self.invalidate(Some(keys.iter().map(|it| unescape(it).into()).collect()));
+                let keys = keys.iter().map(|it| unescape(it).into());
+                self.invalidate_each(keys, |it| self.invalidate(it));
             }
             SignalEffect::Flush => self.invalidate(None),
         }
@@ -146,6 +146,22 @@ impl Session {
                 let is_logged_in = self.anonymous_for().is_none();
                 user == codis_acl::DEFAULT && (is_logged_in || !self.local.shared.needs_login())
             }
+        }
+    }
+
+    /// Sends one message for each key, since some libraries read only the first key of a message.
+    /// Near the client's output limit, one message for all keys replaces the rest.
+    pub(crate) fn invalidate_each(
+        &self,
+        keys: impl IntoIterator<Item = Bytes>,
+        send: impl Fn(Option<Vec<Bytes>>),
+    ) {
+        let limit = self.local.settings.session_max_push_bytes.as_usize();
+        for (number, key) in keys.into_iter().enumerate() {
+            if number > 0 && limit > 0 && self.unread() + key.len() > limit - limit / 4 {
+                return send(None);
+            }
+            send(Some(vec![key]));
         }
     }
 

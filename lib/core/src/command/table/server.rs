@@ -37,6 +37,7 @@ pub(super) const SERVER: &[Row] = &[
     refuse("REPLICAOF"),
     special("ROLE", 1, Access::Read, Special::Role),
     refuse("SAVE"),
+    refuse("SENTINEL"),
     refuse("SHUTDOWN"),
     refuse("SLAVEOF"),
     local("SLOWLOG", -2, Local::SlowLog),

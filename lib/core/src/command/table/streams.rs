@@ -13,6 +13,7 @@ pub(super) const STREAMS: &[Row] = &[
     write("XDEL", -3, KEY),
     write("XDELEX", -5, KEY),
     write("XGROUP", -2, KEY_2),
+    write("XIDMPRECORD", 5, KEY),
     read("XINFO", -2, KEY_2),
     read("XLEN", 2, KEY),
     write("XNACK", -6, KEY),

@@ -13,7 +13,7 @@ use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::survey::masters;
-use super::{accepted, bad_reply, owners, parse, parse_number};
+use super::{accepted, bad_reply, parse, parse_number};
 use crate::data::backend::exclusive::{Exclusive, Share};
 use crate::data::jobs::{Answer, Task};
 use crate::data::reply::{self, Failure};
@@ -30,8 +30,8 @@ const RETRY: Duration = Duration::from_millis(50);
 pub(crate) struct Wait {
     /// The name, one or two wanted counts, and the timeout.
     pub args: Vec<Bytes>,
-    /// The slot of all the writes, if they went to one pinned database.
-    pub pin: Option<SlotId>,
+    /// The slots whose current owners count.
+    pub slots: Vec<SlotId>,
     pub has_written: bool,
     /// The version of the table at the first write that no `WAIT` has confirmed.
     pub since: Option<u64>,
@@ -40,16 +40,16 @@ pub(crate) struct Wait {
 /// Returns the lowest counts of all masters that may have writes of the client.
 pub(crate) async fn wait(task: Task, wait: Wait) -> Answer {
     let _listening = task.session.listen();
-    let slots = owners::slots_of(wait.pin);
+    let slots = &wait.slots;
     let millis = wait.args.last().and_then(|it| parse_number::<i64>(it));
     let span = millis.filter(|it| *it > 0).map(i64::unsigned_abs);
     let deadline = span.and_then(|it| Instant::now().checked_add(Duration::from_millis(it)));
     let overdue = || sleep_until(deadline.unwrap_or_else(Instant::now) + GRACE);
     let counts = loop {
-        wait.check_masters(&task, &slots)?;
-        let asked = masters(&task.table(), &slots);
+        wait.check_masters(&task, slots)?;
+        let asked = masters(&task.table(), slots);
         let changed = async {
-            while masters(&task.table(), &slots) == asked {
+            while masters(&task.table(), slots) == asked {
                 task.backends().changed.notified().await;
             }
         };

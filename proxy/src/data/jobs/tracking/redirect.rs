@@ -1,6 +1,7 @@
 //! `REDIRECT`: sends the invalidations of a client to another one, which may be at any proxy.
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,8 +15,10 @@ use crate::data::reply::{self, Failure};
 use crate::data::session::Session;
 use crate::data::shared::inquiries::{Home, Inquiry, Signal, SignalEffect};
 
-/// If more keys wait than fit into this, all keys are invalidated instead.
-const PENDING_BYTES_MAX: usize = 1024 * 1024;
+/// If more keys wait than fit into this, the rest is replaced by a message for all keys.
+const PENDING_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The memory of the keys in one signal.
+const SIGNAL_BYTES_MAX: usize = 1024 * 1024;
 /// The memory of a waiting key besides its name.
 const KEY_BYTES: usize = 32;
 /// How often and how long a proxy that does not answer is tried again.
@@ -36,11 +39,30 @@ struct Outbox {
 
 #[derive(Debug, Default)]
 struct Pending {
-    keys: Vec<String>,
+    keys: VecDeque<Bytes>,
     bytes: usize,
     /// All keys are invalid.
     is_all: bool,
     is_last: bool,
+}
+
+impl Pending {
+    fn next_effect(&mut self) -> Option<SignalEffect> {
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        while let Some(key) = self
+            .keys
+            .pop_front_if(|it| bytes + KEY_BYTES + it.len() <= SIGNAL_BYTES_MAX)
+        {
+            bytes += KEY_BYTES + key.len();
+            keys.push(escape(&key));
+        }
+        self.bytes -= bytes;
+        if keys.is_empty() {
+            self.keys.shrink_to_fit();
+            return std::mem::take(&mut self.is_all).then_some(SignalEffect::Flush);
+        }
+        Some(SignalEffect::Invalidate(keys))
+    }
 }
 
 impl Redirect {
@@ -62,13 +84,14 @@ impl Redirect {
     pub fn push(&self, keys: Option<Vec<Bytes>>) {
         let mut pending = self.0.pending.borrow_mut();
         pending.is_all |= keys.is_none();
-        for key in keys.iter().flatten() {
-            pending.bytes += KEY_BYTES + key.len();
-            pending.is_all |= pending.bytes > PENDING_BYTES_MAX;
-            if pending.is_all {
-                break;
+        for key in keys.into_iter().flatten() {
+            let bytes = KEY_BYTES + key.len();
+            if bytes > SIGNAL_BYTES_MAX || pending.bytes + bytes > PENDING_BYTES_MAX {
+                pending.is_all = true;
+            } else {
+                pending.bytes += bytes;
+                pending.keys.push_back(key);
             }
-            pending.keys.push(escape(key));
         }
         self.0.changed.notify_one();
     }
@@ -81,44 +104,42 @@ impl Drop for Redirect {
     }
 }
 
-/// Sends one batch at a time. If one fails, it closes the tracking client, and invalidates
-/// everything once the recipient's proxy answers again.
+/// Sends one batch at a time. If one fails, it closes the tracking client. It repeats that batch
+/// and invalidates everything once the recipient's proxy answers again.
 async fn send(session: Rc<Session>, outbox: Rc<Outbox>, mut signal: Signal, home: Home) {
     let inquiries = session.local.shared.inquiries.sender.clone();
-    let mut deliver = async |effect| {
-        signal.effect = effect;
-        let (sender, answer) = oneshot::channel();
-        let inquiry = Inquiry::Signal(signal.clone(), Some(home.clone()), sender);
-        let _ = inquiries.send(inquiry).await;
-        answer.await.unwrap_or(Ok(None))
-    };
-    let mut error = loop {
-        outbox.changed.notified().await;
-        let pending = outbox.pending.take();
-        if pending.is_all || !pending.keys.is_empty() {
-            let effect = match pending.is_all {
-                true => SignalEffect::Flush,
-                false => SignalEffect::Invalidate(pending.keys),
-            };
-            let answer = deliver(effect).await;
-            if !matches!(answer, Ok(Some(_))) {
-                // After the end of tracking, the client may have closed the recipient.
-                if !pending.is_last && !outbox.pending.borrow().is_last {
-                    let (client, error) = (session.peer(), answer.as_ref().err());
-                    tracing::info!(client, error, "closing a client whose REDIRECT is broken");
-                    session.kill();
-                }
-                break answer.err();
+    let mut session = Some(session);
+    loop {
+        let effect = outbox.pending.borrow_mut().next_effect();
+        let Some(effect) = effect else {
+            if outbox.pending.borrow().is_last {
+                return;
             }
+            outbox.changed.notified().await;
+            continue;
+        };
+        signal.effect = effect;
+        let deadline = Instant::now() + RETRY_MAX;
+        loop {
+            let (sender, answer) = oneshot::channel();
+            let _ = inquiries
+                .send(Inquiry::Signal(signal.clone(), Some(home.clone()), sender))
+                .await;
+            let error = match answer.await.unwrap_or(Ok(None)) {
+                Ok(Some(_)) => break,
+                answer => answer.err(),
+            };
+            // After the end of tracking, the client may have closed the recipient.
+            if let Some(session) = session.take().filter(|_| !outbox.pending.borrow().is_last) {
+                let client = session.peer();
+                tracing::info!(client, error, "closing a client whose REDIRECT is broken");
+                session.kill();
+            }
+            if error.is_none() || Instant::now() >= deadline {
+                return;
+            }
+            outbox.pending.borrow_mut().is_all = true;
+            sleep(RETRY_PAUSE).await;
         }
-        if pending.is_last {
-            return;
-        }
-    };
-    drop((session, outbox));
-    let deadline = Instant::now() + RETRY_MAX;
-    while error.is_some() && Instant::now() < deadline {
-        sleep(RETRY_PAUSE).await;
-        error = deliver(SignalEffect::Flush).await.err();
     }
 }

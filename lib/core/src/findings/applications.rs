@@ -1,0 +1,78 @@
+//! Applications that bypass the proxies, or that need a pinned database.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use super::observed::Observed;
+use super::{Code, Symptom};
+use crate::api::{Severity, WRITERS_FIELD};
+use crate::model::{Group, Proxy};
+
+/// Fewer refused requests may be an operator's attempts.
+const WARNING_MIN: u64 = 10;
+const NAMED_MAX: usize = 5;
+
+pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    out.extend(cross_slot(seen));
+    // A proxy of Codis 3.2 does not name its connections, so it looks like an application.
+    let is_named = |it: &Proxy| {
+        seen.stats
+            .proxy_poll(it)
+            .up()
+            .is_some_and(|it| it.traffic.is_some())
+    };
+    let proxies = &seen.stats.proxy.models;
+    if !proxies.is_empty() && proxies.iter().all(is_named) {
+        out.extend(
+            seen.stats
+                .group
+                .models
+                .iter()
+                .filter_map(|it| direct_writes(seen, it)),
+        );
+    }
+}
+
+fn direct_writes(seen: &Observed<'_>, group: &Group) -> Option<Symptom> {
+    let addr = &group.servers.first()?.addr;
+    let clients = seen.stats.server_poll(addr).up()?.text(WRITERS_FIELD);
+    (!clients.is_empty()).then(|| {
+        Symptom::new(Severity::Warning, Code::DirectWrites, addr)
+            .group(group.id)
+            .summary(format!(
+                "Clients write directly to master {addr}: {clients}."
+            ))
+            .effect("The proxies miss such keys, and a migration or a failover can lose them.")
+            .advice("Connect them to a proxy as to a single Redis, without Sentinel mode.")
+            .redis_cli(addr, "CLIENT LIST")
+    })
+}
+
+fn cross_slot(seen: &Observed<'_>) -> Option<Symptom> {
+    let proxies = seen.stats.proxy.models.iter();
+    let polls = proxies.filter_map(|it| seen.stats.proxy_poll(it).up());
+    let mut counts = BTreeMap::<_, u64>::new();
+    for errors in polls.flat_map(|it| &it.cross_slot) {
+        *counts.entry((&errors.command, &errors.client)).or_default() += errors.count;
+    }
+    let count: u64 = counts.values().sum();
+    let severity = match count {
+        0 => return None,
+        1..WARNING_MIN => Severity::Info,
+        _ => Severity::Warning,
+    };
+    let mut kinds = Vec::from_iter(counts);
+    kinds.sort_by_key(|it| Reverse(it.1));
+    kinds.truncate(NAMED_MAX);
+    let clients = kinds
+        .iter()
+        .map(|((command, client), _)| format!("{command} ({client})"));
+    let clients = Vec::from_iter(clients).join(", ");
+    let symptom = Symptom::new(severity, Code::CrossSlot, "")
+        .summary(format!(
+            "{count} requests have recently got CROSSSLOT: {clients}."
+        ))
+        .effect("They need their keys on one group, so they have not run.")
+        .advice("Pin an empty database, and configure the application to use it.");
+    Some(symptom.admin("db pin DATABASE"))
+}
