@@ -364,6 +364,7 @@ groups:
         expr: |
           max by (product, group, server) (codis_dashboard_server_memory_bytes)
           / (max by (product, group, server) (codis_dashboard_server_memory_bytes_max) > 0) > 0.9
+          unless on (product, group, server) codis_dashboard_server_cache == 1
         for: 5m
         keep_firing_for: 2m
         labels: {severity: warn}
@@ -375,14 +376,16 @@ groups:
             migrate slots to it with `codis-admin slots rebalance --confirm`.
 
       - alert: CodisEvictsKeys
-        expr: sum by (product, group, server) (rate(codis_dashboard_server_evicted_keys_total[5m])) > 0
+        expr: |
+          sum by (product, group, server) (rate(codis_dashboard_server_evicted_keys_total[5m])) > 0
+          unless on (product, group, server) codis_dashboard_server_cache == 1
         for: 5m
         keep_firing_for: 2m
         labels: {severity: warn}
         annotations:
           summary: 'Server {{ $labels.server }} of group {{ $labels.group }} of {{ $labels.product }} is full and deletes {{ $value | humanize }} keys per second.'
           description: >-
-            Clients miss data that they wrote. That is normal for a cache only. Otherwise raise the limit with
+            Clients miss data that they wrote. For a cache, set migration_allow_eviction. Otherwise raise the limit with
             `codis-admin server set maxmemory BYTES --group {{ $labels.group }}`, or add a group and
             migrate slots to it with `codis-admin slots rebalance --confirm`.
 

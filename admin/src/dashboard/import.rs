@@ -8,7 +8,9 @@
 //! comparison has.
 
 mod claim;
+mod comparison;
 mod confirm;
+pub(super) mod evictions;
 pub(super) mod files;
 pub(super) mod masters;
 pub(super) mod members;
@@ -27,12 +29,13 @@ use claim::Claim;
 use codis_runtime::peer::{self, Login};
 use codis_runtime::secret::Secret;
 use codis_runtime::signals::{self, SIGHUP, SIGINT, SIGTERM, Signals};
-use codis_transfer::{Comparison, Error, Manifest, Names, Obstacle, Progress, compare_pinned};
+use codis_transfer::{Error, Manifest, Names, Obstacle, Progress};
+use comparison::report;
+use evictions::Evictions;
 use futures_util::future::{FutureExt as _, join_all, select_all};
 use masters::{Masters, PinsChanged};
 use pause::{Pause, SWITCH};
 use running::{Purpose, Running};
-use serde_json::json;
 use sources::Source;
 use tokio::task::JoinSet;
 use unfinished::{Leftovers, Unfinished};
@@ -44,8 +47,6 @@ use crate::progress::Bar;
 
 /// How often the progress is shown and the masters are checked.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The value of every n-th key is compared.
-const COMPARE_EVERY: u64 = 100;
 /// The maximum number of attempts.
 const TRIES_MAX: u32 = 20;
 
@@ -152,7 +153,7 @@ async fn import(
 pub async fn verify(dashboard: &Dashboard, source: &command::Source) -> anyhow::Result<Answer> {
     let (sources, product) = open(source).await?;
     let masters = Masters::of(&dashboard.fresh_stats().await?)?;
-    report(&sources, &product, &masters).await
+    report(&sources, &product, &masters, None).await
 }
 
 /// Returns the sources, and the login of the product's servers.
@@ -222,6 +223,7 @@ impl Import<'_> {
     async fn attempt(&self, masters: &Masters) -> anyhow::Result<Answer> {
         self.check_sources().await?;
         let mut claim = Claim::take(self.name, self.sources, (masters, self.product)).await?;
+        let evictions = Evictions::count(masters, self.product).await?;
         let mut running = self.copy(masters).await?;
         if self.is_asked {
             let question = format!(
@@ -243,7 +245,7 @@ impl Import<'_> {
             }
         }
         claim.check()?;
-        self.cut_over(running, masters).await
+        self.cut_over(running, masters, &evictions).await
     }
 
     async fn check_sources(&self) -> anyhow::Result<()> {
@@ -293,7 +295,12 @@ impl Import<'_> {
 
     /// Pauses the sources, copies their last changes, and compares. After an error the caller must
     /// resume the sources.
-    async fn cut_over(&self, running: Vec<Running>, masters: &Masters) -> anyhow::Result<Answer> {
+    async fn cut_over(
+        &self,
+        running: Vec<Running>,
+        masters: &Masters,
+        evictions: &Evictions,
+    ) -> anyhow::Result<Answer> {
         let mut pause = Pause::begin(self.sources).await?;
         let finish = async {
             for mut copy in running {
@@ -308,7 +315,7 @@ impl Import<'_> {
             if let Some(warning) = self.unfinished.check(imported, product).await? {
                 note(&warning);
             }
-            anyhow::Ok(report(self.sources, self.product, masters).await)
+            anyhow::Ok(report(self.sources, self.product, masters, Some(evictions)).await)
         };
         let compared = tokio::select! {
             compared = finish => compared?,
@@ -322,8 +329,14 @@ impl Import<'_> {
             ));
         }
         if !self.sources.iter().all(Source::is_file) {
+            let except = if masters.may_evict {
+                " that it has not evicted"
+            } else {
+                ""
+            };
             note(&format!(
-                "codis-admin: the product has all data: point clients to its proxies within {} s\n",
+                "codis-admin: the product has all data{except}: point clients to its proxies \
+                 within {} s\n",
                 SWITCH.as_secs()
             ));
         }
@@ -377,38 +390,4 @@ pub(super) async fn watch(
             return changed;
         }
     }
-}
-
-/// Compares all sources with the product.
-async fn report(sources: &[Source], product: &Login, masters: &Masters) -> anyhow::Result<Answer> {
-    if let Some(collisions) = preflight::collisions(sources).await? {
-        bail!(collisions);
-    }
-    let all = sources::keys(sources).await?;
-    let bar = Bar::new("keys compared", all);
-    let (mut lines, mut values, mut is_same) = (String::new(), Vec::new(), true);
-    let mut before = 0;
-    for source in sources {
-        let show = |found: &Comparison| {
-            bar.at(before + usize::try_from(found.keys).unwrap_or(usize::MAX));
-        };
-        let (from, to) = (source.server(), (&masters.by_slot, product));
-        let found = compare_pinned(from, to, &masters.pins, COMPARE_EVERY, show).await?;
-        before += usize::try_from(found.keys).unwrap_or(usize::MAX);
-        is_same &= found.found == found.keys && found.different == 0;
-        lines.push_str(&format!(
-            "{}: {} of {} keys are in the product; {} values compared, {} differ\n",
-            source.name, found.found, found.keys, found.compared, found.different
-        ));
-        for key in &found.named {
-            lines.push_str(&format!("  {key}\n"));
-        }
-        values.push(json!({
-            "source": source.name, "keys": found.keys, "found": found.found,
-            "compared": found.compared, "different": found.different, "examples": found.named,
-        }));
-    }
-    drop(bar);
-    ensure!(is_same, "the product lacks data of the source:\n{lines}");
-    Answer::lines(lines, &values)
 }

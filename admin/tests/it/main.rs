@@ -5,6 +5,7 @@
 mod advice;
 mod apply;
 mod backup;
+mod caches;
 mod calls;
 mod conditions;
 mod dumps;

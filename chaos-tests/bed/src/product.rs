@@ -49,6 +49,8 @@ pub struct Bed {
     pub proxy_settings: String,
     /// Settings for each server of a standard product.
     pub server_settings: Vec<(String, String)>,
+    /// The program of those servers, unless it is the installed one.
+    pub server_program: Option<PathBuf>,
     /// `CODIS_TEST_TIMERS` of each dashboard and proxy; see `codis_runtime::timers`.
     pub timers: String,
     /// What dashboards and proxies belong to.
@@ -66,6 +68,7 @@ impl Bed {
             settings: settings.to_owned(),
             proxy_settings: String::new(),
             server_settings: Vec::new(),
+            server_program: None,
             timers: String::new(),
             product: PRODUCT.to_owned(),
         }

@@ -40,6 +40,13 @@ fn is_linked(server: &Server<'_>) -> Option<u64> {
     (!server.is_master()).then_some(u64::from(is_up))
 }
 
+fn is_cache(server: &Server<'_>) -> Option<u64> {
+    let evicts = server.info?.get("maxmemory_policy")? != "noeviction";
+    Some(u64::from(
+        evicts && server.info?.contains_key(codis_core::api::EVICTION_FIELD),
+    ))
+}
+
 /// Both offsets are from the same round of polls, but not from the same moment.
 fn lag(server: &Server<'_>) -> Option<u64> {
     let offset = server.number("slave_repl_offset")?;
@@ -49,7 +56,12 @@ fn lag(server: &Server<'_>) -> Option<u64> {
 /// A server metric: name, help text and value. It is omitted where the value is `None`.
 type Row = (&'static str, &'static str, fn(&Server<'_>) -> Option<u64>);
 
-const GAUGES: [Row; 8] = [
+const GAUGES: [Row; 9] = [
+    (
+        "server_cache",
+        "1 if the server is allowed to evict keys",
+        is_cache,
+    ),
     ("server_up", "1 if the server answers", |server| {
         Some(u64::from(server.info.is_some()))
     }),

@@ -43,6 +43,11 @@ pub async fn way(context: &Context, slot: &SlotMapping) -> Way {
         // The commands select keys by their hash in every database.
         return Way::Copy;
     }
+    let settings = &context.settings;
+    if settings.migration_allow_eviction && settings.migration_method != MigrationMethod::Sync {
+        // The target could evict a large key between two of its chunks.
+        return Way::Copy;
+    }
     let servers = masters.iter().filter(|master| !master.is_empty());
     let known = join_all(servers.map(|master| has_commands(context, master))).await;
     match known.into_iter().collect::<Result<Vec<bool>, Error>>() {

@@ -13,6 +13,7 @@ use codis_runtime::peer::Login;
 
 use crate::error::Error;
 use crate::link::Link;
+use crate::preflight::Memory;
 use crate::read::command;
 use crate::scan::Page;
 use crate::slots::slot_of;
@@ -49,6 +50,25 @@ pub struct Comparison {
     pub named: Vec<String>,
 }
 
+/// A comparison with targets that may evict keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Tally {
+    /// All keys.
+    pub comparison: Comparison,
+    /// The missing keys that the policy of their target may evict.
+    pub evictable: u64,
+}
+
+/// How a key relates to its copy.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Likeness {
+    Equal,
+    Different,
+    /// The copy has vanished since it was counted.
+    Missing,
+}
+
 /// [`compare_pinned`] for a product without pins.
 ///
 /// # Errors
@@ -74,7 +94,8 @@ pub async fn compare_pinned(
     every: u64,
     progress: impl FnMut(&Comparison),
 ) -> Result<Comparison, Error> {
-    compare_filtered(source, |_, _| true, targets, pins, every, progress).await
+    let tally = compare_filtered(source, |_, _| true, targets, pins, every, progress).await?;
+    Ok(tally.comparison)
 }
 
 /// Like [`compare_pinned`], for the keys that pass a filter. That also receives their databases.
@@ -88,8 +109,8 @@ pub async fn compare_filtered(
     pins: &Pins,
     every: u64,
     mut progress: impl FnMut(&Comparison),
-) -> Result<Comparison, Error> {
-    let mut comparison = Comparison::default();
+) -> Result<Tally, Error> {
+    let mut tally = Tally::default();
     let mut source = Link::open(source, login).await?;
     let (mut links, mut link_of) = (Vec::<Link>::new(), vec![None; SLOTS]);
     for (slot, addr) in targets {
@@ -123,31 +144,12 @@ pub async fn compare_filtered(
                 next = Some(Page::call(&mut source, (&page.cursor, SCAN_COUNT), is_wanted).await?);
             }
             for (link, keys) in links.iter_mut().zip(batches).filter(|it| !it.1.is_empty()) {
-                comparison.check(&mut source, link, keys, every).await?;
+                tally.check(&mut source, link, keys, every).await?;
             }
-            progress(&comparison);
+            progress(&tally.comparison);
         }
     }
-    Ok(comparison)
-}
-
-/// Sends a command for each key, and returns the replies. The key follows the command's name.
-async fn ask_each(
-    link: &mut Link,
-    keys: &[Bytes],
-    commands: &[&[&[u8]]],
-) -> Result<Vec<Value>, Error> {
-    for key in keys {
-        for words in commands {
-            link.push(&command(&[words[0], key], &words[1..]));
-        }
-    }
-    link.flush().await?;
-    let mut replies = Vec::new();
-    for _ in 0..keys.len() * commands.len() {
-        replies.push(link.receive().await?);
-    }
-    Ok(replies)
+    Ok(tally)
 }
 
 /// Drops the short strings that are equal at both servers. That takes three round trips for all.
@@ -156,13 +158,13 @@ async fn without_equal_strings(
     target: &mut Link,
     keys: Vec<Bytes>,
 ) -> Result<Vec<Bytes>, Error> {
-    let mut types = ask_each(source, &keys, &[&[b"TYPE"]]).await?.into_iter();
+    let mut types = source.ask_each(&keys, &[&[b"TYPE"]]).await?.into_iter();
     let is_string = |_: &Bytes| types.next().is_some_and(|it| it.as_str() == Some("string"));
     let (strings, mut rest): (Vec<_>, Vec<_>) = keys.into_iter().partition(is_string);
     let end = SHORT_MAX.to_string();
     let reads: [&[&[u8]]; 2] = [&[b"GETRANGE", b"0", end.as_bytes()], &[b"PTTL"]];
-    let here = ask_each(source, &strings, &reads).await?;
-    let there = ask_each(target, &strings, &reads).await?;
+    let here = source.ask_each(&strings, &reads).await?;
+    let there = target.ask_each(&strings, &reads).await?;
     for (key, pair) in strings.into_iter().zip(here.chunks(2).zip(there.chunks(2))) {
         match pair {
             (
@@ -177,7 +179,7 @@ async fn without_equal_strings(
     Ok(rest)
 }
 
-impl Comparison {
+impl Tally {
     /// Compares keys whose `EXISTS` is in flight at the target.
     async fn check(
         &mut self,
@@ -186,35 +188,68 @@ impl Comparison {
         mut keys: Vec<Bytes>,
         every: u64,
     ) -> Result<(), Error> {
+        let (all, mut missing) = (&mut self.comparison, Vec::new());
         if target.reply().await?.as_int() != keys.len().try_into().ok() {
-            let replies = ask_each(target, &keys, &[&[b"EXISTS"]]).await?;
+            let replies = target.ask_each(&keys, &[&[b"EXISTS"]]).await?;
             for (key, reply) in std::mem::take(&mut keys).into_iter().zip(replies) {
                 if let Some(text) = reply.as_error() {
                     return Err(target.refused("EXISTS", &text));
                 } else if reply.as_int() == Some(1) {
                     keys.push(key);
-                } else if !is_expiring(ttl(source, &key).await?, CLOCK_SKEW_MAX) {
-                    self.keys += 1;
-                    self.name(&key, "is missing");
+                } else {
+                    missing.push(key);
                 }
             }
         }
-        self.keys += keys.len() as u64;
+        all.keys += keys.len() as u64;
         keys.retain(|_| {
-            self.found += 1;
-            self.found.is_multiple_of(every.max(1))
+            all.found += 1;
+            all.found.is_multiple_of(every.max(1))
         });
-        self.compared += keys.len() as u64;
+        all.compared += keys.len() as u64;
         for key in without_equal_strings(source, target, keys).await? {
             // A field of a hash may expire between the two reads, so a difference is confirmed.
-            if !is_equal(source, target, &key).await? && !is_equal(source, target, &key).await? {
-                self.different += 1;
-                self.name(&key, "differs");
+            if likeness(source, target, &key).await? == Likeness::Equal {
+                continue;
+            }
+            match likeness(source, target, &key).await? {
+                Likeness::Equal => {}
+                Likeness::Different => {
+                    all.different += 1;
+                    all.name(&key, "differs");
+                }
+                Likeness::Missing => {
+                    (all.keys, all.found) = (all.keys - 1, all.found - 1);
+                    missing.push(key);
+                }
+            }
+        }
+        self.add_missing(source, target, &missing).await
+    }
+
+    async fn add_missing(
+        &mut self,
+        source: &mut Link,
+        target: &mut Link,
+        keys: &[Bytes],
+    ) -> Result<(), Error> {
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let memory = Memory::of(&target.info("memory").await?);
+        for (key, ttl) in keys.iter().zip(source.ask_each(keys, &[&[b"PTTL"]]).await?) {
+            let ttl = ttl.as_int().unwrap_or(PERSISTENT);
+            if !is_expiring(ttl, CLOCK_SKEW_MAX) {
+                self.evictable += u64::from(memory.may_evict(ttl != PERSISTENT));
+                self.comparison.keys += 1;
+                self.comparison.name(key, "is missing");
             }
         }
         Ok(())
     }
+}
 
+impl Comparison {
     fn name(&mut self, key: &[u8], how: &str) {
         if self.named.len() < NAMED_MAX {
             self.named.push(format!("{} {how}", key.escape_ascii()));
@@ -222,8 +257,8 @@ impl Comparison {
     }
 }
 
-/// Returns true if both servers have the same value and TTL, or the key is about to expire.
-async fn is_equal(source: &mut Link, target: &mut Link, key: &[u8]) -> Result<bool, Error> {
+/// Compares the value and the TTL. A key that is about to expire counts as equal.
+async fn likeness(source: &mut Link, target: &mut Link, key: &[u8]) -> Result<Likeness, Error> {
     // Redis 3.2 cannot say how large a key is.
     let is_large = size(source, key).await?.max(size(target, key).await?) > WHOLE_MAX;
     let began = Instant::now();
@@ -233,13 +268,17 @@ async fn is_equal(source: &mut Link, target: &mut Link, key: &[u8]) -> Result<bo
     let elapsed = i64::try_from(began.elapsed().as_millis()).unwrap_or(i64::MAX);
     let slack = CLOCK_SKEW_MAX.saturating_add(elapsed);
     let is_close = match (ttl, copy_ttl) {
-        (MISSING, _) => return Ok(true),
-        (_, MISSING) => return Ok(is_expiring(ttl, slack)),
+        (MISSING, _) => return Ok(Likeness::Equal),
+        (_, MISSING) if is_expiring(ttl, slack) => return Ok(Likeness::Equal),
+        (_, MISSING) => return Ok(Likeness::Missing),
         _ => are_close(ttl, copy_ttl, slack),
     };
     let registers = |value: &[Value]| hyperloglog::registers(value.first()?.as_bytes()?);
     let is_same_log = || registers(&value).is_some_and(|it| Some(it) == registers(&copy));
-    Ok(is_close && (value == copy || is_same_log()))
+    Ok(match is_close && (value == copy || is_same_log()) {
+        true => Likeness::Equal,
+        false => Likeness::Different,
+    })
 }
 
 /// Returns true if a key and its copy expire at about the same time, or never.

@@ -8,6 +8,7 @@
 //! clock.
 
 mod admit;
+mod caches;
 mod complete;
 mod doubts;
 mod machine;
@@ -24,6 +25,7 @@ use codis_core::pins::Pins;
 use codis_core::time::Time;
 use tokio::sync::mpsc;
 
+use crate::ages::{HotKeys, Measure};
 use crate::error::Error;
 use crate::features::Features;
 use crate::fence::Name;
@@ -75,6 +77,9 @@ pub struct Copier {
     targets: Vec<Target>,
     /// Targets may evict keys to make room.
     may_evict: bool,
+    /// Copies keep this age of their keys.
+    measure: Option<Measure>,
+    hot: HotKeys,
     manifest: Option<Arc<Manifest>>,
     records: Option<(Arc<dyn Records>, Witness)>,
     pace: Pace,
@@ -141,6 +146,8 @@ impl Copier {
             loading: None,
             targets: Vec::new(),
             may_evict: false,
+            measure: None,
+            hot: HotKeys::default(),
             manifest: None,
             records: None,
             pace,
@@ -290,6 +297,7 @@ impl Copier {
             self.targets[number].poll_memory().await;
             self.machine.ledger.confirm(self.now(), number);
         }
+        self.refresh_hot_keys().await?;
         let outcome = self.machine.handle_tick();
         self.execute_effects();
         outcome.map_err(|Overloaded| Error::Overtaken(self.route.master.clone()))

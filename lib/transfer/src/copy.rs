@@ -15,10 +15,12 @@ use crate::ledger::{Clock, Ledger};
 use crate::manifest::Manifest;
 use crate::read::{Aspect, Keys, Outline, Read, command};
 use crate::target::Argument::Word;
-use crate::target::Target;
+use crate::target::{Target, Write};
 
 /// A larger key is read in pieces: a smaller one blocks the source for 1 to 2 ms at most.
 pub const LARGE: usize = 256 * 1024;
+/// The same for a cache, where only a key in one piece keeps its age.
+const LARGE_WITH_AGE: usize = 4 * 1024 * 1024;
 /// The memory of keys that are read together.
 const BATCH_BYTES: usize = 256 * 1024;
 /// Dumps that are read together.
@@ -97,7 +99,8 @@ impl Copy<'_> {
     }
 
     fn sizes(&mut self, keys: &Keys, sizes: &[Value]) {
-        let aspect = if self.features.is_cluster {
+        let whole_max = keys.ages.as_ref().map_or(LARGE, |_| LARGE_WITH_AGE);
+        let aspect = if self.features.is_cluster || keys.ages.is_some() {
             Aspect::Dump
         } else {
             Aspect::String
@@ -106,7 +109,7 @@ impl Copy<'_> {
         for (key, size) in keys.keys.iter().zip(sizes) {
             let size = size.as_int().and_then(|size| size.try_into().ok());
             let size = size.unwrap_or(UNKNOWN_BYTES);
-            if size > LARGE {
+            if size > whole_max {
                 large.push(key.clone());
                 continue;
             }
@@ -127,7 +130,8 @@ impl Copy<'_> {
                 continue;
             };
             if self.divide(target, (keys.db, key), kind.as_str().unwrap_or_default()) {
-                self.targets[target].begin_pieces(keys.db, key);
+                let begin = |it: &mut Target| it.begin_pieces(keys.db, key);
+                self.targets[target].guarded((keys.db, key), Write::Replace, begin);
             } else {
                 self.read(keys, std::slice::from_ref(key), Aspect::Dump);
             }
@@ -209,7 +213,7 @@ impl Copy<'_> {
                 }
                 _ => return Err("unexpected reply to DUMP"),
             };
-            let Some(dump) = dump else {
+            let Some(mut dump) = dump else {
                 // A late replica hides a key whose TTL the master has extended in time. So the key
                 // counts as one that expires now, and is read again after its next command.
                 self.ledger.copied(self.clock, keys.db, key, Some(0));
@@ -220,14 +224,18 @@ impl Copy<'_> {
                 continue;
             };
             if format::version(&dump).is_some_and(|it| self.targets[target].refuses_format(it)) {
-                refused.push((key.clone(), Outline::Unknown));
-                continue;
+                let Some(string) = format::portable_string(&dump) else {
+                    refused.push((key.clone(), Outline::Unknown));
+                    continue;
+                };
+                dump = string.into();
             }
             self.ledger.copied(self.clock, keys.db, key, ends_in);
             copied.keys += 1;
             copied.bytes += dump.len() as u64;
             warn_if_blocking(key, dump.len());
-            self.targets[target].restore(keys.db, key, Word(&dump), ends_in);
+            let age = keys.ages.as_ref().and_then(|it| it.get(key)).copied();
+            self.targets[target].restore(keys.db, key, Word(&dump), ends_in, age);
         }
         self.read(keys, &again, Aspect::Dump);
         self.read_whole(keys, refused);

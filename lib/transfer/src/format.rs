@@ -24,3 +24,15 @@ pub fn probe(version: u16) -> Vec<u8> {
     seal(&mut dump, version);
     dump
 }
+
+/// Returns the dump of a string in a version that all servers read. Other types have no such form.
+pub fn portable_string(dump: &[u8]) -> Option<Vec<u8>> {
+    const STRING: u8 = 0;
+    const OLDEST: u16 = 6;
+    let (value @ [STRING, ..], _) = dump.split_last_chunk::<10>()? else {
+        return None;
+    };
+    let mut dump = value.to_vec();
+    seal(&mut dump, OLDEST);
+    Some(dump)
+}

@@ -103,11 +103,15 @@ pub struct Ledger {
     stale: VecDeque<Key>,
     /// How often reading a collection in pieces has failed.
     interrupted: HashMap<Key, u32>,
+    /// How often a target has evicted the pieces of a key.
+    evicted: HashMap<Key, u32>,
     in_sync: usize,
     /// Entries were dropped, so a written key may have none.
     pub has_forgotten: bool,
     /// No command is forwarded before its keys were read.
     pub reads_first: bool,
+    /// A target evicts keys, so no command is forwarded that derives one key from another.
+    pub has_cache: bool,
     /// By target.
     unconfirmed: BTreeMap<usize, Unconfirmed>,
 }
@@ -153,7 +157,8 @@ impl Ledger {
             }
             return Verdict::Forward { target, db };
         }
-        if is_alone && names.clone().all(|key| self.is_in_sync(clock, key)) {
+        let may_derive = self.has_cache && keys.len() > 1 && !meaning::overwrites(args);
+        if is_alone && !may_derive && names.clone().all(|key| self.is_in_sync(clock, key)) {
             self.await_target(clock, target, args, keys);
             return Verdict::Forward { target, db };
         }
@@ -353,8 +358,13 @@ impl Ledger {
 
     /// Whether to try to read a collection in pieces.
     pub fn can_divide(&self, db: u32, key: &[u8]) -> bool {
-        let times = self.interrupted.get(&(db, key.into()));
-        times.is_none_or(|times| *times < DIVIDED_MAX)
+        let key = (db, key.into());
+        self.interrupted.get(&key).max(self.evicted.get(&key)) < Some(&DIVIDED_MAX)
+    }
+
+    /// Counts a key whose pieces a target has evicted.
+    pub fn count_eviction(&mut self, key: Key) {
+        *self.evicted.entry(key).or_default() += 1;
     }
 
     /// The state of a key that is read in pieces. `None` if it must be read from the start.
@@ -429,8 +439,9 @@ impl Ledger {
             keys.retain(|key, _| routes.of(*db, key).is_some());
         }
         self.stale.retain(|(db, key)| routes.of(*db, key).is_some());
-        self.interrupted
-            .retain(|(db, key), _| routes.of(*db, key).is_some());
+        for counts in [&mut self.interrupted, &mut self.evicted] {
+            counts.retain(|(db, key), _| routes.of(*db, key).is_some());
+        }
         let all = self.keys.values().flat_map(HashMap::values);
         self.in_sync = all
             .filter(|known| matches!(known, Known::InSync { .. }))

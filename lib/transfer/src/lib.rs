@@ -18,6 +18,7 @@
 //! fork is cheap and many keys leave, their first values come from a snapshot. A target that
 //! refuses the source's `DUMP` format receives each value as the commands that rebuild it.
 
+mod ages;
 mod blocked;
 mod compare;
 mod copier;
@@ -53,7 +54,7 @@ mod sweep;
 mod target;
 mod witness;
 
-pub use compare::{Comparison, compare, compare_filtered, compare_pinned};
+pub use compare::{Comparison, Tally, compare, compare_filtered, compare_pinned};
 pub use copier::Copier;
 #[doc(hidden)]
 pub use copier::Copier as Carrier;

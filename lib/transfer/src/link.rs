@@ -8,6 +8,7 @@ use codis_runtime::peer::{self, Connection, ConnectionOptions, Login, explain_de
 use codis_runtime::tls::Stream;
 
 use crate::error::{Error, Refusal};
+use crate::read::command;
 
 /// How long a server may take for a reply.
 pub const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -125,6 +126,25 @@ impl Link {
         let command = args.first().map_or(&[][..], AsRef::as_ref);
         self.flush().await?;
         self.reply_to(command).await
+    }
+
+    /// Sends a command for each key, and returns the replies. The key follows the command's name.
+    pub async fn ask_each(
+        &mut self,
+        keys: &[Bytes],
+        commands: &[&[&[u8]]],
+    ) -> Result<Vec<Value>, Error> {
+        for key in keys {
+            for words in commands {
+                self.push(&command(&[words[0], key], &words[1..]));
+            }
+        }
+        self.flush().await?;
+        let mut replies = Vec::new();
+        for _ in 0..keys.len() * commands.len() {
+            replies.push(self.receive().await?);
+        }
+        Ok(replies)
     }
 
     /// Waits for the reply to a `PING`. A server that reports its state has answered too.

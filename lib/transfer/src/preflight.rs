@@ -79,6 +79,16 @@ impl Memory {
     pub fn evicts(&self) -> bool {
         self.policy != "noeviction"
     }
+
+    /// Returns true if the server has a limit, and evicts keys at it.
+    pub fn is_cache(&self) -> bool {
+        self.limit > 0 && self.evicts()
+    }
+
+    /// Returns true if the server may evict a key with or without a TTL.
+    pub(crate) fn may_evict(&self, has_ttl: bool) -> bool {
+        self.is_cache() && (has_ttl || self.policy.starts_with("allkeys"))
+    }
 }
 
 /// What the preflight knows about one server.

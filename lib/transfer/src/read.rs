@@ -8,11 +8,14 @@
 mod piece;
 mod whole;
 
+use std::collections::HashMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use codis_core::resp::Value;
 
+use crate::ages::Age;
 use crate::error::{Error, Refusal};
 use crate::link::{Link, broken};
 use crate::replication;
@@ -36,12 +39,19 @@ pub struct Keys {
     pub is_found: bool,
     /// They may have TTLs.
     pub is_timed: bool,
+    /// For a cache, their ages before the values were read.
+    pub ages: Option<Arc<HashMap<Bytes, Age>>>,
 }
 
 impl Keys {
     /// Returns a batch with other keys and the same database and flags.
-    pub const fn with(&self, keys: Vec<Bytes>) -> Self {
-        Self { keys, ..*self }
+    pub fn with(&self, keys: Vec<Bytes>) -> Self {
+        let ages = self.ages.clone();
+        Self {
+            keys,
+            ages,
+            ..*self
+        }
     }
 
     /// Returns the keys that the source has, according to the reply to a read. A size proves

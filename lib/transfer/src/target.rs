@@ -1,5 +1,6 @@
 //! The connection to a server that receives copies.
 
+mod cache;
 mod canaries;
 mod clients;
 mod keys;
@@ -23,6 +24,7 @@ use crate::receipt;
 use crate::replicas;
 use crate::request::Failure;
 use crate::witness::{self, Records, Witness};
+pub use cache::Write;
 use canaries::Canaries;
 
 /// Commands in flight.
@@ -66,8 +68,13 @@ pub struct Target {
     /// Commands without an answer, and how many of them are sent.
     awaited: usize,
     sent: usize,
-    /// `evicted_keys` of the server when the connection was opened; `None` if it may evict.
-    evicted: Option<u64>,
+    /// `evicted_keys` of the server when the connection was opened.
+    evicted: u64,
+    may_evict: bool,
+    /// Its policy has allowed the eviction of keys without a TTL.
+    evicts_all: bool,
+    /// Only a cache has them.
+    guards: Option<cache::Guards>,
     canaries: Canaries,
     staging: Option<keys::Staging>,
     /// When the blocking reads of proxies were last recalled.
@@ -91,7 +98,7 @@ impl Target {
         let mut link = Link::open(addr, login).await?;
         name.take(&mut link).await?;
         let info = link.info("default").await?;
-        let evicted = Some(evicted(addr, &info)?).filter(|_| !may_evict);
+        let is_cache = may_evict && Memory::of(&info).is_cache();
         Ok(Self {
             features: Features::of(&info),
             databases: count_databases(&mut link).await?,
@@ -105,7 +112,10 @@ impl Target {
             db: 0,
             awaited: 0,
             sent: 0,
-            evicted,
+            evicted: evicted(addr, &info)?,
+            may_evict,
+            evicts_all: is_cache && Memory::of(&info).may_evict(false),
+            guards: is_cache.then(cache::Guards::default),
             formats: BTreeMap::new(),
         })
     }
@@ -256,6 +266,10 @@ impl Target {
     /// Waits until the server has executed all commands.
     pub async fn settle(&mut self) {
         self.exchange(self.awaited).await;
+        // A reply may have caused the deletion of a staged key.
+        if self.awaited > 0 {
+            self.exchange(self.awaited).await;
+        }
     }
 
     /// Sends what is queued, and reads this many answers.
@@ -359,6 +373,9 @@ impl Target {
     /// Like [`Self::check_memory`], but skips a server that is busy. The next check covers that
     /// time too.
     pub async fn poll_memory(&mut self) {
+        if self.evicts_all {
+            self.renew_canaries().await;
+        }
         self.inspect(true).await;
         self.renew_staged().await;
     }
@@ -379,7 +396,20 @@ impl Target {
     async fn compare_evicted(&mut self, info: &str) -> Result<(), Error> {
         self.unchecked = unchecked(info);
         let now = evicted(self.addr(), info)?;
-        if self.evicted.is_some_and(|before| now > before) {
+        let evicts_all = self.is_cache() && Memory::of(info).may_evict(false);
+        if std::mem::replace(&mut self.evicts_all, evicts_all) && !evicts_all {
+            return Err(broken(
+                self.addr(),
+                &"its eviction policy has changed during the copy",
+            ));
+        }
+        if now > self.evicted && !self.is_cache() {
+            if self.may_evict {
+                return Err(broken(
+                    self.addr(),
+                    &"it has become a cache during the copy",
+                ));
+            }
             let obstacle = Obstacle::Evicted(self.addr().to_owned());
             self.fail(Failure::Stopped(obstacle));
             return Ok(());

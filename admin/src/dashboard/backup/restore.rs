@@ -338,6 +338,8 @@ impl Restore<'_> {
                 selected.present + copied.present,
                 selected.group.expired().await?,
             );
+            outcome.evictions += copied.evictions;
+            outcome.evicted += copied.evicted;
             outcome.unverified += copied.unverified;
             report(format_args!(
                 "restored {} keys of group {group}",

@@ -3,17 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, ensure};
-use codis_core::api::Stats;
+use codis_core::api::{EVICTION_FIELD, Stats};
 use codis_core::model::ActionState;
 use codis_core::pins::Pins;
 use codis_core::slot::{SLOTS, SlotId};
-use codis_transfer::Slots;
+use codis_runtime::peer::Login;
+use codis_transfer::{Slots, Survey};
 
 /// The master of each slot, and the pins that decide the slot of a key.
 #[derive(Clone, Debug)]
 pub struct Masters {
     pub by_slot: BTreeMap<SlotId, String>,
     pub pins: Pins,
+    /// The dashboard has `migration_allow_eviction`.
+    pub may_evict: bool,
 }
 
 /// The keys that were copied so far may be at other groups than proxies expect, so no retry helps.
@@ -48,7 +51,13 @@ impl Masters {
         }
         ensure!(by_slot.len() == SLOTS, "not all slots are assigned");
         let pins = stats.pins.clone();
-        Ok(Self { by_slot, pins })
+        let mut polls = stats.group.stats.values();
+        let may_evict = polls.any(|it| it.stats.contains_key(EVICTION_FIELD));
+        Ok(Self {
+            by_slot,
+            pins,
+            may_evict,
+        })
     }
 
     /// Returns the masters in newer statistics. Fails with [`PinsChanged`] if the pins differ.
@@ -67,6 +76,15 @@ impl Masters {
             "a master of the product was replaced, or slots have migrated"
         );
         Ok(())
+    }
+
+    /// Surveys one of them as the target of a copy.
+    pub async fn survey(&self, addr: &str, login: &Login) -> anyhow::Result<Survey> {
+        let mut survey = Survey::of_target(addr, login).await?;
+        if self.may_evict {
+            survey.discount_evictable(login).await?;
+        }
+        Ok(survey)
     }
 
     /// Returns the address of each master once.

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use anyhow::{bail, ensure};
 use codis_runtime::peer::Login;
-use codis_transfer::{Error, Obstacle, Survey, duplicates, needed_memory};
+use codis_transfer::{Error, Obstacle, Survey, duplicates};
 use serde_json::{Value, json};
 
 use super::Masters;
@@ -117,14 +117,15 @@ async fn survey_targets(
 ) -> anyhow::Result<()> {
     let is_readable = report.obstacles.is_empty();
     for addr in masters.addrs() {
-        let survey = Survey::of_target(addr, product).await?;
+        let survey = masters.survey(addr, product).await?;
         let (mut needed, mut note) = (0, String::new());
         let slots = masters.slots_of(addr);
-        if is_readable && survey.memory.free().is_some() {
-            for source in sources {
-                needed += needed_memory(source.server(), (addr, product), &slots).await?;
+        for source in sources.iter().filter(|_| is_readable) {
+            let keys = (source.server(), &slots);
+            if let Some(bytes) = survey.needed_room(product, keys, masters.may_evict).await? {
+                needed += bytes;
+                note = format!("; receives about {} KiB", needed >> 10);
             }
-            note = format!("; receives about {} KiB", needed >> 10);
         }
         report.add("target", addr, &survey, &note);
         report.refuse(survey.obstacles_as_target(last_db, needed));

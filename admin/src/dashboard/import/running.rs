@@ -60,7 +60,10 @@ impl Running {
         });
         let copier = Copier::begin(route, name, pace, progress).await;
         let mut copier = copier.map_err(|why| error(Failure::of(&why)))?;
-        let Masters { by_slot, pins } = masters;
+        if masters.may_evict {
+            copier.allow_eviction();
+        }
+        let Masters { by_slot, pins, .. } = masters;
         copier.use_pins(move || pins.clone());
         match &purpose {
             Purpose::Server(_) => {}

@@ -11,6 +11,7 @@ use anyhow::Context as _;
 use codis_runtime::peer::{Login, Peer};
 use redis::{Cmd, FromRedisValue, Value};
 
+use super::evictions::Evictions;
 use super::sources::Source;
 use super::{Masters, product_keys};
 
@@ -53,10 +54,13 @@ impl Unfinished {
         imported: usize,
         (masters, login): (&Masters, &Login),
     ) -> anyhow::Result<Option<String>> {
+        if Evictions::count(masters, login).await?.has_any() {
+            return self.check_cache();
+        }
         let all = product_keys(masters, login).await?;
         let others = all.saturating_sub(imported + self.keys.len());
         if let Some(own) = self.keys_before_earlier.filter(|own| others > *own) {
-            let (count, markers) = (others - own, self.keys.join(" "));
+            let (count, markers) = ((others - own).to_string(), self.keys.join(" "));
             return Err(Leftovers { count, markers }.into());
         }
         Ok((self.keys_before > 0 && others > 0).then(|| {
@@ -66,6 +70,18 @@ impl Unfinished {
                  FLUSHALL on the product's masters, and import again\n"
             )
         }))
+    }
+
+    /// The number of keys in a full cache proves nothing, and a marker may have been evicted.
+    fn check_cache(&self) -> anyhow::Result<Option<String>> {
+        if self.keys_before_earlier.is_some() {
+            let (count, markers) = ("an unknown number of".to_owned(), self.keys.join(" "));
+            return Err(Leftovers { count, markers }.into());
+        }
+        let warning = "codis-admin: warning: the cache was not empty. If an earlier import of \
+                       these sources has failed, it may have left deleted keys: run FLUSHALL on \
+                       the product's masters, and import again\n";
+        Ok((self.keys_before > 0).then(|| warning.to_owned()))
     }
 
     /// Deletes the markers.
@@ -87,7 +103,7 @@ impl Unfinished {
      import again"
 )]
 pub struct Leftovers {
-    count: usize,
+    count: String,
     markers: String,
 }
 

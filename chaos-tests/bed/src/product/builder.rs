@@ -48,6 +48,7 @@ pub struct Builder {
     settings: String,
     proxy_settings: String,
     server_settings: Vec<(String, String)>,
+    server_program: Option<PathBuf>,
 }
 
 impl Product {
@@ -65,6 +66,7 @@ impl Product {
             settings: String::new(),
             proxy_settings: String::new(),
             server_settings: Vec::new(),
+            server_program: None,
         }
     }
 
@@ -179,6 +181,12 @@ impl Builder {
         self
     }
 
+    /// Runs another version as the servers of the standard product.
+    pub fn server_program(mut self, program: Option<PathBuf>) -> Self {
+        self.server_program = program;
+        self
+    }
+
     /// Returns when replicas and sentinels are in sync, and the proxies are online.
     pub async fn start(mut self) -> Product {
         if self.mode == Mode::Standard {
@@ -214,6 +222,7 @@ impl Builder {
 
     async fn complete(self, mut bed: Bed, board: Dashboard) -> Product {
         bed.proxy_settings += &self.proxy_settings;
+        bed.server_program.clone_from(&self.server_program);
         bed.server_settings.clone_from(&self.server_settings);
         let mut product = Product {
             board,

@@ -46,6 +46,9 @@ impl Bed {
             .sync_at_once()
             .set("repl-ping-replica-period", 1)
             .set("enable-debug-command", "yes");
+        let spec = self.server_program.iter().fold(spec, |spec, it| {
+            spec.env("CODIS_SERVER_PROGRAM", it.to_string_lossy())
+        });
         let pairs = self.server_settings.iter();
         pairs.fold(spec, |spec, (name, value)| spec.set(name, value))
     }

@@ -47,6 +47,8 @@ pub struct Reading {
     /// The buffers of replication beyond the backlog.
     pub(super) excess: u64,
     pub(super) maxmemory: u64,
+    /// It may evict keys, so it is always full.
+    pub(super) is_cache: bool,
     pub(super) host_memory: u64,
     /// The names that it tracks for `CLIENT TRACKING`.
     pub(super) tracked: u64,
@@ -99,6 +101,8 @@ impl Reading {
             backlog,
             excess,
             maxmemory: number("maxmemory"),
+            is_cache: number(codis_core::api::EVICTION_FIELD) == 1
+                && text("maxmemory_policy").starts_with("allkeys"),
             host_memory: number("total_system_memory"),
             tracked: number("tracking_total_keys"),
             has_append_failed: text("aof_last_write_status") == "err",

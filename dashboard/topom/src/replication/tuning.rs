@@ -254,6 +254,9 @@ impl Case<'_> {
         let quarter = reading.maxmemory / 4;
         let by_maxmemory = match reading.maxmemory {
             0 => u64::MAX,
+            all if reading.is_cache => (3 * quarter)
+                .saturating_sub(self.data)
+                .clamp(all / 20, quarter),
             _ => quarter.min((3 * quarter).saturating_sub(self.data)),
         };
         // Before Redis 7, a partial sync must fit into the limit.

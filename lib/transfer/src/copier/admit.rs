@@ -2,7 +2,7 @@
 
 use super::Copier;
 use crate::error::Error;
-use crate::preflight::{Survey, needed_memory};
+use crate::preflight::Survey;
 use crate::request::Failure;
 use crate::slots::Slots;
 use crate::sweep;
@@ -30,13 +30,15 @@ impl Copier {
         info: &str,
     ) -> Result<Option<Failure>, Error> {
         let target = (self.targets[number].addr(), &self.route.target_login);
-        let survey = Survey::of_target(target.0, target.1).await?;
-        let may_overflow = self.may_evict && survey.memory.evicts();
-        let mut needed = 0;
-        if survey.memory.free().is_some() && !may_overflow {
-            let source = (self.source.addr(), &self.route.login);
-            needed = needed_memory(source, target, slots).await?;
+        let mut survey = Survey::of_target(target.0, target.1).await?;
+        if self.may_evict {
+            survey.discount_evictable(target.1).await?;
         }
+        let keys = ((self.source.addr(), &self.route.login), slots);
+        let needed = survey
+            .needed_room(target.1, keys, self.may_evict)
+            .await?
+            .unwrap_or(0);
         // Clients select a pinned database at the new owner even if it is empty now.
         let used = sweep::databases_in(info).into_iter().map(|(db, _)| db);
         let used = used.filter(|db| slots.has_database(*db));

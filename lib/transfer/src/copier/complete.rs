@@ -41,7 +41,8 @@ impl Copier {
         let is_in_sync = self.read_stale(slots).await?;
         let by_target = self.machine.by_target(slots.iter());
         if !is_in_sync {
-            let late = || Failure::Late(format!("{FLUSHED} repeatedly; retrying"));
+            let late =
+                || Failure::Late(format!("{FLUSHED}, or a key evicted, repeatedly; retrying"));
             return Ok(by_target.into_keys().map(|it| (it, late())).collect());
         }
         let libraries = functions::libraries(&mut self.master).await?;
@@ -55,7 +56,7 @@ impl Copier {
     }
 
     /// Copies the stale keys of slots, and checks that the targets have dropped no key. Returns
-    /// false if a database of the slots is still in doubt.
+    /// false if a database of the slots is still in doubt, or a key is a fragment.
     async fn read_stale(&mut self, slots: &Slots) -> Result<bool, Error> {
         let targets: Vec<usize> = self.machine.by_target(slots.iter()).into_keys().collect();
         for number in &targets {
@@ -68,7 +69,7 @@ impl Copier {
             for number in &targets {
                 self.targets[*number].check_memory().await;
             }
-            if !self.has_doubts(Some(slots)) {
+            if !self.mark_fragments() && !self.has_doubts(Some(slots)) {
                 return Ok(true);
             }
         }

@@ -87,7 +87,10 @@ impl Copier {
     /// Requests a snapshot for the next pass, if it is allowed and costs less than a scan. The
     /// largest sharded database is the sample for all sharded ones.
     async fn request_snapshot(&mut self, info: &str) -> Result<Option<Loading>, Error> {
-        if !self.machine.may_snapshot(info, self.pace.snapshot_memory()) {
+        // Its keys would arrive without their ages, and their pieces without guards.
+        if self.machine.ledger.has_cache
+            || !self.machine.may_snapshot(info, self.pace.snapshot_memory())
+        {
             return Ok(None);
         }
         let (slots, keys) = (self.machine.requested(), sweep::keys_by_database(info));

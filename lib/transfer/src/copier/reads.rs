@@ -16,6 +16,7 @@ use crate::link::{ANSWER_MAX, broken, timed_out};
 use crate::portable::{self, Fit};
 use crate::read::{Aspect, PendingRead, Read};
 use crate::replication::Entry;
+use crate::target::{Target, Write};
 
 /// How often the latency of the master is measured.
 const PROBE: Duration = Duration::from_millis(20);
@@ -24,6 +25,7 @@ impl Copier {
     /// Sends the reads that are due, and processes one reply. Returns false if there is nothing to
     /// read.
     pub(super) async fn step(&mut self, held: Held<'_>) -> Result<bool, Error> {
+        self.mark_fragments();
         let may_scan = self.pace.may_scan();
         while let Some(read) = self.machine.poll_read(held, may_scan) {
             let pending = PendingRead::push(&mut self.source, &mut self.selected, read);
@@ -47,7 +49,7 @@ impl Copier {
 
     /// Processes the reply to the oldest read in flight.
     async fn receive(&mut self) -> Result<Option<Copied>, Error> {
-        let Some(pending) = self.pending.pop_front() else {
+        let Some(mut pending) = self.pending.pop_front() else {
             return Ok(None);
         };
         self.machine.handle_returned(&pending.read);
@@ -70,6 +72,7 @@ impl Copier {
             return Ok(Some(Copied::default()));
         }
         let answer = pending.answer(&mut self.source).await?;
+        self.add_ages(&mut pending.read).await?;
         let mut written = HashSet::new();
         if let Some(offsets) = answer.offsets {
             self.follow(Some(offsets.start), |_| ()).await?;
@@ -121,6 +124,7 @@ impl Copier {
 
     /// Returns the converter of values into commands for the targets.
     pub(super) fn converter(&mut self, written: HashSet<Bytes>) -> Copy<'_> {
+        self.mark_fragments();
         Copy {
             clock: self.clock(),
             ledger: &mut self.machine.ledger,
@@ -160,7 +164,8 @@ impl Copier {
                     db,
                     command,
                 } => {
-                    self.targets[target].push(db, &[command.as_bytes(), entry.get(1)]);
+                    let pop = |it: &mut Target| it.push(db, &[command.as_bytes(), entry.get(1)]);
+                    self.targets[target].guarded((db, entry.get(1)), Write::Change, pop);
                     self.targets[target].send(false).await;
                 }
             }
@@ -170,14 +175,20 @@ impl Copier {
 
     /// Sends a command to a target. If the target does not support it, its keys are read instead.
     async fn forward(&mut self, number: usize, db: u32, entry: &Entry) {
+        let basis = self.basis(db, entry);
         let target = &mut self.targets[number];
-        match portable::fit(entry, self.features, target.features) {
-            Fit::Whole => target.forward(db, &entry.bytes),
-            Fit::Without(omitted) => {
-                let kept = (0..entry.count()).filter(|at| !omitted.contains(at));
-                target.push(db, &kept.map(|at| entry.get(at)).collect::<Vec<_>>());
-            }
-            Fit::Never => self.machine.ledger.reject(entry),
+        let mut queue =
+            |target: &mut Target| match portable::fit(entry, self.features, target.features) {
+                Fit::Whole => target.forward(db, &entry.bytes),
+                Fit::Without(omitted) => {
+                    let kept = (0..entry.count()).filter(|at| !omitted.contains(at));
+                    target.push(db, &kept.map(|at| entry.get(at)).collect::<Vec<_>>());
+                }
+                Fit::Never => self.machine.ledger.reject(entry),
+            };
+        match basis {
+            Some((key, write)) => target.guarded((db, key), write, queue),
+            None => queue(target),
         }
         target.send(false).await;
     }

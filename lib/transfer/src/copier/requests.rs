@@ -121,6 +121,9 @@ impl Copier {
         let libraries = functions::libraries(&mut master).await?;
         target.copy_libraries(&libraries, is_unused).await?;
         self.machine.ledger.reads_first |= !target.features.has_redis_6_2();
+        if target.is_cache() {
+            self.expect_evictions(&mut master).await?;
+        }
         match known {
             Some(number) => {
                 self.targets[number] = target;

@@ -11,7 +11,7 @@ use crate::obstacle::Unsupported;
 use crate::pieces::list::Run;
 use crate::pieces::{PIECE_BYTES, Pieces, stream, string};
 use crate::read::{Kind, Large, Piece, Read, command};
-use crate::target::Target;
+use crate::target::{Target, Write};
 
 /// Elements in a piece of a list.
 const RANGE_ELEMENTS: usize = 2000;
@@ -47,28 +47,30 @@ impl Copy<'_> {
             self.todo.push_back(Read::Piece(of, piece));
             return Copied::default();
         }
-        let name = self.targets[number].name_for_pieces(key);
-        let mut writer = Writer::new(&mut self.targets[number], db, &name);
-        let next = writer.write(pieces, piece, &values);
-        if writer.bytes > 0 {
-            writer.target.note_piece(db, key);
-        }
+        let (target, ends_in) = (&mut self.targets[number], ends_in(ttl.as_ref()));
+        let (next, bytes) = target.guarded((db, key), Write::Extend, |target| {
+            let name = target.name_for_pieces(key);
+            let mut writer = Writer::new(target, db, &name);
+            let next = writer.write(pieces, piece, &values);
+            if matches!(next, Some(Next::Done)) {
+                writer.target.end_pieces(db, key, ends_in);
+            } else if writer.bytes > 0 {
+                writer.target.note_piece(db, key);
+            }
+            (next, writer.bytes)
+        });
         let copied = Copied {
             keys: matches!(next, Some(Next::Done)).into(),
-            bytes: writer.bytes as u64,
+            bytes: bytes as u64,
         };
         match next {
             None => self.ledger.restart(db, key),
-            // A staged key takes memory beside the one that it replaces, so few may be open.
-            Some(Next::Read(piece)) if writer.target.replacement().is_some() => {
+            // Few keys may be open where they are staged or can be evicted.
+            Some(Next::Read(piece)) if target.replacement().is_some() || target.is_cache() => {
                 self.todo.push_front(Read::Piece(of, piece))
             }
             Some(Next::Read(piece)) => self.todo.push_back(Read::Piece(of, piece)),
-            Some(Next::Done) => {
-                let ends_in = ends_in(ttl.as_ref());
-                writer.target.end_pieces(db, key, ends_in);
-                self.ledger.copied(self.clock, db, key, ends_in);
-            }
+            Some(Next::Done) => self.ledger.copied(self.clock, db, key, ends_in),
         }
         copied
     }

@@ -67,6 +67,7 @@ impl Copy<'_> {
                 keys,
                 is_found: true,
                 is_timed: true,
+                ages: None,
             };
             self.todo.push_back(Read::Keys(keys, Aspect::Size));
         }
@@ -81,7 +82,7 @@ fn push_record(target: &mut Target, batch: &Batch, record: &Record, date: u64) {
     match record.form {
         Form::Omitted => {}
         Form::String => target.set(db, key, value, ttl_ms),
-        Form::Dump => target.restore(db, key, value, ttl_ms),
+        Form::Dump => target.restore(db, key, value, ttl_ms, None),
         Form::Piece {
             kind,
             is_first,

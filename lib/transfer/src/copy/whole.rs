@@ -7,6 +7,7 @@ use super::{Copied, Copy, GONE, ends_in, warn_if_blocking};
 use crate::obstacle::Unsupported;
 use crate::pieces::stream;
 use crate::read::{Aspect, Keys, Kind, Outline, Read};
+use crate::target::Write;
 
 impl Copy<'_> {
     /// Queues a read of keys that are copied by commands.
@@ -41,22 +42,24 @@ impl Copy<'_> {
                 gone.push(key.clone());
                 continue;
             }
-            let name = self.targets[number].name_for_pieces(key);
-            let mut writer = Writer::new(&mut self.targets[number], keys.db, &name);
+            let target = &mut self.targets[number];
             match outline.current(kind, values, self.features) {
-                None => writer
-                    .target
-                    .refuse(keys.db, key, Unsupported::Type(kind.to_owned())),
+                None => target.refuse(keys.db, key, Unsupported::Type(kind.to_owned())),
                 Some(current) if current != outline => again.push((key.clone(), current)),
                 Some(_) => {
-                    writer.target.begin_pieces(keys.db, key);
-                    let written = writer.whole(&outline, values);
-                    written.ok_or("unexpected reply to the read of a key")?;
                     let ends_in = ends_in(Some(ttl));
-                    writer.target.end_pieces(keys.db, key, ends_in);
-                    warn_if_blocking(key, writer.bytes);
+                    let bytes = target.guarded((keys.db, key), Write::Replace, |target| {
+                        let name = target.name_for_pieces(key);
+                        target.begin_pieces(keys.db, key);
+                        let mut writer = Writer::new(target, keys.db, &name);
+                        writer.whole(&outline, values)?;
+                        writer.target.end_pieces(keys.db, key, ends_in);
+                        Some(writer.bytes)
+                    });
+                    let bytes = bytes.ok_or("unexpected reply to the read of a key")?;
+                    warn_if_blocking(key, bytes);
                     copied.keys += 1;
-                    copied.bytes += writer.bytes as u64;
+                    copied.bytes += bytes as u64;
                     self.ledger.copied(self.clock, keys.db, key, ends_in);
                 }
             }

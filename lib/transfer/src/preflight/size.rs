@@ -3,12 +3,14 @@
 use bytes::Bytes;
 use codis_runtime::peer::Login;
 
-use super::Memory;
+use super::{Memory, Survey};
 use crate::error::Error;
 use crate::link::Link;
 use crate::scan::Page;
 use crate::slots::Slots;
 use crate::sweep;
+use codis_core::pins::Pins;
+use codis_core::slot::SlotId;
 
 /// Keys that are sampled in each database. `SCAN` returns them in the order of their hashes.
 const SAMPLE_KEYS: u64 = 10_000;
@@ -22,12 +24,60 @@ const TABLE_BYTES: u64 = 32;
 /// # Errors
 /// A server cannot be reached, or the source refuses `SCAN`.
 pub async fn needed_memory(
-    (source, login): (&str, &Login),
-    (target, target_login): (&str, &Login),
+    source: (&str, &Login),
+    target: (&str, &Login),
     slots: &Slots,
 ) -> Result<u64, Error> {
+    estimate(source, Some(target), slots, None).await
+}
+
+impl Survey {
+    /// Counts the keys with a TTL as free memory, if this target evicts only those.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or refuses `SCAN`.
+    pub async fn discount_evictable(&mut self, login: &Login) -> Result<(), Error> {
+        if self.memory.is_cache() && !self.memory.may_evict(false) {
+            let all = Slots::new(&Pins::default(), SlotId::all());
+            let bytes = estimate((&self.addr, login), None, &all, Some(true)).await?;
+            self.memory.used = self.memory.used.saturating_sub(bytes);
+        }
+        Ok(())
+    }
+
+    /// Like [`needed_memory`] for this target, without the keys that it may evict. Returns `None`
+    /// if it takes any amount.
+    ///
+    /// # Errors
+    /// A server cannot be reached, or the source refuses `SCAN`.
+    pub async fn needed_room(
+        &self,
+        login: &Login,
+        (source, slots): ((&str, &Login), &Slots),
+        may_evict: bool,
+    ) -> Result<Option<u64>, Error> {
+        if self.memory.limit == 0 || may_evict && self.memory.may_evict(false) {
+            return Ok(None);
+        }
+        let has_ttl = (may_evict && self.memory.is_cache()).then_some(false);
+        estimate(source, Some((&self.addr, login)), slots, has_ttl)
+            .await
+            .map(Some)
+    }
+}
+
+/// Returns the bytes of keys beyond those at `target`. `has_ttl` selects some of them.
+async fn estimate(
+    (source, login): (&str, &Login),
+    target: Option<(&str, &Login)>,
+    slots: &Slots,
+    has_ttl: Option<bool>,
+) -> Result<u64, Error> {
     let mut source = Link::open(source, login).await?;
-    let mut target = Link::open(target, target_login).await?;
+    let mut target = match target {
+        Some((addr, login)) => Some(Link::open(addr, login).await?),
+        None => None,
+    };
     let info = source.info("default").await?;
     // For servers without `MEMORY USAGE`.
     let average = Memory::of(&info).used / sweep::keys(&info).max(1);
@@ -40,6 +90,8 @@ pub async fn needed_memory(
         let select = ["SELECT", &db.to_string()];
         if db > 0 {
             source.call(&select).await?;
+        }
+        if let Some(target) = target.as_mut().filter(|_| db > 0) {
             match target.call(&select).await {
                 // The missing database is an obstacle of its own.
                 Err(Error::Refused { .. }) => continue,
@@ -48,9 +100,20 @@ pub async fn needed_memory(
         }
         let (mut cursor, mut seen, mut bytes) = ("0".to_owned(), 0_u64, 0_u64);
         loop {
-            let page = Page::call(&mut source, (&cursor, SCAN_COUNT), is_wanted).await?;
+            let mut page = Page::call(&mut source, (&cursor, SCAN_COUNT), is_wanted).await?;
+            if let Some(has_ttl) = has_ttl {
+                let mut ttls = source
+                    .ask_each(&page.keys, &[&[b"PTTL"]])
+                    .await?
+                    .into_iter();
+                page.keys
+                    .retain(|_| (ttls.next().and_then(|it| it.as_int()) != Some(-1)) == has_ttl);
+            }
             let here = sizes(&mut source, &page.keys, average).await?;
-            let there = sizes(&mut target, &page.keys, 0).await?;
+            let there = match &mut target {
+                Some(target) => sizes(target, &page.keys, 0).await?,
+                None => vec![0; here.len()],
+            };
             let growth = here.iter().zip(there).map(|(a, b)| a.saturating_sub(b));
             bytes += growth.sum::<u64>();
             seen += page.found as u64;

@@ -160,6 +160,22 @@ impl Target {
         }
     }
 
+    /// Keeps a cache from evicting the canaries, and replaces those that it has evicted.
+    pub(super) async fn renew_canaries(&mut self) {
+        for (db, mut canary) in self.canaries.by_database.clone() {
+            if let Some(key) = &canary.key
+                && self.enter(db).await
+            {
+                match self.link.call(&["GETSET", key, ""]).await {
+                    Ok(old) => canary.has_gap |= old.is_null(),
+                    Err(Error::Refused { .. }) => {}
+                    Err(error) => self.note(Err(error)),
+                }
+                self.canaries.by_database.insert(db, canary);
+            }
+        }
+    }
+
     /// Finds the databases that were flushed since the last check. All commands must be answered.
     ///
     /// # Errors

@@ -11,8 +11,10 @@ use std::sync::atomic::Ordering;
 use codis_core::resp::Value;
 
 use super::Argument::{self, Word};
-use super::Target;
+use super::{Target, Write};
+use crate::ages::Age;
 use crate::error::Error;
+use crate::ledger::Key;
 use crate::link::broken;
 use crate::replacement::Replacement;
 
@@ -25,8 +27,8 @@ const EXPIRING_MS: u64 = 1000;
 #[derive(Debug)]
 pub struct Staging {
     shared: Arc<Replacement>,
-    /// The temporary names that have received their TTL.
-    open: BTreeSet<(u32, Vec<u8>)>,
+    /// The keys whose temporary names have received their TTL.
+    open: BTreeSet<Key>,
     /// The keys that have all their pieces, with their databases and TTLs.
     finished: Vec<(u32, Vec<u8>, Option<u64>)>,
 }
@@ -61,19 +63,25 @@ impl Target {
     }
 
     /// Queues a dump.
-    pub fn restore(&mut self, db: u32, key: &[u8], dump: Argument<'_>, ttl_ms: Option<u64>) {
+    pub fn restore(
+        &mut self,
+        db: u32,
+        key: &[u8],
+        dump: Argument<'_>,
+        ttl_ms: Option<u64>,
+        age: Option<Age>,
+    ) {
         let ttl = ttl_ms.unwrap_or(0).to_string();
-        let command = [
-            Word(b"RESTORE"),
-            Word(key),
-            Word(ttl.as_bytes()),
-            dump,
-            Word(b"REPLACE"),
-        ];
-        self.push_arguments(
-            db,
-            &command[..command.len() - usize::from(self.keeps_existing())],
+        let age = age.filter(|_| self.features.has_redis_6_2());
+        let age = age.map(|(measure, value)| (measure.word(), value.to_string()));
+        let mut command = Vec::with_capacity(7);
+        command.extend([Word(b"RESTORE"), Word(key), Word(ttl.as_bytes()), dump]);
+        command.extend((!self.keeps_existing()).then_some(Word(b"REPLACE")));
+        command.extend(
+            age.iter()
+                .flat_map(|it| [Word(it.0), Word(it.1.as_bytes())]),
         );
+        self.push_arguments(db, &command);
     }
 
     /// Returns the name under which the pieces of a key are written.
@@ -86,11 +94,18 @@ impl Target {
     pub fn begin_pieces(&mut self, db: u32, key: &[u8]) {
         let name = self.name_for_pieces(key);
         if let Some(staging) = &mut self.staging {
-            staging.open.remove(&(db, name.to_vec()));
+            staging.open.remove(&(db, key.into()));
             staging.finished.retain(|it| (it.0, &it.1[..]) != (db, key));
             staging.shared.staged().insert((db, name.to_vec()));
         }
         self.push(db, &[&b"DEL"[..], &name]);
+    }
+
+    /// Deletes the staged pieces of a key, so that they are never renamed.
+    pub(super) fn unstage(&mut self, db: u32, key: &[u8]) {
+        if self.staging.is_some() {
+            self.begin_pieces(db, key);
+        }
     }
 
     /// Records that a piece has created the key.
@@ -99,7 +114,7 @@ impl Target {
         if self
             .staging
             .as_mut()
-            .is_some_and(|it| it.open.insert((db, name.to_vec())))
+            .is_some_and(|it| it.open.insert((db, key.into())))
         {
             self.push(db, &[&b"PEXPIRE"[..], &name, STAGED_MS]);
         }
@@ -132,35 +147,52 @@ impl Target {
             return;
         }
         self.settle().await;
-        if let Some(mut staging) = self.staging.take_if(|_| self.failure.is_none()) {
-            let outcome = match self.renew(&staging).await {
-                Ok(()) => self.rename_staged(&mut staging).await,
-                failed => failed,
-            };
-            self.staging = Some(staging);
-            self.note(outcome);
+        let Some(mut staging) = self.staging.take_if(|_| self.failure.is_none()) else {
+            return;
+        };
+        let mut vanished = Vec::new();
+        let mut outcome = self.renew(&mut staging, &mut vanished).await;
+        if outcome.is_ok() {
+            outcome = self.rename_staged(&mut staging, &mut vanished).await;
+        }
+        self.staging = Some(staging);
+        if let Some((_, key)) = vanished.first().filter(|_| !self.is_cache()) {
+            let why = format!("the staged copy of {} has vanished", key.escape_ascii());
+            outcome = Err(broken(self.addr(), &why));
+        }
+        self.note(outcome);
+        for key in vanished {
+            self.note_fragment(key, Write::Extend);
         }
     }
 
-    async fn renew(&mut self, staging: &Staging) -> Result<(), Error> {
-        for (db, name) in &staging.open {
+    async fn renew(&mut self, staging: &mut Staging, vanished: &mut Vec<Key>) -> Result<(), Error> {
+        for (db, key) in &staging.open {
+            let name = staging.shared.name_of(key);
             self.db = *db;
             self.link.push(&["SELECT", &db.to_string()]);
-            self.link.push(&[&b"PTTL"[..], name]);
-            self.link.push(&[&b"PEXPIRE"[..], name, STAGED_MS]);
+            self.link.push(&[&b"PTTL"[..], &name]);
+            self.link.push(&[&b"PEXPIRE"[..], &name, STAGED_MS]);
         }
         self.link.flush().await?;
-        for (_, name) in &staging.open {
+        for (db, key) in &staging.open {
             self.link.expect(1).await?;
             if self.link.reply().await?.as_int() < Some(0) {
-                return Err(self.vanished(name));
+                staging
+                    .finished
+                    .retain(|it| (it.0, &it.1[..]) != (*db, key));
+                vanished.push((*db, key.clone()));
             }
             self.link.expect(1).await?;
         }
         Ok(())
     }
 
-    async fn rename_staged(&mut self, staging: &mut Staging) -> Result<(), Error> {
+    async fn rename_staged(
+        &mut self,
+        staging: &mut Staging,
+        vanished: &mut Vec<Key>,
+    ) -> Result<(), Error> {
         let shared = &staging.shared;
         let rename = if shared.keeps_existing {
             "RENAMENX"
@@ -189,36 +221,30 @@ impl Target {
             match self.link.reply().await?.as_array().and_then(|it| it.get(1)) {
                 Some(Value::Integer(0)) => drop(shared.kept.fetch_add(1, Ordering::Relaxed)),
                 Some(Value::Error(_)) if ttl_ms.is_some_and(|it| it < EXPIRING_MS) => {}
-                Some(Value::Error(_)) | None => return Err(self.vanished(&staged.1)),
+                Some(Value::Error(_)) | None => vanished.push((db, key[..].into())),
                 Some(_) => {}
             }
-            staging.open.remove(&staged);
+            staging.open.remove(&(db, key.into()));
             shared.staged().remove(&staged);
         }
         Ok(())
     }
 
-    fn vanished(&self, name: &[u8]) -> Error {
-        broken(
-            self.addr(),
-            &format_args!("the staged key {} has vanished", name.escape_ascii()),
-        )
-    }
-
-    /// Reads and drops replies. An error reply is an error, unless it is for a key that is kept.
+    /// Reads and checks replies. An error reply is an error, unless it is for a key that is kept.
     pub(super) async fn read_replies(&mut self, replies: usize) -> Result<(), Error> {
-        let Some(staging) = self.staging.as_ref().filter(|it| it.shared.keeps_existing) else {
+        if !self.keeps_existing() && !self.is_cache() {
             return self.link.expect(replies).await;
-        };
+        }
         for _ in 0..replies {
-            let is_kept = match self.link.reply().await {
-                Err(Error::Refused { reply, .. }) if reply.starts_with("BUSYKEY") => true,
-                reply => reply?.is_null(),
+            let reply = match self.link.reply().await {
+                Err(Error::Refused { reply, .. }) if reply.starts_with("BUSYKEY") => Value::Null,
+                reply => reply?,
             };
-            staging
-                .shared
-                .kept
-                .fetch_add(is_kept.into(), Ordering::Relaxed);
+            self.check_guard(&reply)
+                .map_err(|it| self.link.refused("", &it))?;
+            if let Some(replacement) = self.replacement().filter(|_| reply.is_null()) {
+                replacement.kept.fetch_add(1, Ordering::Relaxed);
+            }
         }
         Ok(())
     }

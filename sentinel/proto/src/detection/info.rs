@@ -336,7 +336,8 @@ impl Data {
 impl Trouble {
     fn parse(fields: &[(&str, &str)]) -> Self {
         let (mut appends, mut append_failed, mut snapshot_failed) = (false, false, false);
-        let (mut used, mut uncounted, mut limit, mut evicts) = (0_u64, 0, 0, false);
+        let (mut used, mut uncounted, mut limit) = (0_u64, 0, 0);
+        let (mut policy, mut has_ttls) = ("", false);
         for &(key, value) in fields {
             let bytes = || value.parse().unwrap_or(0);
             match key {
@@ -346,10 +347,11 @@ impl Trouble {
                 "used_memory" => used = bytes(),
                 "mem_not_counted_for_evict" => uncounted = bytes(),
                 "maxmemory" => limit = bytes(),
-                "maxmemory_policy" => evicts = value != "noeviction",
-                _ => {}
+                "maxmemory_policy" => policy = value,
+                _ => has_ttls |= value.starts_with("keys=") && !value.contains(",expires=0"),
             }
         }
+        let evicts = policy.starts_with("allkeys") || policy.starts_with("volatile") && has_ttls;
         Self {
             append_failed: appends && append_failed,
             snapshot_failed,

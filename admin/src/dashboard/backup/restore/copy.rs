@@ -9,7 +9,7 @@ use codis_core::command::{self, Access};
 use codis_core::model::Proxy;
 use codis_core::slot::SlotId;
 use codis_runtime::identity::random;
-use codis_transfer::{Comparison, Names, Progress, Replacement, compare_filtered};
+use codis_transfer::{Comparison, Names, Progress, Replacement, Tally, compare_filtered};
 use futures_util::future::join_all;
 use tokio_util::sync::CancellationToken;
 
@@ -17,6 +17,7 @@ use super::super::{report, unless};
 use super::clean::Sent;
 use super::select::Selected;
 use super::{Job, Restore, meter};
+use crate::dashboard::import::evictions::Evictions;
 use crate::dashboard::import::masters::Masters;
 use crate::dashboard::import::running::{Purpose, Running};
 use crate::dashboard::import::sources::Source;
@@ -38,6 +39,9 @@ pub struct Copied {
     /// The keys that differ, and some of their names.
     pub unverified: u64,
     pub named: Vec<String>,
+    /// All keys that a cache has evicted meanwhile, and the copies among them.
+    pub evictions: u64,
+    pub evicted: u64,
 }
 
 impl Copied {
@@ -111,6 +115,7 @@ impl Restore<'_> {
                 job.filter.clone(),
                 self.wanted.missing,
             ));
+            let before = Evictions::count(&masters, &self.login).await?;
             let copied = self.send(source, (&keys, &names), &masters, &show).await;
             // A later attempt also finds the keys of the earlier ones.
             let present = if std::mem::take(&mut is_first) {
@@ -119,11 +124,20 @@ impl Restore<'_> {
                 0
             };
             copied?;
-            let found = unless(self.stop, self.verify(job, selected, &masters)).await?;
+            let tally = unless(self.stop, self.verify(job, selected, &masters)).await?;
+            let evictions = before.added(&masters, &self.login).await?;
+            let (found, evicted) = (tally.comparison, tally.evictable.min(evictions));
+            let absent = found.keys - found.found - evicted;
+            anyhow::ensure!(
+                absent <= found.found.max(DELETED_MAX),
+                "{absent} keys have vanished since they were copied"
+            );
             Ok(Copied {
                 keys: found.keys.saturating_sub(present),
                 present,
-                unverified: found.keys - found.found + found.different.saturating_sub(keys.kept()),
+                evictions,
+                evicted,
+                unverified: absent + found.different.saturating_sub(keys.kept()),
                 named: found.named,
             })
         };
@@ -173,7 +187,7 @@ impl Restore<'_> {
         job: &Job<'_>,
         selected: &Selected,
         masters: &Masters,
-    ) -> anyhow::Result<Comparison> {
+    ) -> anyhow::Result<Tally> {
         let (from, to) = (
             selected.group.source.server(),
             (&masters.by_slot, &self.login),
@@ -184,11 +198,6 @@ impl Restore<'_> {
             compare_filtered(from, &*job.filter, to, &masters.pins, COMPARE_EVERY, show).await?;
         let mut stats = self.dashboard.fresh_stats().await?;
         masters.check_unchanged(&stats)?;
-        let absent = found.keys - found.found;
-        anyhow::ensure!(
-            absent <= found.found.max(DELETED_MAX),
-            "{absent} keys have vanished since they were copied"
-        );
         stats
             .slots
             .retain(|it| SlotId::new(it.id).is_some_and(|it| selected.slots.contains(it)));

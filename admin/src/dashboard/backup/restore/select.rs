@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use codis_backup::slots::SlotSet;
 use codis_runtime::peer::{Login, Peer};
-use codis_transfer::{Survey, needed_memory};
+use codis_transfer::Survey;
 use redis::{Value, cmd};
 
 use super::super::load::{Group, Loading};
@@ -53,6 +53,10 @@ impl Needs {
 /// Connects to a server, and selects a database.
 pub async fn connect((addr, login): (&str, &Login), db: u16) -> anyhow::Result<Peer> {
     let mut peer = Peer::connect_as(addr, login, ANSWER_MAX).await?;
+    // The dashboard takes a writer without such a name for an application.
+    let _optional = peer
+        .call::<()>(cmd("CLIENT").arg(&["SETNAME", "codis-admin"]))
+        .await;
     peer.call::<()>(cmd("SELECT").arg(db)).await?;
     Ok(peer)
 }
@@ -250,15 +254,13 @@ impl Restore<'_> {
         let measure = async || {
             let (masters, mut all) = (self.masters(selected.slots).await?, Vec::new());
             for addr in masters.addrs() {
-                let survey = Survey::of_target(addr, &self.login).await?;
+                let survey = masters.survey(addr, &self.login).await?;
                 check_clock(source, (addr, &self.login)).await?;
-                let bytes = match survey.memory.free() {
-                    Some(_) => {
-                        needed_memory(source, (addr, &self.login), &masters.slots_of(addr)).await?
-                    }
-                    None => 0,
-                };
-                all.push((survey, bytes));
+                let keys = (source, &masters.slots_of(addr));
+                let bytes = survey
+                    .needed_room(&self.login, keys, masters.may_evict)
+                    .await?;
+                all.push((survey, bytes.unwrap_or(0)));
             }
             Ok(all)
         };

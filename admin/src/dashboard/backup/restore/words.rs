@@ -11,6 +11,7 @@ use super::super::report;
 use super::super::target::{Target, quoted};
 use crate::cli::DASHBOARD_VARIABLE;
 use crate::command::Restoring;
+use crate::dashboard::import::evictions;
 use crate::output::{elapsed, printable, zoned_time};
 
 /// What a restore has done, or would do.
@@ -28,6 +29,10 @@ pub struct Outcome {
     expired: u64,
     /// The keys that clients may have changed before the comparison.
     pub unverified: u64,
+    /// All keys that a cache has evicted meanwhile.
+    pub evictions: u64,
+    /// The restored keys among them, when their group was compared.
+    pub evicted: u64,
     /// Why the result is not verified.
     pub doubts: Vec<String>,
     older: Vec<Older>,
@@ -104,6 +109,7 @@ impl Outcome {
         lines.extend(
             (*expired > 0).then(|| format!("{expired} keys have expired since, and are left out.")),
         );
+        lines.extend(evictions::describe(self.evictions, self.evicted));
         lines.extend_from_slice(&self.doubts);
         for Older {
             slots,

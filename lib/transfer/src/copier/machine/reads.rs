@@ -60,6 +60,7 @@ impl<T> Machine<T> {
                 keys,
                 is_found: true,
                 is_timed: self.databases.get(&db).copied().unwrap_or(true),
+                ages: None,
             };
             self.todo.push_back(Read::Keys(keys, Aspect::Size));
         }
@@ -109,6 +110,7 @@ impl<T> Machine<T> {
             keys: keys.into_iter().map(Bytes::from).collect(),
             is_found: false,
             is_timed: true,
+            ages: None,
         };
         Some(Read::Keys(keys, Aspect::Size))
     }
