@@ -166,7 +166,8 @@ impl Stops {
 pub fn describe(obstacle: &Obstacle) -> String {
     let advice = match obstacle {
         Obstacle::Evicted(_) | Obstacle::NoRoom { evicts: true, .. } => {
-            "if it is a cache, set migration_allow_eviction in the dashboard's settings. "
+            "if it is a cache, set migration_allow_eviction in the dashboard's settings. Even \
+             then, keys without a TTL must fit under a volatile policy. "
         }
         _ => "",
     };

@@ -116,15 +116,17 @@ impl Writers {
         self.hosts.retain(|it, _| by_host.contains_key(&**it));
         for (name, mut clients) in by_host {
             let host = self.hosts.entry(name.to_owned()).or_default();
+            let is_pool = clients.len() > 2;
             clients.retain(is_recent);
             match clients.iter().any(|it| it.was_active_within(1)) {
                 true => host.streak += 1,
                 false => (host.streak, host.writer) = (0, None),
             }
+            // The script of an operator may only read, or make many changes.
+            clients.retain(|it| it.get("cmd") != "eval" || is_pool);
             let writer = clients.iter().find(|it| it.access() == Some(Access::Write));
             host.writer = writer.map(|it| it.describe()).or(host.writer.take());
-            // One script of an operator can make many changes.
-            let has_burst = is_burst && writer.is_some_and(|it| it.get("cmd") != "eval");
+            let has_burst = is_burst && writer.is_some();
             if let Some(writer) = host
                 .writer
                 .take_if(|_| has_burst || host.streak >= STREAK_MIN)
@@ -183,6 +185,7 @@ mod tests {
             "idle=0 cmd=config|set",
             "idle=0 cmd=publish",
             "idle=0 cmd=NULL",
+            "idle=0 cmd=eval",
         ] {
             assert_eq!(found(&[other; 9], 400), None, "{other}");
         }

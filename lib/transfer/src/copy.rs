@@ -21,6 +21,8 @@ use crate::target::{Target, Write};
 pub const LARGE: usize = 256 * 1024;
 /// The same for a cache, where only a key in one piece keeps its age.
 const LARGE_WITH_AGE: usize = 4 * 1024 * 1024;
+/// The same for an import into a cache, whose clients could see the pieces.
+const LARGE_IF_SERVED: usize = 128 * 1024 * 1024;
 /// The memory of keys that are read together.
 const BATCH_BYTES: usize = 256 * 1024;
 /// Dumps that are read together.
@@ -99,7 +101,11 @@ impl Copy<'_> {
     }
 
     fn sizes(&mut self, keys: &Keys, sizes: &[Value]) {
-        let whole_max = keys.ages.as_ref().map_or(LARGE, |_| LARGE_WITH_AGE);
+        let whole_max = match (self.manifest, &keys.ages) {
+            (Some(_), _) if self.ledger.has_cache => LARGE_IF_SERVED,
+            (_, Some(_)) => LARGE_WITH_AGE,
+            _ => LARGE,
+        };
         let aspect = if self.features.is_cluster || keys.ages.is_some() {
             Aspect::Dump
         } else {

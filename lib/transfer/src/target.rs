@@ -99,6 +99,11 @@ impl Target {
         name.take(&mut link).await?;
         let info = link.info("default").await?;
         let is_cache = may_evict && Memory::of(&info).is_cache();
+        let has_scripts = is_cache
+            && match link.call(&["EVAL", "return 0", "0"]).await {
+                Err(Error::Refused { .. }) => false,
+                outcome => outcome.map(|_| true)?,
+            };
         Ok(Self {
             features: Features::of(&info),
             databases: count_databases(&mut link).await?,
@@ -115,7 +120,7 @@ impl Target {
             evicted: evicted(addr, &info)?,
             may_evict,
             evicts_all: is_cache && Memory::of(&info).may_evict(false),
-            guards: is_cache.then(cache::Guards::default),
+            guards: is_cache.then(|| cache::Guards::new(has_scripts)),
             formats: BTreeMap::new(),
         })
     }
@@ -220,6 +225,9 @@ impl Target {
         let written = self.link.output().len() - before;
         self.unchecked = self.unchecked.saturating_sub(written as u64);
         self.awaited += 1;
+        if let Some(guards) = &mut self.guards {
+            guards.note_command(db, &self.link.output()[before..], self.awaited);
+        }
     }
 
     fn select(&mut self, db: u32) {
@@ -270,6 +278,7 @@ impl Target {
         if self.awaited > 0 {
             self.exchange(self.awaited).await;
         }
+        self.wait_for_room().await;
     }
 
     /// Sends what is queued, and reads this many answers.
@@ -297,7 +306,6 @@ impl Target {
 
     async fn expect(&mut self, replies: usize) {
         let taken = self.read_replies(replies).await;
-        self.awaited -= replies;
         self.sent -= replies;
         // The copy has a gap, and the remaining answers are unread: the connection is unusable.
         let Err(error @ Error::Refused { reply, .. }) = &taken else {

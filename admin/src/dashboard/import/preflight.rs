@@ -127,6 +127,9 @@ async fn survey_targets(
                 note = format!("; receives about {} KiB", needed >> 10);
             }
         }
+        if masters.may_evict && survey.memory.is_cache() && !note.is_empty() {
+            note.push_str("; only keys without a TTL count");
+        }
         report.add("target", addr, &survey, &note);
         report.refuse(survey.obstacles_as_target(last_db, needed));
         report.refuse(survey.state_obstacle());

@@ -54,6 +54,9 @@ impl Copy<'_> {
                         let mut writer = Writer::new(target, keys.db, &name);
                         writer.whole(&outline, values)?;
                         writer.target.end_pieces(keys.db, key, ends_in);
+                        if let Some(age) = keys.ages.as_ref().and_then(|it| it.get(key)) {
+                            writer.target.set_age(keys.db, key, *age);
+                        }
                         Some(writer.bytes)
                     });
                     let bytes = bytes.ok_or("unexpected reply to the read of a key")?;

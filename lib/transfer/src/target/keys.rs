@@ -233,14 +233,16 @@ impl Target {
     /// Reads and checks replies. An error reply is an error, unless it is for a key that is kept.
     pub(super) async fn read_replies(&mut self, replies: usize) -> Result<(), Error> {
         if !self.keeps_existing() && !self.is_cache() {
+            self.awaited -= replies;
             return self.link.expect(replies).await;
         }
         for _ in 0..replies {
-            let reply = match self.link.reply().await {
-                Err(Error::Refused { reply, .. }) if reply.starts_with("BUSYKEY") => Value::Null,
-                reply => reply?,
+            self.awaited -= 1;
+            let reply = match self.link.receive().await? {
+                Value::Error(text) if text.starts_with(b"BUSYKEY") => Value::Null,
+                reply => reply,
             };
-            self.check_guard(&reply)
+            self.check_reply(&reply)
                 .map_err(|it| self.link.refused("", &it))?;
             if let Some(replacement) = self.replacement().filter(|_| reply.is_null()) {
                 replacement.kept.fetch_add(1, Ordering::Relaxed);
