@@ -11,7 +11,7 @@ caches: SEEDS ?= $(shell seq 21)
 linearizable: SEEDS ?= 1-200
 soak: DURATION ?= 30m
 # What `make test-long` runs; each part is a target too.
-PARTS ?= fresh api test-slow sim-long model-long lintian old-hosts upgrade versions backups caches applications crashes kills drills soak linearizable drill-hosts containers
+PARTS ?= fresh api test-slow sim-long model-long lintian old-hosts upgrade versions backups caches failovers applications crashes kills drills soak linearizable drill-hosts containers
 # The last release, and all from which `make upgrade` tests an upgrade.
 RELEASED = 17f3b154
 UPGRADED ?= $(RELEASED) 8b7686d1 949c9f39 8342883
@@ -19,7 +19,7 @@ UPGRADED ?= $(RELEASED) 8b7686d1 949c9f39 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build build-dev packages image containers release install up drill drill-hosts bench bench-quick bench-cluster bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api backups caches lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
+.PHONY: help setup build build-dev packages image containers release install up drill drill-hosts bench bench-quick bench-cluster bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -53,6 +53,7 @@ help:
 	@echo 'make versions  import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9'
 	@echo 'make backups  test backups and restores under faults, in folders and in S3'
 	@echo 'make caches  migrate a full cache under each eviction policy, with a failover'
+	@echo 'make failovers  count the errors of writes in flight, and check that none runs twice'
 	@echo 'make applications  run Celery, BullMQ, Sidekiq and others through a failover and migrations'
 	@echo 'make drills  run each single fault and each combination of faults, random ones, crash loops, old disks and spares; needs root'
 	@echo 'make soak   check that groups stay redundant under a hard load for 30 minutes, or DURATION=2h; needs root'
@@ -226,6 +227,10 @@ backups:
 
 caches: setup
 	@for seed in $(SEEDS); do CODIS_TEST_SEEDS=$$seed scripts/test-run --ignored caches::drill:: || exit; done
+
+failovers: setup
+	@for part in kills:200 silent_masters:30 hazards:40; do \
+		CODIS_TEST_SEEDS=1-$${part#*:} scripts/test-run --ignored in_flight::series::$${part%:*} || exit; done
 
 applications: build
 	@scripts/setup applications

@@ -66,6 +66,7 @@ proxy:
   # Keys of proxy.toml.
   settings:
     ha_read_lease: true
+    session_break_on_unready: true
     # The service needs a moment to stop sending new connections.
     drain_delay: 5s
   resources:

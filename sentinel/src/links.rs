@@ -19,7 +19,6 @@ pub mod command;
 pub mod connect;
 pub mod pubsub;
 pub mod tls_log;
-mod unsafe_tcp_info;
 mod wire;
 
 use command::Outgoing;
@@ -79,7 +78,12 @@ struct Reporter {
 impl Reporter {
     /// Reports what the peer has acknowledged, if the system provides that.
     async fn send_acks(&self, socket: RawFd) {
-        if let Ok(acks) = unsafe_tcp_info::acks(socket) {
+        if let Ok(info) = codis_runtime::unsafe_tcp::info(socket) {
+            let acks = codis_sentinel_proto::TcpAcks {
+                unacked: info.unacked,
+                timeouts: info.timeouts,
+                since_last: info.since_ack,
+            };
             self.send(News::HostProbed(acks)).await;
         }
     }

@@ -69,6 +69,7 @@ pub async fn run(
     progress.step("writing and reading through both proxies");
     warm_up(&workload).await?;
     progress.step(format!("{}: {old}", scenario.name()));
+    let counted = outcomes(cluster).await?;
     let fault = strike(scenario, cluster, &old).await?;
     progress.step("waiting for writes to resume");
     let resumed = wait_resumed(&workload).await;
@@ -90,7 +91,26 @@ pub async fn run(
         lists,
     };
     progress.rest();
-    Ok(aftermath.report(cluster, events))
+    let (mut report, now) = (aftermath.report(cluster, events), outcomes(cluster).await?);
+    let [resent, recovered, unknown] = [0, 1, 2].map(|it| now[it] - counted[it]);
+    report.remarks.push(format!(
+        "Writes in flight: {resent} resent, {recovered} recovered, {unknown} unknown."
+    ));
+    Ok(report)
+}
+
+/// Returns how many writes all proxies have resent, recovered, and reported as unknown.
+async fn outcomes(cluster: &Cluster) -> anyhow::Result<[u64; 3]> {
+    let mut sums = [0; 3];
+    for proxy in cluster.layout().proxies() {
+        let info = codis_cluster::query::info(&proxy.addr, "proxy").await?;
+        for (sum, name) in sums.iter_mut().zip(["resent", "recovered", "unknown"]) {
+            *sum += info
+                .get(&format!("total_writes_{name}"))
+                .map_or(Ok(0), |it| it.parse())?;
+        }
+    }
+    Ok(sums)
 }
 
 pub async fn warm_up(workload: &Workload) -> anyhow::Result<()> {

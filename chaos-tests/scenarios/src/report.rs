@@ -53,7 +53,7 @@ pub struct Report {
     pub errors: Vec<ErrorLine>,
     /// What became of the data.
     pub findings: Findings,
-    /// Notes on the old master, if any.
+    /// Notes on the old master and its writes in flight.
     pub remarks: Vec<String>,
     /// The promises.
     pub limits: Vec<Limit>,

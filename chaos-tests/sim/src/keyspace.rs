@@ -22,6 +22,8 @@ struct Change {
     key: Key,
     value: Option<u64>,
     before: Option<u64>,
+    /// The id and the attempt of the request that has made it.
+    request: Option<(u64, u32)>,
 }
 
 /// The keys of one server, with their history.
@@ -29,6 +31,8 @@ struct Change {
 pub struct Keyspace {
     keys: BTreeMap<Key, u64>,
     backlog: Vec<Change>,
+    /// The attempt of each request whose write is a part of the keys.
+    requests: BTreeMap<u64, u32>,
     /// The offset at which the backlog begins.
     backlog_from: u64,
     /// When its files were last written.
@@ -110,7 +114,28 @@ impl Keyspace {
             key,
             value,
             before,
+            request: None,
         });
+    }
+
+    /// Names the request of the last change. Returns true if another attempt of it has run here.
+    pub fn attribute(&mut self, (id, attempt): (u64, u32)) -> bool {
+        if let Some(change) = self.backlog.last_mut() {
+            change.request = Some((id, attempt));
+        }
+        self.requests
+            .insert(id, attempt)
+            .is_some_and(|it| it != attempt)
+    }
+
+    /// Returns true if a request has arrived as a command, and so with its marks.
+    pub fn has_streamed(&self, request: (u64, u32)) -> bool {
+        self.backlog.iter().any(|it| it.request == Some(request))
+    }
+
+    /// The offset at which the backlog begins.
+    pub const fn backlog_from(&self) -> u64 {
+        self.backlog_from
     }
 
     fn put(&mut self, key: Key, value: Option<u64>) -> Option<u64> {
@@ -136,6 +161,9 @@ impl Keyspace {
             .take_while(|it| it.offset <= to)
         {
             self.write(now, change.offset, change.key, change.value);
+            if let Some(request) = change.request {
+                self.attribute(request);
+            }
         }
         let receipt = master.receipt().filter(|it| it.offset <= to);
         if let Some(receipt) = receipt.filter(|it| self.receipt().as_ref() != Some(it)) {
@@ -148,6 +176,7 @@ impl Keyspace {
         self.written = now;
         self.receipt = master.receipt().map(|it| (it, now));
         self.keys.clear();
+        self.requests.clone_from(&master.requests);
         for (key, value) in &master.keys {
             self.put(*key, Some(*value));
         }
@@ -165,6 +194,9 @@ impl Keyspace {
         self.receipt.take_if(|(_, at)| *at > synced);
         while let Some(change) = self.backlog.pop_if(|change| change.at > synced) {
             self.put(change.key, change.before);
+            if let Some((id, _)) = change.request {
+                self.requests.remove(&id);
+            }
             if let Some(value) = change.value {
                 raise(&mut self.destroyed, change.key, value);
             }
@@ -178,6 +210,7 @@ impl Keyspace {
         }
         self.receipt = None;
         self.aside.clear();
+        self.requests.clear();
         self.backlog.clear();
     }
 

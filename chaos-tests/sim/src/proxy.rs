@@ -6,6 +6,7 @@ mod leases;
 mod links;
 mod op;
 mod requests;
+mod undecided;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -56,6 +57,8 @@ pub enum Do {
     },
     /// Waits for the mark behind a request at a member of the in-sync set.
     Await(Op, Member),
+    /// Ask a member for its replication state, on the subscription for the marks of a write.
+    Sample(Op, Server),
     /// Sends a reply to a client.
     Tell(Op, Reply),
     /// Opens a link to a server, in place of the last one.

@@ -106,6 +106,8 @@ pub enum Sabotage {
     EarlyJoin,
     /// A proxy stops waiting for a late member without asking the sentinels.
     LoneRemoval,
+    /// After a failover, a proxy resends its writes whatever the marks show.
+    BlindResend,
     /// A replica shows the same ids after a restart, so it stays a member.
     SameRunId,
     /// During a failover every replica appears to be level with the others, and to follow the
@@ -159,7 +161,7 @@ pub enum Sabotage {
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 35] = [
+    pub const FIXES: [(&str, Self); 36] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("sweep-proof", Self::UnprovenSweep),
@@ -171,6 +173,7 @@ impl Sabotage {
         ("members-only", Self::AnyMember),
         ("catch-up", Self::EarlyJoin),
         ("majority-removal", Self::LoneRemoval),
+        ("proven-resends", Self::BlindResend),
         ("run-ids", Self::SameRunId),
         ("kept-members", Self::BlindKeep),
         ("vouch-probe", Self::BlindVouch),

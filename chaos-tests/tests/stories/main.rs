@@ -8,6 +8,7 @@ mod backup;
 mod differential;
 mod failover;
 mod import;
+mod in_flight;
 mod members;
 mod migration;
 mod recovery;

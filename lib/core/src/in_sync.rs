@@ -1,9 +1,12 @@
 //! The in-sync set of a group: the replicas that have every acknowledged write
 //! (`docs/design/0019-the-in-sync-set.md`).
 
+pub mod marks;
+pub mod outcome;
 pub mod vouch;
 
 use std::fmt;
+use std::num::NonZeroU32;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -66,6 +69,11 @@ impl InSyncSet {
     /// this set may acknowledge them.
     pub fn continues(&self, earlier: &Self) -> bool {
         self.master == earlier.master && self.history == earlier.history
+    }
+
+    /// Returns a checksum that the sets share which [continue](Self::continues) each other.
+    pub fn lineage(&self) -> NonZeroU32 {
+        NonZeroU32::MIN | crc32fast::hash(format!("{}/{}", self.master, self.history).as_bytes())
     }
 
     /// Returns the addresses of the members.

@@ -24,5 +24,6 @@ pub mod signals;
 pub mod telemetry;
 pub mod timers;
 pub mod tls;
+pub mod unsafe_tcp;
 pub mod usage;
 pub mod watchdog;

@@ -72,6 +72,7 @@ async fn serve(control: Arc<Control>) {
         return;
     };
     let client = Client::new(CONNECT_MAX, ANSWER_MAX).with_password(&control.settings().admin_auth);
+    tokio::spawn(control.clone().shed_clients(client.clone()));
     let proxies = Proxies {
         control,
         client,

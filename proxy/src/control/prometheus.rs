@@ -57,63 +57,80 @@ impl Collector for ProxyCollector {
 
 type Encoded = Result<(), fmt::Error>;
 
+type Row = (&'static str, &'static str, fn(&Counters) -> &Counter);
+
+const COUNTERS: [Row; 17] = [
+    ("requests", "Requests decoded", |c| &c.total),
+    (
+        "fails",
+        "Requests and sessions that failed in the proxy",
+        |c| &c.fails,
+    ),
+    ("error_replies", "Error replies sent to clients", |c| {
+        &c.errors
+    }),
+    ("sessions", "Sessions accepted", |c| &c.sessions),
+    (
+        "retries",
+        "Requests sent again after a lost connection or master",
+        |c| &c.retries,
+    ),
+    (
+        "writes_unknown",
+        "Writes that failed with an unknown outcome",
+        |c| &c.unknown,
+    ),
+    (
+        "writes_resent",
+        "Writes sent again because the new master lacked them",
+        |c| &c.resent,
+    ),
+    (
+        "writes_recovered",
+        "Writes answered with the reply of a former master",
+        |c| &c.recovered,
+    ),
+    (
+        "writes_abandoned",
+        "Delayed writes dropped because their client had left",
+        |c| &c.abandoned,
+    ),
+    (
+        "cross_slot_requests",
+        "Requests with keys in several slots, served because one server has all of them",
+        |c| &c.crossing,
+    ),
+    (
+        "cross_group_requests",
+        "Requests that collect keys from several groups",
+        |c| &c.cross_group,
+    ),
+    (
+        "cross_group_retries",
+        "Attempts of such requests that ended because a key or a route changed",
+        |c| &c.cross_group_retries,
+    ),
+    (
+        "write_ack_confirmed",
+        "Writes that replicas confirmed",
+        |c| &c.ack_writes,
+    ),
+    (
+        "write_ack_failures",
+        "Writes that too few replicas confirmed in time, answered with NOREPLICAS",
+        |c| &c.ack_failures,
+    ),
+    ("write_ack_rounds", "WAIT commands sent", |c| &c.ack_rounds),
+    ("session_read_bytes", "Bytes read from clients", |c| {
+        &c.bytes_in
+    }),
+    ("session_written_bytes", "Bytes written to clients", |c| {
+        &c.bytes_out
+    }),
+];
+
 fn counters(out: &mut DescriptorEncoder<'_>, metrics: &Metrics) -> Encoded {
-    type Row = (&'static str, &'static str, fn(&Counters) -> &Counter);
-    let rows: [Row; 14] = [
-        ("requests", "Requests decoded", |c| &c.total),
-        (
-            "fails",
-            "Requests and sessions that failed in the proxy",
-            |c| &c.fails,
-        ),
-        ("error_replies", "Error replies sent to clients", |c| {
-            &c.errors
-        }),
-        ("sessions", "Sessions accepted", |c| &c.sessions),
-        (
-            "retries",
-            "Requests sent again after a lost connection or master",
-            |c| &c.retries,
-        ),
-        (
-            "writes_unknown",
-            "Writes that failed with an unknown outcome",
-            |c| &c.unknown,
-        ),
-        (
-            "cross_slot_requests",
-            "Requests with keys in several slots, served because one server has all of them",
-            |c| &c.crossing,
-        ),
-        (
-            "cross_group_requests",
-            "Requests that collect keys from several groups",
-            |c| &c.cross_group,
-        ),
-        (
-            "cross_group_retries",
-            "Attempts of such requests that ended because a key or a route changed",
-            |c| &c.cross_group_retries,
-        ),
-        (
-            "write_ack_confirmed",
-            "Writes that replicas confirmed",
-            |c| &c.ack_writes,
-        ),
-        (
-            "write_ack_failures",
-            "Writes that too few replicas confirmed in time, answered with NOREPLICAS",
-            |c| &c.ack_failures,
-        ),
-        ("write_ack_rounds", "WAIT commands sent", |c| &c.ack_rounds),
-        ("session_read_bytes", "Bytes read from clients", |c| {
-            &c.bytes_in
-        }),
-        ("session_written_bytes", "Bytes written to clients", |c| {
-            &c.bytes_out
-        }),
-    ];
-    for (name, help, of) in rows {
+    for (name, help, of) in COUNTERS {
         put(out, name, help, &ConstCounter::new(metrics.sum(of)))?;
     }
     let slow = metrics.slow_total();

@@ -4,6 +4,7 @@
 //! sent them no reply gets a `PING`, on a separate connection.
 
 pub mod judge;
+mod shed;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

@@ -20,4 +20,5 @@ pub mod retry;
 pub(crate) mod rights;
 pub(crate) mod scripts;
 mod settle;
+mod undecided;
 pub mod write_acks;

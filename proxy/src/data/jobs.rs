@@ -49,6 +49,8 @@ pub(crate) struct Changes {
     pub forgets_writes: Cell<bool>,
     /// `CLIENT NO-TOUCH ON` has succeeded.
     pub stops_touching: Cell<bool>,
+    /// Its writes that may have run. After one, the job finishes even if its client has left.
+    pub writes_sent: Cell<u32>,
     /// The session closes after the reply.
     pub closes: Cell<bool>,
 }

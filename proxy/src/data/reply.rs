@@ -117,6 +117,11 @@ pub(crate) const PIN_CHANGED: Bytes = Bytes::from_static(
 pub(crate) const REBOUND: Bytes = Bytes::from_static(
     b"-ERR handle response, backend conn failure, the connection to the master keeps changing\r\n",
 );
+/// A write that was delayed until after its client had closed the connection.
+pub(crate) const ABANDONED: Bytes = Bytes::from_static(
+    b"-ERR the write was not executed: it was delayed, and the client has closed the \
+      connection\r\n",
+);
 /// A script beyond the limit of the script cache.
 pub const SCRIPT_TOO_LARGE: Bytes =
     Bytes::from_static(b"-ERR handle request, script is larger than 4 MiB\r\n");

@@ -3,7 +3,9 @@
 pub mod raw;
 pub mod wait_queue;
 
+use std::cell::Cell;
 use std::fmt::Debug;
+use std::num::NonZeroU32;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -133,6 +135,17 @@ pub trait Composite: Debug {
         true
     }
 
+    /// Returns true if one of its writes may go to a new master that lacks it.
+    fn may_resend(&self) -> bool {
+        false
+    }
+
+    /// Returns the count of its writes that may have run. While that is 0, it is dropped if its
+    /// client has left. Without a count it always runs.
+    fn writes_sent(&self) -> Option<&Cell<u32>> {
+        None
+    }
+
     /// Frees the replies that it keeps, because the client has gone.
     fn discard_replies(&self) {}
 }
@@ -185,6 +198,8 @@ pub struct Request {
     pub access: Access,
     /// How often it was sent, whole or in part, without a reply.
     pub attempts: u8,
+    /// After a failover: the lineage of the set whose master provably lacks this write.
+    pub resent_to: Option<NonZeroU32>,
     /// It waits for a server that is down, instead of failing with the link.
     pub is_patient: bool,
 }
@@ -202,6 +217,7 @@ impl Request {
             lane: Lane::default(),
             access: Access::Write,
             attempts: 0,
+            resent_to: None,
             is_patient: true,
         }
     }
@@ -270,6 +286,27 @@ impl Request {
             Origin::Client(_) => effect(self.access, self.slot.is_some()),
             Origin::Composite(whole, _) => whole.effect(self.access),
             Origin::Internal(_) => effect(self.access, false),
+        }
+    }
+
+    /// Records that it is about to be sent. Returns false for a write whose client has left.
+    #[inline]
+    pub(crate) fn begin_attempt(&self) -> bool {
+        match &self.origin {
+            _ if self.access != Access::Write => true,
+            Origin::Client(caller) => caller.session.begin_write(&Cell::new(0)),
+            Origin::Composite(whole, _) => whole
+                .writes_sent()
+                .is_none_or(|it| whole.session().begin_write(it)),
+            Origin::Internal(_) => true,
+        }
+    }
+
+    /// Records that its last attempt has not run.
+    pub(crate) fn undo_attempt(&self) {
+        let sent = self.composite().and_then(Composite::writes_sent);
+        if let Some(sent) = sent.filter(|_| self.access == Access::Write) {
+            sent.update(|it| it.saturating_sub(1));
         }
     }
 

@@ -5,6 +5,7 @@
 //! replies are below their limits. Beyond them it is not closed; it only stops reading. An idle
 //! session holds no buffers: the worker lends them to busy ones ([`buffer_pool`]).
 
+mod abandoned;
 pub mod buffer_pool;
 mod limits;
 mod listening;
@@ -33,6 +34,7 @@ use crate::data::session::buffer_pool::Busy;
 use crate::data::session::local::Local;
 use crate::data::session::ring::{Done, Meta};
 use crate::data::stats::slow::SlowRequest;
+use abandoned::Interest;
 pub(crate) use listening::Listening;
 use login::Login;
 use muted::Replies;
@@ -88,6 +90,11 @@ pub struct Session {
     job_waker: RefCell<Option<Waker>>,
     pub(crate) read_at: Cell<u64>,
     write_at: Cell<u64>,
+    /// Since when the oldest request has been the oldest one.
+    progress_at: Cell<u64>,
+    interest: Cell<Interest>,
+    /// A write was not sent, because the client had left.
+    has_dropped: Cell<bool>,
 }
 
 #[derive(Debug)]
@@ -141,6 +148,9 @@ impl Session {
             job_waker: RefCell::default(),
             read_at: Cell::new(now),
             write_at: Cell::new(now),
+            progress_at: Cell::new(now),
+            interest: Cell::new(Interest::Seen(0)),
+            has_dropped: Cell::new(false),
         }
     }
 
@@ -326,6 +336,7 @@ impl Session {
             return meta;
         }
         let meta = busy.ring.take_head()?;
+        self.note_progress();
         let Busy {
             ring, out, muted, ..
         } = busy;

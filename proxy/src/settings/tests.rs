@@ -13,7 +13,12 @@ fn the_defaults_load_again() {
 fn the_shipped_file_holds_the_defaults() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../conf/proxy.toml");
     let settings = Settings::read(Document::load(file).unwrap()).unwrap();
-    assert_eq!(settings, Settings::default());
+    // Only new installations get this.
+    let shipped = Settings {
+        session_break_on_unready: true,
+        ..Settings::default()
+    };
+    assert_eq!(settings, shipped);
 }
 
 #[test]

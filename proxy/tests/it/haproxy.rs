@@ -156,3 +156,15 @@ fn a_proxy_gets_clients_only_when_it_is_ready() {
     balancer.wait_logged("codis/proxy1 is UP");
     assert_eq!(names(&balancer.clients()), ["proxy1", "proxy2"]);
 }
+
+#[codis_bed::test]
+fn all_living_proxies_get_clients_while_none_is_ready() {
+    let (mut backends, balancer, _clients) = serving();
+    for ((name, _), backend) in PROXIES.iter().zip(&backends) {
+        backend.daemon.signal(Signal::TERM);
+        balancer.wait_logged(&format!("codis/{name} is stopping"));
+    }
+    assert_eq!(names(&balancer.clients()), ["proxy1", "proxy2"]);
+    backends[0].daemon.0.kill();
+    assert_eq!(names(&balancer.clients()), ["proxy2"]);
+}

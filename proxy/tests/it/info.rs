@@ -243,3 +243,15 @@ fn no_reply_about_the_product_names_a_replica() {
     let one = client.text(&["INFO", &master.addr(), "replication"]);
     assert!(one.contains("slave0:ip="), "{one}");
 }
+
+#[codis_bed::test]
+fn another_master_describes_the_server_while_the_first_one_is_frozen() {
+    let servers = [(); 2].map(|()| Server::start(&[]));
+    let fixture = Fixture::online(patient(), &servers.each_ref());
+    let mut client = fixture.client();
+    client.run(&["INFO", "server"]);
+    servers[0].signal(Signal::STOP);
+    for _ in 0..3 {
+        assert!(client.text(&["INFO", "server"]).contains("redis_version"));
+    }
+}

@@ -4,6 +4,7 @@
 
 use codis_bed::stores;
 
+mod abandoned;
 mod across;
 mod admin;
 mod api;

@@ -82,6 +82,8 @@ pub enum Rule {
     /// The master and the members of an in-sync set have every acknowledged write, and only a
     /// member is promoted without a report.
     InSync,
+    /// No server has two attempts of one write.
+    AtMostOnce,
     /// A healthy replica joins its in-sync set and stays, despite slow commands, links and disks.
     Redundancy,
     /// A promotion that loses more than the last moments is reported.

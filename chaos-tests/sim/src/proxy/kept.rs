@@ -9,6 +9,7 @@ use codis_core::in_sync::vouch::{Path, Step, Voucher, Wait};
 use codis_core::in_sync::{InSyncSet, Member};
 use codis_core::time::Time;
 
+use super::undecided::Evidence;
 use super::{Do, Found, HOLD, Op, Proxy};
 use crate::sabotage::Sabotage;
 
@@ -20,9 +21,10 @@ const REPLY: u64 = 1;
 /// A request that was sent under a set.
 #[derive(Debug)]
 pub(super) struct Kept {
-    op: Op,
-    group: u32,
-    sent_under: InSyncSet,
+    pub(super) op: Op,
+    pub(super) group: u32,
+    pub(super) evidence: Evidence,
+    pub(super) sent_under: InSyncSet,
     /// When the master answered, and what.
     answered: Option<(Time, Found)>,
     /// By run id: whether a member has it; `None` while its mark is awaited.
@@ -35,6 +37,15 @@ pub(super) struct Kept {
     pub(super) look_at: Option<Time>,
 }
 
+impl Kept {
+    /// Waits for the set of a new master that has the write.
+    pub(super) fn wait_again(&mut self, now: Time, set: InSyncSet) {
+        (self.sent_under, self.evidence) = (set, Evidence::default());
+        self.answered = self.answered.map(|(_, found)| (now, found));
+        self.members.clear();
+    }
+}
+
 impl Proxy {
     /// Records that a request is sent to the master of a group.
     pub(super) fn begin_kept(&mut self, op: Op, group: u32) {
@@ -43,6 +54,7 @@ impl Proxy {
                 op,
                 group,
                 sent_under: set.clone(),
+                evidence: Evidence::default(),
                 answered: None,
                 members: BTreeMap::new(),
                 epoch: (self.keeper.leases.epoch(group), Time::ZERO),
@@ -89,6 +101,12 @@ impl Proxy {
     /// Checks each waiting reply against the set of the current lease.
     pub(super) fn run_kept(&mut self, now: Time) {
         for id in self.kept.keys().copied().collect::<Vec<_>>() {
+            if self.is_undecided(id) {
+                self.decide(now, id);
+            }
+            if self.is_undecided(id) {
+                continue;
+            }
             match self.judge_kept(now, id) {
                 Some((found, true)) => self.deliver(now, id, found),
                 Some((found, false)) => self.give_up(id, Some(found)),

@@ -195,7 +195,7 @@ impl Proxy {
             moved.extend((slot.backend_addr != master).then_some(slot.id));
             (slot.backend_addr_epoch, slot.backend_addr) = (epoch, master.to_owned());
         }
-        self.cut(&moved);
+        self.lose_master(&moved);
         self.invalidate(None);
     }
 

@@ -1,6 +1,7 @@
 //! The requests of clients: parked, sent, and answered, by the rules of [`codis_core::guard`].
 
 use std::collections::BTreeSet;
+use std::num::NonZeroU32;
 
 use codis_core::api::Slot;
 use codis_core::guard::code::{Step, next_step};
@@ -40,6 +41,8 @@ pub(super) struct Request {
     hazards: Hazards,
     /// Its key may have changed since it was last sent.
     is_invalid: bool,
+    /// The lineage of the set whose master lacks its first attempt.
+    resent_to: Option<NonZeroU32>,
 }
 
 impl Request {
@@ -77,6 +80,7 @@ impl Proxy {
             inspected: None,
             hazards,
             is_invalid: false,
+            resent_to: None,
         };
         self.requests.insert(op.id, request);
     }
@@ -84,7 +88,7 @@ impl Proxy {
     /// A server answers, or refuses. Returns true if the request is acknowledged at once.
     pub fn answered(&mut self, now: Time, op: Op, result: Result<Found, ()>) -> bool {
         let request = self.requests.get(&op.id).filter(|it| it.op.sent == op.sent);
-        let Some(request) = request.copied() else {
+        let Some(request) = request.copied().filter(|_| !self.is_undecided(op.id)) else {
             return false;
         };
         match request.at {
@@ -159,6 +163,18 @@ impl Proxy {
             Fallback::Unknown => Reply::Unknown,
         };
         self.end(request.op, reply);
+    }
+
+    /// Sends a write again, under a set with this lineage only.
+    pub(super) fn resend(&mut self, now: Time, id: u64, lineage: NonZeroU32) {
+        self.park(id, At::Parked, None);
+        if let Some(request) = self.requests.get_mut(&id) {
+            (request.resent_to, request.until) = (Some(lineage), now + HOLD);
+        }
+    }
+
+    pub(super) fn is_resent(&self, id: u64) -> bool {
+        self.requests[&id].resent_to.is_some()
     }
 
     /// Makes a client wait for a notice, unless one has arrived already.
@@ -250,6 +266,10 @@ impl Proxy {
         if !permit.admits(effect) {
             return;
         }
+        let lineage = || self.keeper.leases.set(to.group).map(|it| it.lineage());
+        if request.resent_to.is_some() && request.resent_to != lineage() {
+            return self.end(op, Reply::Unknown);
+        }
         let at = At::Running {
             to,
             effect,
@@ -257,6 +277,7 @@ impl Proxy {
         };
         let sent = self.send(Op { kind, ..op }, leg, to, at);
         self.begin_kept(sent, to.group);
+        self.begin_evidence(now, sent);
         if kind == Kind::Set
             && let Some(read) = self.requests.get_mut(&(op.id - 1))
         {

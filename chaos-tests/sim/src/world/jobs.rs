@@ -116,10 +116,14 @@ impl World {
                 {
                     self.history.taint(op.key);
                 }
+                let offset = self.nodes[node].node.offset;
                 let result = match is_served {
                     true => self.run_leg((proxy, node), &mut op, leg),
                     false => Err(()),
                 };
+                if leg == Leg::Run && op.write.is_some() && self.nodes[node].node.offset > offset {
+                    self.check_once(node, op);
+                }
                 let was_writer = self.is_writer(node, op.key.0);
                 let done = Done {
                     op,

@@ -31,6 +31,7 @@ mod links;
 mod monitors;
 mod operator;
 mod outage;
+mod outcomes;
 mod phase;
 mod proxies;
 mod replication;

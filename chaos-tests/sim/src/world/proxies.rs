@@ -335,6 +335,7 @@ impl World {
                         pause,
                     }));
                 }
+                Do::Sample(op, member) => self.sample(proxy, op, member),
                 Do::Subscribe(server) => self.subscribe(proxy, self.index(server)),
                 Do::Probe(server, number) => self.probe_link(proxy, self.index(server), number),
                 Do::Message(id) => self.notify_subscribers(proxy, Some(id)),

@@ -108,3 +108,10 @@ fn nothing_reaches_the_heir_of_an_address_unless_a_check_is_missing() {
         assert!((0..60).any(is_caught), "{sabotage:?}");
     }
 }
+
+#[test]
+fn a_proxy_that_resends_without_a_proof_runs_a_write_twice() {
+    let run = |seed| runner::run_with(seed, profile(seed), Sabotage::BlindResend, Sink::Counted);
+    let violation = (0..SEARCH).find_map(|seed| run(seed).violation);
+    assert_eq!(violation.map(|it| it.rule), Some(Rule::AtMostOnce));
+}

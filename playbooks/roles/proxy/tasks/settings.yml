@@ -20,6 +20,15 @@
   failed_when: false
   check_mode: false
 
+- name: Check whether the proxy has been set up to keep its clients while it is not ready
+  ansible.builtin.shell: |
+    ! grep -qs '^session_break_on_unready *= *true' /etc/codis/proxy.toml &&
+      { grep -qs '^# Written by the playbook' /etc/codis/proxy.toml || systemctl is-enabled --quiet codis-proxy; }
+  register: proxy_keeps_clients
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
 - name: Write the settings
   ansible.builtin.template:
     src: proxy.toml.j2

@@ -107,7 +107,8 @@ impl Judge {
                 View::Down => downs += 1,
             }
         }
-        if ups.len() > downs {
+        // In a tie, the sentinels that see it as down share the broken link of this proxy.
+        if ups.len() >= downs.max(1) {
             return ups.into_iter().max().map(View::Up);
         }
         (ups.len() + downs > self.sentinels / 2).then_some(View::Down)
@@ -302,6 +303,15 @@ mod tests {
         assert!(refused(&mut judge, 1500, "held").is_empty());
         fail(&mut judge, 2000);
         assert_eq!(refused(&mut judge, 2000, "held"), BOTH);
+    }
+
+    #[test]
+    fn a_host_that_is_cut_off_from_that_of_the_master_refuses_all_traffic() {
+        let mut judge = judge();
+        fail(&mut judge, 1000);
+        answer(&mut judge, 7000, &[View::Down, View::Up(at(6900))]);
+        fail(&mut judge, 7500);
+        assert_eq!(refused(&mut judge, 7500, "held"), BOTH);
     }
 
     #[test]

@@ -88,6 +88,15 @@ impl Answered {
         self.request.finish_from(master, reply, Outcome::Answered);
     }
 
+    /// Returns the request and the reply.
+    pub fn into_parts(self) -> (Request, Bytes) {
+        self.charge(false);
+        match self.reply {
+            Kept::Long(bytes) => (self.request, bytes),
+            short => (self.request, Bytes::copy_from_slice(short.bytes())),
+        }
+    }
+
     /// Resolves a reply that cannot be confirmed. Returns the request if it is to be sent again.
     #[must_use]
     pub fn give_up(self, local: &Local, master: &str, reason: &str) -> Option<Request> {

@@ -87,8 +87,8 @@ pub(crate) struct State {
     pub stale_until: u64,
     /// Nothing more is sent until a reply comes.
     pub stalled: bool,
-    /// While stalled: the server's host has not acknowledged the oldest request in flight.
-    pub is_unreached: bool,
+    /// While stalled: the bytes of the link that the host has acknowledged, if that is known.
+    pub received: Option<u64>,
     /// The link is closed because a reply has timed out.
     pub overdue: bool,
     /// The server has permanently refused the password or the database.
@@ -155,7 +155,7 @@ impl Conn {
             abandoned_to: 0,
             stale_until: 0,
             stalled: false,
-            is_unreached: false,
+            received: None,
             overdue: false,
             refused: false,
             progress_at: 0,
@@ -190,6 +190,11 @@ impl Conn {
     /// Returns true if the link was lost or refused, and has not come back.
     pub fn is_down(&self) -> bool {
         matches!(self.state.borrow().link, LinkState::Down(..))
+    }
+
+    /// Returns true if the link is down, or a reply is overdue.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.is_down() || (self.is_up() && self.metrics.failure().is_some())
     }
 
     /// Returns true if nothing is queued or in flight.
@@ -337,7 +342,15 @@ impl State {
 
     /// Returns true if a request in flight may be what blocks the server.
     pub(crate) fn may_have_blocked(&self) -> bool {
-        self.stalled && !self.is_unreached
+        let oldest = self
+            .flight
+            .iter()
+            .find(|it| it.request.is_some())
+            .or(self.flight.front());
+        self.stalled
+            && oldest
+                .zip(self.received)
+                .is_none_or(|(it, received)| it.end <= received)
     }
 
     /// Returns true if the link has something to write.
@@ -359,6 +372,7 @@ impl State {
         self.ended = None;
         self.stalled = false;
         self.overdue = false;
+        self.received = None;
         self.kill = None;
         self.abandoned_to = 0;
         self.taken = 0;

@@ -106,6 +106,20 @@ impl State {
 }
 
 impl Conn {
+    /// Returns the error for an admitted write that must not be sent after all.
+    #[inline]
+    pub(super) fn veto(&self, request: &Request) -> Option<Bytes> {
+        let session = request
+            .session()
+            .filter(|_| request.access == Access::Write)?;
+        if request.resent_to.is_some() && request.resent_to != self.marks.lineage() {
+            // This master may have the first attempt.
+            session.local.counters().unknown.add(1);
+            return Some(reply::outcome_unknown("the master was replaced again"));
+        }
+        (!request.begin_attempt()).then_some(reply::ABANDONED)
+    }
+
     /// Fails requests that have waited too long for their lease, and releases those behind them.
     pub(crate) fn sweep_unleased(&self, backends: &Backends) {
         let mut state = self.state.borrow_mut();
@@ -221,6 +235,7 @@ impl Backends {
 
     /// Releases the requests that were waiting for a lease that is now held.
     pub(crate) fn check_leases(self: &Rc<Self>) {
+        self.decide();
         for conn in self.conns() {
             conn.confirm_marked(self);
             let mut state = conn.state.borrow_mut();

@@ -1,5 +1,7 @@
 //! The socket of a connection to a backend: writes what is queued, reads replies.
 
+mod gather;
+
 use std::io;
 use std::ops::Range;
 use std::rc::Rc;
@@ -7,9 +9,8 @@ use std::rc::Rc;
 use bytes::{Buf, Bytes, BytesMut};
 use codis_core::resp::{Limits, ReplyScanner};
 
-use super::conn::{Conn, LinkState, State};
-use super::deadlines::PROBE;
-use super::lease::{self, Admitted};
+use super::conn::{Conn, LinkState};
+use super::lease;
 use super::loss::Flight;
 use super::pool::Backends;
 use super::reply_limit::ReplyLimit;
@@ -21,11 +22,9 @@ use crate::data::net::peers::{Next, Peer};
 use crate::data::net::poller::Ready;
 use crate::data::net::stream::Stream;
 use crate::data::reply::{self, Reply};
-use crate::data::request::{Outcome, Request};
+use crate::data::request::Request;
 use crate::data::stats::metrics::Refusal;
 
-/// The least number of bytes that one write may collect.
-const GATHER_BYTES_MIN: usize = 4 * 1024;
 /// Reads in one turn.
 const READS_PER_TURN: usize = 4;
 /// The limits of a reply. They exceed those of a request, because closing the connection would fail
@@ -122,11 +121,9 @@ impl Peer for Link {
                 return Next::Close;
             }
             // The queue of a Unix socket counts what is unread, not what is unacknowledged.
-            let oldest = state.flight.front().filter(|_| state.stalled);
-            state.is_unreached = oldest.is_some_and(|it| {
-                it.end + self.stream.unsent() as u64 > state.sent
-                    && self.stream.local_addr().is_some()
-            });
+            let is_known = state.stalled && self.stream.local_addr().is_some();
+            let received = is_known.then(|| state.sent.saturating_sub(self.stream.unsent() as u64));
+            state.received = received.and(received.max(state.received));
             // The write would otherwise arrive after its slot has left the server.
             let end = std::mem::take(&mut state.abandoned_to);
             if end > 0 && end + self.stream.unsent() as u64 > state.sent {
@@ -145,7 +142,7 @@ impl Peer for Link {
 
     fn end(self: Box<Self>, _: Next) {
         let mut state = self.conn.state.borrow_mut();
-        if !state.flight.is_empty() {
+        if !state.flight.is_empty() || self.stream.unsent() > 0 {
             // Otherwise the kernel would still deliver abandoned requests, minutes later.
             self.stream.discard_unsent();
         }
@@ -164,6 +161,7 @@ impl Link {
         state.begin_link(id, backends.local.now());
         drop(state);
         conn.show_acks(&backends, None);
+        backends.decide();
         backends.changed.notify_waiters();
         Ok(())
     }
@@ -185,41 +183,6 @@ impl Link {
             state.wake();
         }
         Ok(())
-    }
-
-    /// Moves requests from the queue into the buffer.
-    fn gather(&mut self) {
-        let settings = self.backends.settings();
-        let max = settings.backend_max_pipeline.max(1);
-        let gathered = settings.backend_send_bufsize.as_usize();
-        let gathered_max = gathered.max(GATHER_BYTES_MIN);
-        if self.backends.local.worker_fence.is_up() {
-            return;
-        }
-        let rules = self.conn.rules(&self.backends);
-        let mut needs_mark = false;
-        let mut state = self.conn.state.borrow_mut();
-        let state = &mut *state;
-        let now = self.backends.local.now();
-        if std::mem::take(&mut state.is_probe_due) {
-            launch(&mut self.out, state, Admitted::own(PROBE, now), now);
-        }
-        while !state.stalled && self.out.len() < gathered_max && state.flight.len() < max {
-            let Some(admitted) = state.take_next(rules.permit) else {
-                break;
-            };
-            if !admitted.request().is_moot() {
-                needs_mark = needs_mark || rules.awaits_set(admitted.request());
-                launch(&mut self.out, state, admitted, now);
-            }
-        }
-        if let Some(mark) = self.conn.marks.next(needs_mark, state.taken) {
-            self.out.copy(&mark);
-            track(state, None, mark.len(), now);
-        }
-        if !state.waiters.is_empty() {
-            state.wake_waiters();
-        }
     }
 
     fn write(&mut self) {
@@ -307,6 +270,7 @@ impl Link {
         let reply = &self.buf[reply];
         let cause = self.queue_error.take();
         if flight.request.is_none() {
+            self.conn.marks.note_reply(flight.end, reply);
             rights::note(self.backends.settings(), &self.conn.address, "", reply);
             // `+OK` is the reply to `MULTI`, so earlier errors belong to other requests.
             let error = || {
@@ -382,40 +346,6 @@ impl Link {
         buffer::release(&mut self.buf, at);
         Ok(())
     }
-}
-
-/// Puts a request into the buffer. From now on it is in flight.
-#[inline]
-fn launch(out: &mut Outgoing, state: &mut State, admitted: Admitted, now: u64) {
-    let request = admitted.into_request();
-    if let Some(whole) = request.composite() {
-        if !whole.launches_on(state.link_number) {
-            return request.finish(Reply::Shared(reply::REBOUND), Outcome::Failed);
-        }
-        for _ in 0..whole.leading_replies() {
-            track(state, None, 0, now);
-        }
-    }
-    let len = request.raw.len();
-    if len < SHARE_BYTES_MIN {
-        out.copy(&request.raw);
-    } else {
-        out.push(&request.raw.to_bytes());
-    }
-    track(state, Some(request), len, now);
-}
-
-/// Notes that `len` bytes in the buffer await a reply. Without a request the reply is dropped.
-#[inline]
-fn track(state: &mut State, request: Option<Request>, len: usize, now: u64) {
-    if state.flight.is_empty() {
-        state.progress_at = now;
-    }
-    state.taken += len as u64;
-    state.flight.push_back(Flight {
-        request,
-        end: state.taken,
-    });
 }
 
 /// Settles a reply. If the server did not run the request because of its role or a missing script,

@@ -93,6 +93,7 @@ impl Conn {
         let is_replica = !backends.is_master(self.backend);
         let sent = self.state.borrow().sent;
         self.note_overtaken_reads(backends, sent);
+        self.keep_undecided(backends, reason);
         let mut again = self.lose_marks(backends, reason);
         let is_first;
         let (flights, overdue) = {
@@ -207,8 +208,14 @@ pub(super) fn may_repeat(request: &Request) -> bool {
     request.is_routed() && request.attempts < ATTEMPTS_MAX
 }
 
+/// Lets a read run once more, because the writes that followed it have not run.
+pub(super) const fn allow_last_repeat(request: &mut Request) {
+    request.attempts = ATTEMPTS_MAX - 1;
+}
+
 /// Prepares a request for its next attempt.
 pub(super) fn again(local: &Local, mut request: Request, was_sent: bool) -> Request {
+    request.undo_attempt();
     local.counters().retries.add(1);
     request.since = local.now();
     request.attempts += u8::from(was_sent);

@@ -7,32 +7,37 @@
 //! only while a lease lasts. So a write that waits through an election is judged by the next set.
 //! Reads wait in the same way with `proxy_read_ack`, or if their lease has ended meanwhile.
 //!
+//! With `ha_resend`, a mark also precedes each batch. That is the [`evidence`] after a failover.
+//!
 //! If a member delivers no mark, [`silent`] asks the sentinels.
 //!
 //! A server matches each `PUBLISH` against all patterns of its subscribers. So a mark is a
 //! `SPUBLISH` once one of those has reached each member, which takes Redis 7 and the right to it.
 
+mod evidence;
 mod silent;
 mod subscriber;
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
-use std::io::Write as _;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::command::Access;
 use codis_core::in_sync::InSyncSet;
+use codis_core::in_sync::marks::{self, Form};
 use codis_core::in_sync::vouch::ASK_AFTER;
+use codis_core::time::Time;
 
+pub(super) use self::evidence::Evidence;
 use self::subscriber::Subscriber;
 use super::answered::Answered;
 use super::conn::Conn;
 use super::pool::Backends;
 use crate::data::reply::Reply;
-use crate::data::request::{Outcome, Request};
+use crate::data::request::{Outcome, Request, raw};
 use crate::route::WriteLease;
 
 /// Writes wait at least this long, however short `ha_hold` is: by then a hung member has been
@@ -51,6 +56,8 @@ const TIMED_OUT: &str = "the in-sync set has not confirmed it, and the sentinels
 #[derive(Debug)]
 pub(crate) struct Marks {
     channel: String,
+    /// The marks of position 0, as `PUBLISH` and as `SPUBLISH`.
+    blanks: [Mark; 2],
     /// The last lease had a set.
     is_on: Cell<bool>,
     state: RefCell<State>,
@@ -68,14 +75,15 @@ struct State {
     last_reply: u64,
     /// No write times out before this time, because a sentinel has excused a member.
     awaited_until: u64,
-    /// The position at which the present link began.
-    base: u64,
-    /// The position of the last mark.
-    marked: u64,
+    sent: marks::Marks,
+    /// When the last mark was sent.
+    marked_at: Time,
+    /// The session and the end of each request whose reply has overtaken a write that waits.
+    overtakers: VecDeque<(u64, u64)>,
+    /// When the master is next asked for its `busy-reply-threshold`.
+    threshold_at: Time,
     /// A mark must be sent although no write is.
     is_due: bool,
-    /// Requests up to this position were sent to a master that may have lost them.
-    void_to: u64,
     /// When the master was last found stalled. That is no fault of a member.
     stalled_at: u64,
 }
@@ -118,8 +126,15 @@ impl State {
 
 impl Marks {
     pub fn new() -> Self {
+        let channel = format!("codis:ack:{:016x}", RandomState::new().hash_one(0));
+        // One more zero makes both forms equally long.
+        let blanks = [("PUBLISH", 17), ("SPUBLISH", 16)].map(|(name, digits)| {
+            let blank = raw::encode(&[name, &channel, &"0".repeat(digits)]);
+            std::array::from_fn(|at| blank[at])
+        });
         Self {
-            channel: format!("codis:ack:{:016x}", RandomState::new().hash_one(0)),
+            channel,
+            blanks,
             is_on: Cell::new(false),
             state: RefCell::default(),
         }
@@ -154,23 +169,24 @@ impl Marks {
 
     /// Returns the position up to which writes cannot be confirmed.
     pub fn void_to(&self) -> u64 {
-        self.state.borrow().void_to
+        self.state.borrow().sent.void_to()
     }
 
     /// Returns the first byte of the link, from `taken` on, at which a write can be confirmed.
     pub fn past_void(&self, taken: u64) -> u64 {
-        let state = self.state.borrow();
-        taken.max((state.void_to + 1).saturating_sub(state.base))
+        self.state.borrow().sent.past_void(taken)
     }
 
     /// Frees the memory of a long queue.
     pub fn trim(&self, kept: usize) {
-        self.state.borrow_mut().writes.shrink_to(kept);
+        let mut state = self.state.borrow_mut();
+        state.writes.shrink_to(kept);
+        state.overtakers.shrink_to(kept);
     }
 
     /// Returns the mark to send after `taken` bytes of the link, if one is needed.
     #[inline]
-    pub(super) fn next(&self, is_awaited: bool, taken: u64) -> Option<Mark> {
+    pub(super) fn next(&self, is_awaited: bool, taken: u64, now: Time) -> Option<Mark> {
         if !self.is_on.get() {
             return None;
         }
@@ -179,25 +195,18 @@ impl Marks {
         if !is_due || state.subscribers.is_empty() {
             return None;
         }
-        state.marked = state.base + taken;
-        let (mut mark, channel, position) = ([0; _], &self.channel, state.marked);
-        // A leading zero makes both forms equally long.
-        let encoded = if state
+        let is_shard = state
             .subscribers
             .iter()
-            .all(Subscriber::receives_shard_marks)
-        {
-            write!(
-                &mut mark[..],
-                "*3\r\n$8\r\nSPUBLISH\r\n$26\r\n{channel}\r\n$16\r\n{position:016x}\r\n"
-            )
-        } else {
-            write!(
-                &mut mark[..],
-                "*3\r\n$7\r\nPUBLISH\r\n$26\r\n{channel}\r\n$17\r\n{position:017x}\r\n"
-            )
-        };
-        encoded.ok().map(|()| mark)
+            .all(Subscriber::receives_shard_marks);
+        let form = if is_shard { Form::Shard } else { Form::Plain };
+        state.marked_at = now;
+        let position = state.sent.send(now, taken, form);
+        let mut mark = self.blanks[usize::from(is_shard)];
+        for (place, digit) in mark.iter_mut().rev().skip(2).take(16).enumerate() {
+            *digit = b"0123456789abcdef"[(position >> (4 * place) & 15) as usize];
+        }
+        Some(mark)
     }
 }
 
@@ -236,9 +245,9 @@ impl Conn {
             .zip(before)
             .is_some_and(|(set, before)| !set.continues(&before))
         {
-            state.void_to = state.base + self.state.borrow().taken;
+            state.sent.void(self.state.borrow().taken);
             drop(state);
-            for write in self.take_marked(|_| true) {
+            for (_, write) in self.marks.take_if(|_| true) {
                 write.abandon(&backends.local, &self.address, OTHER_MASTER);
             }
         }
@@ -255,13 +264,13 @@ impl Conn {
         // The lease may belong to a new set.
         let is_done = is_alone() && self.follow_set(backends) && is_alone();
         let mut state = self.marks.state.borrow_mut();
-        let end = state.base + end;
-        if is_done && end > state.void_to && self.acks.get().is_none() {
+        let end = state.sent.position(end);
+        if is_done && end > state.sent.void_to() && self.acks.get().is_none() {
             drop(state);
             return request.finish_from(&self.address, reply, Outcome::Answered);
         }
         let write = Answered::new(request, reply, backends.local.now());
-        if end <= state.void_to {
+        if end <= state.sent.void_to() {
             drop(state);
             return write.abandon(&backends.local, &self.address, OTHER_MASTER);
         }
@@ -304,7 +313,7 @@ impl Conn {
         let is_unmarked = state
             .writes
             .back()
-            .is_some_and(|it| it.0.end > state.marked);
+            .is_some_and(|it| it.0.end > state.sent.last());
         if is_unmarked && !members.is_empty() {
             state.is_due = true;
             self.state.borrow_mut().wake();
@@ -329,7 +338,15 @@ impl Conn {
                 None => write.confirm(&self.address),
             }
         }
-        self.marks.state.borrow_mut().writes = writes;
+        let oldest = writes
+            .iter()
+            .find(|it| !it.1.request.is_unrepeatable())
+            .map_or(u64::MAX, |it| it.0.end);
+        {
+            let mut state = self.marks.state.borrow_mut();
+            while state.overtakers.pop_front_if(|it| it.1 < oldest).is_some() {}
+            state.writes = writes;
+        }
         if count > 0 {
             let counters = backends.local.counters();
             counters.ack_writes.add(written);
@@ -346,6 +363,7 @@ impl Conn {
         let mut state = self.marks.state.borrow_mut();
         if self.state.borrow().stalled {
             state.stalled_at = now;
+            state.subscribers.iter().for_each(Subscriber::ask);
         }
         let Some(oldest) = state.writes.front().map(|(_, write)| write.since) else {
             return;
@@ -363,7 +381,7 @@ impl Conn {
         let limit = backends.hold().max(WAIT_MIN.as_micros() as u64);
         if now.saturating_sub(oldest) > limit && now > self.marks.state.borrow().awaited_until {
             let is_over = |write: &Answered| now.saturating_sub(write.since) > limit;
-            for write in self.take_marked(is_over) {
+            for (_, write) in self.marks.take_if(is_over) {
                 let is_write = write.request.access == Access::Write;
                 backends.local.counters().ack_failures.add(is_write.into());
                 write.abandon(&backends.local, &self.address, TIMED_OUT);
@@ -379,8 +397,8 @@ impl Conn {
         is_cut: impl Fn(&Request) -> bool,
         reason: &str,
     ) -> Vec<Request> {
-        let lost = self.take_marked(|it| is_cut(&it.request)).into_iter();
-        lost.filter_map(|it| it.give_up(&backends.local, &self.address, reason))
+        let lost = self.marks.take_if(|it| is_cut(&it.request)).into_iter();
+        lost.filter_map(|(_, it)| it.give_up(&backends.local, &self.address, reason))
             .collect()
     }
 
@@ -390,17 +408,12 @@ impl Conn {
     pub(super) fn lose_marks(&self, backends: &Backends, reason: &str) -> Vec<Request> {
         let again = self.give_up_marked(backends, |_| true, reason);
         let (mut state, conn) = (self.marks.state.borrow_mut(), self.state.borrow());
-        state.base += conn.taken;
+        state.sent.end_link(conn.taken);
+        state.overtakers.clear();
+        state.threshold_at = Time::ZERO;
         if conn.closing {
             state.subscribers.clear();
         }
         again
-    }
-
-    fn take_marked(&self, test: impl Fn(&Answered) -> bool) -> Vec<Answered> {
-        let writes = &mut self.marks.state.borrow_mut().writes;
-        let (taken, kept): (VecDeque<_>, _) = writes.drain(..).partition(|it| test(&it.1));
-        *writes = kept;
-        taken.into_iter().map(|(_, write)| write).collect()
     }
 }

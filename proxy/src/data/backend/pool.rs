@@ -12,6 +12,7 @@ use super::exclusive;
 use super::notices::Tracker;
 use super::refused::Refused;
 use super::scripts::KnownScripts;
+use super::undecided::Undecided;
 use crate::data::request::wait_queue::WaitQueue;
 use crate::data::request::{Lane, Request};
 use crate::data::session::Session;
@@ -37,6 +38,7 @@ pub struct Backends {
     pub(crate) table: RefCell<Arc<Table>>,
     pub(super) lanes: RefCell<Vec<Lanes>>,
     pub(super) refused: RefCell<WaitQueue<Refused>>,
+    pub(super) undecided: RefCell<Vec<Undecided>>,
     pub(super) known_scripts: RefCell<KnownScripts>,
     /// By slot: the version of the table in which its group last had a new master.
     pub(super) replaced: RefCell<HashMap<u16, u64>>,
@@ -60,6 +62,7 @@ impl Backends {
             local,
             lanes: RefCell::default(),
             refused: RefCell::default(),
+            undecided: RefCell::default(),
             known_scripts: RefCell::default(),
             replaced: RefCell::default(),
             draining: Cell::new(None),
@@ -211,9 +214,14 @@ impl Backends {
                 "dashboard did not confirm the routes within ha_hold; continuing with the old ones"
             );
         }
+        self.resume();
+        self.changed.notify_waiters();
+    }
+
+    /// Schedules the links whose queues were held back.
+    pub(super) fn resume(&self) {
         for conn in self.conns() {
             conn.state.borrow_mut().resume();
         }
-        self.changed.notify_waiters();
     }
 }

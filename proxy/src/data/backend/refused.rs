@@ -50,6 +50,7 @@ impl Backends {
     /// Keeps a request that a server refused by role. When there is no room, or its hold is over,
     /// the refusal goes to the client.
     pub fn refuse(&self, request: Request, reply: Reply<'_>) {
+        request.undo_attempt();
         self.keep_refused(request, reply, Outcome::Answered);
     }
 
@@ -129,17 +130,20 @@ impl Backends {
             .filter_map(|request| Some(request.session()?.id))
             .collect();
         let mut last = Last::new();
-        for conn in self.conns() {
-            for request in conn.state.borrow().requests() {
-                let Some(session) = request.session().filter(|s| sessions.contains(&s.id)) else {
-                    continue;
-                };
+        let mut note = |request: &Request| {
+            if let Some(session) = request.session().filter(|s| sessions.contains(&s.id)) {
                 request.any_slot(|slot| {
                     let ticket = last.entry((session.id, slot)).or_default();
                     *ticket = request.ticket.max(*ticket);
                     false
                 });
             }
+        };
+        for conn in self.conns() {
+            conn.state.borrow().requests().for_each(&mut note);
+        }
+        for link in self.undecided.borrow().iter() {
+            link.requests().for_each(&mut note);
         }
         last
     }

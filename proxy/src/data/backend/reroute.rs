@@ -22,22 +22,35 @@ use crate::route::{BackendId, Hold, SlotSet, Table};
 /// The reason in the error for a write that a change of route cut off.
 const REASON: &str = "the slot has a new master";
 
+/// The slots whose keys a new table expects elsewhere.
+#[derive(Debug, Default)]
+pub(crate) struct Moves {
+    /// They have migrated away and back unseen.
+    returned: SlotSet,
+    /// They have migrated, or have other pins.
+    moved: SlotSet,
+}
+
 impl Backends {
-    /// Follows `next` from now on. Returns the slots that have migrated away and back unseen.
-    pub(crate) fn set_table(&self, next: Arc<Table>) -> SlotSet {
+    /// Follows `next` from now on.
+    pub(crate) fn set_table(&self, next: Arc<Table>) -> Moves {
         let before = self.table.replace(next.clone());
-        let mut returned = SlotSet::default();
+        let (mut moves, is_repinned) = (Moves::default(), before.pins != next.pins);
         for (old, new) in before.routes.iter().zip(&next.routes) {
             let was_settled = old.migration.is_none() && !old.wire.locked && old.wire.arrival != 0;
             if was_settled && old.master == new.master && old.wire.arrival < new.wire.arrival {
-                returned.insert(new.wire.id);
+                moves.returned.insert(new.wire.id);
             }
             let stays = old.wire.backend_addr_group_id == new.wire.backend_addr_group_id;
+            if !stays || is_repinned || new.master.is_none() || old.wire.arrival != new.wire.arrival
+            {
+                moves.moved.insert(new.wire.id);
+            }
             if stays && old.master.is_some() && old.master != new.master {
                 self.replaced.borrow_mut().insert(new.wire.id, next.version);
             }
         }
-        returned
+        moves
     }
 
     /// Returns the version of the table in which the group of a slot last had a new master, or 0.
@@ -47,13 +60,13 @@ impl Backends {
     }
 
     /// Removes and returns the requests that must be routed again by the current table.
-    /// `returned` is the result of [`Backends::set_table`].
-    pub(crate) fn recall(&self, returned: &SlotSet) -> Vec<Request> {
+    pub(crate) fn recall(&self, moves: &Moves) -> Vec<Request> {
         let table = self.table.borrow().clone();
         let mut again = Vec::new();
         for conn in self.conns() {
-            self.change_over(&conn, (&table, returned), &mut again);
+            self.change_over(&conn, (&table, &moves.returned), &mut again);
         }
+        again.extend(self.give_up_moved(&moves.moved));
         self.close_unreferenced(&table, &mut again);
         again.extend(self.take_refused());
         again
@@ -63,6 +76,7 @@ impl Backends {
     pub(crate) fn report_applied(self: &Rc<Self>) {
         let version = self.table.borrow().version;
         self.spread_scripts();
+        self.decide();
         self.draining.set(Some(version));
         self.local.port.applied.store(version, Ordering::Release);
         self.shared.acknowledged.notify_waiters();
@@ -90,6 +104,9 @@ impl Backends {
         // A link that continues will still send what it has gathered.
         let sent = conn.state.borrow().sent;
         conn.note_overtaken_reads(self, if retired { sent } else { u64::MAX });
+        if retired {
+            conn.keep_undecided(self, REASON);
+        }
         again.extend(conn.give_up_marked(self, is_unconfirmable, REASON));
         let mut given_up = Vec::new();
         {

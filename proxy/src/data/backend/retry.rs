@@ -2,15 +2,16 @@
 //!
 //! A client has three guarantees. A request that was never sent waits for the new master. A read is
 //! retried when the link broke, unless the server was too slow, or the read could see a later write
-//! of its client. A request that may have written is never sent twice: if its reply is lost, the
-//! client gets the error "outcome unknown".
+//! of its client. A request that may have written is sent again only with a proof that the new
+//! master lacks it. Otherwise the client gets the error "outcome unknown".
 //!
 //! A slow read can block its master until the sentinels replace it, and would block the next one
 //! too. A server answers a whole batch at once and serves many connections, so the position of a
 //! request does not show whether it is the cause. Its command does: see [`may_block`].
 
-use codis_core::command::Access;
+use codis_core::command::{self, Access};
 use codis_core::guard::{self, Effect, Fallback, Hazards};
+use codis_core::in_sync::outcome::Risk;
 use codis_core::resp::{Limits, RequestScanner};
 
 use crate::data::request;
@@ -20,6 +21,16 @@ const CHEAP_READS: &str = "DBSIZE EXISTS EXPIRETIME GEODIST GEOHASH GEOPOS GET G
     HEXISTS HEXPIRETIME HGET HLEN HMGET HPEXPIRETIME HPTTL HSTRLEN HTTL LLEN MGET PEXPIRETIME \
     PTTL SCARD SISMEMBER SMISMEMBER STRLEN SUBSTR TOUCH TTL TYPE XLEN ZCARD ZCOUNT ZLEXCOUNT \
     ZMSCORE ZRANK ZREVRANK ZSCORE";
+
+/// The same for writes.
+const CHEAP_WRITES: &str = "APPEND DECR DECRBY EXPIRE EXPIREAT GEOADD GETDEL GETEX GETSET HDEL \
+    HEXPIRE HINCRBY HINCRBYFLOAT HMSET HPEXPIRE HSET HSETEX HSETNX INCR INCRBY INCRBYFLOAT LMOVE \
+    LPUSH LPUSHX MSET MSETNX PERSIST PEXPIRE PEXPIREAT PFADD PSETEX RPOPLPUSH RPUSH RPUSHX SADD \
+    SET SETEX SETNX SMOVE SREM UNLINK XACK XADD ZADD ZINCRBY ZREM";
+const FRAMING: &str = "MULTI SELECT EXEC";
+/// Commands that run a client's code, decode its data, or publish. Those of modules count too.
+const OPAQUE: &str = "EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO FUNCTION RESTORE PUBLISH \
+    SPUBLISH VADD VREM VSETATTR";
 
 /// How far a request got on a connection that is lost or no longer right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,27 +82,46 @@ pub(super) const fn judge_loss(effect: Effect, sent: Sent, is_overtaken: bool) -
 }
 
 /// Returns true unless all commands of the request are known to be too cheap to block a server.
-pub fn may_block(mut raw: &[u8]) -> bool {
-    loop {
-        let mut scanner = RequestScanner::new(Limits::default());
+pub fn may_block(raw: &[u8]) -> bool {
+    !names(raw).all(|name| is_among(name, &[CHEAP_READS, FRAMING]))
+}
+
+/// Returns the worst that a command of the request could do to a master.
+pub(super) fn risk(raw: &[u8]) -> Risk {
+    let of_command = |name: &[u8]| {
+        let is_known = command::lookup(name).is_ok_and(|it| it.index().is_some());
+        if !is_known || name.contains(&b'.') || is_among(name, &[OPAQUE]) {
+            Risk::Opaque
+        } else if is_among(name, &[CHEAP_WRITES, CHEAP_READS, FRAMING]) {
+            Risk::Cheap
+        } else {
+            Risk::Slow
+        }
+    };
+    names(raw).map(of_command).max().unwrap_or(Risk::Opaque)
+}
+
+/// Returns the name of each command of a request. That of a malformed one is empty.
+fn names(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut rest = Some(raw);
+    std::iter::from_fn(move || {
+        let (raw, mut scanner) = (rest.take()?, RequestScanner::new(Limits::default()));
         let Ok(Some(len)) = scanner.scan(raw) else {
-            return true;
+            return Some(&[][..]);
         };
-        let name = scanner.args().first().map(|name| &raw[name.clone()]);
-        let is_named =
-            |cheap: &str| name.is_some_and(|it| it.eq_ignore_ascii_case(cheap.as_bytes()));
-        if !CHEAP_READS
-            .split(' ')
-            .chain(["MULTI", "SELECT", "EXEC"])
-            .any(is_named)
-        {
-            return true;
-        }
-        raw = &raw[len..];
-        if raw.is_empty() {
-            return false;
-        }
-    }
+        rest = Some(&raw[len..]).filter(|it| !it.is_empty());
+        Some(
+            scanner
+                .args()
+                .first()
+                .map_or(&[][..], |name| &raw[name.clone()]),
+        )
+    })
+}
+
+fn is_among(name: &[u8], lists: &[&str]) -> bool {
+    let mut all = lists.iter().flat_map(|it| it.split(' '));
+    all.any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
 }
 
 /// Returns true if an error reply proves that the server did not run the command because of its

@@ -91,6 +91,9 @@ impl Conn {
             backends.keep_order(request);
         }
         let verdict = rules.judge(request, answer_of(reply.bytes()));
+        if verdict != Verdict::AwaitSet {
+            self.marks.note_overtaker(request, flight.end);
+        }
         let counted = self.acks.get();
         let counted = counted.filter(|acks| acks.concerns(request, reply.bytes()));
         if verdict == Verdict::Deliver && counted.is_none() {
@@ -123,8 +126,13 @@ impl Conn {
 
 impl Backends {
     /// Settles a reply that `server` has just sent outside of a client's own request on a shared
-    /// connection: in a step of a migration, or on an exclusive connection.
-    pub(crate) fn confirm(self: &Rc<Self>, server: BackendId, request: Request, reply: Bytes) {
+    /// connection: in a step of a migration, or on an exclusive connection. It may also be the
+    /// reply of a former master to a write that `server` has.
+    pub(crate) fn confirm(self: &Rc<Self>, server: BackendId, mut request: Request, reply: Bytes) {
+        // No mark of this connection has preceded it.
+        if request.access == Access::Write {
+            request.forbid_repeat();
+        }
         if lease::is_client_write(&request) && self.awaits_first_write(server) {
             self.note_write(server);
         }

@@ -34,6 +34,8 @@ const UNAUTHENTICATED_ARG_BYTES_MAX: usize = 16 * 1024;
 const UNAUTHENTICATED_UNREAD_MAX: usize = 256 * 1024;
 /// Reads in one turn, so that one busy client does not starve the others.
 const READS_PER_TURN: usize = 4;
+/// Reads beyond the limits of a session, after its client has closed.
+const READS_AHEAD: usize = 64;
 
 /// Counts a client in [`Shared::alive`] until it is dropped.
 #[derive(Debug)]
@@ -51,6 +53,7 @@ struct Client {
     state: ClientState,
     /// A complete request in the buffer waits for room elsewhere.
     is_blocked: bool,
+    has_read_ahead: bool,
     share: Share,
     clients: Rc<Clients>,
     alive: Alive,
@@ -73,6 +76,7 @@ pub(super) fn start(
             ..ClientState::new(&local.settings)
         },
         is_blocked: false,
+        has_read_ahead: false,
         share: Share::new(local.shared.clone(), Some(session.id)),
         clients: clients.clone(),
         alive,
@@ -98,6 +102,10 @@ impl Peer for Client {
             return Next::Close;
         }
         let next = self.serve().unwrap_or(Next::Close);
+        if self.io.ended && next == Next::Wait && !std::mem::replace(&mut self.has_read_ahead, true)
+        {
+            self.look_for_quit();
+        }
         self.io.release_buffer();
         let session = &self.io.session;
         if self.io.ended {
@@ -179,7 +187,22 @@ impl Client {
                 return Ok(Next::Wait);
             }
             reads -= 1;
-            self.io.read()?;
+            self.io.read(false)?;
+        }
+    }
+
+    /// Reads ahead once after the client has closed, since a `QUIT` may wait behind other requests.
+    #[cold]
+    fn look_for_quit(&mut self) {
+        let io = &mut self.io;
+        for _ in 0..READS_AHEAD {
+            if io.input != Input::Open || !io.stream.has_input() || io.read(true).is_err() {
+                break;
+            }
+            io.session.wants_more();
+        }
+        if io.ends_with_quit() {
+            io.session.keep_interest();
         }
     }
 

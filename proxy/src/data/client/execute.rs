@@ -74,6 +74,7 @@ impl Io {
             }
             Action::Wait => return false,
             Action::Close(reply) => {
+                self.session.keep_interest();
                 self.close(command, reply);
                 Ok(())
             }
@@ -204,6 +205,7 @@ impl Io {
             lane: head.lane,
             access: head.access,
             attempts: 0,
+            resent_to: None,
             is_patient: true,
         }
     }
@@ -263,6 +265,7 @@ impl Io {
         let publish = Publish {
             router: self.router.clone(),
             caller: self.open(command, head),
+            writes_sent: 0.into(),
             slot,
         };
         self.after_publish = self.session.next_place();

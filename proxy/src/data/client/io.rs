@@ -147,7 +147,9 @@ impl Io {
         Raw::from(raw)
     }
 
-    pub fn read(&mut self) -> io::Result<()> {
+    /// Reads once. `is_blocked` is true if a complete request waits in the buffer.
+    pub fn read(&mut self, is_blocked: bool) -> io::Result<()> {
+        let is_idle = !is_blocked && self.session.is_answered();
         self.make_room();
         let spare = self.buf.capacity() - self.buf.len();
         let Some(read) = self.stream.read(self.buf.buffer())? else {
@@ -167,7 +169,32 @@ impl Io {
         self.router.local.counters().bytes_in.add(read as u64);
         self.bytes_in += read as u64;
         self.session.read_at.set(self.router.local.now());
+        if is_idle {
+            self.note_arrival();
+        }
         Ok(())
+    }
+
+    fn note_arrival(&mut self) {
+        let mut age = Duration::ZERO;
+        if self.router.local.has_just_resumed() && self.stream.has_ended() {
+            age = self.stream.input_age();
+            self.session.hang_up();
+        }
+        self.session.note_arrival(age);
+    }
+
+    /// Returns true if the last request in the buffer is `QUIT`.
+    pub fn ends_with_quit(&self) -> bool {
+        let mut lines = self
+            .buf
+            .trim_ascii_end()
+            .rsplit(|it| *it == b'\n')
+            .map(<[u8]>::trim_ascii);
+        let is_last = lines
+            .next()
+            .is_some_and(|it| it.eq_ignore_ascii_case(b"QUIT"));
+        is_last && (lines.next() != Some(b"$4") || lines.next() == Some(b"*1"))
     }
 
     fn make_room(&mut self) {

@@ -169,6 +169,7 @@ impl Task {
             lane: self.lane,
             access: order.access,
             attempts: 0,
+            resent_to: None,
             is_patient: matches!(order.to, To::Slots(_)),
             origin: Origin::Composite(
                 Rc::new(Awaited {
@@ -245,6 +246,14 @@ impl Composite for Awaited {
 
     fn is_routed(&self) -> bool {
         matches!(self.order.to, To::Slots(_))
+    }
+
+    fn may_resend(&self) -> bool {
+        self.order.binding.is_none()
+    }
+
+    fn writes_sent(&self) -> Option<&Cell<u32>> {
+        Some(&self.task.changes.writes_sent)
     }
 
     fn any_slot(&self, _: u32, test: &mut dyn FnMut(SlotId) -> bool) -> bool {

@@ -240,6 +240,9 @@ impl Task {
         ticket: Ticket,
         mut order: Order,
     ) -> Answer {
+        if order.access == Access::Write && !self.session.begin_write(&self.changes.writes_sent) {
+            return Err(Failure::refused(reply::ABANDONED));
+        }
         let (master, slots) = (ticket.master(), ticket.slots());
         (order.to, order.effect) = (To::Slots(slots.clone()), ticket.effect());
         let sent = ticket.send(connection, &order.raw, order.leading);

@@ -68,6 +68,14 @@ impl Peers {
         matches!(self.all.borrow().get(id), Some(Some(peer)) if peer.is_partly_answered())
     }
 
+    /// Returns true if the other side has closed, and all its input is read. A peer whose turn it
+    /// is counts as open.
+    pub fn has_ended(&self, id: PeerId) -> bool {
+        let all = self.all.borrow();
+        let socket = all.get(id).and_then(|it| Some(it.as_ref()?.socket()));
+        socket.is_some_and(|it| it.has_ended() && !it.has_input())
+    }
+
     /// Describes the clients. Call it between turns.
     pub fn clients(&self) -> Vec<ClientInfo> {
         let all = self.all.borrow();

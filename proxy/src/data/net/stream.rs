@@ -7,6 +7,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{SendAncillaryBuffer, SendFlags, Shutdown, getsockname, send, sendmsg, shutdown};
 
@@ -135,6 +136,23 @@ impl Stream {
             Transport::Plain => in_kernel,
             Transport::Tls(tls) => in_kernel + tls.borrow_mut().unsent(),
         }
+    }
+
+    /// Returns true if the peer has closed its side, even if its last bytes are unread.
+    pub(crate) fn has_ended(&self) -> bool {
+        let mut polled = [PollFd::new(self, PollFlags::RDHUP)];
+        poll(&mut polled, Some(&Timespec::default())) == Ok(1)
+    }
+
+    /// Returns true if the kernel has unread bytes.
+    pub(crate) fn has_input(&self) -> bool {
+        rustix::io::ioctl_fionread(self).is_ok_and(|it| it > 0)
+    }
+
+    /// Returns the time since the last bytes arrived; zero for a Unix socket.
+    pub(crate) fn input_age(&self) -> Duration {
+        let info = codis_runtime::unsafe_tcp::info(self.as_raw_fd());
+        info.map_or(Duration::ZERO, |it| it.since_data)
     }
 
     /// Makes the kernel drop what it has not delivered when the socket is closed.

@@ -1,5 +1,6 @@
 //! `PUBLISH` and `SPUBLISH`: a request for one slot, whose reply counts clients instead of proxies.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use codis_core::command::Access;
@@ -15,10 +16,15 @@ use crate::data::session::Session;
 pub(crate) struct Publish {
     pub router: Rc<Router>,
     pub caller: Caller,
+    pub writes_sent: Cell<u32>,
     pub slot: SlotId,
 }
 
 impl Composite for Publish {
+    fn writes_sent(&self) -> Option<&Cell<u32>> {
+        Some(&self.writes_sent)
+    }
+
     fn session(&self) -> &Rc<Session> {
         &self.caller.session
     }

@@ -96,10 +96,10 @@ impl Router {
     /// any new request is read.
     pub(crate) fn apply(self: &Rc<Self>, next: Arc<Table>) {
         let before = self.backends.table.borrow().clone();
-        let returned = self.backends.set_table(next.clone());
+        let moves = self.backends.set_table(next.clone());
         let mut again = self.take_opened(&next);
         again.extend(self.take_queues());
-        again.extend(self.backends.recall(&returned));
+        again.extend(self.backends.recall(&moves));
         // The slot of such a request is no longer that of its keys.
         let is_repinned = |it: &Request| before.pins.slot(it.db) != next.pins.slot(it.db);
         if before.pins != next.pins {
@@ -186,7 +186,7 @@ impl Router {
             let Some(master) = master.filter(|master| down != Some(*master)) else {
                 return false;
             };
-            let is_down = self.backends.conn(master, head.db, head.lane).is_down();
+            let is_down = self.backends.conn(master, head.db, head.lane).has_failed();
             down = is_down.then_some(master);
             !is_down
         };

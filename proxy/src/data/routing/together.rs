@@ -7,6 +7,7 @@
 //! While it waits for one held slot, a later request of its client for another of its slots could
 //! overtake it. So all later requests of that client are parked behind it, or stay unread.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use codis_core::slot::SlotId;
@@ -22,6 +23,7 @@ use crate::route::{Hold, Route};
 pub(crate) struct Together {
     router: Rc<Router>,
     caller: Caller,
+    writes_sent: Cell<u32>,
     /// At least two.
     slots: Vec<SlotId>,
 }
@@ -71,6 +73,7 @@ impl Together {
             Rc::new(Self {
                 router,
                 caller,
+                writes_sent: Cell::new(0),
                 slots,
             }),
             0,
@@ -142,6 +145,14 @@ impl Composite for Together {
                 request.finish(Reply::Shared(refusal), Outcome::Refused);
             }
         }
+    }
+
+    fn may_resend(&self) -> bool {
+        true
+    }
+
+    fn writes_sent(&self) -> Option<&Cell<u32>> {
+        Some(&self.writes_sent)
     }
 
     fn any_slot(&self, _: u32, test: &mut dyn FnMut(SlotId) -> bool) -> bool {

@@ -84,6 +84,7 @@ impl Session {
 
     /// Excludes the time so far from the statistics of the oldest request.
     pub(crate) fn restart_clock(&self) {
+        self.progress_at.set(self.local.now());
         if let Some(busy) = &mut self.state.borrow_mut().busy {
             busy.ring.restart_clock(self.local.now());
         }

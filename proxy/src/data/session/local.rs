@@ -3,10 +3,12 @@
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use codis_core::time::Time;
 use tokio::sync::Notify;
 
+use super::abandoned::DELAY_MAX;
 use super::buffer_pool::BufferPool;
 use super::subscriptions::Subscriptions;
 use crate::data::net::peers::Peers;
@@ -46,6 +48,7 @@ pub struct Local {
     pub(crate) samplers: Samplers,
     origin: Instant,
     now: Cell<u64>,
+    resumed_at: Cell<u64>,
     slow_after: u64,
     tickets: Cell<u64>,
 }
@@ -70,6 +73,7 @@ impl Local {
             origin: shared.origin,
             now: Cell::new(shared.origin.elapsed().as_micros() as u64),
             slow_after: shared.settings.slow_after(),
+            resumed_at: Cell::new(0),
             tickets: Cell::new(0),
             shared,
         })
@@ -87,6 +91,9 @@ impl Local {
         let now = self.origin.elapsed().as_micros() as u64;
         let before = self.now.replace(now);
         let gap = now.saturating_sub(before);
+        if gap > DELAY_MAX {
+            self.resumed_at.set(now);
+        }
         if gap > fence::STALL_MIN.as_micros() as u64 && before > 0 {
             let hold = self.settings.ha_hold.duration();
             self.worker_fence.raise(&self.shared.fence, gap, now, hold);
@@ -96,6 +103,16 @@ impl Local {
     /// Returns the microseconds since the process started, as of the last [`Local::tick`].
     pub fn now(&self) -> u64 {
         self.now.get()
+    }
+
+    /// Returns [`Local::now`] for pure code.
+    pub(crate) fn time(&self) -> Time {
+        Time::from_origin(Duration::from_micros(self.now()))
+    }
+
+    /// Returns true shortly after the worker has not run for a while, so that input may be old.
+    pub(crate) fn has_just_resumed(&self) -> bool {
+        self.now() - self.resumed_at.get() < DELAY_MAX
     }
 
     /// Returns the number for a new request.

@@ -18,6 +18,9 @@ pub(super) enum Replies {
 
 impl Session {
     pub(crate) fn change_replies(&self, change: ReplyChange) {
+        if matches!(change, ReplyChange::Off | ReplyChange::Skip) {
+            self.keep_interest();
+        }
         self.replies.update(|replies| match (change, replies) {
             (ReplyChange::Off, _) | (ReplyChange::Skip, Replies::Off) => Replies::Off,
             (ReplyChange::Skip, _) => Replies::Skip(2),

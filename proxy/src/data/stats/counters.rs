@@ -102,6 +102,12 @@ pub struct Counters {
     pub retries: Counter,
     /// Writes that failed with "outcome unknown".
     pub unknown: Counter,
+    /// Writes that were sent again, because the new master lacked them.
+    pub resent: Counter,
+    /// Writes that got the old master's reply, because the new one had them.
+    pub recovered: Counter,
+    /// Delayed writes that were dropped, because their client had left.
+    pub abandoned: Counter,
     /// Requests that wait for a slot or for a server that refused them by role, now.
     pub waiting: Counter,
     /// Requests that wait for a locked or migrating slot, now.
@@ -169,6 +175,9 @@ impl Default for Counters {
             sessions: Counter::default(),
             retries: Counter::default(),
             unknown: Counter::default(),
+            resent: Counter::default(),
+            recovered: Counter::default(),
+            abandoned: Counter::default(),
             waiting: Counter::default(),
             slot_waiting: Counter::default(),
             slot_waiting_bytes: Counter::default(),

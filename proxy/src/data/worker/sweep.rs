@@ -97,7 +97,7 @@ impl Sweeper {
         let (slot_waiting, slot_waiting_bytes) = router.slot_waiting();
         counters.slot_waiting.set(slot_waiting as u64);
         counters.slot_waiting_bytes.set(slot_waiting_bytes as u64);
-        let waiting = slot_waiting + backends.refused_len();
+        let waiting = slot_waiting + backends.refused_len() + backends.sweep_undecided();
         let down = conns.iter().filter(|conn| !conn.is_up());
         let queued: usize = down.map(|conn| conn.queued()).sum();
         counters.waiting.set((waiting + queued) as u64);

@@ -1,15 +1,17 @@
 //! Receives the marks of one connection from one member of the in-sync set.
 
-use std::cell::Cell;
+use std::cell::{Cell, Ref, RefCell};
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use codis_core::in_sync::Member;
+use codis_core::in_sync::marks::{Sample, Witness};
 use codis_core::in_sync::vouch::{Path, Voucher};
 use codis_core::resp::encode_command;
 use codis_runtime::tls;
+use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use super::Place;
@@ -30,6 +32,8 @@ const NO_MARKS: &str = "the subscription delivers no confirmations";
 const TRIAL_PAUSE: u64 = 10_000_000;
 /// The position in a trial, which confirms nothing.
 const TRIAL_POSITION: &str = "0000000000000000";
+/// The pause between two samples while marks arrive, in microseconds.
+const SAMPLE_PAUSE: u64 = 100_000;
 const READ_BYTES: usize = 4096;
 
 /// The task ends when this value is dropped.
@@ -43,7 +47,10 @@ pub(super) struct Subscriber {
 #[derive(Debug)]
 struct Shared {
     member: Member,
-    position: Cell<u64>,
+    witness: RefCell<Witness>,
+    /// The connection uses RESP3, so it can run `INFO`.
+    is_sampled: Cell<bool>,
+    wants_sample: Notify,
     receives_shard_marks: Cell<bool>,
     is_open: Cell<bool>,
     has_failed: Cell<bool>,
@@ -56,7 +63,9 @@ impl Subscriber {
     pub fn start(backends: &Rc<Backends>, conn: &Rc<Conn>, member: &Member) -> Self {
         let shared = Rc::new(Shared {
             member: member.clone(),
-            position: Cell::new(0),
+            witness: RefCell::default(),
+            is_sampled: Cell::new(false),
+            wants_sample: Notify::new(),
             receives_shard_marks: Cell::new(false),
             is_open: Cell::new(false),
             has_failed: Cell::new(false),
@@ -74,6 +83,21 @@ impl Subscriber {
         &self.shared.member
     }
 
+    #[inline]
+    pub fn witness(&self) -> Ref<'_, Witness> {
+        self.shared.witness.borrow()
+    }
+
+    /// Returns true if [`Self::ask`] can be answered.
+    pub fn is_sampled(&self) -> bool {
+        self.shared.is_sampled.get()
+    }
+
+    /// Asks the member for a sample.
+    pub fn ask(&self) {
+        self.shared.wants_sample.notify_one();
+    }
+
     pub fn is_of(&self, members: &[Member]) -> bool {
         members.contains(self.member())
     }
@@ -81,7 +105,7 @@ impl Subscriber {
     /// Returns true if the member is known to have a write.
     #[inline]
     pub fn has(&self, write: Place) -> bool {
-        write.end <= self.shared.position.get() || self.voucher.covers(write.reply)
+        self.witness().has(write.end) || self.voucher.covers(write.reply)
     }
 
     /// Returns true if a `SPUBLISH` at the master has arrived on the present connection.
@@ -142,11 +166,14 @@ async fn run(backends: Rc<Backends>, conn: Rc<Conn>, shared: Rc<Shared>) {
     loop {
         shared.is_open.set(false);
         shared.receives_shard_marks.set(false);
+        shared.is_sampled.set(false);
+        shared.witness.borrow_mut().handle_gap();
         let mut buf = BytesMut::new();
         let opened = open(&backends, &conn.marks.channel, member, &mut buf);
         let opened = tokio::time::timeout(OPEN_MAX, opened).await;
         match opened.unwrap_or_else(|_| Err("i/o timeout".to_owned())) {
-            Ok(stream) => {
+            Ok((stream, is_resp3)) => {
+                shared.is_sampled.set(is_resp3);
                 shared.is_open.set(true);
                 shared.has_failed.set(false);
                 shared
@@ -172,26 +199,30 @@ async fn run(backends: Rc<Backends>, conn: Rc<Conn>, shared: Rc<Shared>) {
     }
 }
 
-/// Subscribes at the member's address, if the member's process still runs there.
+/// Subscribes at the member's address, if the member's process still runs there. Returns whether
+/// the connection uses RESP3.
 async fn open(
     backends: &Backends,
     channel: &str,
     member: &Member,
     buf: &mut BytesMut,
-) -> Result<tls::Stream, String> {
+) -> Result<(tls::Stream, bool), String> {
     let settings = backends.settings();
     let stream = connect(&member.addr.to_string(), settings).await;
     let mut stream = stream.map_err(|error| error.to_string())?;
     let login = settings.server_login();
     let mut commands = Vec::from_iter(login.command());
+    commands.extend(settings.ha_resend.then(|| vec!["HELLO", "3"]));
     commands.extend([vec!["INFO", "server"], vec!["SUBSCRIBE", channel]]);
-    let mut out = Vec::new();
+    let (mut out, mut is_resp3) = (Vec::new(), false);
     commands.iter().for_each(|it| encode_command(&mut out, it));
     let written = stream.send(&out).await;
     written.map_err(|error| error.to_string())?;
     for name in commands.iter().map(|words| words[0]) {
         let reply = read_reply(&mut stream, buf).await?;
-        if reply.starts_with(b"-") {
+        if name == "HELLO" {
+            is_resp3 = reply.starts_with(b"%");
+        } else if reply.starts_with(b"-") {
             let error = rights::explain(settings, &member.addr.to_string(), name, &reply);
             return Err(format!("{name}: {error}"));
         }
@@ -201,7 +232,7 @@ async fn open(
             return Err("the member has restarted".to_owned());
         }
     }
-    Ok(stream)
+    Ok((stream, is_resp3))
 }
 
 async fn receive(
@@ -216,23 +247,58 @@ async fn receive(
     written.map_err(|error| error.to_string())?;
     // There is no trial unless the member confirms that subscription.
     let mut trial_at = u64::MAX;
+    // `None` while a reply is outstanding, at first that to `SSUBSCRIBE`.
+    let mut sample_at = None;
     loop {
+        if shared.is_sampled.get()
+            && sample_at
+                .take_if(|at| *at <= backends.local.now())
+                .is_some()
+        {
+            let written = stream.send(&raw::encode(&["INFO", "replication"])).await;
+            written.map_err(|error| error.to_string())?;
+        }
         if buf.capacity() < READ_BYTES / 4 {
             buf.reserve(READ_BYTES);
         }
-        let frame = read_reply(&mut stream, &mut buf).await?;
-        let is_shard = frame.starts_with(b"*3\r\n$8\r\nsmessage\r\n");
-        if is_shard || frame.starts_with(b"*3\r\n$7\r\nmessage\r\n") {
-            let position = position(&frame).unwrap_or(0);
-            shared.position.set(position.max(shared.position.get()));
+        let frame = tokio::select! {
+            biased;
+            frame = read_reply(&mut stream, &mut buf) => frame?,
+            () = shared.wants_sample.notified(), if sample_at.is_some() => {
+                sample_at = Some(0);
+                continue;
+            }
+        };
+        backends.local.tick();
+        let (now, kind) = (backends.local.now(), &frame[1..]);
+        let is_shard = kind.starts_with(b"3\r\n$8\r\nsmessage\r\n");
+        if is_shard || kind.starts_with(b"3\r\n$7\r\nmessage\r\n") {
+            shared
+                .witness
+                .borrow_mut()
+                .handle_mark(position(&frame).unwrap_or(0));
             shared.overtaken_at.set(None);
             shared.receives_shard_marks.update(|it| it || is_shard);
-        } else if frame.starts_with(b"*3\r\n$10\r\nssubscribe\r\n") {
-            trial_at = 0;
+            if shared.is_sampled.get() {
+                conn.ask_threshold(backends);
+            }
+        } else if kind.starts_with(b"3\r\n$10\r\nssubscribe\r\n") {
+            (trial_at, sample_at) = (0, Some(0));
+        } else if let Some(sample) = Sample::parse(&String::from_utf8_lossy(&frame)) {
+            sample_at = Some(now + SAMPLE_PAUSE);
+            shared.witness.borrow_mut().handle_sample(
+                backends.local.time(),
+                sample,
+                &conn.marks.state.borrow().sent,
+            );
+            backends.decide();
+        } else if !frame.starts_with(b"-") {
+            return Err("unexpected message".to_owned());
+        } else {
+            // Redis 6.2 lacks `SSUBSCRIBE`, and a busy member refuses `INFO`.
+            sample_at = Some(now + 1);
         }
-        backends.local.tick();
-        let now = backends.local.now();
-        if now >= trial_at && !shared.receives_shard_marks.get() {
+        if now >= trial_at && conn.is_up() && !shared.receives_shard_marks.get() {
             trial_at = now + TRIAL_PAUSE;
             let trial = raw::encode(&["SPUBLISH", channel, TRIAL_POSITION]);
             conn.push(backends, Request::internal(trial, now));

@@ -20,7 +20,7 @@ use crate::data::reply::{self, Failure};
 use crate::route::{BackendId, Table};
 
 /// Once one master has answered, the others have this long from the start.
-const PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The replies of the masters that have answered without an error; at least one.
 #[derive(Debug)]
@@ -52,8 +52,9 @@ pub(super) async fn survey(task: &Task, raw: &Bytes) -> Result<Survey, Failure> 
     task.db = 0;
     let all = masters(&task.table(), &owners::slots_of(None));
     let is_failed = |master: BackendId| {
-        let conn = task.backends().conn(master, task.db, task.lane);
-        conn.is_down() || (conn.is_up() && conn.metrics.failure().is_some())
+        task.backends()
+            .conn(master, task.db, task.lane)
+            .has_failed()
     };
     let ask = |(rank, master): (usize, &BackendId)| {
         let answer = task.send(*master, Access::ReadMaster, raw.clone());

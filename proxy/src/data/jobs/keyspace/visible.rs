@@ -5,8 +5,11 @@ use bytes::Bytes;
 use codis_core::command::{Access, Command, Handling, Keyspace, Special};
 use codis_core::resp::Value;
 use codis_core::slot::SlotId;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 
 use super::key_list::{KeyList, split_page};
+use super::survey::PATIENCE;
 use super::{accepted, bad_reply, parse};
 use crate::data::jobs::{Answer, Task};
 use crate::data::routing::dispatch::Head;
@@ -55,7 +58,28 @@ impl Listing {
             db: task.db,
             lane: task.lane,
         });
-        self.forward(task, slot, raw).await
+        let table = task.table();
+        let mut asked = vec![table.route(slot).master];
+        let is_new = |slot: &SlotId| {
+            let master = table.route(*slot).master;
+            let is_new = master.is_some() && !asked.contains(&master);
+            asked.extend(is_new.then_some(master));
+            is_new
+        };
+        let ask = |slot| self.forward(task.clone(), slot, raw.clone());
+        // A health check of an application must not depend on one group.
+        let others = async {
+            tokio::time::sleep(PATIENCE).await;
+            let answers = FuturesUnordered::from_iter(SlotId::all().filter(is_new).map(ask));
+            answers
+                .filter(|it| std::future::ready(it.is_ok()))
+                .next()
+                .await
+        };
+        tokio::select! {
+            answer = ask(slot) => answer,
+            Some(answer) = others => answer,
+        }
     }
 
     /// Filters a reply from database `db`.

@@ -164,6 +164,10 @@ impl Router {
         };
         let late = self.is_late(request.since);
         match (request.session().cloned(), route) {
+            (Some(_), Some(_)) if !late && !request.begin_attempt() => {
+                self.queues.borrow_mut().leave(&request);
+                request.finish(Reply::Shared(reply::ABANDONED), Outcome::Refused);
+            }
             (Some(session), Some(route)) if !late && !session.is_closed() => {
                 let job = Job::new(self.clone(), id, session, request, route);
                 let mut queues = self.queues.borrow_mut();

@@ -24,6 +24,7 @@ const KEYS_APART_MAX: usize = 64;
 pub(crate) struct SplitCommand {
     router: Rc<Router>,
     caller: Caller,
+    writes_sent: Cell<u32>,
     split: RefCell<Split>,
     /// The bytes so far of the large replies that are arriving, by part.
     arriving: RefCell<BTreeMap<u32, usize>>,
@@ -57,6 +58,7 @@ impl SplitCommand {
         let whole = Self {
             router,
             caller,
+            writes_sent: Cell::new(0),
             split: split.into(),
             arriving: RefCell::default(),
             outcome: Outcome::Answered.into(),
@@ -136,6 +138,14 @@ impl Composite for SplitCommand {
             };
             self.router.send(request, target);
         }
+    }
+
+    fn may_resend(&self) -> bool {
+        true
+    }
+
+    fn writes_sent(&self) -> Option<&Cell<u32>> {
+        Some(&self.writes_sent)
     }
 
     fn any_slot(&self, part: u32, test: &mut dyn FnMut(SlotId) -> bool) -> bool {

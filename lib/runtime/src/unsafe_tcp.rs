@@ -1,4 +1,4 @@
-//! Reads what the peer of a TCP socket has acknowledged.
+//! Reads the kernel's state of a TCP socket.
 
 #![allow(unsafe_code, reason = "TCP_INFO is read with getsockopt")]
 
@@ -6,10 +6,25 @@ use std::io;
 use std::os::fd::RawFd;
 use std::time::Duration;
 
-use codis_sentinel_proto::TcpAcks;
+/// A part of `TCP_INFO`.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct TcpInfo {
+    /// The segments that the peer has not acknowledged.
+    pub unacked: u32,
+    /// The retransmission timeouts in a row.
+    pub timeouts: u8,
+    /// The time since its last acknowledgement.
+    pub since_ack: Duration,
+    /// The time since its last data.
+    pub since_data: Duration,
+}
 
 /// Returns the state of a connected socket.
-pub(super) fn acks(socket: RawFd) -> io::Result<TcpAcks> {
+///
+/// # Errors
+/// It is no TCP socket.
+pub fn info(socket: RawFd) -> io::Result<TcpInfo> {
     // SAFETY: `tcp_info` has only integers, for which zero is valid.
     let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
     let mut len = size_of::<libc::tcp_info>() as libc::socklen_t;
@@ -18,10 +33,11 @@ pub(super) fn acks(socket: RawFd) -> io::Result<TcpAcks> {
     if unsafe { libc::getsockopt(socket, level, name, value, &raw mut len) } != 0 {
         return Err(io::Error::last_os_error());
     }
-    Ok(TcpAcks {
+    Ok(TcpInfo {
         unacked: info.tcpi_unacked,
         timeouts: info.tcpi_retransmits,
-        since_last: Duration::from_millis(info.tcpi_last_ack_recv.into()),
+        since_ack: Duration::from_millis(info.tcpi_last_ack_recv.into()),
+        since_data: Duration::from_millis(info.tcpi_last_data_recv.into()),
     })
 }
 
@@ -40,12 +56,12 @@ mod tests {
         let mut stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (socket, began) = (stream.as_raw_fd(), Instant::now());
         std::thread::sleep(Duration::from_millis(200));
-        assert!(acks(socket).unwrap().since_last >= Duration::from_millis(150));
+        assert!(info(socket).unwrap().since_ack >= Duration::from_millis(150));
         stream.write_all(b"\r\n").unwrap();
-        while acks(socket).unwrap().unacked > 0 {
+        while info(socket).unwrap().unacked > 0 {
             assert!(began.elapsed() < Duration::from_secs(30));
         }
-        let since_last = acks(socket).unwrap().since_last;
-        assert!(since_last + Duration::from_millis(150) < began.elapsed());
+        let since_ack = info(socket).unwrap().since_ack;
+        assert!(since_ack + Duration::from_millis(150) < began.elapsed());
     }
 }

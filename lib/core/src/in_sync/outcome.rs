@@ -1,0 +1,131 @@
+//! Decides what becomes of the requests that a failover has cut off
+//! (`docs/design/0040-writes-in-flight.md`).
+//!
+//! The promoted member has a prefix of each link. Marks show where that prefix ends, to within one
+//! batch.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::InSyncSet;
+use super::marks::{Marks, Witness};
+
+/// What a client gets for such a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Outcome {
+    /// The reply of the new master, to which it is sent again.
+    Resend,
+    /// The reply of the old master, once the new set confirms it.
+    Deliver,
+    /// An error.
+    Unknown,
+}
+
+/// What a write could do to a master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Risk {
+    /// Nothing: its time depends only on its arguments.
+    Cheap,
+    /// Block it, if its keys are large.
+    Slow,
+    /// Block it, crash it or publish a message.
+    Opaque,
+}
+
+/// How far a write has got at the old master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reach {
+    /// The host has not acknowledged it.
+    Unreceived,
+    /// The link has ended without a reply.
+    Lost,
+    /// The host has received it, and the master has stopped answering.
+    Hung,
+    /// The proxy has its reply.
+    Answered,
+}
+
+/// Decides about the requests of one link, newest first. Without a proof, all are unknown.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Resolver {
+    /// The new master has the requests that end within these positions.
+    present: Range<u64>,
+    /// It has none that ends after this position.
+    absent_after: Option<u64>,
+    /// By session: the end of its last request that has run, or may have.
+    ran: BTreeMap<u64, u64>,
+}
+
+impl Resolver {
+    /// Takes the marks at the end of the link, and the witness of the process that `new` names as
+    /// its master. Returns `None` if they prove nothing.
+    pub fn new(marks: &Marks, witness: &Witness, old: &InSyncSet, new: &InSyncSet) -> Option<Self> {
+        let sample = witness.sample.as_ref()?;
+        let is_successor = old.has(&new.master)
+            && sample.is_master
+            && sample.history == new.history
+            && sample.previous.as_ref()?.0 == old.history;
+        // A mark of a later link hides how much of this one has arrived.
+        let is_of_link = witness.seen <= marks.last();
+        let after = witness.whole_after.max(marks.void_to());
+        (is_successor && is_of_link).then(|| Self {
+            present: after + 1..witness.seen + 1,
+            absent_after: marks.first_certain(after.max(witness.seen), witness.grown_at),
+            ran: BTreeMap::new(),
+        })
+    }
+
+    /// Records a request that has run and is not judged here, such as an answered read.
+    pub fn note_run(&mut self, session: u64, end: u64) {
+        let last = self.ran.entry(session).or_default();
+        *last = end.max(*last);
+    }
+
+    /// Judges a write. `risk` is `None` if it must not be sent again, as after one such attempt.
+    pub fn write(
+        &mut self,
+        (session, end): (u64, u64),
+        reach: Reach,
+        risk: Option<Risk>,
+    ) -> Outcome {
+        if self.absent_after.is_none_or(|it| end <= it) {
+            self.note_run(session, end);
+            return self.deliver(end, reach);
+        }
+        let is_harmless = risk.is_some_and(|risk| match risk {
+            Risk::Cheap => true,
+            Risk::Slow => reach != Reach::Hung,
+            Risk::Opaque => reach == Reach::Unreceived,
+        });
+        match is_harmless && !self.is_overtaken(session, end) {
+            true => Outcome::Resend,
+            false => Outcome::Unknown,
+        }
+    }
+
+    /// Judges a read that must not see the later writes of its session.
+    pub fn read(&self, (session, end): (u64, u64), reach: Reach) -> Outcome {
+        match self.is_overtaken(session, end) {
+            true => self.deliver(end, reach),
+            false => Outcome::Resend,
+        }
+    }
+
+    fn is_overtaken(&self, session: u64, end: u64) -> bool {
+        self.ran.get(&session) > Some(&end)
+    }
+
+    fn deliver(&self, end: u64, reach: Reach) -> Outcome {
+        match reach == Reach::Answered && self.present.contains(&end) {
+            true => Outcome::Deliver,
+            false => Outcome::Unknown,
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Moves requests from the queue of a connection into the buffer of its link, between marks.
+
+use bytes::Bytes;
+use codis_core::guard::Effect;
+
+use super::Link;
+use crate::data::backend::conn::State;
+use crate::data::backend::deadlines::PROBE;
+use crate::data::backend::lease::Admitted;
+use crate::data::backend::loss::Flight;
+use crate::data::net::outgoing::{Outgoing, SHARE_BYTES_MIN};
+use crate::data::reply::{self, Reply};
+use crate::data::request::{Outcome, Request};
+
+/// The least number of bytes that one write may collect.
+const GATHER_BYTES_MIN: usize = 4 * 1024;
+
+impl Link {
+    pub(super) fn gather(&mut self) {
+        if self.backends.local.worker_fence.is_up() || self.backends.holds_back(&self.conn) {
+            return;
+        }
+        for (request, error) in self.gather_batch() {
+            request.finish(Reply::Shared(error), Outcome::Refused);
+        }
+    }
+
+    /// Returns the writes that must not be sent, with their errors.
+    fn gather_batch(&mut self) -> Vec<(Request, Bytes)> {
+        let (conn, out, local) = (&self.conn, &mut self.out, &self.backends.local);
+        let max = local.settings.backend_max_pipeline.max(1);
+        let gathered_max = local
+            .settings
+            .backend_send_bufsize
+            .as_usize()
+            .max(GATHER_BYTES_MIN);
+        let (rules, now) = (conn.rules(&self.backends), local.now());
+        let mark = |out: &mut Outgoing, state: &mut State, is_awaited| {
+            if let Some(mark) = conn.marks.next(is_awaited, state.taken, local.time()) {
+                out.copy(&mark);
+                track(state, None, mark.len(), now);
+            }
+        };
+        let state = &mut *conn.state.borrow_mut();
+        if std::mem::take(&mut state.is_probe_due) {
+            launch(out, state, Admitted::own(PROBE, now), now);
+        }
+        let (before, resends) = (state.taken, rules.has_set && local.settings.ha_resend);
+        let (mut needs_opening, mut needs_closing, mut vetoed) = (resends, false, Vec::new());
+        while !state.stalled && out.len() < gathered_max && state.flight.len() < max {
+            let Some(admitted) = state.take_next(rules.permit) else {
+                break;
+            };
+            let request = admitted.request();
+            if let Some(error) = conn.veto(request) {
+                vetoed.push((admitted.into_request(), error));
+            } else if !request.is_moot() {
+                if needs_opening && request.effect() == Effect::Write {
+                    needs_opening = false;
+                    mark(out, state, true);
+                }
+                needs_closing = needs_closing || rules.awaits_set(request);
+                launch(out, state, admitted, now);
+            }
+        }
+        let is_due =
+            needs_closing || resends && state.taken > before && conn.marks.is_stale(local.time());
+        mark(out, state, is_due);
+        if !state.waiters.is_empty() {
+            state.wake_waiters();
+        }
+        vetoed
+    }
+}
+
+/// Puts a request into the buffer. From now on it is in flight.
+#[inline]
+fn launch(out: &mut Outgoing, state: &mut State, admitted: Admitted, now: u64) {
+    let request = admitted.into_request();
+    if let Some(whole) = request.composite() {
+        if !whole.launches_on(state.link_number) {
+            request.undo_attempt();
+            return request.finish(Reply::Shared(reply::REBOUND), Outcome::Failed);
+        }
+        for _ in 0..whole.leading_replies() {
+            track(state, None, 0, now);
+        }
+    }
+    let len = request.raw.len();
+    if len < SHARE_BYTES_MIN {
+        out.copy(&request.raw);
+    } else {
+        out.push(&request.raw.to_bytes());
+    }
+    track(state, Some(request), len, now);
+}
+
+/// Notes that `len` bytes in the buffer await a reply. Without a request the reply is dropped.
+#[inline]
+fn track(state: &mut State, request: Option<Request>, len: usize, now: u64) {
+    if state.flight.is_empty() {
+        state.progress_at = now;
+    }
+    state.taken += len as u64;
+    state.flight.push_back(Flight {
+        request,
+        end: state.taken,
+    });
+}

@@ -1,0 +1,80 @@
+//! Sessions whose client has given up on a delayed request.
+//!
+//! Such a client may have reconnected and written newer values, which a late write would undo. A
+//! client that closes right after it has sent must still be served, so only a delay counts.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use super::Session;
+
+/// The longest wait for the next reply that is no delay, in microseconds.
+pub(super) const DELAY_MAX: u64 = 500_000;
+
+/// Whether the writes of a session are still wanted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Interest {
+    /// The client was still connected at this time.
+    Seen(u64),
+    /// The client does not wait for replies: it has sent `CLIENT REPLY` or `QUIT`.
+    Lasting,
+    Abandoned,
+}
+
+impl Session {
+    /// Records input that has been in the kernel for `age`, while no request was waiting.
+    pub(crate) fn note_arrival(&self, age: Duration) {
+        self.progress_at
+            .set(self.local.now().saturating_sub(age.as_micros() as u64));
+    }
+
+    /// Records that the oldest request is answered. Those behind it have shared its delay.
+    #[inline]
+    pub(super) fn note_progress(&self) {
+        self.check_interest();
+        self.progress_at.set(self.local.now());
+    }
+
+    /// Lets all writes run, unless one has been dropped already.
+    pub(crate) fn keep_interest(&self) {
+        if !self.has_dropped.get() {
+            self.interest.set(Interest::Lasting);
+        }
+    }
+
+    /// Counts a write of a request that has `sent` others. Returns false if the request must be
+    /// dropped instead. All later writes are then dropped too.
+    #[inline]
+    pub(crate) fn begin_write(&self, sent: &Cell<u32>) -> bool {
+        self.check_interest();
+        if sent.get() == 0 && self.interest.get() == Interest::Abandoned {
+            self.has_dropped.set(true);
+            self.local.counters().abandoned.add(1);
+            return false;
+        }
+        sent.update(|it| it.saturating_add(1));
+        true
+    }
+
+    #[inline]
+    fn check_interest(&self) {
+        if self.local.now() > self.progress_at.get() + DELAY_MAX {
+            self.check_socket();
+        }
+    }
+
+    /// The event for a close may not have been handled yet.
+    #[cold]
+    fn check_socket(&self) {
+        let now = self.local.now();
+        if let Interest::Seen(at) = self.interest.get() {
+            let has_ended = |id| at < now && self.local.peers.has_ended(id);
+            let has_left = self.has_hung_up() || self.peer_id.get().is_some_and(has_ended);
+            self.interest.set(if has_left {
+                Interest::Abandoned
+            } else {
+                Interest::Seen(now)
+            });
+        }
+    }
+}
