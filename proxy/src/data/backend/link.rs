@@ -126,7 +126,12 @@ impl Peer for Link {
             state.received = received.and(received.max(state.received));
             // The write would otherwise arrive after its slot has left the server.
             let end = std::mem::take(&mut state.abandoned_to);
-            if end > 0 && end + self.stream.unsent() as u64 > state.sent {
+            // The kernel would deliver it when the network heals, after the client's newer writes.
+            let is_unwanted = state.received.is_some_and(|received| {
+                let mut unreceived = state.flight.iter().rev().take_while(|it| it.end > received);
+                self.stream.is_retransmitting() && unreceived.any(Flight::is_unwanted)
+            });
+            if is_unwanted || (end > 0 && end + self.stream.unsent() as u64 > state.sent) {
                 "an abandoned write has not reached the server".clone_into(&mut self.reason);
                 return Next::Close;
             }

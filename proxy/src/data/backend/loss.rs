@@ -4,13 +4,13 @@ use std::collections::HashSet;
 use std::rc::Rc;
 
 use codis_core::command::Access;
-use codis_core::guard::Reads;
+use codis_core::guard::{Effect, Reads};
 
 use super::conn::{Conn, LinkState};
 use super::pool::Backends;
 use super::retry::{self, Sent, Verdict};
 use crate::data::reply::{self, Reply};
-use crate::data::request::{Origin, Outcome, Request};
+use crate::data::request::{Composite, Origin, Outcome, Request};
 use crate::data::session::local::Local;
 
 /// The limit on retries of a request that was at least partly sent. Otherwise a request that always
@@ -26,6 +26,15 @@ pub(crate) struct Flight {
 }
 
 impl Flight {
+    /// Returns true for a write whose client has left. A pop is exempt: its element is put back.
+    pub(super) fn is_unwanted(&self) -> bool {
+        self.request.as_ref().is_some_and(|request| {
+            request.effect() == Effect::Write
+                && request.composite().is_none_or(Composite::may_resend)
+                && request.session().is_some_and(|it| it.is_abandoned())
+        })
+    }
+
     /// Returns how much of the request was sent, given the link's count of sent bytes.
     pub(crate) fn reached(&self, sent: u64) -> Sent {
         let len = self.request.as_ref().map_or(0, |r| r.raw.len() as u64);

@@ -155,6 +155,12 @@ impl Stream {
         info.map_or(Duration::ZERO, |it| it.since_data)
     }
 
+    /// Returns true if the peer's host has not acknowledged some bytes in time. A server that is
+    /// only busy closes its window instead.
+    pub(crate) fn is_retransmitting(&self) -> bool {
+        codis_runtime::unsafe_tcp::info(self.as_raw_fd()).is_ok_and(|it| it.timeouts > 0)
+    }
+
     /// Makes the kernel drop what it has not delivered when the socket is closed.
     pub(crate) fn discard_unsent(&self) {
         let _ = rustix::net::sockopt::set_socket_linger(self, Some(Duration::ZERO));

@@ -56,6 +56,14 @@ impl Session {
         true
     }
 
+    /// Returns true if the client has left. No further write of this session is sent then.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.check_interest();
+        let is_abandoned = self.interest.get() == Interest::Abandoned;
+        self.has_dropped.update(|it| it || is_abandoned);
+        is_abandoned
+    }
+
     #[inline]
     fn check_interest(&self) {
         if self.local.now() > self.progress_at.get() + DELAY_MAX {
