@@ -21,13 +21,15 @@ use crate::failure::Failure;
 use crate::identities::setting;
 use crate::polls::unixtime;
 use crate::state::Audit;
-use crate::{promote, servers, stats};
+use crate::{groups, promote, servers, stats};
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// The pause after a switchover has failed, since each attempt may hold writes.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 /// How long a drain waits for its effects.
 const DRAIN_MAX: Duration = Duration::from_secs(45);
+/// How long the proxies may take to confirm a new master.
+const CONFIRM_MAX: Duration = Duration::from_secs(5);
 const SWITCHOVERS_AT_ONCE: usize = 4;
 
 /// The product as of the last polls.
@@ -212,7 +214,15 @@ pub async fn switch(
 ) -> Result<(), Failure> {
     let switch = |it: Switchover| async move {
         let whom = (it.group, it.to.clone());
-        let outcome = promote::promote(context, audit.clone(), whom, Silent::MayLive).await;
+        let mut outcome = promote::promote(context, audit.clone(), whom, Silent::MayLive).await;
+        let view = context.state.view();
+        let is_promoted =
+            view.cluster.master(it.group) == it.to && !view.cluster.is_promoting(it.group);
+        if outcome.is_err() && is_promoted {
+            // A promotion waits less than a second, which can be too short for a busy proxy.
+            let slots = view.cluster.slot_ids(it.group);
+            outcome = groups::settled_within(context, &slots, view.revision, CONFIRM_MAX).await;
+        }
         outcome.map_err(|error| Failure::new(format!("cannot promote {}: {error}", it.to)))
     };
     let switched = stream::iter(moves)

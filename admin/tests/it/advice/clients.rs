@@ -196,7 +196,7 @@ async fn invalidations_reach_another_proxy_or_close_the_tracking_client() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
-async fn the_end_of_a_tracking_connection_invalidates_everything_at_its_recipient() {
+async fn the_end_of_a_tracking_connection_invalidates_its_keys_at_its_recipient() {
     let product = product("").await;
     let [mut a, mut b] = pair(&product, "").await;
     ask(&mut b, "HELLO 3");
@@ -204,7 +204,7 @@ async fn the_end_of_a_tracking_connection_invalidates_everything_at_its_recipien
     ask(&mut a, &format!("CLIENT TRACKING ON REDIRECT {id}"));
     ask(&mut a, "GET k");
     drop(a);
-    assert_eq!(b.read().text(), "invalidate (nil)");
+    assert_eq!(b.read().text(), "invalidate k");
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
