@@ -82,7 +82,7 @@ impl Proxy {
         witness.handle_sample(now, sample, marks);
     }
 
-    /// Keeps the writes for these slots that may get a proof, and gives up the other requests.
+    /// Keeps the writes for these slots that may get a proof, and fails the other requests.
     pub(super) fn lose_master(&mut self, slots: &BTreeSet<u16>) {
         for op in Vec::from_iter(self.in_flight(slots)) {
             match self

@@ -117,7 +117,7 @@ impl World {
                     self.history.taint(op.key);
                 }
                 let offset = self.nodes[node].node.offset;
-                let result = match is_served {
+                let result = match is_served && self.nodes[node].promoted_at <= job.sent {
                     true => self.run_leg((proxy, node), &mut op, leg),
                     false => Err(()),
                 };

@@ -138,6 +138,8 @@ struct Member {
     inbox: VecDeque<(ConnId, CommandId, Command)>,
     /// What proxies and dashboards sent while it is frozen.
     jobs: Vec<jobs::Job>,
+    /// A promotion closes the connections of all proxies, so no earlier request runs.
+    promoted_at: Moment,
     boot: boot::Boot,
     /// The records have it in its group. A retired server keeps that group.
     is_on_record: bool,

@@ -100,6 +100,7 @@ impl World {
             self.nodes[node].boot.save_role();
             self.check_writes(self.nodes[node].node.group);
             if !was_master && follow.is_none() {
+                self.nodes[node].promoted_at = self.now;
                 self.check_acks(node);
             }
             let host = node + self.sentinels.len();

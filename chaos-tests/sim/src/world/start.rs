@@ -237,6 +237,7 @@ fn member(node: Node, master_of: Option<String>) -> Member {
         turn: 0,
         inbox: VecDeque::new(),
         jobs: Vec::new(),
+        promoted_at: Moment::default(),
         boot: boot::Boot::new(master_of),
         last_pong: BTreeMap::new(),
         last_pong_loaded: BTreeMap::new(),
