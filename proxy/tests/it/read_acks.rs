@@ -59,9 +59,8 @@ fn a_read_that_the_member_has_not_confirmed_is_repeated_at_the_next_master() {
     };
     let replies: Vec<String> = clients.iter_mut().zip(sessions).map(last).collect();
     assert_eq!(replies[..5], ["v", "0", "OK, QUEUED, v", "v", "-BUSY v"]);
-    let (read, write) = replies[5].split_once(", -").unwrap();
-    assert!(read.contains("the reply is not confirmed"), "{read}");
-    assert!(write.contains("outcome of the write is unknown"), "{write}");
+    // The new master has provably not run the write, so the read before it is repeated too.
+    assert_eq!(replies[5], "(nil), OK");
 }
 
 #[codis_bed::test]

@@ -150,6 +150,7 @@ fn no_log_has_the_secret_of_a_refused_or_unknown_command() {
                 "MIGRATE", "host", "1", "k", "0", "1", "AUTH2", "u", "marked",
             ],
             &["SENTINEL", "SET", "m", "auth-pass", "marked"],
+            &["NOSUCH", "marked"],
             &["ACL", "SETUSER", "u", ">marked"],
             &["AUTH\0", "marked"],
             &["AUTH marked"],
@@ -161,7 +162,7 @@ fn no_log_has_the_secret_of_a_refused_or_unknown_command() {
     let slow = client.text(&["SLOWLOG", "GET", "-1"]);
     let denied = client.text(&["ACL", "LOG"]);
     assert!(slow.contains("CONFIG SET requirepass (redacted)"), "{slow}");
-    assert!(denied.contains("object sentinel"), "{denied}");
+    assert!(denied.contains("object nosuch"), "{denied}");
     assert!(
         !(slow + &denied).to_lowercase().contains("marked"),
         "{denied}"

@@ -260,7 +260,7 @@ impl Backends {
         }
     }
 
-    /// Gives up the links with a request for a slot that has left its group. A copy may have taken
+    /// Abandons the links with a request for a slot that has left its group. A copy may have taken
     /// their writes along.
     pub(super) fn give_up_moved(&self, moved: &SlotSet) -> Vec<Request> {
         let has_moved = |it: &Request| it.any_slot(|slot| moved.contains(slot.get()));

@@ -273,10 +273,8 @@ async fn receive(
         let (now, kind) = (backends.local.now(), &frame[1..]);
         let is_shard = kind.starts_with(b"3\r\n$8\r\nsmessage\r\n");
         if is_shard || kind.starts_with(b"3\r\n$7\r\nmessage\r\n") {
-            shared
-                .witness
-                .borrow_mut()
-                .handle_mark(position(&frame).unwrap_or(0));
+            let position = position(&frame).unwrap_or(0);
+            shared.witness.borrow_mut().handle_mark(position);
             shared.overtaken_at.set(None);
             shared.receives_shard_marks.update(|it| it || is_shard);
             if shared.is_sampled.get() {
