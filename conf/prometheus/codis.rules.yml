@@ -286,6 +286,18 @@ groups:
             It keeps the earlier rules, and would not start again. Its log says what is wrong with
             proxy_acl_file. Fix the file, which is then reloaded.
 
+      - alert: CodisProcessSick
+        # The finding itself needs about 20 s of evidence.
+        expr: |
+          max by (product, code, object) (codis_dashboard_finding{code=~"process-slow|disk-fails"})
+        keep_firing_for: 1m
+        labels: {severity: warn}
+        annotations:
+          summary: '{{ $labels.object }} of {{ $labels.product }} answers, but it is slow or its disk fails.'
+          description: >-
+            Slowness starts no failover. `codis-admin status` shows the cause, and how to take the process
+            out without a loss.
+
       - alert: CodisNoSpare
         expr: max by (product) (codis_dashboard_finding{code="no-spare"})
         for: 1m

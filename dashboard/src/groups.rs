@@ -66,6 +66,13 @@ pub async fn add_server(
     for warning in &warnings {
         tracing::warn!(who = %audit.who, group, force, "{warning}");
     }
+    if probe
+        .findings
+        .iter()
+        .any(|it| matches!(it, codis_topom::admission::Finding::Owned { .. }))
+    {
+        crate::spares::owner::release(context, &addr, true).await?;
+    }
     let at = host::now_rfc3339();
     let decide = move |cluster: &Cluster| {
         let mut changes = match replaces {

@@ -171,12 +171,17 @@ fn others(context: &Context) -> Others {
     let members = context.polls.coordinators().into_iter();
     Others {
         coordinators: members.map(|it| (it.addr, it.is_up)).collect(),
-        dashboards: [
-            context.polls.standbys(),
-            vec![context.model.admin_addr.clone()],
-        ]
-        .concat(),
+        dashboards: dashboards(context),
     }
+}
+
+/// Returns the admin addresses of this dashboard, and of the standbys that have called it recently.
+pub(crate) fn dashboards(context: &Context) -> Vec<String> {
+    [
+        vec![context.model.admin_addr.clone()],
+        context.polls.standbys(),
+    ]
+    .concat()
 }
 
 /// Refuses to move a master that answers to a drained host.

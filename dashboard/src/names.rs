@@ -41,3 +41,18 @@ async fn resolve(hosts: &BTreeSet<String>) -> BTreeMap<String, IpAddr> {
     });
     join_all(resolved).await.into_iter().flatten().collect()
 }
+
+/// Refuses a text that is too long for an address, before any message or log quotes it.
+pub(crate) fn check_length(addr: &str) -> Result<(), crate::failure::Failure> {
+    /// The longest name in DNS, and a port.
+    const BYTES_MAX: usize = 253 + 7;
+    let refusal = || {
+        format!(
+            "an address has at most {BYTES_MAX} bytes, and this one has {}",
+            addr.len()
+        )
+    };
+    (addr.len() <= BYTES_MAX)
+        .then_some(())
+        .ok_or_else(|| crate::failure::Failure::new(refusal()))
+}

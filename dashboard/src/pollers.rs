@@ -6,6 +6,7 @@ mod causes;
 mod certificates;
 mod commands;
 pub(crate) mod coordinators;
+mod delays;
 mod followed;
 mod losses;
 mod sentinels;
@@ -14,6 +15,8 @@ mod servers;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::join;
 use tokio::task::JoinSet;
 
 pub use followed::Followed;
@@ -21,6 +24,7 @@ pub(crate) use sentinels::id_of;
 pub use sentinels::monitored;
 pub use servers::settle;
 
+use self::delays::Kind;
 use crate::context::Context;
 use crate::keyed::Keyed;
 
@@ -34,22 +38,37 @@ pub async fn watch(context: Arc<Context>) {
     others.spawn(certificates::poll(context.clone()));
     others.spawn(coordinators::poll(context.clone()));
     let (mut servers, mut sentinels) = (Keyed::default(), Keyed::default());
-    let mut idle = Keyed::default();
+    let (mut idle, mut proxies) = (Keyed::default(), Keyed::default());
+    let timed = |addr: &String, kind| delays::poll(context.clone(), addr.clone(), kind);
     let mut views = context.state.subscribe();
     loop {
         let cluster = views.borrow_and_update().cluster.clone();
         context.polls.retain(&cluster);
         let addrs = cluster.groups().flat_map(|group| &group.servers);
         servers.update(addrs.map(|server| server.addr.clone()), |addr| {
-            tokio::spawn(servers::poll(context.clone(), addr))
+            tokio::spawn(
+                join(
+                    timed(&addr, Kind::Server),
+                    servers::poll(context.clone(), addr),
+                )
+                .map(drop),
+            )
         });
         idle.update(cluster.placement().idle().cloned(), |addr| {
             tokio::spawn(crate::spares::poll(context.clone(), addr))
         });
         let addrs = cluster.sentinel().servers.iter().cloned();
         sentinels.update(addrs, |addr| {
-            tokio::spawn(sentinels::poll(context.clone(), addr))
+            tokio::spawn(
+                join(
+                    timed(&addr, Kind::Sentinel),
+                    sentinels::poll(context.clone(), addr),
+                )
+                .map(drop),
+            )
         });
+        let addrs = cluster.proxies().map(|it| it.admin_addr.clone());
+        proxies.update(addrs, |addr| tokio::spawn(timed(&addr, Kind::Proxy)));
         if views.changed().await.is_err() {
             return;
         }

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use codis_core::api::{ProxyReport, ProxyStats, SentinelStats, ServerStats};
 use codis_core::findings::{CheckedCertificate, LostWrites};
 use codis_core::series::Commands;
+use codis_core::sickness::Sickness;
 use codis_core::time::Time;
 use tokio::sync::Notify;
 
@@ -62,9 +63,27 @@ pub struct Polls {
     /// When each standby has last called.
     standbys: Mutex<BTreeMap<String, tokio::time::Instant>>,
     certificates: Mutex<Vec<CheckedCertificate>>,
+    notes: Mutex<Notes>,
+}
+
+/// What the probes besides the regular polls have found.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Notes {
+    /// The processes whose replies are often late, by address.
+    pub(crate) slow: BTreeMap<String, Sickness>,
+    /// The learners and observers of the coordinator. One that is down cannot say so.
+    pub(crate) non_voters: BTreeSet<String>,
+    /// Another dashboard that manages the proxies.
+    pub(crate) rival: Option<String>,
+    /// The running proxies that a recovery has left out of the records.
+    pub(crate) unlisted_proxies: Vec<String>,
 }
 
 impl Polls {
+    pub(crate) fn notes(&self) -> MutexGuard<'_, Notes> {
+        held(&self.notes)
+    }
+
     /// When peers are asked.
     pub const fn pace(&self) -> &Pace {
         &self.pace

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use codis_core::api::{Certificate, Membership, ProxyStats, Slot, SlowRequest};
 use codis_core::model::{Proxy, Sentinel};
-use codis_core::records::{TERM_HEADER, Term};
+use codis_core::records::{DASHBOARD_HEADER, TERM_HEADER, Term};
 use codis_core::stamp::{PRODUCT_HEADER, ProductId};
 use codis_core::table::{LAYOUT_HEADER, Layout};
 use codis_core::write_ack::WriteAck;
@@ -81,6 +81,26 @@ impl ProxyApi {
         }
         // A pooled connection may lead to the proxy that had this name's former address.
         self.client.connection(addr).get(path).await
+    }
+
+    /// Makes its calls name this dashboard.
+    pub(crate) fn of_dashboard(mut self, admin_addr: &str) -> Self {
+        self.client = self.client.with_header(DASHBOARD_HEADER, admin_addr);
+        self
+    }
+
+    /// Like [`Self::model`], for an address that may be mistyped. The password is sent only if the
+    /// peer asks for it as a proxy does.
+    pub(crate) async fn meet(&self, addr: &str) -> Result<Proxy, ClientError> {
+        let (stranger, path) = (Client::new(CONNECT_MAX, CALL_MAX), "/api/proxy/model");
+        match stranger.connection(addr).get::<Proxy>(path).await {
+            Err(error) if error.is_own_challenge() => self.model(addr).await,
+            Ok(proxy) if proxy.token.is_empty() => Err(ClientError::Answer {
+                reason: "it is not a proxy; check the address".to_owned(),
+                url: format!("http://{addr}{path}"),
+            }),
+            answer => answer,
+        }
     }
 
     /// Reads a page below `/proxy`. The proxy neither checks nor records the term of such a call.

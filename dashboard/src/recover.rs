@@ -3,6 +3,7 @@
 
 pub(crate) mod holds;
 mod masters;
+pub(crate) mod unlisted;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -39,8 +40,8 @@ enum Kind {
 }
 
 enum Answer {
-    /// With whether another dashboard calls it.
-    Proxy(Box<ProxyEvidence>, bool),
+    /// With whether a leader calls it, and the address of another dashboard that does.
+    Proxy(Box<ProxyEvidence>, bool, Option<String>),
     Sentinel(SentinelEvidence),
 }
 
@@ -150,6 +151,7 @@ async fn gather_unowned(
     cluster: &Cluster,
     from: Option<&str>,
 ) -> Result<(Evidence, Vec<String>), Failure> {
+    from.map_or(Ok(()), crate::names::check_length)?;
     let first = gather(context, cluster, from).await?;
     if first.0.other_user().is_none() {
         return Ok(first);
@@ -187,7 +189,9 @@ async fn gather(
                 ));
             };
             match answer {
-                Ok(Answer::Proxy(found, is_led)) => {
+                Ok(Answer::Proxy(found, is_led, rival)) => {
+                    let conflict = cluster.stamp().conflict(found.stamp);
+                    evidence.rival = evidence.rival.or(conflict.and(rival));
                     let is_listed = cluster.proxy(&found.record.token).is_ok();
                     if is_led && !is_listed && found.stamp.id != cluster.stamp().id {
                         evidence.led_proxy = Some(addr.clone());
@@ -264,7 +268,7 @@ async fn ask(context: &Context, addr: &str, kind: Kind) -> Result<Answer, String
 async fn ask_proxy(context: &Context, addr: &str) -> Result<Answer, String> {
     let api = &context.proxies;
     let read = async {
-        let record = api.model(addr).await?;
+        let record = api.meet(addr).await?;
         let (known, is_current) = witnesses::read_proxy(context, addr).await?;
         let slots = api.open(addr, "slots").await?;
         let stats: ProxyStats = api.open(addr, "stats").await?;
@@ -285,7 +289,11 @@ async fn ask_proxy(context: &Context, addr: &str) -> Result<Answer, String> {
         peers: is_current.then_some(known.peers),
         write_ack: stats.write_ack.unwrap_or(0),
     };
-    Ok(Answer::Proxy(Box::new(found), known.is_led))
+    let rival = known
+        .dashboards
+        .into_iter()
+        .find(|it| *it != context.model.admin_addr);
+    Ok(Answer::Proxy(Box::new(found), known.is_led, rival))
 }
 
 async fn ask_sentinel(context: &Context, addr: &str) -> Result<SentinelEvidence, peer::Error> {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use codis_core::api::{SyncProgress, Usage};
 use codis_core::buffers::Report;
 use codis_core::server_settings::NOTE_SETTING;
+use codis_core::sickness::Sickness;
 use codis_core::time::Time;
 use codis_runtime::peer::{Error, Peer};
 use codis_topom::replication::{Config, Group, Replication, SETTINGS};
@@ -35,6 +36,16 @@ pub fn progress(context: &Context) -> BTreeMap<String, SyncProgress> {
 /// Returns the disk space and the memory of the servers, by address.
 pub(crate) fn usage(context: &Context) -> Vec<(String, Usage)> {
     machine(context).usage()
+}
+
+/// Returns what is wrong with the disk of a server.
+pub(crate) fn sickness(context: &Context, addr: &str) -> Option<Sickness> {
+    machine(context).sickness(addr)
+}
+
+/// Returns for how long each replica that answers has failed to get a copy.
+pub(crate) fn failing(context: &Context) -> BTreeMap<String, Duration> {
+    machine(context).failing()
 }
 
 fn machine(context: &Context) -> MutexGuard<'_, Replication> {

@@ -307,6 +307,7 @@ async fn apply_all(
 async fn apply(context: &Context, audit: &Audit, group: u32, order: Order<'_>) -> Vec<Unapplied> {
     let wanted = context.state.cluster().server_settings().of_group(group);
     let mut servers = read_group(context, group, &wanted).await;
+    restore_files(context, audit, (group, &wanted), &mut servers, order).await;
     let master = master(&servers).cloned();
     let (mut warnings, mut differences) =
         (Vec::new(), left_over(group, &wanted, &mut servers).await);
@@ -355,6 +356,36 @@ async fn apply(context: &Context, audit: &Audit, group: u32, order: Order<'_>) -
     }
     context.polls.set_setting_differences(group, differences);
     warnings
+}
+
+/// Gives the servers that have missed a `server unset` the value of their file, if that is safe.
+async fn restore_files(
+    context: &Context,
+    audit: &Audit,
+    (group, wanted): (u32, &Values),
+    servers: &mut Group,
+    order: Order<'_>,
+) {
+    for (peer, server) in servers.iter_mut().flat_map(|it| &mut it.1) {
+        let missed = rules::missed_unsets(wanted, server, order);
+        for (name, value) in &missed {
+            let outcome = match rules::hazard(
+                name,
+                value,
+                master(&read_group(context, group, &missed).await),
+            ) {
+                Some(why) => Err(why),
+                None => configure(context, audit, peer, name, value).await,
+            };
+            if let Err(why) = outcome {
+                tracing::warn!(
+                    server = peer.addr(),
+                    why,
+                    "it keeps its {name} until its next start"
+                );
+            }
+        }
+    }
 }
 
 /// Returns the values from earlier records in which a server differs from another of its group.

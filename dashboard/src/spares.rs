@@ -1,5 +1,6 @@
 //! Adds spares, empties retired servers, and collects the polls for [`codis_topom::spares`].
 
+pub(crate) mod owner;
 mod poll;
 
 use std::time::Duration;
@@ -45,6 +46,7 @@ pub(crate) fn polls(context: &Context, cluster: &Cluster) -> Polls {
         now: unixtime(),
         servers: context.polls.of_all_servers(),
         syncs: replication::progress(context).into_keys().collect(),
+        failing: replication::failing(context),
         unconfirmed: witnesses::unconfirmed(context, cluster)
             .into_keys()
             .collect(),
@@ -82,8 +84,11 @@ pub(crate) async fn add(
     let refuse = |why: &str| Failure::new(format!("server-[{addr}] can't be added: {why}"));
     let (probe, id) = groups::probe(context, 0, addr).await?;
     // The role and the keys are checked below.
-    let is_fatal =
-        |it: &&Finding| it.weight() > Weight::Warn && !matches!(it, Finding::ReplicaOf { .. });
+    let is_fatal = |it: &&Finding| match it {
+        Finding::ReplicaOf { .. } => false,
+        Finding::Owned { .. } => !force,
+        _ => it.weight() > Weight::Warn,
+    };
     if let Some(finding) = probe.findings.iter().find(is_fatal) {
         return Err(refuse(&finding.text(0)));
     }
@@ -108,12 +113,15 @@ pub(crate) async fn add(
             empty(context, &audit, addr).await?;
         }
     }
+    owner::release(context, addr, force).await?;
     poll::once(context, addr).await;
     let name = addr.to_owned();
     let view = context
         .state
         .edit(audit, move |it| edit::add_spare(it, &name))
         .await?;
+    // This claims it.
+    poll::once(context, addr).await;
     let spares = survey(context, &view.cluster, |it| it.spares()).into_iter();
     let unfit = spares.filter(|it| it.addr == addr && !it.detail.is_empty());
     let warn = |it: codis_core::api::SpareStatus| format!("spare {addr} is unfit: {}", it.detail);

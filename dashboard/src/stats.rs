@@ -109,7 +109,13 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
     let objection = context.lease.objection();
     let unconfirmed = crate::witnesses::unconfirmed(context, cluster);
     let (store, usage) = (context.store.health().clone(), usage(context));
+    let notes = context.polls.notes().clone();
     let facts = Facts {
+        is_quota_unknown: store.is_usage_hidden() && context.settings.coordinator_name == "etcd",
+        dashboards: &hosts::dashboards(context),
+        rival: notes.rival.as_deref(),
+        unlisted_proxies: &notes.unlisted_proxies,
+        slow: &Vec::from_iter(notes.slow),
         store_error: store.error.as_deref(),
         store_usage: store.usage,
         usage: &usage,

@@ -210,6 +210,14 @@ pub async fn confirm_master(context: &Context, server: &str) -> Result<(), Failu
 async fn objection(context: &Context, server: &str) -> Option<String> {
     let cluster = context.state.cluster();
     let group = cluster.find_server(server)?.0.id;
+    if cluster.placement().uses_spares()
+        && let Ok(mut peer) = context.connect(server, crate::servers::ANSWER_MAX).await
+        && let Ok(Some(product)) = crate::spares::owner::foreign(context, &mut peer).await
+    {
+        return Some(format!(
+            "another cluster, [{product}], has it. Remove it from this one"
+        ));
+    }
     if let Some(why) = unconfirmed(context, &cluster).remove(&group) {
         return Some(format!(
             "{why}. Make sure that this dashboard reaches the sentinels"

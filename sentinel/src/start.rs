@@ -288,6 +288,7 @@ async fn serve(start: Start) -> Result<End, Error> {
     let machine = machine(&config, myid, &known)?;
     let (calls, call_receiver) = mpsc::channel(REQUESTS_LEN);
     let shared = Arc::new(shared(&config, start.endpoints.users, calls, &log));
+    codis_runtime::usage::probe_disk(start.store.path.with_file_name("."));
     codis_runtime::usage::watch(vec![start.store.path.clone()]);
     let hall = hall(&shared, start.endpoints.tls, &log)?;
     for listener in start.endpoints.listeners {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_core::identity::Seal;
 
 use crate::decide::{Before, Decision, Group, Role, decide, is_majority};
 
@@ -95,6 +96,34 @@ pub(crate) fn awaits_member<'a>(facts: &Facts<'a>) -> Option<&'a str> {
     groups.find(awaits).map(|group| group.name.as_str())
 }
 
+/// A sentinel would open a parked master that has the seal of this run.
+#[derive(Clone, Debug)]
+pub(crate) struct Offer {
+    pub(crate) name: String,
+    pub(crate) epoch: Epoch,
+    pub(crate) run_id: String,
+}
+
+/// Returns the group whose master this server is, if it starts parked and a leader then opens it.
+pub(crate) fn resumed_group(facts: &Facts<'_>, offers: &[Offer], seals: &[Seal]) -> Option<String> {
+    let Decision::Start {
+        role: Role::Master,
+        group: Some(name),
+        ..
+    } = decide(facts.sentinels, facts.answers, facts.own, facts.before)
+    else {
+        return None;
+    };
+    let newest = listed(facts, &name).filter_map(|it| it.epoch).max()?;
+    let voters = listed(facts, &name).filter_map(|it| it.voters).max();
+    let fits = |offer: &&Offer| {
+        offer.name == name
+            && offer.epoch == newest
+            && seals.iter().any(|it| it.run_id == offer.run_id)
+    };
+    (offers.iter().filter(fits).count() > voters.unwrap_or(facts.sentinels) / 2).then_some(name)
+}
+
 /// What one sentinel knows of the in-sync set of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetKnowledge {
@@ -157,13 +186,12 @@ pub fn is_unconfirmed(facts: &Facts<'_>, decision: &Decision) -> bool {
 /// Returns true if a replica must not follow its master until the sentinels have compared the two.
 /// `compared` has the groups whose master they will compare with this server.
 pub(crate) fn must_park(
-    before: &Before,
+    may_be_member: bool,
     role: &Role,
     group: Option<&str>,
     compared: &[String],
 ) -> bool {
-    let was_replica = before.role != Role::Master;
-    was_replica && *role != Role::Master && compared.iter().any(|it| Some(it.as_str()) == group)
+    may_be_member && *role != Role::Master && compared.iter().any(|it| Some(it.as_str()) == group)
 }
 
 /// Returns why a master that may lack data must not start while these servers would sync from it.

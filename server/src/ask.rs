@@ -1,28 +1,29 @@
 //! Queries all sentinels concurrently, once a second, until the server's role is decided.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod probes;
+
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::findings::is_tls_failure;
-use codis_core::identity::{Binding, ID_PREFIX, ServerId};
+use codis_core::identity::{Binding, ID_PREFIX, Seal, ServerId};
 use codis_core::topology::parking;
-use codis_runtime::peer::{Login, Peer, diagnose};
+use codis_runtime::peer::Login;
 use codis_runtime::{identity, tls};
 use sd_notify::NotifyState;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::admit::{
-    Facts, Probed, SetKnowledge, admit, awaits_member, is_set_unknown, is_unconfirmed,
-    is_unwatched, must_park, replica_at_risk, sets_aside, to_probe,
+    Facts, Offer, SetKnowledge, admit, awaits_member, is_set_unknown, is_unconfirmed, is_unwatched,
+    must_park, resumed_group, sets_aside, to_probe,
 };
 use crate::decide::{Before, Decision, Group, Role, is_majority};
 use crate::endpoint::{Endpoint, resolve};
-use crate::followers;
 use crate::listing::{Listing, ask_all};
 use crate::locate::{Disk, Place, ids, locate};
+pub use probes::probe;
+use probes::{check_followers, check_linked, probe_all};
 
 /// How long a sentinel may take to answer.
 pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -70,6 +71,8 @@ pub(crate) struct Settlement {
     pub(crate) binding: Option<Binding>,
     /// The server whose lost disk it replaces.
     pub(crate) replaces: Option<ServerId>,
+    /// It is a parked master, which a leader opens.
+    pub(crate) resumes: bool,
 }
 
 impl Settlement {
@@ -80,6 +83,7 @@ impl Settlement {
             group: before.master_of,
             binding: disk.binding,
             replaces: None,
+            resumes: false,
         }
     }
 }
@@ -92,7 +96,7 @@ pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
         is_blank: false,
         hostname: String::new(),
     };
-    let settled = settle_as(question, server, &disk, (false, Duration::MAX)).await;
+    let settled = settle_as(question, server, &disk, (false, Duration::MAX, &[])).await;
     (settled.role, settled.group)
 }
 
@@ -102,7 +106,7 @@ pub(crate) async fn settle_as(
     question: &Question,
     server: &Starting<'_>,
     disk: &Disk,
-    (has_moved, data_age): (bool, Duration),
+    (has_moved, data_age, seals): (bool, Duration, &[Seal]),
 ) -> Settlement {
     let begun = Instant::now();
     sign_of_life("asking the sentinels for the master");
@@ -113,6 +117,7 @@ pub(crate) async fn settle_as(
             failures,
             compared,
             sets,
+            offers,
         } = ask_all(question).await;
         let failures = match failures.is_empty() {
             true => String::new(),
@@ -125,6 +130,8 @@ pub(crate) async fn settle_as(
             answers: &answers,
             compared: &compared,
             sets: &sets,
+            offers: &offers,
+            seals,
             failures: &failures,
             waited: begun.elapsed(),
             data_age: data_age.saturating_add(begun.elapsed()),
@@ -162,6 +169,9 @@ struct Round<'a> {
     compared: &'a [String],
     /// See [`Listing::sets`].
     sets: &'a [SetKnowledge],
+    offers: &'a [Offer],
+    /// Those of the data files.
+    seals: &'a [Seal],
     /// The errors of the other sentinels, for messages.
     failures: &'a str,
     waited: Duration,
@@ -172,8 +182,7 @@ struct Round<'a> {
 impl Round<'_> {
     /// Returns how the server starts, or what it waits for.
     async fn decide(&self, disk: &Disk) -> Result<Settlement, String> {
-        let (server, failures) = (self.server, self.failures);
-        let place = self.locate(disk).await?;
+        let (server, place) = (self.server, self.locate(disk).await?);
         let facts = Facts {
             sentinels: self.question.sentinels.len(),
             answers: &place.answers,
@@ -184,6 +193,34 @@ impl Round<'_> {
             waited: self.waited,
             wait: self.question.wait,
         };
+        let resumed = resumed_group(&facts, self.offers, self.seals);
+        let resumes = resumed.is_some();
+        let (role, group) = match resumed {
+            Some(name) => {
+                tracing::info!(
+                    "starts as master of {name} from a clean stop: the sentinels open it"
+                );
+                (Role::ReplicaOf(parking()), Some(name))
+            }
+            None => self.choose(facts, &place, disk).await?,
+        };
+        Ok(Settlement {
+            role: place.role(role),
+            group: group.or_else(|| server.before.master_of.clone()),
+            binding: place.binding,
+            replaces: place.replaces,
+            resumes,
+        })
+    }
+
+    /// Returns the role of a server that does not resume, or what it waits for.
+    async fn choose(
+        &self,
+        facts: Facts<'_>,
+        place: &Place,
+        disk: &Disk,
+    ) -> Result<Settled, String> {
+        let (server, failures) = (self.server, self.failures);
         let servers = &probe_all(to_probe(&facts), server.login).await;
         let mut decision = admit(&Facts { servers, ..facts });
         if is_unwatched(
@@ -226,12 +263,7 @@ impl Round<'_> {
                  the sentinels reconfigure this one later"
             );
         }
-        Ok(Settlement {
-            role: place.role(self.to_follow(role, group.as_deref(), disk).await),
-            group: group.or_else(|| server.before.master_of.clone()),
-            binding: place.binding,
-            replaces: place.replaces,
-        })
+        Ok((self.to_follow(role, group.as_deref(), disk).await, group))
     }
 
     /// Returns why the sentinels cannot tell that this master has all acknowledged writes.
@@ -280,8 +312,10 @@ impl Round<'_> {
     /// Returns the role to write into the server's settings.
     async fn to_follow(&self, role: Role, group: Option<&str>, disk: &Disk) -> Role {
         let server = self.server;
-        if server.has_data
-            && (must_park(server.before, &role, group, self.compared)
+        let is_sealed = !self.seals.is_empty();
+        let may_be_member = is_sealed || server.before.role != Role::Master;
+        if (server.has_data || is_sealed)
+            && (must_park(may_be_member, &role, group, self.compared)
                 || self.may_outlast_master(&role, disk).await)
         {
             tracing::info!(
@@ -358,78 +392,6 @@ fn not_of_itself(role: Role, endpoint: &Endpoint) -> Role {
         }
         Role::ReplicaOf(_) | Role::Master => role,
     }
-}
-
-/// Refuses the start if a server with data tries to follow this one, or if that is unknown.
-async fn check_followers(server: &Starting<'_>) -> Option<Decision> {
-    let replicas = match followers::find(server.endpoint.local(), server.tls).await {
-        Ok(replicas) => replicas,
-        Err(why) => return Some(Decision::AskAgain(why)),
-    };
-    let probed = probe_all(replicas.iter().collect(), server.login).await;
-    replica_at_risk(&replicas, &probed).map(Decision::AskAgain)
-}
-
-/// Returns why a master that may lack its last writes must not open: a replica has followed its
-/// previous run and has not restarted since, or that is unknown.
-async fn check_linked(server: &Starting<'_>) -> Option<String> {
-    let replicas = match followers::find(server.endpoint.local(), server.tls).await {
-        Ok(replicas) => replicas,
-        Err(why) => return Some(why),
-    };
-    let mut linked = Vec::new();
-    for addr in replicas {
-        let ask = async {
-            let mut peer = Peer::connect_as(&addr.to_string(), server.login, ANSWER_MAX).await?;
-            peer.info().await
-        };
-        let since = ask
-            .await
-            .ok()
-            .and_then(|mut it| it.remove("master_link_down_since_seconds"));
-        if since.is_none_or(|it| it != "-1") {
-            linked.push(addr);
-        }
-    }
-    replica_at_risk(
-        &linked,
-        &probe_all(linked.iter().collect(), server.login).await,
-    )
-}
-
-/// Probes several servers concurrently, and omits those that do not answer.
-async fn probe_all(addrs: BTreeSet<&Addr>, login: &Login) -> BTreeMap<Addr, Probed> {
-    let mut asked = JoinSet::new();
-    for addr in addrs {
-        let (addr, login) = (addr.clone(), login.clone());
-        asked.spawn(async move { probe(&addr, &login).await.map(|probed| (addr, probed)) });
-    }
-    asked.join_all().await.into_iter().flatten().collect()
-}
-
-/// What another server reports, if it answers in time.
-pub async fn probe(addr: &Addr, login: &Login) -> Option<Probed> {
-    let ask = async {
-        let mut peer = Peer::connect_as(&addr.to_string(), login, ANSWER_MAX).await?;
-        peer.info_text().await
-    };
-    let text = diagnose(ask.await).await.inspect_err(|error| {
-        if is_tls_failure(&error.to_string()) {
-            tracing::warn!("cannot ask another server for its data: {error}");
-        }
-    });
-    let text = text.ok()?;
-    let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
-    field("# Keyspace")?;
-    let databases = text.lines().filter(|line| line.starts_with("db"));
-    let counts = databases.filter_map(|line| line.split_once(":keys=")?.1.split(',').next());
-    Some(Probed {
-        keys: counts
-            .map(|it| it.parse::<u64>().ok())
-            .sum::<Option<u64>>()?,
-        loading: field("loading:")? != "0",
-        uptime: Duration::from_secs(field("uptime_in_seconds:")?.parse().ok()?),
-    })
 }
 
 /// Shows `status` in `systemctl status`, and extends the start timeout.

@@ -1,5 +1,5 @@
 //! The small process that runs beside the server. It preserves the data files, reports the free
-//! memory and disk space, and carries out a stop.
+//! memory and the state of the disk, and carries out a stop.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -11,16 +11,20 @@ use std::{env, thread};
 use anyhow::{Context as _, ensure};
 use codis_core::buffers::{MIB, Memory, Report};
 use codis_core::server_settings::NOTE_SETTING;
+use codis_core::sickness::Sickness;
+use codis_core::topology::parking;
 use codis_runtime::peer::Peer;
 use codis_runtime::{telemetry, tls, usage};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::time::sleep;
 
 use crate::data::DataFiles;
+use crate::decide::Role;
 use crate::identity::Identity;
 use crate::local::Local;
 use crate::operator::Operator;
 use crate::preserver;
+use crate::seal::SealFile;
 use crate::start::{block_on, stop_wait, tls_options};
 use crate::state::State;
 use crate::stopper::{self, Stopper};
@@ -30,6 +34,10 @@ use crate::tls::Directives;
 pub(crate) const FLAG: &str = "--keep-files-of";
 /// With less free space, a disk may be too small for a sync.
 const DISK_LOW: u64 = 1024 * MIB;
+/// So many servers of this size may share the disk.
+const DISK_SHARERS: u64 = 16;
+/// How often the state of the server is read between two measurements.
+const LOOKS: u32 = 4;
 /// How often the memory is measured.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
@@ -78,11 +86,17 @@ pub(crate) fn run(server: &str, state_dir: &Path) -> anyhow::Result<Infallible> 
             tracing::warn!("the data files cannot be set aside after a failover: {error}");
         }
         if stopper::is_deferred() {
-            stopper::await_signal(pid);
+            let seal = SealFile::new(state_dir);
+            let mut is_sealed = seal.exists();
+            stopper::await_signal(pid, || {
+                if is_sealed && !settings.as_ref().is_some_and(Settings::is_parked) {
+                    is_sealed = seal.remove().is_err() && seal.exists();
+                }
+            });
             if let Ok(Some(identity)) = Identity::find(state_dir) {
                 identity.set_running(false);
             }
-            if let Err(error) = stop(pid, settings.as_ref(), &log) {
+            if let Err(error) = stop(pid, settings.as_ref(), seal, &log) {
                 tracing::error!("cannot stop the server, so send it SIGINT: {error:#}");
             }
         }
@@ -93,13 +107,20 @@ pub(crate) fn run(server: &str, state_dir: &Path) -> anyhow::Result<Infallible> 
     })
 }
 
-fn stop(pid: u32, settings: Option<&Settings>, log: &telemetry::Handle) -> anyhow::Result<()> {
+fn stop(
+    pid: u32,
+    settings: Option<&Settings>,
+    seal: SealFile,
+    log: &telemetry::Handle,
+) -> anyhow::Result<()> {
     let stopper = Stopper {
         pid,
         log,
         local: settings.and_then(|it| it.local().ok()),
         patience: stop_wait()?,
-        needs_snapshot: &|| settings.is_some_and(Settings::needs_snapshot),
+        needs_snapshot: &|has_keys| settings.is_some_and(|it| it.needs_snapshot(has_keys)),
+        files: &|| settings?.appended_files(),
+        seal,
         has_appended: settings.is_some_and(|it| appends(&it.in_force)),
     };
     block_on(async {
@@ -151,11 +172,21 @@ impl Settings {
         )
     }
 
+    fn appended_files(&self) -> Option<DataFiles> {
+        DataFiles::of_form(&self.in_force, &self.state_dir, true).ok()
+    }
+
+    /// Returns true if the role that the server has saved is that of a parked one.
+    fn is_parked(&self) -> bool {
+        let saved = State::open(&self.state_dir).and_then(|it| it.before(&self.in_force));
+        saved.is_ok_and(|it| it.role == Role::ReplicaOf(parking()))
+    }
+
     /// Returns true if the append-only files are gone, or the next start will have `appendonly no`:
     /// the operator has turned it off, or a change at run time was not saved.
-    fn needs_snapshot(&self) -> bool {
-        let files = DataFiles::of_form(&self.in_force, &self.state_dir, true);
-        if !files.is_ok_and(|it| it.has_data()) {
+    fn needs_snapshot(&self, has_keys: bool) -> bool {
+        let exist = |it: DataFiles| it.has_data() || (!has_keys && it.written_at().is_some());
+        if !self.appended_files().is_some_and(exist) {
             return true;
         }
         let now = Operator::read(&self.file.file, "");
@@ -174,8 +205,14 @@ impl Settings {
         let noted = Memory::read(note).context("the memory is unknown")?;
         let local = Local::new(&self.state_dir, &self.in_force, &self.file)?;
         let (mut is_needed, mut server) = (false, None);
+        usage::probe_disk(local.dir().to_owned());
+        // One bit for each recent look at the server.
+        let mut waits = 0_u64;
         loop {
-            sleep(MEASURE_EVERY).await;
+            for _ in 0..LOOKS {
+                sleep(MEASURE_EVERY / LOOKS).await;
+                waits = waits << 1 | u64::from(waits_for_disk(pid));
+            }
             let Some((memory, free)) = usage::measure_memory(Path::new("/"), pid) else {
                 continue;
             };
@@ -184,12 +221,30 @@ impl Settings {
                 memory,
                 disk: disk.map(|it| it.free()),
                 disk_size: disk.map(|it| it.limit),
+                sickness: self.sickness(waits),
             };
-            is_needed |= is_news(noted, (memory, free), report.disk);
+            is_needed |= report.sickness.is_some() || is_news(noted, (memory, free), report.disk);
             if is_needed && self.report(pid, &mut server, report).await.is_err() {
                 sleep(MEASURE_EVERY * 2).await;
             }
         }
+    }
+
+    /// Returns what is wrong with the disk. A slow `fsync` alone delays no client.
+    fn sickness(&self, waits: u64) -> Option<Sickness> {
+        let syncs_each_write = || {
+            let saved = State::open(&self.state_dir)
+                .ok()
+                .and_then(|it| it.last_settings());
+            saved.is_some_and(|it| {
+                it.value(&["appendfsync"])
+                    .is_some_and(|it| it.eq_ignore_ascii_case("always"))
+            })
+        };
+        let is_slow = waits.count_ones() > u64::BITS / 2 && !syncs_each_write();
+        usage::disk_sickness()
+            .filter(|it| it.disables())
+            .or(is_slow.then_some(Sickness::DiskSlow))
     }
 
     /// Names a connection after the report. Every user may do that with `HELLO`.
@@ -211,12 +266,19 @@ impl Settings {
     }
 }
 
-/// Returns true if the disk is nearly full, or the memory has changed enough to matter.
+/// Returns true if the server's main thread is in an uninterruptible wait.
+fn waits_for_disk(pid: u32) -> bool {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    stat.rsplit_once(") ")
+        .is_some_and(|it| it.1.starts_with('D'))
+}
+
+/// Returns true if the disk may be too full, or the memory has changed enough to matter.
 fn is_news(noted: Memory, (now, free): (Memory, u64), disk: Option<u64>) -> bool {
     let limit = |it: Memory| it.container.map(|(_, limit)| limit / MIB);
     limit(noted) != limit(now)
         || noted.available.abs_diff(now.available) > (free / 8).max(16 * MIB)
-        || disk.is_some_and(|it| it <= DISK_LOW)
+        || disk.is_some_and(|it| it <= DISK_LOW + now.available.saturating_sub(free) * DISK_SHARERS)
 }
 
 fn appends(settings: &Operator) -> bool {

@@ -2,6 +2,7 @@
 
 mod damage;
 mod other_form;
+mod tail;
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -75,6 +76,32 @@ impl DataFiles {
             is_appended,
             snapshot: operator.snapshot_name().to_owned(),
         })
+    }
+
+    /// Returns the append-only files that the server loads, in that order.
+    pub(crate) fn parts(&self) -> io::Result<Vec<PathBuf>> {
+        let all = self
+            .files
+            .iter()
+            .filter(|_| self.is_appended)
+            .map(|it| self.dir.join(it));
+        let Some(manifest) = all.clone().find(|it| is_manifest(it)) else {
+            return Ok(all.collect());
+        };
+        let part = |line: &str| {
+            let words = codis_core::lex::split_text(line)?;
+            let value = |key| {
+                words
+                    .chunks_exact(2)
+                    .find(|it| it[0] == key)
+                    .map(|it| &it[1])
+            };
+            (value("type")? != "h").then_some(manifest.with_file_name(value("file")?))
+        };
+        Ok(fs::read_to_string(&manifest)?
+            .lines()
+            .filter_map(part)
+            .collect())
     }
 
     /// Whether the server will load any keys or commands.

@@ -8,8 +8,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, bail};
 use codis_core::identity::{
-    Binding, CRASHED, ID_PREFIX, NO_PASSWORD, REPLACES_PREFIX, REPLICATION_RIGHTS, ServerId,
-    WRITTEN_PREFIX,
+    Binding, CRASHED, ID_PREFIX, NO_PASSWORD, REPLACES_PREFIX, REPLICATION_RIGHTS, Seal, ServerId,
+    Tail, WRITTEN_PREFIX,
 };
 use codis_runtime::config::read_text;
 use codis_runtime::{host, identity};
@@ -79,12 +79,13 @@ impl Identity {
     }
 
     /// Records this start. Returns a path to `file` in the state directory that shows the ids,
-    /// and how the previous run ended.
+    /// how the previous run ended, and the `evidence` about the data files.
     pub(crate) fn record(
         &self,
         file: &Path,
         replaces: Option<ServerId>,
         last: LastRun,
+        evidence: &[String],
     ) -> anyhow::Result<PathBuf> {
         let lines: Vec<String> = host::addresses()
             .iter()
@@ -109,6 +110,10 @@ impl Identity {
                 Ok(Some(name)) => path.extend([name.as_str(), ".."]),
                 Err(error) => tracing::warn!("cannot write to {}: {error}", self.dir.display()),
             }
+        }
+        match self.mark_evidence(evidence) {
+            Ok(()) => path.extend(evidence.iter().flat_map(|it| [it, ".."])),
+            Err(error) => tracing::warn!("cannot write to {}: {error}", self.dir.display()),
         }
         if let Some(id) = replaces.or(earlier.first().copied()) {
             path.extend([&format!("{REPLACES_PREFIX}{id}"), ".."]);
@@ -145,6 +150,18 @@ impl Identity {
             return Ok(None);
         }
         fs::create_dir_all(self.dir.join(CRASHED)).map(|()| Some(CRASHED.to_owned()))
+    }
+
+    /// Replaces the directories whose names show seals and tails.
+    fn mark_evidence(&self, names: &[String]) -> io::Result<()> {
+        for prefix in [Seal::PREFIX, Tail::PREFIX] {
+            for earlier in suffixes_in::<String>(&self.dir, prefix)? {
+                fs::remove_dir(self.dir.join(format!("{prefix}{earlier}")))?;
+            }
+        }
+        names
+            .iter()
+            .try_for_each(|it| fs::create_dir_all(self.dir.join(it)))
     }
 
     /// Replaces the directory whose name has the time of the last write. Returns that name.

@@ -26,6 +26,7 @@ mod owner;
 mod preserver;
 mod product;
 mod running;
+mod seal;
 pub mod start;
 pub mod state;
 mod stop;

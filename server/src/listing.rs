@@ -6,13 +6,13 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::identity::Roster;
-use codis_core::topology::{COMPARES_MEMBERS, SET_UNKNOWN, Topology};
+use codis_core::topology::{COMPARES_MEMBERS, RESUMES_PREFIX, SET_UNKNOWN, Topology};
 use codis_runtime::peer::{Error, Fields, Login, Peer, diagnose};
 use codis_runtime::sentinels::connect;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::admit::SetKnowledge;
+use crate::admit::{Offer, SetKnowledge};
 use crate::ask::{ANSWER_MAX, Question};
 use crate::decide::{FAILING_OVER, Group, is_majority};
 
@@ -30,6 +30,8 @@ pub(crate) struct Listing {
     pub(crate) compared: Vec<String>,
     /// What each sentinel knows of each group that may have an in-sync set.
     pub(crate) sets: Vec<SetKnowledge>,
+    /// The offers of all sentinels.
+    pub(crate) offers: Vec<Offer>,
 }
 
 /// The reply of one sentinel.
@@ -39,6 +41,7 @@ struct Listed {
     groups: Vec<Group>,
     compared: Vec<String>,
     sets: Vec<SetKnowledge>,
+    offers: Vec<Offer>,
 }
 
 /// Asks all sentinels concurrently.
@@ -51,7 +54,7 @@ pub(crate) async fn ask_all(question: &Question) -> Listing {
         silent.insert(task.id(), sentinel);
     }
     let (mut answers, mut failures, mut compared) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut sets, mut counted) = (Vec::new(), BTreeSet::new());
+    let (mut sets, mut offers, mut counted) = (Vec::new(), Vec::new(), BTreeSet::new());
     let mut deadline = Instant::now() + ANSWER_MAX;
     while let Ok(Some(ended)) = timeout_at(deadline, asked.join_next_with_id()).await {
         let Ok((id, outcome)) = ended else { continue };
@@ -63,6 +66,7 @@ pub(crate) async fn ask_all(question: &Question) -> Listing {
                 answers.push(listed.groups);
                 compared.extend(listed.compared);
                 sets.extend(listed.sets);
+                offers.extend(listed.offers);
             }
             (Err(error @ Error::Refused(_)), Some(sentinel)) => {
                 failures.push(format!("{sentinel}: {error}"));
@@ -80,6 +84,7 @@ pub(crate) async fn ask_all(question: &Question) -> Listing {
         failures,
         compared,
         sets,
+        offers,
     }
 }
 
@@ -94,6 +99,7 @@ async fn list(sentinel: &str, login: &Login) -> Result<Listed, Error> {
                 id,
                 compared: compared.map(|it| it.name.clone()).collect(),
                 sets: records.iter().filter_map(knowledge).collect(),
+                offers: records.iter().filter_map(offer).collect(),
                 groups: records.into_iter().map(Group::from).collect(),
             })
         }
@@ -107,6 +113,17 @@ async fn list(sentinel: &str, login: &Login) -> Result<Listed, Error> {
 
 fn has_flag(record: &Topology, flag: &str) -> bool {
     record.flags.iter().any(|it| it == flag)
+}
+
+fn offer(record: &Topology) -> Option<Offer> {
+    let mut flags = record.flags.iter();
+    Some(Offer {
+        run_id: flags
+            .find_map(|it| it.strip_prefix(RESUMES_PREFIX))?
+            .to_owned(),
+        name: record.name.clone(),
+        epoch: record.epoch,
+    })
 }
 
 fn knowledge(record: &Topology) -> Option<SetKnowledge> {

@@ -7,8 +7,8 @@ use std::process::Command;
 use codis_core::buffers::{LIMIT_SETTING, Limit, Memory, usable};
 use codis_core::lex::quote;
 use codis_core::server_settings::{
-    FILE_PREFIX, FILE_SETTINGS, NOTE_SETTING, REPLICA_LIMIT, Setting, Values, argument, parameter,
-    parse, write_note, write_pairs,
+    FILE_PREFIX, FILE_SETTINGS, NOTE_SETTING, OWNER_PREFIX, REPLICA_LIMIT, Setting, Values,
+    argument, parameter, parse, write_note, write_pairs,
 };
 
 use crate::operator::Operator;
@@ -20,6 +20,7 @@ const MAXMEMORY: &str = "maxmemory";
 /// Returns the lines that put these settings in force, and keep them for the next start.
 pub(crate) fn lines(
     noted: Values,
+    owner: &Values,
     operator: &Operator,
     program: &Path,
     memory: Option<Memory>,
@@ -29,6 +30,7 @@ pub(crate) fn lines(
     let of_file = |(name, _): (&str, _)| parse(name, operator.value(&[name])?).ok();
     let file = FILE_SETTINGS.into_iter().filter_map(of_file).flatten();
     let note = write_pairs(&note, FILE_PREFIX, &file.collect());
+    let note = write_pairs(&note, OWNER_PREFIX, owner);
     let limit = memory.and_then(|it| first_limit(&noted, operator, it));
     let limit = limit.map(|it| line(REPLICA_LIMIT, &it.to_string()));
     let ask = || Command::new(program).arg("--version").output().ok();

@@ -1,5 +1,7 @@
 //! From the command line to the running server.
 
+mod files;
+
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::env;
@@ -19,19 +21,20 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::runtime::Builder;
 
-use crate::admit::sets_aside;
+use self::files::{evidence, keep_files, last_run, repair, replace_damaged};
 use crate::args::{Arguments, HELP, Invocation, parse};
-use crate::ask::{Question, Settlement, Starting, probe, settle_as};
+use crate::ask::{Question, Settlement, Starting, settle_as};
 use crate::data::DataFiles;
 use crate::decide::Role;
-use crate::identity::{Identity, LastRun, binding_lines};
+use crate::identity::{Identity, binding_lines};
 use crate::local::Local;
 use crate::locate::Disk;
 use crate::operator::{Operator, WILDCARDS};
 use crate::running::Running;
+use crate::seal::SealFile;
 use crate::state::State;
 use crate::tls::Directives;
-use crate::{companion, data, followers, owner, product, stopper};
+use crate::{companion, followers, owner, product, stopper};
 
 const SENTINELS: &str = "CODIS_SENTINELS";
 const SENTINEL_AUTH: &str = "CODIS_SENTINEL_AUTH";
@@ -152,83 +155,62 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
                 tls: &install_tls(&Directives::new(&operator, &dir))?,
             };
             block_on(async {
-                let last_run = (identity.has_moved(), files.age());
+                let seals = SealFile::new(&dir).read(&files);
+                let last_run = (identity.has_moved(), files.age(), &seals[..]);
                 let settled = settle_as(&question, &starting, &disk, last_run).await;
                 followers::announce_full_disk(operator.data_dir(&dir), &starting).await;
                 // After the role is decided: a snapshot may be old, so a replica with data must be
                 // preferred to it.
                 files.adopt_snapshot(&operator)?;
-                keep_files(&files, &starting, &settled.role)
-                    .await
-                    .map(|()| settled)
+                keep_files(&files, &starting, &settled).await?;
+                Ok(settled)
             })?
         }
         None => {
-            tracing::info!(
-                "starts as {}, its last role: {SENTINELS} is not set",
-                before.role
-            );
+            let role = &before.role;
+            tracing::info!("starts as {role}, its last role: {SENTINELS} is not set");
             files.adopt_snapshot(&operator)?;
-            Settlement::unasked(before, disk)
+            Settlement::unasked(before.clone(), disk)
         }
     };
     if identity.has_failed_early(last) && files.are_damaged(&program) {
         block_on(replace_damaged(&mut files, &settled.role, &login))?;
     }
     check_start(&operator, &files, &settled.role, &permit)?;
-    let file = identity.record(&state.file(), settled.replaces, last)?;
+    let is_deposed = before.role == Role::Master && settled.role != Role::Master;
+    let evidence = evidence(&dir, &files, is_outdated || is_deposed);
+    let file = identity.record(&state.file(), settled.replaces, last, &evidence)?;
     let product = product_lines(&state, &operator, &program);
     state.write(&(settings(&state, &operator, &dir, &settled) + &product))?;
     log.flush();
+    start_companion(&operator, &identity, &dir, (lock, data_lock))?;
+    execute(&program, &file)
+}
+
+/// Starts the companion, and sets what it and the server inherit.
+fn start_companion(
+    operator: &Operator,
+    identity: &Identity,
+    dir: &Path,
+    (lock, data_lock): (File, Option<File>),
+) -> anyhow::Result<()> {
     // The server would rewrite the file as world-readable, and it may contain passwords.
     umask(umask(Mode::empty()) | Mode::RWXO);
-    stopper::defer_signal(&operator)?;
+    stopper::defer_signal(operator)?;
     // Otherwise no process would record the stop.
     identity.set_running(stopper::is_deferred());
-    companion::spawn(&dir, lock, data_lock)?;
-    execute(&program, &file)
+    companion::spawn(dir, lock, data_lock)
 }
 
 fn product_lines(state: &State, operator: &Operator, program: &Path) -> String {
     let memory = usage::measure_memory(Path::new("/"), std::process::id()).map(|it| it.0);
-    product::lines(state.product_settings(), operator, program, memory)
-}
-
-fn last_run(state: &State, files: &DataFiles) -> LastRun {
-    let settings = state.last_settings();
-    let has = |name: &str, value: &str| {
-        let found = settings.as_ref().and_then(|it| it.value(&[name]));
-        found.is_some_and(|it| it.eq_ignore_ascii_case(value))
-    };
-    LastRun {
-        written_at: files.written_at(),
-        has_synced: has("appendonly", "yes") && has("appendfsync", "always"),
-    }
-}
-
-/// Removes what a crash has left. Returns true if the files are from before the last full sync.
-fn repair(
-    arguments: &Arguments,
-    operator: &Operator,
-    dir: &Path,
-    files: &DataFiles,
-) -> anyhow::Result<bool> {
-    let is_outdated = files.are_outdated(operator);
-    files.trim_unwritten()?;
-    if is_outdated {
-        tracing::warn!(
-            "the server has crashed before it had saved its last full sync. Its files are older, \
-             so it counts as without data until its role is decided"
-        );
-        // The unfinished files are the evidence for the next start.
-        return Ok(true);
-    }
-    // Other servers may use a `dir` that the operator has named.
-    let is_private = arguments.state_dir.is_some() || env::var_os(STATE_DIRECTORY).is_some();
-    if is_private && operator.data_dir(dir) == dir {
-        data::remove_unfinished(dir);
-    }
-    Ok(false)
+    product::lines(
+        state.product_settings(),
+        &state.owner(),
+        operator,
+        program,
+        memory,
+    )
 }
 
 fn warn_of_settings(state: &State, operator: &Operator, dir: &Path) {
@@ -333,49 +315,6 @@ fn open_state(dir: &Path, operator: &Operator) -> anyhow::Result<(State, File)> 
     );
     owner::check(&state, operator)?;
     Ok((state, lock))
-}
-
-/// Sets the files aside if a master that may lack some of their data is about to replace them.
-async fn keep_files(files: &DataFiles, server: &Starting<'_>, role: &Role) -> anyhow::Result<()> {
-    let (Role::ReplicaOf(master), true) = (role, files.has_data()) else {
-        return Ok(());
-    };
-    let probed = match server.before.role == *role {
-        true => probe(master, server.login).await,
-        false => None,
-    };
-    if sets_aside(server.before, role, probed.as_ref(), files.age()) {
-        let set = files.set_aside().context(
-            "set the data files aside before the master replaces them: free some disk space, or \
-             move them away yourself",
-        )?;
-        let set = set.display();
-        tracing::warn!("{master} may lack some of this server's data: its files are kept in {set}");
-    }
-    Ok(())
-}
-
-/// Sets damaged files aside if a running master has the data. Otherwise the server tries them,
-/// since it accepts some files that its checker rejects.
-async fn replace_damaged(files: &mut DataFiles, role: &Role, login: &Login) -> anyhow::Result<()> {
-    let master = match role {
-        Role::ReplicaOf(master) => probe(master, login).await,
-        Role::Master => None,
-    };
-    if master.is_none_or(|it| it.loading) {
-        tracing::error!(
-            "the data files are damaged, and no master can replace them: if the server does not \
-             start, follow \"Damaged data files\" in the runbook"
-        );
-        return Ok(());
-    }
-    let set = files
-        .set_aside()
-        .and_then(|set| files.remove().map(|()| set));
-    let set = set.context("set the damaged data files aside: move them away yourself")?;
-    let set = set.display();
-    tracing::warn!("the data files are damaged: they are kept in {set}, and the server syncs");
-    Ok(())
 }
 
 /// Reads an environment variable; an empty one counts as not set.

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use codis_core::identity::{Binding, NO_PASSWORD};
 use codis_core::lex::{quote, split_text};
-use codis_core::server_settings::{NOTE_SETTING, Values, read_note};
+use codis_core::server_settings::{NOTE_SETTING, OWNER_PREFIX, Values, read_note, read_pairs};
 use codis_runtime::config::read_text;
 use codis_runtime::peer::Login;
 
@@ -209,10 +209,21 @@ impl State {
 
     /// Returns the settings of the product that the server had in its last run.
     pub(crate) fn product_settings(&self) -> Values {
+        read_note(self.last_note())
+    }
+
+    /// Returns the product that has the server as a spare. Once it is bound, the binding says that.
+    pub(crate) fn owner(&self) -> Values {
+        let mut owner = read_pairs(self.last_note(), OWNER_PREFIX);
+        owner.retain(|_, _| self.binding().is_none());
+        owner
+    }
+
+    fn last_note(&self) -> &str {
         let note = self
             .last_values(&[NOTE_SETTING])
             .and_then(<[String]>::first);
-        read_note(note.map_or("", String::as_str))
+        note.map_or("", String::as_str)
     }
 
     /// Returns true if the server had a TLS port in its last run, and the operator's file has none.

@@ -5,17 +5,21 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use codis_runtime::peer::{Error, Peer};
 use codis_runtime::telemetry;
 use nix::sys::signal::{SigSet, Signal::SIGTERM};
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::time::sleep;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 
+use crate::data::DataFiles;
 use crate::local::{Local, Log, REWRITE_PREFIX};
 use crate::operator::Operator;
+use crate::seal::{self, SealFile};
 use crate::stop::{Seen, Step, Stop};
 
+const UNSEALED: &str = "the data files get no proof of a clean stop";
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 /// How long a stop waits for its own log lines to be written.
 const LOG_MAX: Duration = Duration::from_secs(5);
@@ -40,9 +44,10 @@ pub(crate) fn is_deferred() -> bool {
     SigSet::thread_get_mask().is_ok_and(|it| it.contains(SIGTERM))
 }
 
-/// Returns once the process has received SIGTERM.
-pub(crate) fn await_signal(pid: u32) {
+/// Returns once the process has received SIGTERM, and calls `tick` until then.
+pub(crate) fn await_signal(pid: u32, mut tick: impl FnMut()) {
     while is_pending(pid) != Some(true) {
+        tick();
         std::thread::sleep(CHECK_EVERY);
     }
 }
@@ -64,10 +69,14 @@ pub(crate) struct Stopper<'a> {
     pub(crate) local: Option<Local>,
     /// `CODIS_STOP_WAIT`.
     pub(crate) patience: Duration,
-    /// Returns true if the next start will not load the append-only files.
-    pub(crate) needs_snapshot: &'a dyn Fn() -> bool,
+    /// Returns true if the next start will not load the append-only files. The argument says
+    /// whether the server may have keys.
+    pub(crate) needs_snapshot: &'a dyn Fn(bool) -> bool,
     /// It was started with `appendonly yes`, so it may have no points for snapshots.
     pub(crate) has_appended: bool,
+    /// Finds the append-only files.
+    pub(crate) files: &'a dyn Fn() -> Option<DataFiles>,
+    pub(crate) seal: SealFile,
 }
 
 impl Stopper<'_> {
@@ -134,11 +143,24 @@ impl Stopper<'_> {
         };
         let saves = match log {
             Log::Off if !self.has_appended => return self.interrupt(),
-            Log::Complete => (self.needs_snapshot)(),
+            Log::Complete => {
+                let text = peer.info_text().await;
+                (self.needs_snapshot)(text.ok().is_none_or(|it| it.contains(":keys=")))
+            }
             Log::Off | Log::Writing | Log::Failed => true,
         };
         if log == Log::Failed {
             tracing::error!("the append-only file lacks writes, because writing to it has failed");
+        }
+        if !saves {
+            match self.pause_and_seal(&mut peer).await {
+                Ok(true) => return self.interrupt(),
+                Ok(false) => tracing::warn!("{UNSEALED}: allow CLIENT PAUSE for its masteruser"),
+                Err(error) => {
+                    tracing::warn!("{UNSEALED}: {error:#}");
+                    return self.interrupt();
+                }
+            }
         }
         self.log.wait_written(LOG_MAX);
         if !shut_down(&mut peer, &[if saves { "SAVE" } else { "NOSAVE" }]).await {
@@ -147,6 +169,24 @@ impl Stopper<'_> {
             }
             self.interrupt();
         }
+    }
+
+    /// Returns false if the server refuses the pause, and so still takes commands.
+    async fn pause_and_seal(&self, server: &mut Peer) -> anyhow::Result<bool> {
+        let Some(info) = seal::pause(server).await? else {
+            return Ok(false);
+        };
+        let log = self.local.as_ref().map(|it| it.log(&info));
+        ensure!(log == Some(Log::Complete), "a sync is replacing them");
+        let (seal, files) = (
+            self.seal.clone(),
+            (self.files)().context("they cannot be listed")?,
+        );
+        let written = spawn_blocking(move || seal.write(&files, &info));
+        timeout(self.patience / 2, written)
+            .await
+            .context("the disk does not answer")???;
+        Ok(true)
     }
 
     async fn kill(&self) {

@@ -25,6 +25,7 @@ mod restore;
 mod sentinels;
 mod servers;
 mod settings;
+mod sickness;
 mod syncs;
 mod write_ack;
 

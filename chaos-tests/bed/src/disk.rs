@@ -86,13 +86,13 @@ impl Disk {
 
     /// Remounts with `mode`, which is `ro` or `rw`.
     pub fn remount(&self, mode: &str) {
-        let options = format!("remount,{mode}");
-        run(
-            "mount",
-            &["-o", &options],
-            &self.path,
-            "the disk is mounted again",
-        );
+        crate::plain::wait_for("no file is open for writing", || {
+            let mut mount = Command::new("mount");
+            mount
+                .args(["-o", &format!("remount,{mode}")])
+                .arg(&self.path);
+            mount.status().unwrap().success()
+        });
     }
 }
 

@@ -29,6 +29,9 @@ impl Check {
                 let sets = subsets_without(master).map(Some).chain([None]);
                 sets.map(LeaderStep::Confirm).for_each(&mut add);
                 replicas.clone().map(LeaderStep::Choose).for_each(&mut add);
+                if state.server(master).is_sealed() {
+                    add(LeaderStep::Open);
+                }
                 if self.can_inject(state, Fault::ForcedPromotion) {
                     replicas.map(LeaderStep::Force).for_each(&mut add);
                 }
@@ -73,6 +76,7 @@ impl Check {
                 Some(())
             }
             (LeaderStep::Confirm(members), _) => self.confirm(state, index, members),
+            (LeaderStep::Open, _) if is_timely => self.open(state, index),
             (LeaderStep::Choose(to), _) => self.choose(state, index, to, false),
             (LeaderStep::Force(to), _) => self.choose(state, index, to, true),
             (LeaderStep::Promote, Course::Promoting(choice)) if is_timely && !choice.is_keeping => {
@@ -148,7 +152,7 @@ impl Check {
             let is_member = self.allows(sets::is_member(set, parent, report));
             is_member.then_some(report.history)
         };
-        let is_member = member(to).is_some();
+        let is_member = member(to).is_some() || self.is_whole(state, index, to);
         let master = state.report(sentinel.view.master);
         // While the master is down, `ha_unclean_after` may pass at any time.
         let is_gone = |set| master.is_none_or(|it| sets::has_master_changed(set, it));
@@ -178,7 +182,8 @@ impl Check {
         let histories = choice.histories.into_iter().filter(|it| *it != 0);
         let set = state.set(state.sentinels[index].view.set);
         !choice.reports_loss
-            && set.is_some_and(|set| self.allows(sets::is_still_member(set, histories, it)))
+            && (self.is_whole(state, index, choice.to)
+                || set.is_some_and(|set| self.allows(sets::is_still_member(set, histories, it))))
     }
 
     fn publish(&self, state: &mut State, index: usize, choice: Choice, kept: Subset) -> Option<()> {

@@ -9,6 +9,7 @@ mod counterexample;
 mod demotions;
 mod invariants;
 mod leaders;
+mod seals;
 mod sentinels;
 mod servers;
 mod starts;
@@ -43,10 +44,14 @@ pub enum Fault {
     SentinelLoss,
     /// An operator forces the promotion of a replica outside the set.
     ForcedPromotion,
+    /// A server stops, and seals its files.
+    CleanStop,
+    /// A server gets the disk of its first clean stop back.
+    OldDisk,
 }
 
 impl Fault {
-    /// All kinds.
+    /// All kinds, except those with seals. These have bounds of their own.
     pub const ALL: &[Self] = &[
         Self::ServerCrash,
         Self::SilentStart,

@@ -62,15 +62,18 @@ impl Check {
         let parent = state.set(sentinel.parent);
         state.set(sentinel.view.set).is_some_and(|set| {
             let report = |run_id| state.report(server_of(run_id) as u8);
-            set.members()
-                .any(|it| sets::may_have_writes(set, parent, it, report(it)))
+            set.members().any(|it| {
+                sets::may_have_writes(set, parent, it, report(it))
+                    || self.is_whole(state, index, server_of(it) as u8)
+            })
         })
     }
 
     /// Returns true if this sentinel's master may lack acknowledged writes that a member has.
     pub(crate) fn must_yield(&self, state: &State, index: usize, master: Report<Id>) -> bool {
         let set = state.set(state.sentinels[index].view.set);
-        let has_changed = set.is_some_and(|set| sets::has_master_changed(set, master));
+        let has_changed = set.is_some_and(|set| sets::has_master_changed(set, master))
+            && !self.is_whole(state, index, server_of(master.run_id) as u8);
         !self.allows(sets::may_replace_set(
             has_changed,
             self.has_holder(state, index),

@@ -24,7 +24,16 @@ impl Check {
                 if self.bound.kinds.contains(&Fault::SilentStart) {
                     add(ServerStep::Start(0));
                 }
+                if server.is_sealed() {
+                    add(ServerStep::Park);
+                }
                 continue;
+            }
+            if self.can_inject(state, Fault::CleanStop) {
+                add(ServerStep::Stop);
+            }
+            if self.can_inject(state, Fault::OldDisk) {
+                add(ServerStep::Revert);
             }
             if self.can_inject(state, Fault::ServerCrash) {
                 add(ServerStep::Crash(Disk::Complete));
@@ -33,7 +42,7 @@ impl Check {
                     add(ServerStep::Crash(Disk::WithoutWrite));
                 }
             }
-            if !server.is_master() {
+            if server.follows.is_some_and(|it| it != index) {
                 add(ServerStep::Sync);
                 if self.can_inject(state, Fault::ReplicaDamage) {
                     add(ServerStep::BreakSync);
@@ -48,6 +57,13 @@ impl Check {
         match step {
             ServerStep::Sync => return self.sync(state, index),
             ServerStep::Start(answering) => return self.start(state, index, answering),
+            ServerStep::Park => {
+                (server.life, server.run_id) = (Life::Up, server.run_id + 1);
+                server.load_sealed(index, true);
+                return Some(());
+            }
+            ServerStep::Stop => server.stop(server.follows == Some(index))?,
+            ServerStep::Revert => server.revert()?,
             ServerStep::Crash(Disk::Complete) => server.life = Life::Down,
             ServerStep::Crash(Disk::WithoutWrite) => {
                 (server.life, server.has_write) = (Life::Down, false);
@@ -63,6 +79,9 @@ impl Check {
                 (server.life, server.has_write) = (Life::Foreign, false);
                 (server.history, server.history_before) = (FOREIGN, 0);
             }
+        }
+        if !matches!(step, ServerStep::Stop | ServerStep::Revert) {
+            server.touch();
         }
         state.faults += 1;
         self.excuse_if_set_is_lost(state);
@@ -85,6 +104,7 @@ impl Check {
         }
         (replica.history, replica.has_write) = (master.history, master.has_write);
         replica.life = Life::Up;
+        replica.touch();
         if let (Write::Executed { marks, .. }, true) = (&mut state.write, master.has_write) {
             *marks |= 1 << before.run_id;
         }
@@ -98,8 +118,8 @@ impl Check {
             state.servers.iter().any(|it| {
                 let is_unpublished = |id: Id| id >= PROMOTED && id != set.history;
                 let is_renamed = is_unpublished(it.history) && is_unpublished(it.history_before);
-                it.life == Life::Up
-                    && (it.run_id == set.master || set.contains(it.run_id))
+                let is_named = |run_id| run_id == set.master || set.contains(run_id);
+                ((it.life == Life::Up && is_named(it.run_id)) || is_named(it.kept_run()))
                     && !(is_renamed && self.assumes(Assumption::OneAbortedPromotion))
             })
         };

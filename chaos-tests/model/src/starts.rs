@@ -71,10 +71,14 @@ impl Check {
         };
         let follows =
             DECIDED.with_borrow_mut(|it| *it.entry(query).or_insert_with(|| query.ask()))?;
+        let parks =
+            before.is_sealed() && follows.is_some() && self.compares_members(state, answering);
         let server = &mut state.servers[usize::from(index)];
         (server.life, server.follows) = (Life::Up, follows);
         server.run_id += 1;
-        if follows.is_none() {
+        if server.is_sealed() {
+            server.load_sealed(index, parks);
+        } else if follows.is_none() {
             (server.history, server.history_before) = (server.run_id, server.history);
         }
         Some(())

@@ -8,6 +8,7 @@ use codis_sentinel_proto::rules::epochs::{Known, Voter};
 use codis_sentinel_proto::rules::sets::{Report, Set};
 
 use crate::Bound;
+use crate::seals::Files;
 
 /// The indexes of the sentinels.
 pub(crate) const SENTINELS: Range<usize> = 0..3;
@@ -199,12 +200,14 @@ pub(crate) enum Life {
 pub(crate) struct Server {
     pub(crate) life: Life,
     pub(crate) run_id: Id,
-    /// The server that it replicates; `None` for a master.
+    /// The server that it replicates; `None` for a master. A parked one follows itself.
     pub(crate) follows: Option<u8>,
     pub(crate) history: Id,
     pub(crate) history_before: Id,
     /// In memory, or on disk while it is down.
     pub(crate) has_write: bool,
+    /// `None` before its first clean stop.
+    pub(crate) files: Option<Files>,
 }
 
 impl Server {

@@ -40,6 +40,11 @@ pub enum ServerStep {
     Crash(Disk),
     /// These sentinels answer its query.
     Start(Subset),
+    Stop,
+    /// It ends, and gets the disk of its first clean stop.
+    Revert,
+    /// It starts parked with its seal, whatever the sentinels know.
+    Park,
     BreakSync,
     CopyForeign,
 }
@@ -76,6 +81,8 @@ pub enum LeaderStep {
     GiveUp,
     /// It re-elects the master with these members, or with the set as it is.
     Confirm(Option<Subset>),
+    /// It orders the parked master to take that role.
+    Open,
     Choose(u8),
     Force(u8),
     Promote,

@@ -114,6 +114,9 @@ fn of_server(index: u8, step: ServerStep, before: &State, after: &State) -> Stri
                 sentinels(indexes(answering))
             )
         }
+        ServerStep::Stop => "stops cleanly".to_owned(),
+        ServerStep::Revert => "ends, and gets the disk of its first stop".to_owned(),
+        ServerStep::Park => "starts parked".to_owned(),
         ServerStep::BreakSync => "drops its data for a full sync, which breaks off".to_owned(),
         ServerStep::CopyForeign => "copies a server of another group".to_owned(),
     }
@@ -190,6 +193,7 @@ fn of_leader(index: usize, step: LeaderStep, before: &State, after: &State) -> S
     };
     match step {
         LeaderStep::Win => format!("is the leader of epoch {epoch}"),
+        LeaderStep::Open => "opens the parked master".to_owned(),
         LeaderStep::GiveUp => format!("abandons its attempt at epoch {epoch}"),
         LeaderStep::Confirm(_) | LeaderStep::Publish(_) => {
             let known = configuration(after, own.view.master, own.view.set);

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use codis_core::copy::Receipt;
+use codis_core::identity::{INFO_FIELD, Tail};
 
 use crate::moment::Moment;
 
@@ -31,6 +32,8 @@ struct Change {
 pub struct Keyspace {
     keys: BTreeMap<Key, u64>,
     backlog: Vec<Change>,
+    /// The checksums of the commands in its file, since the last full sync.
+    file: Vec<u32>,
     /// The attempt of each request whose write is a part of the keys.
     requests: BTreeMap<u64, u32>,
     /// The offset at which the backlog begins.
@@ -88,6 +91,12 @@ impl Keyspace {
         self.written
     }
 
+    /// The line of `INFO` by which a start shows the last commands of the file.
+    pub fn shown_tail(&self) -> String {
+        let names = Vec::from_iter(Tail::of(&self.file).names());
+        format!("{INFO_FIELD}:/{}", names.join("/"))
+    }
+
     /// The number of keys.
     pub fn count(&self) -> u64 {
         self.keys.len() as u64
@@ -108,6 +117,9 @@ impl Keyspace {
     pub fn write(&mut self, at: Moment, offset: u64, key: Key, value: Option<u64>) {
         let before = self.put(key, value);
         self.written = at;
+        let words = [key.0.into(), key.1 as u64, key.2, value.unwrap_or(u64::MAX)];
+        let mix = |sum: u32, it: u64| (sum ^ it as u32).wrapping_mul(0x9e37_79b1);
+        self.file.push(words.into_iter().fold(1, mix));
         self.backlog.push(Change {
             at,
             offset,
@@ -176,6 +188,7 @@ impl Keyspace {
         self.written = now;
         self.receipt = master.receipt().map(|it| (it, now));
         self.keys.clear();
+        self.file.clear();
         self.requests.clone_from(&master.requests);
         for (key, value) in &master.keys {
             self.put(*key, Some(*value));
@@ -194,6 +207,7 @@ impl Keyspace {
         self.receipt.take_if(|(_, at)| *at > synced);
         while let Some(change) = self.backlog.pop_if(|change| change.at > synced) {
             self.put(change.key, change.before);
+            self.file.pop();
             if let Some((id, _)) = change.request {
                 self.requests.remove(&id);
             }
@@ -210,6 +224,7 @@ impl Keyspace {
         }
         self.receipt = None;
         self.aside.clear();
+        self.file.clear();
         self.requests.clear();
         self.backlog.clear();
     }

@@ -59,6 +59,8 @@ pub struct Node {
     /// The other INFO fields about its data.
     pub data: Data,
     pub keys: Keyspace,
+    /// What its start has shown of its file.
+    shown_tail: String,
     /// Whether clients write keys to it. It then restarts from an append-only file.
     pub has_clients: bool,
     /// The offset that it last reported to its master.
@@ -108,6 +110,7 @@ impl Node {
                 ..Data::default()
             },
             keys: Keyspace::default(),
+            shown_tail: String::new(),
             has_clients: false,
             confirmed: 1,
             started: start,
@@ -175,6 +178,7 @@ impl Node {
     fn load_file(&mut self, rng: &mut Rng) {
         self.offset = 1;
         self.keys.restart_backlog(1);
+        self.shown_tail = self.keys.shown_tail();
         self.data = Data {
             history: rng.hex_id(),
             keys: Some(self.keys.count()),
@@ -389,6 +393,7 @@ impl Node {
                 out_of_memory: refuses && self.refusal == Refusal::Memory,
                 ..Trouble::default()
             },
+            text: self.shown_tail.clone(),
             ..Info::default()
         }
     }

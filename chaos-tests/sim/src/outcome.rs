@@ -102,6 +102,8 @@ pub struct Stats {
     pub forced: u64,
     /// Times that the records went back to a lower version.
     pub rollbacks: u64,
+    /// Runs of `records recover`.
+    pub recoveries: u64,
     /// Replacements that began.
     pub replacements: u64,
     /// Servers that replacements removed from their groups.
@@ -182,6 +184,7 @@ impl Stats {
         self.leftovers += other.leftovers;
         self.forced += other.forced;
         self.rollbacks += other.rollbacks;
+        self.recoveries += other.recoveries;
         self.replacements += other.replacements;
         self.retired += other.retired;
         self.reused += other.reused;
@@ -246,6 +249,7 @@ impl Stats {
             ("leftovers", self.leftovers),
             ("forced", self.forced),
             ("rollbacks", self.rollbacks),
+            ("recoveries", self.recoveries),
             ("added", self.added),
             ("removed", self.removed),
         ];

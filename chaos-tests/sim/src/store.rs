@@ -206,6 +206,20 @@ impl Store {
         self.older.take().map(|_| self.end_term()).is_some()
     }
 
+    /// Returns the older records, if the dashboards see any.
+    pub fn older(&self) -> Option<&Self> {
+        self.older.as_deref()
+    }
+
+    /// Stores a recovery of the older records. The result replaces the present ones.
+    pub fn recover(&mut self, changes: Vec<Change>) {
+        if let Some(older) = self.older.take() {
+            (self.records, self.edit) = (older.records, None);
+            changes.into_iter().for_each(|it| self.write(it));
+            self.end_term();
+        }
+    }
+
     fn end_term(&mut self) {
         self.term = self.term.map(|it| TermRecord { life: 0, ..it });
     }

@@ -12,4 +12,5 @@ mod in_flight;
 mod members;
 mod migration;
 mod recovery;
+mod restart;
 mod spares;

@@ -308,3 +308,53 @@ async fn refill_the_pool(product: &Product) {
     let series = format!("codis_dashboard_spare{{{labels}}}");
     assert_eq!(figure(&board.addr, &series).await, Some(1.0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_spare_belongs_to_one_cluster() {
+    let (product, bed) = (product().await, codis_bed::product::Bed::new());
+    let (board, other, spare) = (
+        &product.board,
+        bed.dashboard().await,
+        server(&product, 2).await,
+    );
+    let addr = &spare.addr;
+    admin(board, &format!("spare add {addr}"));
+    board.finding("one-dashboard").await;
+    admin(&other, "group create 1");
+    for words in ["spare add", "group add-server 1"] {
+        refused(
+            &other,
+            &format!("codis-admin {words} {addr}"),
+            "a spare of another cluster",
+        );
+    }
+    admin(board, &format!("spare remove {addr}"));
+    admin(&other, &format!("group add-server 1 {addr}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_spare_replaces_a_replica_that_answers_but_cannot_sync() {
+    let product = product().await;
+    let board = &product.board;
+    let (sick, spare) = tokio::join!(server(&product, 2), server(&product, 3));
+    admin(
+        board,
+        &(file(&product, &sick, &[&spare.addr]) + " --wait 90s"),
+    );
+    until_member(board, &sick).await;
+    until_writes(product.data(), "before").await;
+    // A full sync cannot store its snapshot where a directory has that name.
+    let reply = sick.call(&["CONFIG", "GET", "dir"]).await.unwrap();
+    let (_, dir): (String, String) = redis::from_redis_value(reply).unwrap();
+    let _absent = std::fs::remove_file(format!("{dir}/dump.rdb"));
+    std::fs::create_dir(format!("{dir}/dump.rdb")).unwrap();
+    let port = product.groups[0][0].port().to_string();
+    for master in [["NO", "ONE"], ["127.0.0.1", &port]] {
+        sick.call(&["REPLICAOF", master[0], master[1]])
+            .await
+            .unwrap();
+    }
+    until_states(board, &[(&sick, SpareState::Replaced)]).await;
+    until_member(board, &spare).await;
+    assert!(spare.has("before").await);
+}

@@ -41,6 +41,9 @@ impl Authorized {
     pub fn text(&self, name: &str) -> Result<&str, ApiError> {
         let value = self.parameters.get(name).map(String::as_str);
         value
+            .filter(|_| name == "addr")
+            .map_or(Ok(()), crate::names::check_length)?;
+        value
             .filter(|value| !value.is_empty())
             .ok_or_else(|| ApiError::new(format!("missing {name}")))
     }

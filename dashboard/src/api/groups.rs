@@ -77,7 +77,12 @@ async fn del(call: Call) -> Reply {
     let (gid, addr) = (call.group()?, call.text("addr")?.to_owned());
     let removed = addr.clone();
     let decide = move |cluster: &Cluster| edit::remove_server(cluster, gid, &addr);
-    call.edit_judged(|it| it.remove(&removed), decide).await
+    let context = call.context.clone();
+    let reply = call.edit_judged(|it| it.remove(&removed), decide).await?;
+    // It may have been a spare. One that is down drops the mark at its start.
+    let release = async move { crate::spares::owner::release(&context, &removed, false).await };
+    drop(tokio::spawn(release));
+    Ok(reply)
 }
 
 /// With `force`, the caller asserts that a master that does not answer is dead.

@@ -38,5 +38,11 @@ async fn add(call: Call, RawQuery(query): RawQuery) -> Reply {
 
 async fn remove(call: Call) -> Reply {
     let addr = call.text("addr")?.to_owned();
-    call.edit(move |it| edit::remove_spare(it, &addr)).await
+    let (context, name) = (call.context.clone(), addr.clone());
+    call.edit(move |it| edit::remove_spare(it, &name)).await?;
+    let released = crate::spares::owner::release(&context, &addr, false).await;
+    if let Err(error) = released {
+        tracing::info!(server = addr, %error, "another cluster will need --force to add it");
+    }
+    Ok(super::warned(Vec::new()))
 }

@@ -34,6 +34,8 @@ async fn keep(call: Call, JsonBody(request): JsonBody<RecoveryRequest>) -> Reply
 }
 
 async fn witness(call: Call) -> Reply {
+    let met = call.context.proxies.meet(call.text("addr")?).await;
+    met.map_err(|it| ApiError::new(it.to_string()))?;
     let examined = witnesses::examine_proxy(&call.context, call.text("addr")?).await;
     examined.map_err(ApiError::new)?;
     Ok(ok())

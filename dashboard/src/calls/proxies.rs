@@ -94,7 +94,7 @@ pub async fn call(
 pub async fn identify(context: &Context, addr: &str) -> Result<Box<Proxy>, (String, String)> {
     let failed = |step: &str, why: String| (step.to_owned(), why);
     let api = &context.proxies;
-    let proxy = api.model(addr).await;
+    let proxy = api.meet(addr).await;
     let proxy = Box::new(proxy.map_err(|it| failed("fetch model", it.to_string()))?);
     // Before the first call with our term, which would lock out the dashboard of another product.
     if proxy.product_name == context.settings.product_name {

@@ -40,7 +40,9 @@ pub async fn probe(
             mut info,
             keys,
             binding,
+            owner,
         } => {
+            findings.extend(owner.map(|product| Finding::Owned { product }));
             name_master(context, &mut info).await;
             let cluster = context.state.cluster();
             let same = info
@@ -90,6 +92,7 @@ enum Asked {
         info: Fields,
         keys: Keys,
         binding: Option<Binding>,
+        owner: Option<String>,
     },
 }
 
@@ -135,6 +138,7 @@ async fn ask(context: &Context, addr: &str) -> Result<Asked, Failure> {
         info,
         keys,
         binding,
+        owner: crate::spares::owner::foreign(context, &mut peer).await?,
     })
 }
 

@@ -138,7 +138,8 @@ impl Owner {
             model: parts.model.clone(),
             store,
             state,
-            proxies: ProxyApi::new(&parts.settings, lease.clone(), parts.audit.clone()),
+            proxies: ProxyApi::new(&parts.settings, lease.clone(), parts.audit.clone())
+                .of_dashboard(&parts.model.admin_addr),
             lease,
             polls: Polls::default(),
             health: Health::default(),
@@ -326,6 +327,7 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     tasks.spawn(context.store.clone().watch_health());
     tasks.spawn(sentinels::listen_all(context.clone()));
     tasks.spawn(crate::recover::holds::release(context.clone()));
+    tasks.spawn(crate::recover::unlisted::watch(context.clone()));
     let changing: [BoxFuture<'static, ()>; 12] = [
         Box::pin(crate::backups::keep_cutting(context.clone())),
         Box::pin(crate::resync::manage(context.clone())),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::api::{EVICTION_FIELD, Limited, WRITERS_FIELD};
 use codis_core::findings::DISK_IS_FULL;
+use codis_core::sickness;
 use codis_core::time::Time;
 use codis_topom::writers::Writers;
 use futures_util::future::join_all;
@@ -41,7 +42,7 @@ pub async fn poll(context: Arc<Context>, addr: String) {
     let turn = context.polls.pace().turn();
     let mut connection = None;
     let mut followed = Followed::default();
-    let mut is_full = None;
+    let (mut is_full, mut of_disk) = (None, None::<sickness::Sickness>);
     let (mut writers, origin) = (Writers::default(), Instant::now());
     loop {
         let begun = std::time::Instant::now();
@@ -54,6 +55,17 @@ pub async fn poll(context: Arc<Context>, addr: String) {
             }
             let now = Time::from_origin(origin.elapsed());
             add_writers(&context, &addr, info, (&mut writers, now)).await;
+            let (was_sick, probed) = (
+                of_disk.is_some(),
+                context.polls.notes().slow.get(&addr).copied(),
+            );
+            of_disk = crate::replication::sickness(&context, &addr);
+            if let Some(found) = of_disk.filter(|_| !was_sick) {
+                tracing::warn!(peer = addr, cause = found.as_str(), "a process is sick");
+            }
+            if let Some(found) = of_disk.or(probed) {
+                info.push(sickness::FIELD, found.as_str());
+            }
             if context.settings.migration_allow_eviction {
                 info.push(EVICTION_FIELD, "1");
             }

@@ -39,10 +39,10 @@ async fn release_once(context: &Context) -> Result<(), Failure> {
     let cluster = context.state.cluster();
     let is_empty = cluster.groups().all(|it| it.servers.is_empty());
     let conflict = context.lease.objection().map(|it| it.conflict);
-    if !conflict.is_some_and(|it| it == Conflict::Newer || is_empty) {
-        return Ok(());
-    }
-    let Some(hold) = gather(context, &cluster, None).await?.0.abandoned_hold() else {
+    let (evidence, _) = gather(context, &cluster, None).await?;
+    context.polls.notes().rival.clone_from(&evidence.rival);
+    let may_be_lost = conflict.is_some_and(|it| it == Conflict::Newer || is_empty);
+    let Some(hold) = evidence.abandoned_hold().filter(|_| may_be_lost) else {
         return Ok(());
     };
     // A dashboard with the newer records would end its hold meanwhile.

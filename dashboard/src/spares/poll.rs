@@ -13,6 +13,7 @@ use codis_topom::spares::{Room, Server};
 use redis::cmd;
 use tokio::time::{sleep, timeout};
 
+use super::owner;
 use crate::context::Context;
 use crate::identities::setting;
 use crate::pollers::ANSWER_MAX;
@@ -71,7 +72,21 @@ async fn inspect(context: &Context, peer: &mut Peer) -> Result<Server, Error> {
     let report = clients.ok().and_then(|it| Report::find(&it));
     let disk = report.and_then(|it| it.disk.zip(it.disk_size));
     let disk = disk.map(|(free, size)| Usage::with_free(Limited::Disk, free, size));
+    let is_listed = context
+        .state
+        .cluster()
+        .placement()
+        .spares
+        .contains(peer.addr());
+    if is_listed
+        && server.is_blank()
+        && let Err(error) = owner::claim(context, peer).await
+    {
+        tracing::debug!(server = peer.addr(), %error, "cannot mark it as a spare; retrying");
+    }
     let room = Room {
+        sickness: report.and_then(|it| it.sickness),
+        is_foreign: owner::foreign(context, peer).await?.is_some(),
         is_barred: priority.is_some_and(|it| it == "0"),
         memory: report.map(|it| it.memory.available),
         is_disk_low: disk.is_some_and(Usage::is_low),

@@ -3,7 +3,7 @@
 use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use codis_coordinator::{Error, Expected};
+use codis_coordinator::{Error, Expected, Member};
 use codis_core::api::Usage;
 use codis_core::paths;
 use tokio::time::sleep;
@@ -22,12 +22,25 @@ pub(crate) struct Health {
     /// Why the last write has failed.
     pub(crate) error: Option<String>,
     pub(crate) usage: Option<Usage>,
+    /// The measurements in a row that have had no result.
+    misses: u32,
+}
+
+impl Health {
+    pub(crate) const fn is_usage_hidden(&self) -> bool {
+        self.misses > 1
+    }
 }
 
 impl Store {
     /// Returns the state of the coordinator.
     pub(crate) fn health(&self) -> MutexGuard<'_, Health> {
         self.health.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Checks each server of the coordinator.
+    pub(crate) async fn members(&self) -> Vec<Member> {
+        self.coordinator.members().await
     }
 
     pub(super) fn note_write(&self, error: Option<&Error>) {
@@ -40,13 +53,18 @@ impl Store {
     pub(crate) async fn watch_health(self) {
         let mut measured: Option<Instant> = None;
         loop {
-            let Health { error, usage } = self.health().clone();
+            let Health {
+                error,
+                usage,
+                misses,
+            } = self.health().clone();
             if error.is_some() {
                 self.note_write(self.probe().await.as_ref().err());
             }
             let is_low = usage.is_some_and(Usage::is_low);
             if is_low || measured.is_none_or(|it| it.elapsed() >= MEASURE_EVERY) {
                 let usage = self.coordinator.usage().await;
+                self.health().misses = usage.map_or(misses.saturating_add(1), |_| 0);
                 (self.health().usage, measured) = (usage, Some(Instant::now()));
             }
             sleep(CHECK_EVERY).await;

@@ -80,6 +80,11 @@ pub enum Finding {
         /// Another server is the group's master already.
         joins: bool,
     },
+    /// The server itself says that another product has it as a spare.
+    Owned {
+        /// The product.
+        product: String,
+    },
 }
 
 /// What a finding means for the one who asked.
@@ -106,6 +111,7 @@ impl Finding {
             | Self::OtherProduct { .. }
             | Self::OtherSpare { .. }
             | Self::Bound { .. }
+            | Self::Owned { .. }
             | Self::ProductsUnknown { .. }
             | Self::ReplicaOf { .. }
             | Self::Loading => Weight::Force,
@@ -143,6 +149,10 @@ impl Finding {
             ),
             Self::OtherSpare { product } => format!(
                 "it is a spare of product [{product}] in the same store: remove it there first"
+            ),
+            Self::Owned { product } => format!(
+                "it is a spare of another cluster, [{product}]: remove it there first. If that \
+                 cluster is gone, --force takes it over"
             ),
             Self::Bound { product, group } => format!(
                 "its disk belongs to group-[{group}] of product [{product}]: remove it there \

@@ -12,7 +12,7 @@ use codis_core::addr::host_of;
 use codis_core::api::{GroupStatus, Health, HostStatus, Stats, Status, Switchover, ZoneStatus};
 use codis_core::applies::Abilities;
 
-use crate::judge::{self, Process, Product};
+use crate::judge::{self, Harm, Process, Product};
 
 /// Added to the priority of a drained replica. A sentinel prefers lower numbers.
 const PRIORITY_OFFSET: u32 = 1_000_000_000;
@@ -29,7 +29,7 @@ pub const fn priority(present: u32, is_drained: bool) -> u32 {
 /// The processes that are not in the status.
 #[derive(Clone, Debug, Default)]
 pub struct Others {
-    /// The members of the coordinator, and whether each accepts connections.
+    /// The members of the coordinator, and whether each works.
     pub coordinators: Vec<(String, bool)>,
     /// The admin addresses of the leader, and of the standbys that have called it recently.
     pub dashboards: Vec<String>,
@@ -74,6 +74,7 @@ impl<'a> Hosts<'a> {
         let replicas = group.servers.iter().skip(1);
         replicas
             .filter(move |it| it.replication == wanted && self.stays(&it.addr))
+            .filter(|it| !self.stats.is_disabled(&it.addr))
             .map(|it| it.addr.as_str())
     }
 
@@ -155,7 +156,7 @@ impl<'a> Hosts<'a> {
 
     /// Returns what the product would lack if `host` stopped, together with the other drained ones.
     pub fn obstacles(&self, host: &'a str, others: &Others) -> Vec<String> {
-        self.losing(&self.running(others), &[host].into())
+        texts(&self.losing(&self.running(others), &[host].into()))
     }
 
     /// Returns each host and each zone with what its loss would break.
@@ -169,21 +170,25 @@ impl<'a> Hosts<'a> {
         }
         let (mut hosts, mut zones) = (Vec::new(), Vec::new());
         for (zone, own) in by_zone {
-            hosts.extend(own.iter().map(|host| HostStatus {
-                host: (*host).to_owned(),
-                zone: zone.to_owned(),
-                if_lost: self.losing(&product, &[*host].into()),
+            hosts.extend(own.iter().map(|host| {
+                let harms = self.losing(&product, &[*host].into());
+                HostStatus {
+                    host: (*host).to_owned(),
+                    zone: zone.to_owned(),
+                    if_lost: texts(&harms),
+                    if_lost_codes: harms.iter().map(|it| it.code.to_owned()).collect(),
+                }
             }));
             zones.extend((!zone.is_empty()).then(|| ZoneStatus {
                 zone: zone.to_owned(),
-                if_lost: self.losing(&product, &own),
+                if_lost: texts(&self.losing(&product, &own)),
             }));
         }
         (hosts, zones)
     }
 
     /// Returns what `product` would lack without the `lost` hosts, and the drained ones.
-    fn losing(&self, product: &Product, lost: &BTreeSet<&'a str>) -> Vec<String> {
+    fn losing(&self, product: &Product, lost: &BTreeSet<&'a str>) -> Vec<Harm> {
         let mut before = product.around(lost);
         // Sentinels that are not on record raise the votes that a failover needs.
         before.quorum = self.status.quorum;
@@ -197,7 +202,10 @@ impl<'a> Hosts<'a> {
                 before.promote(&to);
             }
         }
-        let harms = judge::harms(&before, &after);
-        harms.iter().map(ToString::to_string).collect()
+        judge::harms(&before, &after)
     }
+}
+
+fn texts(harms: &[Harm]) -> Vec<String> {
+    harms.iter().map(ToString::to_string).collect()
 }

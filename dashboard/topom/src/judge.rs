@@ -17,8 +17,13 @@ pub use product::{Group, Limits, Process, Product, Server, quorum};
 /// The connections that a server must have left for the dashboard, the sentinels and its replicas.
 const CLIENTS_SPARE: u64 = 32;
 
-/// The words of the harm that a group's new master is too new for the old one to follow.
+/// The code of the harm that a group's new master is too new for the old one to follow.
+pub const NEWER_VERSION_CODE: &str = "newer-version";
+/// Its words, by which it is recognised in the status of a dashboard that sends no codes.
 pub const NEWER_VERSION: &str = "has a newer version than";
+
+/// The code, the promise and the text of a [`Harm`].
+type Found = (&'static str, Promise, String);
 
 /// What the product promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,6 +45,8 @@ pub struct Harm {
     pub promise: Promise,
     /// The group, unless it concerns all.
     pub group: Option<u32>,
+    /// Its kind, for programs.
+    pub code: &'static str,
     text: String,
 }
 
@@ -56,6 +63,7 @@ pub fn harms(before: &Product, after: &Product) -> Vec<Harm> {
     found.extend(after.has_lost_slots.then(|| Harm {
         promise: Promise::Writes,
         group: None,
+        code: "slots-offline",
         text: "requests for an offline slot fail".to_owned(),
     }));
     let none = Group::default();
@@ -65,9 +73,16 @@ pub fn harms(before: &Product, after: &Product) -> Vec<Harm> {
             groups: [before.groups.get(id).unwrap_or(&none), group],
             write_acks: [before.write_ack, after.write_ack],
         };
-        let all = change.of_servers().into_iter().chain(change.of_limits());
-        let all = all.chain(change.of_promotion()).chain(change.of_keys());
-        found.extend(all.map(|(promise, text)| Harm {
+        let of_servers = [
+            change.of_version(),
+            change.of_master(),
+            change.of_copies(),
+            change.of_promotion(),
+            change.of_keys(),
+        ];
+        let all = of_servers.into_iter().flatten().chain(change.of_limits());
+        found.extend(all.map(|(code, promise, text)| Harm {
+            code,
             promise,
             group: Some(*id),
             text,
@@ -108,6 +123,11 @@ fn of_processes(before: &Product, after: &Product) -> Vec<Harm> {
         (left < needed && is_worse).then(|| Harm {
             promise,
             group: None,
+            code: match promise {
+                Promise::Quorum => "no-quorum",
+                Promise::Control => "no-dashboard",
+                Promise::Keys | Promise::Writes => "no-proxy",
+            },
             text: format!("{left} running {kind} would remain, and it takes {needed}"),
         })
     });
@@ -122,26 +142,36 @@ struct GroupChange<'a> {
 }
 
 impl GroupChange<'_> {
-    fn of_servers(&self) -> Option<(Promise, String)> {
-        let (id, [before, after]) = (self.id, self.groups);
-        let master = after.servers.first().filter(|_| after.is_used)?;
-        let stopped = |it: &Group| it.servers.iter().filter(|it| it.process.is_stopped).count();
-        let stops = stopped(after) > stopped(before);
-        let writes = |text| Some((Promise::Writes, text));
-        if let Some(old) = before
+    /// Returns the master after the change, if the group is in use.
+    fn master(&self) -> Option<&Server> {
+        self.groups[1]
             .servers
             .first()
-            .filter(|it| it.addr() != master.addr())
-            && after.server(old.addr()).is_some()
-            && old.abilities.defect(master.abilities).is_some()
-        {
-            let (from, to) = (old.addr(), master.addr());
-            let text = format!(
-                "{to} {NEWER_VERSION} {from}, so group {id} would have no copy there \
-                 until that is upgraded"
-            );
-            return Some((Promise::Keys, text));
-        }
+            .filter(|_| self.groups[1].is_used)
+    }
+
+    fn stops_server(&self) -> bool {
+        let stopped = |it: &Group| it.servers.iter().filter(|it| it.process.is_stopped).count();
+        stopped(self.groups[1]) > stopped(self.groups[0])
+    }
+
+    fn of_version(&self) -> Option<Found> {
+        let (id, [before, after]) = (self.id, self.groups);
+        let (old, master) = before.servers.first().zip(self.master())?;
+        let (from, to) = (old.addr(), master.addr());
+        after.server(from).filter(|_| from != to)?;
+        old.abilities.defect(master.abilities)?;
+        let text = format!(
+            "{to} {NEWER_VERSION} {from}, so group {id} would have no copy there until that is \
+             upgraded"
+        );
+        Some((NEWER_VERSION_CODE, Promise::Keys, text))
+    }
+
+    fn of_master(&self) -> Option<Found> {
+        let (id, [before, after]) = (self.id, self.groups);
+        let (master, stops) = (self.master()?, self.stops_server());
+        let stopped = |text| Some(("no-master", Promise::Writes, text));
         if !master.process.is_up {
             let members = before.servers.iter().skip(1).filter(|it| it.is_member);
             let removed = members
@@ -149,18 +179,24 @@ impl GroupChange<'_> {
                 .find(|it| after.server(it).is_none());
             if let Some(addr) = removed.filter(|_| after.copies() == 0) {
                 let text = format!("{addr} may have the last copy of the writes of group {id}");
-                return Some((Promise::Keys, text));
+                return Some(("last-copy", Promise::Keys, text));
+            } else if stops && master.sickness.is_some() {
+                return stopped(format!("the master of group {id} cannot write to its disk"));
             } else if stops {
-                return writes(format!("the master of group {id} does not answer"));
+                return stopped(format!("the master of group {id} does not answer"));
             }
         }
-        if master.process.is_stopped && (stops || after.slots > before.slots) {
-            return writes(match (stops, after.is_paused) {
-                (false, _) => format!("the master of group {id} is on a drained host"),
-                (true, true) => format!("the failover of group {id} is paused"),
-                (true, false) => format!("group {id} has no replica in sync on another host"),
-            });
-        }
+        (master.process.is_stopped && (stops || after.slots > before.slots)).then_some(())?;
+        stopped(match (stops, after.is_paused) {
+            (false, _) => format!("the master of group {id} is on a drained host"),
+            (true, true) => format!("the failover of group {id} is paused"),
+            (true, false) => format!("group {id} has no replica in sync on another host"),
+        })
+    }
+
+    fn of_copies(&self) -> Option<Found> {
+        let (id, [before, after]) = (self.id, self.groups);
+        let stops = self.master().map(|_| self.stops_server())?;
         let needed = |at: usize| {
             let needed = self.groups[at].min_sync.max(self.write_acks[at].replicas());
             usize::from(needed)
@@ -173,23 +209,24 @@ impl GroupChange<'_> {
             let text = format!(
                 "group {id} would keep {left} replicas in sync, and its writes need {needed}"
             );
-            (Promise::Writes, text)
+            ("too-few-replicas", Promise::Writes, text)
         })
     }
 
-    fn of_keys(&self) -> Option<(Promise, String)> {
+    fn of_keys(&self) -> Option<Found> {
         let (id, [_, after]) = (self.id, self.groups);
         let text = || format!("clients no longer see the keys that group {id} has of these slots");
-        (after.is_bypassed && after.may_have_keys).then(|| (Promise::Keys, text()))
+        (after.is_bypassed && after.may_have_keys).then(|| ("keys-hidden", Promise::Keys, text()))
     }
 
-    fn of_promotion(&self) -> Option<(Promise, String)> {
+    fn of_promotion(&self) -> Option<Found> {
         let [before, after] = self.groups;
         let (old, new) = before.servers.first().zip(after.servers.first())?;
-        of_successor(old, new).filter(|_| after.is_used && old.addr() != new.addr())
+        let (promise, text) = of_successor(old, new)?;
+        (after.is_used && old.addr() != new.addr()).then_some(("unfit-master", promise, text))
     }
 
-    fn of_limits(&self) -> Vec<(Promise, String)> {
+    fn of_limits(&self) -> Vec<Found> {
         let [before, after] = self.groups;
         let changed = after.servers.iter().filter_map(|new| {
             let old = before.server(new.addr())?;
@@ -218,6 +255,11 @@ pub fn of_successor(old: &Server, new: &Server) -> Option<(Promise, String)> {
         };
         let text = format!("{to} would {effect}, because its maxmemory is below its data");
         Some((promise, text))
+    } else if let Some(sickness) = new.sickness.filter(|_| old.sickness.is_none()) {
+        Some((
+            Promise::Writes,
+            format!("{to} is sick ({})", sickness.as_str()),
+        ))
     } else if skew > CLOCK_SKEW_MAX.as_secs() {
         let text =
             format!("the clocks of {from} and {to} differ by {skew} s, which changes all expiries");
@@ -228,7 +270,7 @@ pub fn of_successor(old: &Server, new: &Server) -> Option<(Promise, String)> {
     }
 }
 
-fn of_clients(old: &Server, new: &Server) -> Option<(Promise, String)> {
+fn of_clients(old: &Server, new: &Server) -> Option<Found> {
     let (addr, limit) = (new.addr(), new.limits.maxclients);
     let is_lower = limit < old.limits.maxclients && new.process.is_up;
     (is_lower && limit < new.clients + CLIENTS_SPARE).then(|| {
@@ -237,12 +279,12 @@ fn of_clients(old: &Server, new: &Server) -> Option<(Promise, String)> {
             "{addr} has {clients} connections, so a maxclients of {limit} would lock out the \
              dashboard and the sentinels"
         );
-        (Promise::Control, text)
+        ("lockout", Promise::Control, text)
     })
 }
 
 /// The master's memory decides for its replicas too, since one of them may be promoted.
-fn of_memory(old: &Server, new: &Server) -> Option<(Promise, String)> {
+fn of_memory(old: &Server, new: &Server) -> Option<Found> {
     let (
         before,
         Limits {
@@ -261,11 +303,11 @@ fn of_memory(old: &Server, new: &Server) -> Option<(Promise, String)> {
     };
     if !new.process.is_up {
         let text = "its master does not answer, so its memory is unknown";
-        return Some((promise, text.to_owned()));
+        return Some(("memory", promise, text.to_owned()));
     }
     let used = new.used;
     (limit > 0 && used > limit).then(|| {
         let text = format!("its master uses {used} bytes, above a maxmemory of {maxmemory}");
-        (promise, text)
+        ("memory", promise, text)
     })
 }

@@ -40,6 +40,7 @@ pub mod replication;
 pub mod resync;
 pub mod row;
 pub mod server_settings;
+pub mod slowness;
 pub mod spares;
 mod stamp;
 pub mod sync;

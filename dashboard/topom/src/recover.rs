@@ -75,6 +75,8 @@ pub struct Evidence {
     pub sentinels: Vec<SentinelEvidence>,
     /// A proxy of other records that another dashboard calls.
     pub led_proxy: Option<String>,
+    /// Another dashboard that calls a proxy with newer or other records.
+    pub rival: Option<String>,
     /// A proxy that has the id of these records.
     pub own_proxy: Option<String>,
     /// The host names in records and slot tables, by the address that each resolves to.
@@ -142,6 +144,12 @@ impl Evidence {
             return Some(format!(
                 "another dashboard manages proxy {addr}, so its records are not lost; use another \
                  product_name, or stop that dashboard first"
+            ));
+        }
+        if let Some(addr) = &self.rival {
+            return Some(format!(
+                "dashboard {addr} manages the proxies by its own records; use that one, or stop \
+                 it first"
             ));
         }
         let monitors = self.sentinels.iter().flat_map(|it| it.monitors.values());
@@ -250,8 +258,9 @@ pub fn plan(
     };
     let stamp = above(cluster, evidence, step);
     changes.push(Change::PutProduct(ProductRecord { stamp, digest: 0 }));
-    let text = "data centres, empty groups, drained hosts, pauses, the interval of migrations and \
-                acknowledged findings: they stay as the records have them";
+    let text = "spares, replaced servers, zones, data centres, empty groups, drained hosts, \
+                pauses, followed backups, the interval of migrations and acknowledged \
+                findings: they stay as the records have them";
     report.unknown.push(text.to_owned());
     (changes, report)
 }
@@ -322,10 +331,23 @@ fn proxies(cluster: &Cluster, evidence: &Evidence, report: &mut Recovery) -> Vec
         }
     }
     let is_unlisted = |addr: &&String| after.proxies().all(|it| it.admin_addr != **addr);
-    for addr in peers.into_iter().flatten().filter(is_unlisted) {
-        let text = format!("proxy {addr}, which does not answer; it registers when it starts");
+    let mut maintenance = cluster.maintenance().clone();
+    maintenance.missed_proxies = peers
+        .into_iter()
+        .flatten()
+        .filter(is_unlisted)
+        .cloned()
+        .collect();
+    for addr in &maintenance.missed_proxies {
+        let text = format!(
+            "proxy {addr}, which does not answer; if it returns without registering, the status \
+             says so"
+        );
         report.unknown.push(text);
     }
+    changes.extend(
+        (maintenance != *cluster.maintenance()).then_some(Change::PutMaintenance(maintenance)),
+    );
     changes
 }
 

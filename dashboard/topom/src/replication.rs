@@ -5,6 +5,7 @@
 //! `docs/design/0032-large-groups.md`.
 
 mod attempt;
+mod failing;
 mod memory;
 mod progress;
 mod reading;
@@ -19,11 +20,13 @@ use std::time::Duration;
 use codis_core::api::{Limited, SyncPhase, SyncProgress, Usage};
 use codis_core::buffers::Report;
 use codis_core::server_settings::Values;
+use codis_core::sickness::Sickness;
 use codis_core::time::Time;
 
 pub use reading::Reading;
 pub use tuning::{Config, SETTINGS};
 
+use failing::Failing;
 use memory::Room;
 use progress::{Scene, Sync};
 use writes::Writes;
@@ -73,6 +76,7 @@ pub struct Replication {
     servers: BTreeMap<String, Server>,
     writes: BTreeMap<u32, Writes>,
     syncs: BTreeMap<String, Sync>,
+    failing: BTreeMap<String, Failing>,
     rooms: BTreeMap<String, Room>,
     /// The keys that all proxies listen to, if that is known.
     tracked_keys: Option<u64>,
@@ -114,8 +118,17 @@ impl Server {
         disk.into_iter().chain(memory)
     }
 
+    fn sickness(&self) -> Option<Sickness> {
+        let sickness = self.config_at.and(self.config.report)?.sickness;
+        // A server that loads or syncs waits for a healthy disk too.
+        let is_busy = self.reading.is_loading || self.reading.received.is_some();
+        sickness.filter(|it| it.disables() || !is_busy)
+    }
+
     fn is_short(&self) -> bool {
-        self.reading.has_append_failed || self.usage().any(Usage::is_low)
+        self.reading.has_append_failed
+            || self.sickness().is_some()
+            || self.usage().any(Usage::is_low)
     }
 }
 
@@ -179,6 +192,19 @@ impl Replication {
         of_each.collect()
     }
 
+    /// Returns what the companion of a server has found wrong with its disk.
+    pub fn sickness(&self, addr: &str) -> Option<Sickness> {
+        self.servers.get(addr)?.sickness()
+    }
+
+    /// Returns the replicas that answer, each with the time for which it has had no usable copy
+    /// and has got no closer to one.
+    pub fn failing(&self) -> BTreeMap<String, Duration> {
+        let all = self.failing.iter();
+        all.map(|(addr, it)| (addr.clone(), self.now.since(it.since)))
+            .collect()
+    }
+
     /// Records a poll that has failed.
     pub fn handle_silence(&mut self, addr: &str, silence: Silence) {
         if let Some(server) = self.servers.get_mut(addr) {
@@ -234,6 +260,7 @@ impl Replication {
             std::mem::take(&mut self.writes),
             std::mem::take(&mut self.syncs),
         );
+        let mut failing = std::mem::take(&mut self.failing);
         self.now = now;
         for group in &groups {
             let mut rate = writes.remove(&group.id).unwrap_or_else(|| Writes::new(now));
@@ -245,6 +272,10 @@ impl Replication {
                 let sync = syncs.remove(addr);
                 let next = self.scene(group, addr).and_then(|it| Sync::next(sync, &it));
                 self.syncs.extend(next.map(|it| (addr.clone(), it)));
+                let next = self
+                    .scene(group, addr)
+                    .and_then(|it| Failing::next(failing.remove(addr), &it));
+                self.failing.extend(next.map(|it| (addr.clone(), it)));
             }
         }
         self.groups = groups;

@@ -5,6 +5,7 @@
 #[cfg(test)]
 mod tests;
 
+use codis_core::buffers::Memory;
 use codis_core::records::ServerSettings;
 use codis_core::server_settings::{
     FILE_PREFIX, FILE_SETTINGS, NOTE_BYTES_MAX, Values, read_note, read_pairs, write_note,
@@ -152,6 +153,28 @@ pub fn harm_of_file(name: &str, server: &Server, master: Option<&Server>) -> Opt
     let value = file.get(name).map_or(default, String::as_str);
     let why = hazard(name, value, master)?;
     Some(format!("{name} {value} from its file, and {why}"))
+}
+
+/// Returns the values of its file for the memory settings that a server still has from the product.
+/// It has missed their removal, so its last start has not read them.
+pub fn missed_unsets(wanted: &Values, server: &Server, order: Order<'_>) -> Values {
+    let note = server
+        .note
+        .as_deref()
+        .filter(|it| Memory::read(it).is_some())
+        .unwrap_or_default();
+    let (noted, file) = (read_note(note), read_pairs(note, FILE_PREFIX));
+    let is_missed =
+        |name: &str| noted.contains_key(name) && !wanted.contains_key(name) && order.name != name;
+    let missed = FILE_SETTINGS.into_iter().filter(|it| is_missed(it.0));
+    missed
+        .map(|(name, default)| {
+            (
+                name.to_owned(),
+                file.get(name).map_or(default, String::as_str).to_owned(),
+            )
+        })
+        .collect()
 }
 
 /// Returns the settings to send to a server, each with the hazard that forbids it, if any.

@@ -29,6 +29,8 @@ pub use polls::{Poll, Polls, Room, Server};
 const REUSE_AFTER_SECONDS: u64 = 5;
 /// One that is still not in the pool after so long is reported like a server that has returned.
 const REUSE_WITHIN_SECONDS: u64 = 120;
+/// A sync may show no progress for this long, as in `repl-diskless-sync-delay`.
+const FAILING_MIN: Duration = Duration::from_secs(12);
 
 /// The settings of replacements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -134,7 +136,10 @@ impl Survey<'_> {
             && others().all(|it| self.polls.server(it).is_some())
         {
             Some(action(group, spare, Kind::Withdraw(calm.epoch)))
-        } else if is_lost(spare) && !self.candidates(calm, &[lost, spare]).is_empty() {
+        } else if self.failing_for(spare).is_none()
+            && is_lost(spare)
+            && !self.candidates(calm, &[lost, spare]).is_empty()
+        {
             Some(retire(spare))
         } else {
             self.attach(calm, spare)
@@ -204,6 +209,15 @@ impl Survey<'_> {
             && !self.may_be_reattached(addr, retired);
         let text = "the sentinels may still count on it";
         is_unused.then_some(()).ok_or(text)
+    }
+
+    /// Returns for how long a replica that answers has failed to get a copy, once that is unusual.
+    fn failing_for(&self, addr: &str) -> Option<Duration> {
+        self.polls
+            .failing
+            .get(addr)
+            .copied()
+            .filter(|it| *it >= FAILING_MIN)
     }
 
     fn is_paused(&self, group: &Group) -> bool {

@@ -159,6 +159,10 @@ impl Coordinator for Etcd {
         quota::usage(&self.connection).await
     }
 
+    async fn members(&self) -> Vec<crate::Member> {
+        self.connection.members().await
+    }
+
     async fn create(&self, path: &str, value: &[u8]) -> Result<(), Error> {
         let write = Write {
             path,

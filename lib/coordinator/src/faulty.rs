@@ -38,6 +38,10 @@ async fn change<T>(path: &str, made: impl Future<Output = Result<T, Error>>) -> 
 
 #[async_trait]
 impl Coordinator for Faulty {
+    async fn members(&self) -> Vec<crate::Member> {
+        self.0.members().await
+    }
+
     async fn create(&self, path: &str, value: &[u8]) -> Result<(), Error> {
         change(path, self.0.create(path, value)).await
     }

@@ -178,6 +178,23 @@ pub trait Coordinator: fmt::Debug + Send + Sync {
     async fn usage(&self) -> Option<Usage> {
         None
     }
+
+    /// Asks each listed server for something that needs the quorum. A directory has none.
+    async fn members(&self) -> Vec<Member> {
+        Vec::new()
+    }
+}
+
+/// One server of a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Member {
+    /// Its address for clients, with a port.
+    pub addr: String,
+    /// It has served the request.
+    pub is_working: bool,
+    /// False for a learner or an observer; `None` if that is unknown.
+    pub is_voter: Option<bool>,
 }
 
 /// Opens the store that the settings `coordinator_name`, `_addr` and `_auth` name, with sessions

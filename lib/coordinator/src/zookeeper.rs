@@ -125,6 +125,10 @@ impl ZooKeeper {
 
 #[async_trait]
 impl Coordinator for ZooKeeper {
+    async fn members(&self) -> Vec<crate::Member> {
+        self.connection.members().await
+    }
+
     async fn create(&self, path: &str, value: &[u8]) -> Result<(), Error> {
         self.write("create", path, Expected::Missing, Some(value))
             .await

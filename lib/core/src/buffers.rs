@@ -5,6 +5,7 @@
 use std::fmt;
 
 use crate::server_settings::replace_word;
+use crate::sickness::Sickness;
 
 /// The setting that has the limits of all classes of clients.
 pub const LIMIT_SETTING: &str = "client-output-buffer-limit";
@@ -16,6 +17,7 @@ const CHOSEN_SECONDS: u64 = 7379;
 /// A lower limit would disconnect a replica that is in sync.
 const LIMIT_MIN: u64 = 16 * MIB;
 const MEMORY_PREFIX: &str = "codis-memory:";
+const SICK_PREFIX: &str = ";sick:";
 const DISK_PREFIX: &str = ";disk:";
 
 /// The limit of one class of clients. It displays as the server reports it.
@@ -149,12 +151,15 @@ pub struct Report {
     pub disk: Option<u64>,
     /// The size of that disk.
     pub disk_size: Option<u64>,
+    /// What is wrong with it.
+    pub sickness: Option<Sickness>,
 }
 
 impl Report {
     /// Finds the newest one in a reply to `CLIENT LIST`.
     pub fn find(clients: &str) -> Option<Self> {
         let read = |name: &str| {
+            let (name, sickness) = name.split_once(SICK_PREFIX).unwrap_or((name, ""));
             let (memory, disk) = name.split_once(DISK_PREFIX).unwrap_or((name, ""));
             let (disk, size) = disk.split_once('/').unwrap_or((disk, ""));
             let bytes = |text: &str| text.parse().ok().map(|it: u32| u64::from(it) * MIB);
@@ -162,6 +167,7 @@ impl Report {
                 memory: Memory::read(memory)?,
                 disk: bytes(disk),
                 disk_size: bytes(size),
+                sickness: Sickness::named(sickness),
             })
         };
         let names = clients
@@ -174,12 +180,13 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.memory)?;
-        let Some(free) = self.disk else {
-            return Ok(());
-        };
-        write!(f, "{DISK_PREFIX}{}", free / MIB)?;
-        self.disk_size
-            .map_or(Ok(()), |it| write!(f, "/{}", it / MIB))
+        if let Some(free) = self.disk {
+            write!(f, "{DISK_PREFIX}{}", free / MIB)?;
+            self.disk_size
+                .map_or(Ok(()), |it| write!(f, "/{}", it / MIB))?;
+        }
+        self.sickness
+            .map_or(Ok(()), |it| write!(f, "{SICK_PREFIX}{}", it.as_str()))
     }
 }
 
@@ -216,7 +223,8 @@ mod tests {
         fn any_note_is_read_or_ignored(word in "([0-9]{0,11},?){0,5}") {
             if let Some(memory) = Memory::read(&format!("other {MEMORY_PREFIX}{word}")) {
                 prop_assert_eq!(Memory::read(&memory.write("codis-memory:1,2")), Some(memory));
-                let report = Report { memory, disk: Some(7 * MIB), disk_size: Some(9 * MIB) };
+                let (disk, disk_size) = (Some(7 * MIB), Some(9 * MIB));
+                let report = Report { memory, disk, disk_size, sickness: Some(Sickness::DiskSlow) };
                 let clients = format!("id=1 name= age=1\nid=2 name={report} age=2\n");
                 prop_assert_eq!(Report::find(&clients), Some(report));
             }

@@ -27,6 +27,7 @@ mod replicas;
 mod requests;
 mod resources;
 mod sentinels;
+mod sickness;
 mod slots;
 mod spares;
 mod symptom;
@@ -52,6 +53,7 @@ pub use sentinels::{SENTINEL_ID, votes_needed};
 use crate::api::{Finding, Follower, Problem, Severity, Stats, Traffic, Usage};
 use crate::model::{GroupServer, Promoting};
 use crate::records::Acknowledgement;
+use crate::sickness::Sickness;
 use crate::stamp::Objection;
 use crate::write_ack::WriteAck;
 use observed::Observed;
@@ -119,6 +121,16 @@ pub struct Facts<'a> {
     pub followers: &'a [Follower],
     /// The members of the coordinator.
     pub coordinators: &'a [CoordinatorMember],
+    /// The coordinator has a quota, and does not show its use.
+    pub is_quota_unknown: bool,
+    /// The admin addresses of the leader, and then of its standbys.
+    pub dashboards: &'a [String],
+    /// Another dashboard that manages the proxies by other records.
+    pub rival: Option<&'a str>,
+    /// The admin addresses of running proxies that a recovery has left out of the records.
+    pub unlisted_proxies: &'a [String],
+    /// The processes whose replies are often late, by address.
+    pub slow: &'a [(String, Sickness)],
 }
 
 /// The result of [`Judge::judge`].
@@ -246,6 +258,13 @@ impl Judge {
         certificates::check(seen.facts.certificates, seen.facts.now, &mut symptoms);
         symptoms.extend(self.requests.check(seen));
         resources::check(seen, &mut symptoms);
+        sickness::check(seen, &mut symptoms);
+        symptoms.extend(
+            seen.facts
+                .unlisted_proxies
+                .iter()
+                .map(|it| records::unlisted(it)),
+        );
         symptoms.extend(records::recovered(self.recovered.as_ref(), seen.facts.now));
         symptoms.extend(clocks::check(seen));
         backups::check(seen.facts.followers, seen.facts.now, &mut symptoms);
@@ -254,7 +273,7 @@ impl Judge {
         records::check_store(seen, &mut symptoms);
         if let Some(objection) = seen.facts.objection {
             records::keep_reliable(&mut symptoms);
-            symptoms.push(records::outdated(objection));
+            symptoms.push(records::outdated(objection, seen.facts.rival));
         }
         symptoms
     }

@@ -2,6 +2,8 @@
 
 mod binding;
 mod roster;
+mod seal;
+mod tail;
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,6 +12,8 @@ use serde::{Deserialize, Serialize};
 
 pub use binding::{Binding, NO_PASSWORD, REPLICATION_RIGHTS};
 pub use roster::Roster;
+pub use seal::Seal;
+pub use tail::Tail;
 
 /// The start of the name of the directory that holds a server's id.
 pub const ID_PREFIX: &str = "server-id-";

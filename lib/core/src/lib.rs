@@ -37,6 +37,7 @@ pub mod resp;
 pub mod rng;
 pub mod series;
 pub mod server_settings;
+pub mod sickness;
 pub mod slot;
 pub mod stamp;
 pub mod table;

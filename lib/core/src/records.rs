@@ -240,6 +240,9 @@ pub struct Maintenance {
     /// By host, as it is written in addresses.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub drained: BTreeMap<String, Drain>,
+    /// The admin addresses of the proxies that did not answer in the last recovery.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub missed_proxies: BTreeSet<String>,
     /// The targets that `backup follow` must keep up to date.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub followed: BTreeSet<String>,
@@ -334,6 +337,8 @@ pub struct Acknowledgement {
 
 /// The header that carries the dashboard's [`Term`] in calls to a proxy.
 pub const TERM_HEADER: &str = "x-codis-term";
+/// The header in which a dashboard sends its admin address with its term.
+pub const DASHBOARD_HEADER: &str = "x-codis-dashboard";
 
 /// The number of a period of leadership, counted from 1. Each leader has a higher term than all
 /// earlier ones. A process that has seen a term rejects requests with a lower one.

@@ -20,7 +20,9 @@ pub const NOTE_BYTES_MAX: usize = 800;
 const NOTE_PREFIX: &str = "codis-settings:";
 /// The start of the word in the note with the memory settings of the server's own file.
 pub const FILE_PREFIX: &str = "codis-file:";
-/// The settings in that word, with the defaults of Redis.
+/// The start of the word in the note of a spare with the name and the id of its product.
+pub const OWNER_PREFIX: &str = "codis-owner:";
+/// The settings behind [`FILE_PREFIX`], with the defaults of Redis.
 pub const FILE_SETTINGS: [(&str, &str); 2] =
     [("maxmemory", "0"), ("maxmemory-policy", "noeviction")];
 /// What stands for a space within a word of the note.

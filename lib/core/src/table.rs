@@ -264,6 +264,16 @@ impl TableState {
         self.layout.revision
     }
 
+    /// Returns the ids of those `slots` that differ from the announced layout.
+    pub fn behind(&self, slots: &[Slot]) -> Vec<u16> {
+        // A held slot is behind if the layout has opened it.
+        let differs = |(slot, route): &(&Slot, &Route)| {
+            Route::of(slot) != **route && (!slot.locked || slot.is_fully_locked())
+        };
+        let pairs = slots.iter().zip(self.announced_routes());
+        pairs.filter(differs).map(|it| it.0.id).collect()
+    }
+
     /// Returns the routes of the newest layout; none without a layout.
     pub fn announced_routes(&self) -> &[Route] {
         &self.layout.routes

@@ -23,6 +23,9 @@ pub const PROMOTED_CHANNEL: &str = "codis:pubsub:promoted";
 pub const COMPARES_MEMBERS: &str = "compares_members";
 /// The flag of a group whose master is unreachable, and may have a set that the sentinel lacks.
 pub const SET_UNKNOWN: &str = "set_unknown";
+/// The start of the flag of a group without a running master or member. The master's last run id
+/// follows. A master that has the seal of this run follows [`parking`], and a leader opens it.
+pub const RESUMES_PREFIX: &str = "resumes:";
 
 /// Returns the master of a replica that must not sync yet. The address refuses connections.
 pub fn parking() -> Addr {

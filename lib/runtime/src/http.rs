@@ -62,6 +62,8 @@ pub fn scheme() -> &'static str {
 /// password.
 pub fn masked(path: &str) -> String {
     const XAUTH_LEN: usize = 32;
+    /// A longer one would only fill the logs.
+    const SEGMENT_MAX: usize = 1024;
     /// The place of `VALUE` in `/api/topom/server/set/XAUTH/GROUP/NAME/VALUE`.
     const SETTING_VALUE: usize = 8;
     let hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
@@ -70,6 +72,8 @@ pub fn masked(path: &str) -> String {
     let segments = path.split('/').enumerate().map(|(index, segment)| {
         if is_setting && index >= SETTING_VALUE {
             "***"
+        } else if segment.len() > SEGMENT_MAX {
+            "..."
         } else if !found && segment.len() == XAUTH_LEN && segment.bytes().all(hex) {
             found = true;
             "***"

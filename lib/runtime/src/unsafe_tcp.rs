@@ -14,6 +14,8 @@ pub struct TcpInfo {
     pub unacked: u32,
     /// The retransmission timeouts in a row.
     pub timeouts: u8,
+    /// The segments that were ever sent again.
+    pub retransmitted: u32,
     /// The time since its last acknowledgement.
     pub since_ack: Duration,
     /// The time since its last data.
@@ -36,6 +38,7 @@ pub fn info(socket: RawFd) -> io::Result<TcpInfo> {
     Ok(TcpInfo {
         unacked: info.tcpi_unacked,
         timeouts: info.tcpi_retransmits,
+        retransmitted: info.tcpi_total_retrans,
         since_ack: Duration::from_millis(info.tcpi_last_ack_recv.into()),
         since_data: Duration::from_millis(info.tcpi_last_data_recv.into()),
     })

@@ -1,6 +1,7 @@
 //! Measures the files, memory and disk space of this process, so that a shortage is reported before
 //! it causes an outage.
 
+mod disk_probe;
 mod memory;
 
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
 pub use codis_core::api::{Limited, Usage};
+pub use disk_probe::{disk_sickness, probe_disk};
 pub use memory::measure as measure_memory;
 
 const MEASURE_EVERY: Duration = Duration::from_secs(2);

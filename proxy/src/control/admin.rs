@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post, put};
 use codis_core::api::{ClientFilter, HotQuery, Membership, MonitorPoll, Slot};
 use codis_core::model;
-use codis_core::records::{TERM_HEADER, Term};
+use codis_core::records::{DASHBOARD_HEADER, TERM_HEADER, Term};
 use codis_core::stamp::{PRODUCT_HEADER, ProductId};
 use codis_core::table::LAYOUT_HEADER;
 use codis_core::write_ack::WriteAck;
@@ -106,6 +106,13 @@ fn routes(control: Arc<Control>) -> Router {
 /// Refuses requests from a dashboard that is no longer the leader. A request without a term comes
 /// from Codis 3.2 or a tool, and is allowed.
 async fn of_term(State(control): Api, request: Request, next: Next) -> Response {
+    if let Some(Ok(caller)) = request
+        .headers()
+        .get(DASHBOARD_HEADER)
+        .map(|it| it.to_str())
+    {
+        control.note_caller(request.uri().path(), caller);
+    }
     let claimed = request.headers().get(TERM_HEADER);
     let claimed = claimed.and_then(|claimed| claimed.to_str().ok()?.parse().ok());
     if let Some(claimed) = claimed

@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use codis_core::api::{Overlap, ProxyWitness, Slot};
+use codis_core::api::{Overlap, ProxyWitness};
 use codis_core::mastership::Mastership;
 use codis_core::stamp::{ProductId, Stamp};
-use codis_core::table::{Layout, Route};
+use codis_core::table::Layout;
 
 use super::{Control, Error};
 use crate::route::RouteState;
 
 /// A dashboard polls its proxies every second.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(3);
+const CALLERS_MAX: usize = 16;
 
 /// The product that a fill names.
 #[derive(Clone, Copy, Debug)]
@@ -31,11 +32,29 @@ pub(super) struct Witness {
     pub stamp: Stamp,
     /// When a leading dashboard last called.
     pub led_at: Option<Instant>,
+    /// By admin address, when a dashboard last called, in any term.
+    callers: BTreeMap<String, Instant>,
     /// By group, the last master that was replaced while its leases lasted.
     overlaps: BTreeMap<u32, (String, Instant)>,
 }
 
+impl Witness {
+    fn recent_callers(&mut self) -> &mut BTreeMap<String, Instant> {
+        self.callers.retain(|_, at| at.elapsed() < SILENCE_MAX);
+        &mut self.callers
+    }
+}
+
 impl Control {
+    /// Records that a dashboard has called `path`, if it knows the proxy's `xauth`.
+    pub(super) fn note_caller(&self, path: &str, dashboard: &str) {
+        let mut witness = self.witness();
+        let callers = witness.recent_callers();
+        if callers.len() < CALLERS_MAX && path.split('/').any(|part| part == self.xauth) {
+            callers.insert(dashboard.to_owned(), Instant::now());
+        }
+    }
+
     pub(super) fn witness(&self) -> MutexGuard<'_, Witness> {
         self.witness.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -82,18 +101,15 @@ impl Control {
     /// Returns the reply to `GET /proxy/witness`.
     pub(super) fn testimony(&self) -> ProxyWitness {
         let slots = self.shared.table.load().wire();
-        let routes = self.route_state().fence().announced_routes().to_vec();
-        // A held slot is behind if the layout has opened it.
-        let differs = |(slot, route): &(&Slot, &Route)| {
-            Route::of(slot) != **route && (!slot.locked || slot.is_fully_locked())
-        };
-        let behind = slots.iter().zip(&routes).filter(differs);
+        let behind = self.route_state().fence().behind(&slots);
         let (stamp, is_led) = ({ self.witness().stamp }, self.is_led());
+        let dashboards = self.witness().recent_callers().keys().cloned().collect();
         ProxyWitness {
             stamp,
-            behind: behind.map(|it| it.0.id).collect(),
+            behind,
             peers: self.membership.borrow().peers.values().cloned().collect(),
             is_led,
+            dashboards,
         }
     }
 

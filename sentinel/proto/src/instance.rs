@@ -12,7 +12,7 @@ use crate::ids::{CommandId, LinkId};
 use crate::info::{Data, Info, Role};
 use crate::master::joining::Joining;
 use crate::master::lag::Lag;
-use crate::safety::restart::Aof;
+use crate::safety::restart::{Aof, Loaded};
 
 /// The state common to all instances.
 #[derive(Debug)]
@@ -89,6 +89,7 @@ pub(crate) struct Server {
     /// The last INFO and when it arrived.
     pub(crate) info: Option<(Time, Arc<Info>)>,
     pub(crate) aof: Aof,
+    pub(crate) loaded: Loaded,
     /// The command that `info` answered.
     pub(crate) info_id: CommandId,
     /// When INFO was last sent on the current connection.
@@ -118,6 +119,7 @@ impl Server {
             run_id: String::new(),
             info: None,
             aof: Aof::default(),
+            loaded: Loaded::default(),
             info_id: CommandId::default(),
             info_sent: None,
             info_command: None,

@@ -8,6 +8,7 @@
 
 pub mod epochs;
 pub mod policy;
+pub mod seals;
 pub mod sets;
 
 /// A condition that the invariants depend on.
@@ -61,11 +62,15 @@ pub enum Rule {
     Testify,
     /// A server is made a replica only by a recent leader, or if a majority knows nothing newer.
     Demote,
+    /// A seal counts only if the set names its run.
+    SealedRun,
+    /// It counts only while the process has the data that it has loaded.
+    SealedData,
 }
 
 impl Rule {
     /// All rules.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 26] = [
         Self::OneVote,
         Self::Abstain,
         Self::Rejoin,
@@ -90,6 +95,8 @@ impl Rule {
         Self::StillMember,
         Self::Testify,
         Self::Demote,
+        Self::SealedRun,
+        Self::SealedData,
     ];
 
     const fn bit(self) -> u32 {
@@ -133,6 +140,6 @@ mod tests {
     #[test]
     fn the_list_has_each_rule_once() {
         let indexes = Rule::ALL.map(|rule| rule as usize);
-        assert!(indexes.into_iter().eq(0..=Rule::Demote as usize));
+        assert!(indexes.into_iter().eq(0..=Rule::SealedData as usize));
     }
 }

@@ -29,7 +29,20 @@ pub fn state(stats: &Stats) -> State {
     };
     let groups = stats.group.models.iter();
     let mut errors = stats.slot_action.slots.iter().map(|it| &it.error);
+    let servers = groups.clone().flat_map(|it| &it.servers).map(|it| &it.addr);
+    let proxies = stats
+        .proxy
+        .models
+        .iter()
+        .flat_map(|it| [&it.admin_addr, &it.proxy_addr]);
+    let others = stats
+        .sentinels
+        .model
+        .servers
+        .iter()
+        .chain(&stats.placement.spares);
     State {
+        processes: servers.chain(proxies).chain(others).cloned().collect(),
         groups: groups.map(|it| (it.id, group(stats, it))).collect(),
         sentinels: stats.sentinels.model.servers.clone(),
         slots: stats.slots.iter().map(slot).collect(),

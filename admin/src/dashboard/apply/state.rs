@@ -11,6 +11,8 @@ use codis_core::write_ack::WriteAck;
 pub struct State {
     pub groups: BTreeMap<u32, Group>,
     pub sentinels: Vec<String>,
+    /// The addresses of all servers, spares, sentinels and proxies.
+    pub processes: Vec<String>,
     /// Indexed by slot.
     pub slots: Vec<Slot>,
     /// The slot of each pinned database.

@@ -251,3 +251,20 @@ async fn a_harmful_file_keeps_its_setting_stored_and_an_assignment_warns() {
         );
     }
 }
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_server_that_has_missed_an_unset_gets_the_value_of_its_file() {
+    let mut product = Product::groups(&[1])
+        .server_setting("maxmemory", "500000000")
+        .start()
+        .await;
+    let (board, replica) = (&product.board, &mut product.groups[0][1]);
+    admin(board, "server set maxmemory 1gb");
+    replica.process.stop();
+    admin(board, "server unset maxmemory --force");
+    replica.process.restart().unwrap();
+    until("it has that value", async || {
+        replica.info("maxmemory").await.as_deref() == Some("500000000")
+    })
+    .await;
+}

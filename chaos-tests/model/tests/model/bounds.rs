@@ -1,11 +1,14 @@
 //! With all rules and assumptions, no reachable state breaks an invariant.
 
-use codis_model::Fault::{self, ForcedPromotion, ReplicaDamage, ServerCrash, SilentStart};
+use codis_model::Fault::{
+    self, CleanStop, ForcedPromotion, OldDisk, ReplicaDamage, ServerCrash, SilentStart,
+};
 use codis_model::{Bound, Check};
 
 use crate::bound;
 
 const NOT_OF_SENTINELS: &[Fault] = &[ServerCrash, SilentStart, ReplicaDamage, ForcedPromotion];
+const WITH_SEALS: &[Fault] = &[CleanStop, OldDisk, ServerCrash, ReplicaDamage];
 
 fn holds(bound: Bound, threads: usize) {
     let outcome = Check::of(bound).run(threads);
@@ -29,6 +32,19 @@ fn three_servers_and_any_fault_break_no_invariant() {
 #[test]
 fn two_elections_and_a_fault_of_a_server_break_no_invariant() {
     holds(bound(2, 2, 1, NOT_OF_SENTINELS), 1);
+}
+
+#[test]
+fn clean_stops_and_old_disks_break_no_invariant() {
+    holds(bound(2, 1, 3, WITH_SEALS), 1);
+}
+
+#[test]
+#[ignore = "takes minutes: make model-long"]
+fn clean_stops_break_no_invariant_in_the_large_bounds() {
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    holds(bound(2, 2, 3, &[CleanStop, OldDisk]), threads);
+    holds(bound(3, 1, 3, &[CleanStop, OldDisk]), threads);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Without any one safeguard, some run breaks an invariant.
 
-use codis_model::Fault::{ReplicaDamage, SentinelLoss, SentinelRestart, ServerCrash, SilentStart};
+use codis_model::Fault::{
+    CleanStop, ReplicaDamage, SentinelLoss, SentinelRestart, ServerCrash, SilentStart,
+};
 use codis_model::{Bound, Check, Safeguard};
 use codis_sentinel_proto::rules::Rule;
 
@@ -36,6 +38,8 @@ const fn bound_for(rule: Rule) -> Bound {
         Rule::LeaseOnDisk => bound(2, 2, 1, &[SentinelRestart]),
         Rule::LeaseWithSet => bound(2, 1, 2, &[SentinelLoss, ServerCrash]),
         Rule::MasterYields => bound(2, 1, 1, &[ServerCrash, SilentStart]),
+        Rule::SealedRun => bound(2, 1, 1, &[CleanStop]),
+        Rule::SealedData => bound(2, 1, 2, &[CleanStop, ReplicaDamage]),
         Rule::CaughtUp | Rule::StillMember => CRASH,
         Rule::MemberStream | Rule::MemberIntact => bound(2, 1, 1, &[ReplicaDamage]),
     }

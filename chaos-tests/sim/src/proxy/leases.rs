@@ -13,6 +13,7 @@ use codis_core::mastership::Mastership;
 use codis_core::table::{Layout, TableState};
 use codis_core::time::Time;
 use codis_core::topology::Topology;
+use codis_topom::recover::ProxyEvidence;
 
 use super::{Do, Proxy};
 use crate::plan::{PRODUCT, SLOTS};
@@ -148,6 +149,18 @@ impl Proxy {
         self.keeper.leases.follow(&sentinels);
         self.keeper.sentinels = sentinels;
         self.keeper.hurry();
+    }
+
+    /// Returns what it shows to a recovery, without its record.
+    pub fn evidence(&self) -> ProxyEvidence {
+        let (table, mut evidence) = (&self.keeper.table, ProxyEvidence::default());
+        evidence.stamp.version = table.announced().version();
+        ProxyEvidence {
+            slots: self.table.clone(),
+            behind: table.behind(&self.table),
+            sentinels: self.keeper.sentinels.clone(),
+            ..evidence
+        }
     }
 
     /// Applies slots, with the masters that the epochs allow.

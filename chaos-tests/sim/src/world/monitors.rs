@@ -47,7 +47,7 @@ impl World {
     }
 
     /// Executes a command at a sentinel, and returns its monitors.
-    fn serve_command(&mut self, who: usize, command: SentinelCommand) -> Option<Answer> {
+    pub(super) fn serve_command(&mut self, who: usize, command: SentinelCommand) -> Option<Answer> {
         if command != SentinelCommand::Masters {
             log!(self, "s{} <- {command:?}", who + 1);
         }

@@ -37,7 +37,7 @@ fn a_forced_promotion_whose_loss_is_not_reported_is_caught() {
 #[test]
 fn outdated_records_do_no_harm() {
     let sum = runs::hold(Profile::Rollback, SEEDS);
-    assert!(sum.rollbacks > 0, "{sum:?}");
+    assert!(sum.rollbacks > 0 && sum.recoveries > 0, "{sum:?}");
 }
 
 #[test]

@@ -334,6 +334,14 @@ tests:
           - {labels: 'ALERTS{alertname="CodisBackupBehind", alertstate="firing", severity="warn", product="p", code="backup-stale", object="s3://a"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisBackupBehind", alertstate="firing", severity="warn", product="p", code="backup-gap", object="s3://b"}', value: 1}
 
+  - name: a sick process warns at once
+    interval: 15s
+    input_series:
+      - {series: 'codis_dashboard_finding{product="p", code="process-slow", severity="warning", object="s1"}', values: '_ 1x3 stale'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 15s, exp_samples: [{labels: 'ALERTS{alertname="CodisProcessSick", alertstate="firing", severity="warn", product="p", code="process-slow", object="s1"}', value: 1}]}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
+
   - name: an empty pool of spares warns once across a new leader, but not if it is refilled at once
     interval: 15s
     input_series:

@@ -182,7 +182,7 @@ impl Batch {
                 });
             }
             let caller = member.caller;
-            let outcome = Err(EditError::Store(text));
+            let outcome = Err(EditError::Store(format!("{text}: {}", failure.cause)));
             ended.push(Ended { caller, outcome });
         }
         let recorded = Recorded {

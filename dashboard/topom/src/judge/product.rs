@@ -6,6 +6,7 @@ use codis_core::addr::host_of;
 use codis_core::api::{Finding, GroupStatus, Health, ServerStatus, Stats, Status};
 use codis_core::applies::{Abilities, Capacity};
 use codis_core::model::ActionState;
+use codis_core::sickness::Sickness;
 use codis_core::write_ack::WriteAck;
 
 /// The processes of a product, and what its writes need.
@@ -34,7 +35,7 @@ pub struct Product {
 pub struct Process {
     /// Its address.
     pub addr: String,
-    /// It answers.
+    /// It answers, and can do its job.
     pub is_up: bool,
     /// It has not been polled yet.
     pub is_unpolled: bool,
@@ -78,6 +79,8 @@ pub struct Server {
     pub clock: Option<i64>,
     /// The status reports a disk of its host.
     pub is_disk_full: bool,
+    /// What else is wrong with it.
+    pub sickness: Option<Sickness>,
     /// Its settings.
     pub limits: Limits,
     /// The memory that counts towards its `maxmemory`.
@@ -121,10 +124,10 @@ impl Process {
         self.is_up && !self.is_stopped
     }
 
-    fn of(addr: &str, health: &Health) -> Self {
+    fn of(addr: &str, health: &Health, stats: &Stats) -> Self {
         Self {
             is_unpolled: !["up", "down"].contains(&health.state.as_str()),
-            ..Self::new(addr, health.state == "up")
+            ..Self::new(addr, health.state == "up" && !stats.is_disabled(addr))
         }
     }
 }
@@ -150,6 +153,7 @@ impl Server {
         Self {
             is_disk_full: findings.any(|it| it.code == "disk-full" && it.object == host_of(addr)),
             process: Process::new(addr, field("role").is_some()),
+            sickness: Sickness::of(field),
             abilities: Abilities::read(field),
             capacity: Capacity::read(field),
             clock: (micros.zip(poll))
@@ -167,7 +171,7 @@ impl Group {
     fn observed(group: &GroupStatus, stats: &Stats) -> Self {
         let set = stats.write_ack.sets.get(&group.id.to_string());
         let server = |it: &ServerStatus| Server {
-            process: Process::of(&it.addr, &it.health),
+            process: Process::of(&it.addr, &it.health, stats),
             is_copy: it.replication == set.map_or("replicating", |_| "in-sync"),
             is_member: set.is_some_and(|set| set.members.contains(&it.addr)),
             ..Server::polled(&it.addr, stats)
@@ -213,11 +217,11 @@ impl Product {
                 .map(|it| (it.id, Group::observed(it, stats)))
                 .collect(),
             sentinels: sentinels
-                .map(|it| Process::of(&it.addr, &it.health))
+                .map(|it| Process::of(&it.addr, &it.health, stats))
                 .collect(),
             quorum: quorum(stats),
             proxies: proxies
-                .map(|it| Process::of(&it.admin_addr, &it.health))
+                .map(|it| Process::of(&it.admin_addr, &it.health, stats))
                 .collect(),
             write_ack: stats.write_ack.mode,
             ..Self::default()

@@ -116,3 +116,22 @@ fn each_command_is_judged_against_each_promise() {
         assert_eq!(promises, *broken, "{name}: {found:?}");
     }
 }
+
+#[test]
+fn a_newer_version_hides_no_other_harm() {
+    let mut before = product();
+    NEEDS_COPY(&mut before);
+    for (server, version) in first(&mut before)
+        .servers
+        .iter_mut()
+        .zip(["7.0.15", "8.0.1"])
+    {
+        let field = |name: &str| (name == "redis_version").then_some(version);
+        server.abilities = codis_core::applies::Abilities::read(field);
+    }
+    let mut after = before.clone();
+    after.promote("b:1");
+    after.stop("a");
+    let codes = Vec::from_iter(harms(&before, &after).iter().map(|it| it.code));
+    assert_eq!(codes, [NEWER_VERSION_CODE, "too-few-replicas"]);
+}

@@ -26,6 +26,8 @@ pub struct Reading {
     /// The bytes of the snapshot so far, while it receives or loads one.
     pub(super) received: Option<u64>,
     pub(super) is_loading: bool,
+    /// The bytes of the load so far.
+    pub(super) loaded: u64,
     /// The seconds that the load still needs.
     pub(super) load_left: Option<u64>,
     pub(super) full_syncs: u64,
@@ -86,6 +88,7 @@ impl Reading {
             offset: number("master_repl_offset"),
             received: is_set("master_sync_in_progress").then(|| number("master_sync_read_bytes")),
             is_loading,
+            loaded: number("loading_loaded_bytes"),
             load_left: has_estimate.then(|| number("loading_eta_seconds")),
             full_syncs: number("sync_full"),
             waiting: replicas.filter_map(waiting).collect(),

@@ -257,7 +257,10 @@ impl Case<'_> {
             all if reading.is_cache => (3 * quarter)
                 .saturating_sub(self.data)
                 .clamp(all / 20, quarter),
-            _ => quarter.min((3 * quarter).saturating_sub(self.data)),
+            all => {
+                let reserved = quarter.max(writes.burst().saturating_add(quarter / 5));
+                quarter.min(all.saturating_sub(self.data).saturating_sub(reserved))
+            }
         };
         // Before Redis 7, a partial sync must fit into the limit.
         let config = &self.server.config;

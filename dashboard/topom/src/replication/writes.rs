@@ -22,6 +22,8 @@ pub(super) struct Writes {
     totals: VecDeque<(Time, u64)>,
     demand: u64,
     peak: (Time, u64),
+    /// The highest recent rate, and its time.
+    fastest: (Time, u64),
     began: Time,
 }
 
@@ -32,6 +34,7 @@ impl Writes {
             totals: VecDeque::new(),
             demand: 0,
             peak: (now, 0),
+            fastest: (now, 0),
             began: now,
         }
     }
@@ -57,6 +60,14 @@ impl Writes {
         if self.demand >= self.peak.1 || at.since(self.peak.0) >= PEAK_FOR {
             self.peak = (at, self.demand);
         }
+        if self.rate() >= self.fastest.1 || at.since(self.fastest.0) >= PEAK_FOR {
+            self.fastest = (at, self.rate());
+        }
+    }
+
+    /// Returns the bytes that clients may write before a poll shows that, and a backlog shrinks.
+    pub(super) const fn burst(&self) -> u64 {
+        self.fastest.1.saturating_mul(RATE_OVER.as_secs())
     }
 
     /// Returns the present bytes a second.

@@ -69,14 +69,21 @@ impl<'a> Survey<'a> {
 
     /// Returns the time until a replica counts as lost, or why it does not become so.
     pub(super) fn time_left(&self, calm: &Calm<'_>, addr: &str) -> Result<Duration, &'static str> {
-        let Some(Poll::Down { silent_for, error }) = self.polls.servers.get(addr) else {
-            return Err("it answers");
-        };
         if self.policy.after.is_zero() {
             return Err("ha_replace_after is off");
         } else if self.is_drained(addr) {
             return Err("its host is drained");
-        } else if error.is_none() && self.polls.syncs.contains(addr) {
+        } else if let Some(failing) = self.failing_for(addr) {
+            let left = self.policy.after.saturating_sub(failing);
+            let may_end = !left.is_zero() || calm.is_outsider(addr);
+            return may_end
+                .then_some(left)
+                .ok_or("it may still be in the in-sync set");
+        }
+        let Some(Poll::Down { silent_for, error }) = self.polls.servers.get(addr) else {
+            return Err("it answers");
+        };
+        if error.is_none() && self.polls.syncs.contains(addr) {
             return Err("it may only be busy with a sync");
         }
         // A sentinel lists only the replicas that it has seen at the master.

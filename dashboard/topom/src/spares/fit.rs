@@ -24,6 +24,10 @@ impl<'a> Survey<'a> {
         let same = same.or_else(|| Some(self.cluster.server_with(spare.id?)?));
         Err(if let Some(server) = same {
             format!("it has the process or the disk of {server}")
+        } else if spare.room.is_foreign {
+            "another cluster has it".to_owned()
+        } else if let Some(sickness) = spare.room.sickness {
+            format!("it is sick ({})", sickness.as_str())
         } else if let Some(master) = &spare.follows {
             format!("it is a replica of {master}")
         } else if spare.has_keys || spare.is_loading {

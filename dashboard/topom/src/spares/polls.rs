@@ -7,6 +7,7 @@ use codis_core::api::SentinelMonitored;
 use codis_core::applies::{Abilities, Capacity};
 use codis_core::identity::{Binding, INFO_FIELD, ServerId, Shown};
 use codis_core::model::Group;
+use codis_core::sickness::Sickness;
 use codis_core::topology::parking;
 
 use super::addrs;
@@ -23,6 +24,8 @@ pub struct Polls {
     pub monitors: BTreeMap<u32, Vec<SentinelMonitored>>,
     /// The servers that are in a sync, or have not saved its result.
     pub syncs: BTreeSet<String>,
+    /// The replicas that answer, each with the time for which its link or its syncs have failed.
+    pub failing: BTreeMap<String, Duration>,
     /// The groups whose master on record is not [confirmed](crate::confirm).
     pub unconfirmed: BTreeSet<u32>,
     /// The other addresses of the servers.
@@ -85,6 +88,10 @@ pub struct Room {
     pub memory: Option<u64>,
     /// Its disk is nearly full.
     pub is_disk_low: bool,
+    /// What is wrong with its disk.
+    pub sickness: Option<Sickness>,
+    /// Another product has it.
+    pub is_foreign: bool,
 }
 
 impl Polls {

@@ -13,7 +13,7 @@ const SYNC_SHOWN_SECONDS: u64 = 10;
 /// The most spares that an obstacle names.
 const MISFITS_NAMED: usize = 3;
 
-/// A replica that does not answer, in a group without a replacement in progress.
+/// A replica that is silent or cannot sync, in a group without a replacement in progress.
 pub(super) struct Start<'a> {
     pub group: &'a Group,
     pub lost: &'a str,
@@ -43,7 +43,9 @@ impl<'a> Survey<'a> {
         let replacing = &self.cluster.placement().replacing;
         let (mut needs, mut starts) = (Vec::new(), Vec::new());
         for group in self.cluster.groups() {
-            let is_missing = |it: &&str| self.polls.is_down(it) && !self.is_drained(it);
+            let is_missing = |it: &&str| {
+                (self.polls.is_down(it) || self.failing_for(it).is_some()) && !self.is_drained(it)
+            };
             let missing = Vec::from_iter(addrs(group).skip(1).filter(is_missing));
             if missing.is_empty()
                 || replacing.contains_key(&group.id)
@@ -128,7 +130,7 @@ impl<'a> Survey<'a> {
     /// Returns true if another sync may begin. A spare that cannot sync delays no other group.
     pub(super) fn has_capacity(&self) -> bool {
         let is_syncing = |it: &&Replacement| {
-            self.polls.syncs.contains(&it.spare)
+            (self.polls.syncs.contains(&it.spare) && self.failing_for(&it.spare).is_none())
                 || self.polls.now.abs_diff(it.at) < SYNC_SHOWN_SECONDS
         };
         let replacing = self.cluster.placement().replacing.values();

@@ -100,6 +100,9 @@ impl Survey<'_> {
             Err(why) => return Some(why.to_owned()),
         };
         let why = match self.polls.server(spare) {
+            Some(_) if self.failing_for(spare).is_some() => {
+                "cannot sync either; check its master and both logs"
+            }
             _ if self.polls.syncs.contains(spare) || calm.is_master(spare) => return None,
             Some(it) if calm.is_followed_by(it) || it.may_attach(group, true) => return None,
             Some(_) => "has keys of its own, or another master",

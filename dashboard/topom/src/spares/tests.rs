@@ -174,6 +174,30 @@ fn a_spare_that_has_not_saved_its_data_replaces_nothing_yet() {
 }
 
 #[test]
+fn a_replica_that_cannot_sync_gets_one_spare() {
+    let mut product = Product::without_replica(0);
+    product.store(edit::add_spare(&product.cluster, "t:1").unwrap());
+    product.run("t:1", None);
+    let fail = |product: &mut Product, addr: &str, time| {
+        let is_linked = false;
+        product.show(
+            addr,
+            Server {
+                is_linked,
+                ..server(addr, Some("m:1"))
+            },
+        );
+        product.polls.failing.insert(addr.to_owned(), time);
+        product.advance()
+    };
+    assert_eq!(fail(&mut product, "r:1", AFTER / 2), "");
+    assert_eq!(fail(&mut product, "r:1", AFTER), "Begin s:1");
+    assert_eq!(product.advance(), "Attach s:1");
+    assert_eq!(fail(&mut product, "s:1", AFTER * 2), "");
+    product.assert_blocked("cannot sync either");
+}
+
+#[test]
 fn nothing_begins_without_a_confirmed_master() {
     let changes: [fn(&mut Product); 5] = [
         |it| it.stop("m:1"),

@@ -1,13 +1,14 @@
 //! A connection to one server of the cluster, with failover to the next server.
 
 use etcd_client::{Client, ConnectOptions, Error as Fault};
+use futures_util::future::join_all;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Code;
 
 use super::address::Address;
 use super::channel::{self, CONNECT_MAX};
-use crate::{At, CALL_MAX, Credentials, Error};
+use crate::{At, CALL_MAX, Credentials, Error, Member};
 
 /// The key that is read to probe a new connection. It need not exist or be readable.
 const PROBE_KEY: &str = "/";
@@ -22,6 +23,8 @@ const LOGIN_NEEDED: [&str; 4] = [
 ];
 /// The message with which etcd rejects a login while authentication is disabled.
 const LOGIN_OFF: &str = "authentication is not enabled";
+/// The message with which a learner rejects a call.
+const LEARNER: &str = "not supported for learner";
 
 /// A connection to a cluster, established on demand.
 #[derive(Debug)]
@@ -73,6 +76,34 @@ impl Connection {
     /// Returns the servers.
     pub const fn address(&self) -> &Address {
         &self.address
+    }
+
+    /// Makes a linearizable read at each server.
+    pub async fn members(&self) -> Vec<Member> {
+        let endpoints = &self.address.endpoints;
+        let mut clients = join_all(endpoints.iter().map(|it| self.connect(it))).await;
+        let mut known = Vec::new();
+        if let Some(client) = clients.iter_mut().flatten().next()
+            && let Ok(Ok(list)) = timeout(CONNECT_MAX, client.member_list()).await
+        {
+            known = list.members().to_vec();
+        }
+        let member = |(url, client): (&String, Result<Client, Failure>)| Member {
+            addr: url.rsplit("://").next().unwrap_or(url).to_owned(),
+            is_working: client.is_ok(),
+            is_voter: match &client {
+                Err(Failure::Unreachable(why) | Failure::Refused(why)) if why.contains(LEARNER) => {
+                    Some(false)
+                }
+                _ => {
+                    let listed = known.iter().find(|it| it.client_urls().contains(url));
+                    listed
+                        .map(|it| !it.is_learner())
+                        .or(client.is_ok().then_some(true))
+                }
+            },
+        };
+        endpoints.iter().zip(clients).map(member).collect()
     }
 
     /// Runs `call`, connecting first if necessary, all within [`CALL_MAX`].

@@ -8,8 +8,10 @@ use std::borrow::Cow;
 use std::io;
 use std::time::Duration;
 
-use codis_core::addr::to_dial;
-use futures_util::future::try_join_all;
+use codis_core::addr::{Addr, to_dial};
+use futures_util::future::{join_all, try_join_all};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::{Instant, timeout_at};
 use zookeeper_client::{Client, Error as Fault, SessionState};
@@ -17,10 +19,11 @@ use zookeeper_client::{Client, Error as Fault, SessionState};
 use super::nodes::directory;
 use super::tunnel::Tunnel;
 use crate::tls::{Certificates, Files};
-use crate::{At, CALL_MAX, Credentials, Error, OpenError};
+use crate::{At, CALL_MAX, Credentials, Error, Member, OpenError};
 
 /// Silence after which a connection counts as broken, when the session is long enough for that.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
+const PORT_DEFAULT: u16 = 2181;
 const TLS_SCHEME: &str = "tls://";
 
 /// A connection to an ensemble, established on demand.
@@ -211,6 +214,26 @@ impl Connection {
         Error::Refused { at, reason }
     }
 
+    /// Opens a session at each server, which is a write of the quorum.
+    pub async fn members(&self) -> Vec<Member> {
+        let dialled = self.dialled().await.unwrap_or(Cow::Borrowed(&self.servers));
+        let deadline = Instant::now() + SILENCE_MAX;
+        let ask = |(addr, dialled): (String, String)| async move {
+            let session = timeout_at(deadline, self.connect(&dialled)).await;
+            Member {
+                is_working: session.is_ok_and(|it| it.is_ok()),
+                is_voter: timeout_at(deadline, is_voter(&dialled))
+                    .await
+                    .ok()
+                    .flatten(),
+                addr,
+            }
+        };
+        let [addrs, dialled] =
+            [&*self.servers, &*dialled].map(|it| Vec::from_iter(it.split(',').map(with_port)));
+        join_all(addrs.into_iter().zip(dialled).map(ask)).await
+    }
+
     /// Returns the addresses for the client library: the servers, or the tunnels to them.
     async fn dialled(&self) -> io::Result<Cow<'_, str>> {
         let Some(certificates) = &self.certificates else {
@@ -261,6 +284,22 @@ impl Connection {
             .chroot(self.root.as_str())
             .map_err(|_| Fault::BadArguments(&"invalid root node"))
     }
+}
+
+fn with_port(server: &str) -> String {
+    match server.parse::<Addr>() {
+        Ok(_) => server.to_owned(),
+        Err(_) => format!("{server}:{PORT_DEFAULT}"),
+    }
+}
+
+/// Asks a server for its mode, with the one command that is allowed by default.
+async fn is_voter(addr: &str) -> Option<bool> {
+    let (mut stream, mut text) = (TcpStream::connect(addr).await.ok()?, String::new());
+    stream.write_all(b"srvr").await.ok()?;
+    stream.take(4096).read_to_string(&mut text).await.ok()?;
+    let mode = text.lines().find_map(|it| it.strip_prefix("Mode: "))?;
+    Some(mode != "observer")
 }
 
 /// Waits while the session is reconnecting, and returns its state.

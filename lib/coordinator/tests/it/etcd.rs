@@ -121,6 +121,9 @@ async fn a_server_that_only_learns_is_passed_over() {
     assert!(raw.status().await.unwrap().is_learner());
     let both = format!("{},{}", learner.addr(), server.addr());
     let store = open(&both, "").await;
+    let members = store.members().await.into_iter();
+    let members = Vec::from_iter(members.map(|it| (it.is_voter, it.is_working)));
+    assert_eq!(members, [(Some(false), false), (Some(true), true)]);
     store.create("/a", b"1").await.unwrap();
     assert_eq!(store.read("/a").await.unwrap().as_deref(), Some(&b"1"[..]));
 }

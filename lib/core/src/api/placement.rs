@@ -12,6 +12,9 @@ pub struct HostStatus {
     pub zone: String,
     /// Empty if the product would survive.
     pub if_lost: Vec<String>,
+    /// The code of each of those, for programs. Older dashboards omit them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub if_lost_codes: Vec<String>,
 }
 
 /// A zone, and what the loss of all its hosts would break now.

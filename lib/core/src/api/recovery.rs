@@ -18,6 +18,9 @@ pub struct ProxyWitness {
     pub peers: Vec<String>,
     /// A leading dashboard has called it in the last seconds.
     pub is_led: bool,
+    /// The admin addresses of the dashboards that have called it in that time, in any term.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dashboards: Vec<String>,
 }
 
 /// The body of `records/recover` and `records/keep`.

@@ -104,6 +104,11 @@ codes! {
     NoSpare "no-spare",
     DirectWrites "direct-writes",
     CrossSlot "cross-slot",
+    DiskFails "disk-fails",
+    ProcessSlow "process-slow",
+    OneDashboard "one-dashboard",
+    ProxyUnlisted "proxy-unlisted",
+    QuotaUnknown "quota-unknown",
 }
 
 impl Code {

@@ -16,7 +16,7 @@ const GROUPS_NAMED: usize = 8;
 pub struct CoordinatorMember {
     /// Its address for clients.
     pub addr: String,
-    /// It accepted the last connection, or has not been tried yet.
+    /// It has served the last request, or has not been tried yet.
     pub is_up: bool,
 }
 

@@ -7,20 +7,40 @@ use crate::buffers::MIB;
 use crate::stamp::{Conflict, Objection};
 
 /// Returns the finding that replaces all those which rely on the records.
-pub(super) fn outdated(objection: &Objection) -> Symptom {
+pub(super) fn outdated(objection: &Objection, rival: Option<&str>) -> Symptom {
     let witness = &objection.witness;
     let summary = match objection.conflict {
         Conflict::Newer => format!("The records are older than those that {witness} has seen."),
         Conflict::Foreign => format!("The records are lost, or are not those of {witness}."),
     };
-    Symptom::new(Severity::Critical, Code::RecordsOutdated, "")
+    let symptom = Symptom::new(Severity::Critical, Code::RecordsOutdated, "")
         .summary(summary)
         .effect(
             "The dashboard changes nothing, and failovers work. Requests fail at a proxy without \
              the newest slot table, and for a slot that was changing its owner.",
-        )
-        .advice("Compare the records with the running product, then repeat that with --confirm.")
-        .admin("records recover")
+        );
+    match rival {
+        Some(rival) => symptom.advice(format!(
+            "Dashboard {rival} manages the cluster now. Stop this one, or give it the \
+             coordinator of that one."
+        )),
+        None => symptom
+            .advice(
+                "Compare the records with the running product, then repeat that with --confirm.",
+            )
+            .admin("records recover"),
+    }
+}
+
+/// Reports a running proxy that the recovered records lack.
+pub(super) fn unlisted(addr: &str) -> Symptom {
+    Symptom::new(Severity::Warning, Code::ProxyUnlisted, addr)
+        .summary(format!(
+            "Proxy {addr} runs, but is not in the recovered records."
+        ))
+        .effect("It gets no new slot table, so its requests fail after the next migration.")
+        .advice("Add it, and name this dashboard in its options for its next start.")
+        .admin(format!("proxy add {}", super::symptom::quoted(addr)))
 }
 
 /// Reports a recovery that no operator has confirmed.
@@ -67,6 +87,16 @@ pub(super) fn check_store(seen: &Observed<'_>, symptoms: &mut Vec<Symptom>) {
             .summary(format!("The coordinator has {free} MiB left."))
             .effect("When it is full, nothing can be changed.");
         symptoms.insert(0, low);
+    } else if facts.is_quota_unknown {
+        symptoms.push(
+            Symptom::new(Severity::Info, Code::QuotaUnknown, "")
+                .summary("The dashboard cannot read how much of its quota etcd has used.")
+                .effect("There is no warning before it is full.")
+                .advice(
+                    "Let its user read the status and the metrics of etcd, or monitor that \
+                 quota yourself.",
+                ),
+        );
     }
 }
 

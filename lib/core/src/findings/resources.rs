@@ -1,5 +1,7 @@
 //! Disk space, memory, open files and connections that are about to run out, or have.
 
+use std::collections::BTreeMap;
+
 use super::observed::{Info, Observed, host};
 use super::{Code, Symptom};
 use crate::api::Severity::Warning;
@@ -55,6 +57,46 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     }
     let low = all.into_iter().filter(|it| it.1.is_low());
     out.extend(low.filter_map(|(addr, usage)| describe(addr, usage)));
+    rewrites(seen, out);
+}
+
+/// Reports each disk without room for one more copy of its servers' data. They may rewrite their
+/// files or sync at the same time.
+fn rewrites(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    let mut disks: BTreeMap<(&str, u64), (&str, u64, u64)> = BTreeMap::new();
+    for (addr, usage) in seen
+        .facts
+        .usage
+        .iter()
+        .filter(|it| it.1.of == Limited::Disk && !it.1.is_low())
+    {
+        let mut groups = seen.stats.group.models.iter();
+        let group = groups.find(|it| it.servers.iter().any(|it| it.addr == *addr));
+        let Some(master) = group.and_then(|it| seen.stats.server_poll(&it.servers[0].addr).up())
+        else {
+            continue;
+        };
+        // Data that compresses well takes less space in a file than in memory.
+        let file = master.text("aof_current_size").parse().unwrap_or(u64::MAX);
+        let disk = disks
+            .entry((host(addr), usage.limit))
+            .or_insert((addr, usage.free(), 0));
+        disk.2 = disk
+            .2
+            .saturating_add(master.number("used_memory_dataset").min(file));
+    }
+    for (addr, free, needed) in disks.into_values().filter(|it| it.1 < it.2) {
+        let (free, needed) = (free / MIB, needed.div_ceil(MIB));
+        out.push(
+            Symptom::new(Warning, Code::DiskFull, host(addr))
+                .summary(format!(
+                    "The disk of {addr} has {free} MiB left, and a rewrite or a sync may \
+                 need {needed} MiB."
+                ))
+                .effect("On a full disk a server refuses writes, and a sentinel cannot vote.")
+                .advice("Free some space on that disk, or enlarge it."),
+        );
+    }
 }
 
 fn connections(info: Info<'_>) -> Usage {

@@ -97,12 +97,27 @@ fn clones(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
 pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     let quorum = Quorum::of(seen);
     clones(seen, out);
-    out.extend(number(seen, &quorum));
+    let sentinels = seen.stats.sentinels.model.servers.iter();
+    let voters = quorum
+        .answering
+        .saturating_sub(sentinels.filter(|it| seen.stats.is_disabled(it)).count());
+    let Quorum { all, needed, .. } = quorum;
+    out.extend(match voters < needed && quorum.answering >= needed {
+        true => Some(
+            Symptom::new(Critical, Code::NoQuorum, "")
+                .summary(format!(
+                    "{voters} of {all} sentinels can vote, and a failover needs {needed}."
+                ))
+                .effect(NOT_REPLACED)
+                .advice("Repair the disks of the others, and start those that are down."),
+        ),
+        false => number(seen, &quorum),
+    });
     for addr in &seen.stats.sentinels.model.servers {
         out.extend(seen.stats.sentinel_poll(addr).down().map(|down| {
             Symptom::new(Warning, Code::SentinelDown, addr)
                 .summary(format!("Sentinel {addr} does not answer."))
-                .effect(match quorum.answering.checked_sub(quorum.needed) {
+                .effect(match voters.checked_sub(quorum.needed) {
                     None => NOT_REPLACED,
                     Some(0) => {
                         "The others can still replace a master, but not if another one dies."

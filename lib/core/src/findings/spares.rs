@@ -15,6 +15,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     let troubled = troubled_groups(seen, out);
     let of_spare = |it: &SpareStatus| spare(seen, it, troubled.contains(&it.group));
     out.extend(stats.spares.iter().filter_map(of_spare));
+    out.extend(one_dashboard(seen.facts.dashboards).filter(|_| !placement.spares.is_empty()));
     let is_returning = stats
         .spares
         .iter()
@@ -28,6 +29,19 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                 .admin(ADD_SPARE),
         );
     }
+}
+
+fn one_dashboard(dashboards: &[String]) -> Option<Symptom> {
+    let place = host(dashboards.first()?);
+    dashboards.iter().all(|it| host(it) == place).then(|| {
+        Symptom::new(Info, Code::OneDashboard, "")
+            .summary(format!("Only {place} runs a dashboard."))
+            .effect("If that host is lost, failovers work, but no spare replaces a server.")
+            .advice(
+                "Run a second dashboard on another host, with etcd or ZooKeeper as the \
+                 coordinator.",
+            )
+    })
 }
 
 /// Returns the groups that are down, or have a loss that no operator has acknowledged.

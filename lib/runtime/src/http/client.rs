@@ -94,6 +94,12 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// Returns true if a port of Codis HA asks for `admin_auth`.
+    pub fn is_own_challenge(&self) -> bool {
+        let challenge = guard::PASSWORD_MISSING.trim();
+        matches!(self, Self::Status { code: 401, reason, .. } if reason == challenge)
+    }
+
     /// Returns true if the peer has certainly not received the request, so a retry is safe.
     pub const fn is_unsent(&self) -> bool {
         matches!(

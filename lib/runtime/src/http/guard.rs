@@ -32,8 +32,8 @@ const OPEN: [&str; 3] = ["/live", "/ready", "/ready/reads"];
 /// The user name that Codis HA programs send; any name is accepted.
 const USER: &str = "codis";
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"codis\", charset=\"UTF-8\"");
-const PASSWORD_MISSING: &str = "this port asks for the password of the product (admin_auth), \
-                                with any user name; programs read it from CODIS_ADMIN_AUTH\n";
+pub(super) const PASSWORD_MISSING: &str = "this port asks for the password of the product \
+    (admin_auth), with any user name; programs read it from CODIS_ADMIN_AUTH\n";
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 

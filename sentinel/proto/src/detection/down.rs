@@ -131,8 +131,8 @@ impl Master {
                     true => settings.down_after,
                     false => settings.down_after + 2 * core.timing.info_period,
                 };
-                let wrong_role =
-                    (server.role == Role::Replica).then(|| server.role_since + patience);
+                let wrong_role = (server.role == Role::Replica && !self.awaits_opening())
+                    .then(|| server.role_since + patience);
                 let lost_data = self
                     .restarts
                     .lost_data()
@@ -304,7 +304,7 @@ impl Master {
     pub(crate) fn write_unfit_at(&self, core: &Core) -> Option<Time> {
         let (link, held_until) = (self.server.node.link, self.writes_held_until());
         let at = self.writes.unfit_at(core, link, &self.settings, held_until);
-        at.filter(|_| !self.is_irreplaceable(core))
+        at.filter(|_| !self.awaits_opening() && !self.is_irreplaceable(core))
     }
 
     /// Returns true if elections would promote no replica. They would only stop the leases, and so

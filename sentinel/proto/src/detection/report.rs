@@ -175,6 +175,7 @@ impl Master {
             server.note_in_sync(who, now, &info);
             server.info_id = id;
             server.aof.note(&info);
+            server.loaded.note(&info);
             let before = server.info.replace((now, Arc::clone(&info)));
             let before = before.map(|(_, before)| before);
             server.raised = match (&before, role) {

@@ -123,7 +123,8 @@ impl Master {
         if info.loading {
             reasons.push(Unfit::new(unfit::LOADING, "it is loading its data"));
         }
-        let is_member = self.in_sync.is_member(replica);
+        let is_member = self.is_lossless(replica);
+        reasons.extend(self.refusal_by_reboot(core, replica));
         reasons.extend(self.refusal_by_data(core, replica).filter(|_| !is_member));
         reasons.extend(
             self.writes

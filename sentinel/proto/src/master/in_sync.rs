@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::epoch::Epoch;
 use codis_core::in_sync::{InSyncSet, Member};
 use codis_core::time::Time;
 
@@ -50,6 +51,8 @@ pub(crate) struct InSync {
     planned: Option<PlannedChange>,
     /// Elections that this sentinel has opened since the adoption.
     attempts: u32,
+    /// The election in which this sentinel has ordered a parked master to open.
+    opened_at: Option<Epoch>,
 }
 
 /// An election that is planned to change the set.
@@ -115,6 +118,20 @@ impl InSync {
         })
     }
 
+    /// Returns true if a restarted server has all acknowledged writes from its sealed files.
+    pub(crate) fn is_whole(&self, server: &Server) -> bool {
+        let both = self.set().zip(server.info.as_ref());
+        both.is_some_and(|(set, (_, info))| server.loaded.is_whole(set, info))
+    }
+
+    pub(crate) const fn opened_at(&self) -> Option<Epoch> {
+        self.opened_at
+    }
+
+    pub(crate) const fn note_opening(&mut self, epoch: Epoch) {
+        self.opened_at = Some(epoch);
+    }
+
     /// Returns true if the previous master has not become a replica yet. That command may still
     /// arrive, and would undo a promotion.
     fn awaits_demotion(&self, member: &Info) -> bool {
@@ -145,12 +162,13 @@ impl InSync {
     }
 
     /// Returns false if the replica at a member's address has reported that it is another process,
-    /// or lacks the replication stream of the set.
+    /// or lacks the replication stream of the set. A whole one has the writes.
     pub(crate) fn may_have_writes(&self, member: &Member, replica: Option<&Replica>) -> bool {
         let report = replica.and_then(|it| self.report(&it.server));
         let (parent, report) = (self.parent.as_ref(), report.map(Info::report));
         self.set()
             .is_some_and(|set| sets::may_have_writes(set, parent, &member.run_id, report))
+            || replica.is_some_and(|it| self.is_whole(&it.server))
     }
 
     /// Returns true if the master is another process than the set names, or has another stream.

@@ -34,6 +34,11 @@ impl Probe {
         info.filter(|info| info.role == Role::Master && !info.loading)
     }
 
+    /// Returns true if a server in any role has reported its loaded data since the probe began.
+    pub(crate) fn is_answered(self, server: &Server) -> bool {
+        server.info_after(self.after).is_some_and(|it| !it.loading)
+    }
+
     /// Takes the offset to reach from the master's report, unless it already has one.
     pub(crate) fn read(&mut self, master: &Server) {
         self.offset = self.offset.or(self.report(master).map(|info| info.offset));

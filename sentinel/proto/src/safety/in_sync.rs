@@ -3,10 +3,12 @@
 //!
 //! [`change`] decides when and how the set changes, [`joiners`] which replicas may join, [`keep`]
 //! which members a failover keeps, and [`vouch`] answers proxies that wait for a member.
+//! [`resume`] continues after a clean stop of all servers.
 
 mod change;
 mod joiners;
 mod keep;
+mod resume;
 mod vouch;
 
 use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet, Member};
@@ -122,7 +124,8 @@ impl Master {
     /// Returns true if the master must be replaced although it answers: it may lack acknowledged
     /// writes that a member has.
     pub(crate) fn must_yield(&self, core: &Core) -> bool {
-        let has_changed = self.in_sync.has_master_changed(&self.server);
+        let has_changed =
+            self.in_sync.has_master_changed(&self.server) && !self.in_sync.is_whole(&self.server);
         !sets::may_replace_set(has_changed, self.has_holder(core)).is_empty()
     }
 

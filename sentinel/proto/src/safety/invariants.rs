@@ -90,7 +90,7 @@ impl Master {
         };
         let continued = self.in_sync.set().filter(|it| next.continues(it));
         ensure(
-            continued.is_some() || !self.has_holder(core),
+            continued.is_some() || self.in_sync.is_whole(&self.server) || !self.has_holder(core),
             "confirm a restarted master while a member may have more data",
         )?;
         let follows = |run_id: &str| {

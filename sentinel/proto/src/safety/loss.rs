@@ -127,8 +127,13 @@ impl Master {
     /// Returns the part of a replica's rank that precedes its priority.
     pub(crate) fn rank_by_data(&self, replica: &Replica) -> Standing {
         if self.evidence() == Evidence::Surplus {
+            let lead = self.lead_of(replica).and_then(|it| u64::try_from(it).ok());
             return Standing {
-                size: Reverse(self.restarts.offset_of(replica.info())),
+                has_restarted: replica
+                    .info()
+                    .is_some_and(|it| it.master_link_down_ms < 0 && it.data.offset <= 1)
+                    || lead.is_some(),
+                size: Reverse(lead.unwrap_or_else(|| self.restarts.offset_of(replica.info()))),
                 ..Standing::default()
             };
         }
@@ -151,7 +156,7 @@ impl Master {
             return measured;
         }
         // The master may have acknowledged writes without it, also after its last report.
-        (!self.in_sync.is_member(replica)).then(|| measured.unwrap_or_default())
+        (!self.is_lossless(replica)).then(|| measured.unwrap_or_default())
     }
 
     fn measured_loss(&self, core: &Core, replica: &Replica) -> Option<Loss> {

@@ -20,9 +20,11 @@ use crate::schedule::{Key, Who};
 
 mod aof;
 mod compare;
+mod loaded;
 
 pub(crate) use aof::Aof;
 use compare::{continues, follows_present_run, missing};
+pub(crate) use loaded::Loaded;
 
 /// A master whose uptime is at most this when it is first seen is assumed to have started with us.
 const JUST_STARTED: Duration = Duration::from_secs(2);
@@ -109,6 +111,13 @@ impl Master {
     /// has a new history; its stored lag then shows that its data is this group's.
     fn surplus(&self, restart: &Restart, master: &Data, replica: &Replica) -> Option<String> {
         let info = replica.info()?;
+        match self.lead_of(replica) {
+            Some(..=0) => return None,
+            Some(lead) if self.is_comparable(replica) => {
+                return Some(format!("has {lead} later commands in its append-only file"));
+            }
+            Some(_) | None => {}
+        }
         // The extra keys of an old disk may have been deleted or migrated since.
         if replica.server.aof.is_older_than(&self.server.aof) && !restart.has_emptied(master) {
             return None;
@@ -124,6 +133,24 @@ impl Master {
             restart.histories()
         };
         missing(master, &info.data, histories)
+    }
+
+    /// Returns by how many commands the files of a restarted replica continue those of the master.
+    pub(crate) fn lead_of(&self, replica: &Replica) -> Option<i64> {
+        let info = replica.info()?;
+        let has_own_data = info.master_link_down_ms < 0
+            && info.data.history_before.is_empty()
+            && (replica.is_parked() || (!info.loading && info.data.keys != Some(0)));
+        let (own, master) = (&replica.server.loaded.tail, &self.server.loaded.tail);
+        has_own_data.then(|| own.lead_over(master))?
+    }
+
+    /// Returns false if a replica's later commands may be an earlier master's unacknowledged ones.
+    fn is_comparable(&self, replica: &Replica) -> bool {
+        match self.in_sync.set() {
+            Some(_) => !self.in_sync.excludes(replica) || self.has_old_disk(),
+            None => self.policy().measures_lag() && replica.lag.is_in_sync(),
+        }
     }
 
     /// Returns true if a parked member is loading the files that the master must be compared with.
@@ -154,6 +181,10 @@ impl Master {
     pub(crate) fn check_restart(&mut self, core: &mut Core) {
         if self.restarts.open().is_none() || core.stall.is_tilt() {
             return;
+        }
+        if self.has_sealed_data() {
+            self.accept(core, "it has the files of its last clean stop");
+            return self.restarts.close();
         }
         if self.is_alone_in_verdict(core) {
             self.accept(core, "no quorum of sentinels confirms that it lost data");
@@ -227,7 +258,7 @@ impl Master {
         }
         let keys = info.data.keys.filter(|_| self.policy().measures_lag());
         self.restarts.note_ready(core.now, keys);
-        if info.role == Role::Replica {
+        if info.role == Role::Replica && !self.awaits_opening() {
             return Finding::Whole;
         }
         let Some(restart) = self.restarts.open() else {
@@ -270,6 +301,8 @@ impl Master {
             let synced = |what| format!("{addr} {what}, and has since synced with it");
             gone = gone.or(before.map(synced));
         }
+        // Our set may be the outdated one. A leader reports an old disk, once it has its votes.
+        gone = gone.filter(|_| !self.has_old_disk());
         if self.policy().measures_lag() {
             gone = gone.or_else(|| restart.shrinkage(&master, self.replicas.is_empty()));
             gone = gone.or_else(|| self.aof_loss());
@@ -306,7 +339,10 @@ impl Master {
         let (own, aof) = (&self.server.aof, &replica.server.aof);
         let is_newer = own.is_older_than(aof) && replica.lag.is_in_sync();
         let is_longer = self.in_sync.set().is_some() && own.has_lost_writes() && aof.is_whole();
-        (is_newer || is_longer) && !self.in_sync.excludes(replica)
+        let has_keys = replica.info().is_some_and(|it| it.data.keys > Some(0));
+        let is_likely = is_newer || is_longer || (self.has_old_disk() && has_keys);
+        (is_likely && !self.in_sync.excludes(replica))
+            || (self.is_comparable(replica) && self.lead_of(replica) > Some(0))
     }
 
     /// Returns true if a member has restarted from a file with all acknowledged writes, and has

@@ -192,12 +192,15 @@ impl Master {
                 flags: text(self.replica_flags(core, replica)),
             }
         };
+        let flags = self.topology_flags(core).into_iter().map(str::to_owned);
+        let resumes = self.resumable_run(core);
+        let resumes = resumes.map(|it| format!("{}{it}", codis_core::topology::RESUMES_PREFIX));
         Topology {
             name: self.name.clone(),
             epoch: self.config.epoch(),
             master: self.server.node.shown.clone(),
             run_id: self.server.run_id.clone(),
-            flags: text(self.topology_flags(core)),
+            flags: flags.chain(resumes).collect(),
             replicas: self.replicas.values().map(record).collect(),
             failover_state: self.failover().map_or("none", |it| it.state()).to_owned(),
             fence_epoch: self.votes.epoch(),
@@ -249,7 +252,7 @@ impl Master {
         }
         let (is_away, has_set) = (!core.link_is_up(node.link), self.in_sync.set().is_some());
         // A master may have opened without the sentinels, before its member has restarted.
-        if has_set && (is_away || self.must_yield(core)) {
+        if has_set && (is_away || self.awaits_opening() || self.must_yield(core)) {
             flags.push(codis_core::topology::COMPARES_MEMBERS);
         }
         let lacks_set = !has_set && self.settings.wanted_min().is_some();

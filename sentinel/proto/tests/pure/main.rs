@@ -18,6 +18,7 @@ mod names;
 mod never_synced;
 mod older;
 mod power_cut;
+mod reboot;
 mod refresh;
 mod refused;
 mod rejoin;

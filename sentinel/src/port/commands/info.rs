@@ -109,6 +109,9 @@ fn sentinel(context: &Context<'_>) -> String {
     for (name, _) in troubles.iter().filter(|(_, holds)| *holds) {
         fields.add(name, 1);
     }
+    if let Some(sickness) = codis_runtime::usage::disk_sickness() {
+        fields.add(codis_core::sickness::FIELD, sickness.as_str());
+    }
     let views = names
         .iter()
         .filter_map(|name| context.machine.master(context.now, name));

@@ -1,5 +1,9 @@
 //! Plans the zones and the spares, and accounts for the replacements that the product has made.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use codis_core::addr::host_of;
+
 use super::Planner;
 use crate::dashboard::apply::file::Description;
 use crate::dashboard::apply::state::{Info, State};
@@ -55,10 +59,37 @@ impl Description {
 }
 
 impl Planner<'_> {
+    /// Returns warnings about names that are probably mistyped.
+    fn doubtful_zones(&self, zones: &BTreeMap<String, String>) -> Vec<String> {
+        let others = self.wanted.sentinels.iter().chain(&self.wanted.spares);
+        let listed = self.wanted.groups.values().chain(others).flatten();
+        let known = BTreeSet::from_iter(listed.chain(&self.state.processes).map(|it| host_of(it)));
+        let unknown = zones.iter().filter(|it| !known.contains(it.0.as_str()));
+        let mut notes = Vec::from_iter(unknown.map(|(host, zone)| {
+            format!(
+                "warning: {host} of zone {zone} has no server, sentinel or proxy; write \
+                 it as in their addresses"
+            )
+        }));
+        let mut spellings = BTreeMap::new();
+        for zone in BTreeSet::from_iter(zones.values()) {
+            let plain = zone.to_lowercase().replace(['-', '_', '.'], "");
+            let similar = spellings.insert(plain, zone);
+            notes.extend(similar.map(|it| {
+                format!(
+                    "warning: {it} and {zone} count as two zones; give them one name if \
+                 they fail together"
+                )
+            }));
+        }
+        notes
+    }
+
     pub(super) fn set_zones(&mut self) {
         let (Some(wanted), present) = (&self.wanted.zones, &self.state.placement.zones) else {
             return;
         };
+        self.plan.notes.extend(self.doubtful_zones(wanted));
         let changed = wanted.iter().filter(|it| present.get(it.0) != Some(it.1));
         self.plan
             .steps

@@ -314,3 +314,15 @@ fn an_unchanged_file_undoes_no_replacement() {
     state.placement.replaced.insert(1, replaced.into());
     assert!(plan(&file.after_replacements(&state), &state, BOTH).is_empty());
 }
+
+#[test]
+fn an_unknown_host_and_similar_zones_get_a_warning() {
+    let notes = |zones| {
+        plan(&wanted(zones, "1=ab"), &product("", "1=ab"), NONE)
+            .notes
+            .concat()
+    };
+    assert!(!notes("[zones]\nrack-1 = ['a']\nrack-2 = ['b']").contains("warning"));
+    assert!(notes("[zones]\nrack-1 = ['a', 'x']").contains("x of zone rack-1 has no server"));
+    assert!(notes("[zones]\nrack-1 = ['a']\nRack-1 = ['b']").contains("count as two zones"));
+}

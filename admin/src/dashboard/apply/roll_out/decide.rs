@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use codis_core::addr::host_of;
 use codis_core::api::{Finding, Status};
-use codis_topom::judge::NEWER_VERSION;
+use codis_topom::judge::{NEWER_VERSION, NEWER_VERSION_CODE};
 use jiff::Timestamp;
 
 use super::release::{Pod, Set};
@@ -173,7 +173,11 @@ fn check_spare(set: &Set, pod: &Pod, product: Product<'_>) -> Result<(), String>
         return Ok(());
     };
     // The update of this master follows.
-    if let Some(harm) = host.if_lost.iter().find(|it| !it.contains(NEWER_VERSION)) {
+    let is_expected = |(place, text): &(usize, &String)| match host.if_lost_codes.get(*place) {
+        Some(code) => code == NEWER_VERSION_CODE,
+        None => text.contains(NEWER_VERSION),
+    };
+    if let Some((_, harm)) = host.if_lost.iter().enumerate().find(|it| !is_expected(it)) {
         return Err(harm.clone());
     }
     let votes = status.sentinels.iter().filter(|it| it.health.state == "up");

@@ -168,6 +168,17 @@ fn the_backlog_yields_to_the_data_below_maxmemory() {
 }
 
 #[test]
+fn the_backlog_leaves_room_for_a_burst_at_the_recent_rate() {
+    let mut world = World::new(16_000);
+    (world.maxmemory, world.data, world.rate) = (1280, 576, 256);
+    let backlog = world.run(30).number(0, BACKLOG) / MIB;
+    assert!(
+        world.data + 2 * world.rate + backlog <= world.maxmemory,
+        "{backlog}"
+    );
+}
+
+#[test]
 fn before_redis_7_the_backlog_changes_only_while_no_replica_needs_it() {
     let mut world = World::new(16_000);
     (world.version, world.doing) = ("6.2.6", Doing::Start(0));

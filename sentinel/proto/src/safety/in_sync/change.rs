@@ -28,7 +28,7 @@ pub(super) const ASK_PERIOD: Duration = Duration::from_millis(2);
 
 /// The evidence that a new set lacks.
 #[derive(Clone, Copy)]
-enum Missing {
+pub(super) enum Missing {
     /// The replicas' reports since the master's restart.
     Comparison,
     /// A report of a master that has all acknowledged writes.
@@ -84,13 +84,17 @@ impl Master {
             || is_detached
             || (self.in_sync.is_behind(core.now, replica) && !is_excused)
             || self.in_sync.report(&replica.server).is_some_and(is_unfit)
+            || self.has_restarted(core, member)
             || !self.may_have_acks(core, member)
     }
 
     fn should_change(&self, core: &Core) -> bool {
         let members = self.in_sync.set().map_or(&[][..], |set| &set.members);
         let has_room = self.in_sync.set().is_some() && members.len() < MEMBERS_MAX;
+        let both = self.in_sync.set().zip(self.in_sync.report(&self.server));
+        let is_unnamed = both.is_some_and(|(set, master)| set.master != master.run_id);
         self.next_min() != self.in_sync.set().map(|set| set.min)
+            || (is_unnamed && self.restarts.lost_data().is_none())
             || members.iter().any(|it| self.is_leaving(core, it))
             || (has_room && self.replicas.values().any(|it| it.joining.is_due()))
     }
@@ -110,7 +114,9 @@ impl Master {
             planned
         });
         // An election while the master is dead would only delay its failover.
-        planned.probe.report(&self.server)?;
+        if !self.may_open(core, planned.probe) {
+            planned.probe.report(&self.server)?;
+        }
         let at = planned.at.max(self.candidacy.passive_until());
         if at > core.now {
             return Some(at);
@@ -142,6 +148,9 @@ impl Master {
         failover: &Failover,
         mut probe: Probe,
     ) -> Next {
+        if let Some(next) = self.open_master(core, failover, probe) {
+            return next;
+        }
         let master = match self.report_for_set(core, probe) {
             Ok(master) => master.clone(),
             Err(missing) => {
@@ -162,7 +171,7 @@ impl Master {
     }
 
     /// Returns the master's report, if a new set may be based on it.
-    fn report_for_set(&self, core: &Core, probe: Probe) -> Result<&Info, Missing> {
+    pub(super) fn report_for_set(&self, core: &Core, probe: Probe) -> Result<&Info, Missing> {
         // A new set would disqualify the replicas that have what a restarted master lacks.
         let is_restarted = self.in_sync.has_master_changed(&self.server);
         if is_restarted && self.awaits_comparison(core) {
@@ -202,7 +211,7 @@ impl Master {
 
     /// Returns true if a live replica has not reported its data since the master's restart was
     /// noticed.
-    fn awaits_comparison(&self, core: &Core) -> bool {
+    pub(super) fn awaits_comparison(&self, core: &Core) -> bool {
         let seen = self.restarts.open().map(|it| it.seen());
         let mut servers = self.replicas.values().map(|it| &it.server);
         self.awaits_load()
@@ -238,22 +247,25 @@ impl Master {
         next
     }
 
-    /// Reports a restarted master that is confirmed although a member may have had more.
+    /// Reports a restarted master that is confirmed although it may lack acknowledged writes.
     fn report_given_up(&mut self, core: &mut Core) {
-        let set = self
-            .in_sync
-            .set()
-            .filter(|_| self.in_sync.has_master_changed(&self.server));
+        let (in_sync, master) = (&self.in_sync, &self.server);
+        let is_in_doubt = in_sync.has_master_changed(master) && !in_sync.is_whole(master);
+        let set = in_sync.set().filter(|_| is_in_doubt);
         let mut members = set.iter().flat_map(|set| &set.members);
-        if let Some(member) = members.find(|it| !self.has_restarted(core, it)) {
-            let size = format!("possibly the last writes, which {} had", member.addr);
-            let payload = format!(
-                "{} #{} lacks {size}",
-                self.describe(&Who::Master),
-                self.addr()
-            );
-            self.restarts.record_loss(core.now, size);
-            self.emit(core, "+failover-loss", payload);
-        }
+        let size = match members.find(|it| !self.has_restarted(core, it)) {
+            Some(member) => format!("possibly the last writes, which {} had", member.addr),
+            None if self.has_old_disk() => {
+                "possibly all writes since an earlier stop, whose files it has".to_owned()
+            }
+            None => return,
+        };
+        let payload = format!(
+            "{} #{} lacks {size}",
+            self.describe(&Who::Master),
+            self.addr()
+        );
+        self.restarts.record_loss(core.now, size);
+        self.emit(core, "+failover-loss", payload);
     }
 }

@@ -43,6 +43,10 @@ impl Master {
             .is_some_and(|((set, info), chosen)| {
                 let histories = chosen.histories.iter().map(String::as_str);
                 sets::is_still_member(set, histories, info.report()).is_empty()
+                    || self
+                        .replicas
+                        .get(to)
+                        .is_some_and(|it| self.in_sync.is_whole(&it.server))
             })
     }
 

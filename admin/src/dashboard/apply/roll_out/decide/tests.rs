@@ -125,6 +125,12 @@ fn a_master_goes_last_even_to_a_newer_replica() {
         decided(&set("server-1", "old old"), Ok(&status)),
         "evict p0"
     );
+    status.hosts[1].if_lost = ["reworded", "one replica"].map(str::to_owned).into();
+    status.hosts[1].if_lost_codes = [NEWER_VERSION_CODE, "too-few-replicas"]
+        .map(str::to_owned)
+        .into();
+    assert!(decided(&set("server-1", "new old"), Ok(&status)).contains("one replica"));
+    status.hosts[1].if_lost_codes.clear();
     status.hosts[1].if_lost = vec![format!("p0 {NEWER_VERSION} p1")];
     assert_eq!(
         decided(&set("server-1", "new old"), Ok(&status)),

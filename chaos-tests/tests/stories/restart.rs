@@ -1,0 +1,133 @@
+//! Everything restarts, or a lost host returns.
+
+use codis_bed::operator::{
+    admin, follow_finding, refused, until_absent, until_members, until_writes,
+};
+use codis_bed::product::{Bed, Product, Redis, redis_call, until};
+use codis_core::api::Finding;
+
+/// Returns a product whose sentinels are down, and whose last writes have deleted 30 of 40 keys.
+async fn after_deletions() -> Product {
+    let builder = Product::groups(&[1]).server_setting("appendonly", "yes");
+    let mut product = builder.proxies(1).start().await;
+    until_members(&product.board, 1).await;
+    let replica = &product.groups[0][1];
+    until("it appends", async || {
+        replica.info("aof_rewrite_in_progress").await.unwrap() == "0"
+    })
+    .await;
+    for number in 0..40 {
+        until_writes(product.data(), &format!("job{number}")).await;
+    }
+    for number in 0..30 {
+        redis_call(product.data(), &["DEL", &format!("job{number}")])
+            .await
+            .unwrap();
+    }
+    product
+        .sentinels
+        .iter_mut()
+        .for_each(|it| it.process.kill());
+    product
+}
+
+async fn restart(product: &mut Product, servers: &[usize]) {
+    for sentinel in &mut product.sentinels {
+        sentinel.process.restart().unwrap();
+    }
+    for server in servers {
+        product.groups[0][*server].process.restart().unwrap();
+    }
+    until_writes(product.data(), "later").await;
+}
+
+async fn assert_whole(server: &Redis) {
+    assert!(server.has("job39").await && server.has("later").await && !server.has("job29").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_clean_stop_either_server_serves_alone() {
+    for first in [0, 1] {
+        let mut product = after_deletions().await;
+        for server in &mut product.groups[0] {
+            assert!(server.process.stop().success());
+        }
+        restart(&mut product, &[first]).await;
+        assert_whole(&product.groups[0][first]).await;
+        product.groups[0][1 - first].process.restart().unwrap();
+        until_members(&product.board, 1).await;
+        let findings = product.board.status().await.findings;
+        let mut all = findings.iter().flat_map(Finding::with_consequences);
+        assert!(
+            all.all(|it| it.code != "data-lost" && it.code != "writes-in-doubt"),
+            "{findings:?}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_power_cut_the_later_copy_wins_although_it_has_fewer_keys() {
+    for later in [0, 1] {
+        let mut product = after_deletions().await;
+        let reply = product.groups[0][1 - later]
+            .call(&["CONFIG", "GET", "dir"])
+            .await;
+        let (_, dir): (String, String) = redis::from_redis_value(reply.unwrap()).unwrap();
+        product.groups[0]
+            .iter_mut()
+            .for_each(|it| it.process.kill());
+        for entry in std::fs::read_dir(format!("{dir}/appendonlydir")).unwrap() {
+            let path = entry.unwrap().path();
+            let text = std::fs::read_to_string(&path).unwrap_or_default();
+            if let Some((kept, _)) = text.split_once("*2\r\n$3\r\nDEL\r\n$5\r\njob10") {
+                std::fs::write(path, kept).unwrap();
+            }
+        }
+        restart(&mut product, &[0, 1]).await;
+        assert_whole(&product.groups[0][later]).await;
+        assert_eq!(
+            product.groups[0][later].info("role").await.unwrap(),
+            "master"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_and_a_dashboard_that_return_after_a_recovery_are_reported() {
+    let (mut product, bed) = (Product::groups(&[1]).proxies(2).start().await, Bed::new());
+    let witness = product.proxies[0].admin.clone();
+    until("it knows the other proxy", async || {
+        let known = codis_bed::product::call(&witness, "GET", "/proxy/witness", "").await;
+        known.unwrap().body.contains(&product.proxies[1].admin)
+    })
+    .await;
+    product.board.process.kill();
+    product.proxies[1].process.kill();
+    let board = bed.dashboard().await;
+    let printed = admin(
+        &board,
+        &format!("records recover --from {witness} --confirm"),
+    );
+    assert!(
+        printed.contains("spares") && printed.contains("zones"),
+        "{printed}"
+    );
+    product.proxies[1].process.restart().unwrap();
+    follow_finding(&board, "proxy-unlisted", &[]).await;
+    until_absent(&board, "proxy-unlisted").await;
+    until_writes(&product.proxies[1].data, "key").await;
+
+    product.board.process.restart().unwrap();
+    product.board.online().await;
+    let finding = product
+        .board
+        .finding_with("records-outdated", "manages the cluster")
+        .await;
+    assert_eq!(finding.command, "");
+    refused(
+        &product.board,
+        "codis-admin records recover --confirm",
+        "manages the proxies",
+    );
+    admin(&board, "group resync 1");
+}

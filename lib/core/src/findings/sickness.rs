@@ -1,0 +1,162 @@
+//! Processes that answer, although their disk fails or they are slow.
+
+use std::collections::BTreeSet;
+
+use super::observed::{Observed, host};
+use super::symptom::quoted;
+use super::{Code, Symptom};
+use crate::api::Severity::Warning;
+use crate::model::Group;
+use crate::sickness::Sickness;
+
+/// What the sickness of a process explains.
+const CONSEQUENCES: [Code; 4] = [
+    Code::ReplicaSyncing,
+    Code::ReplicaStrays,
+    Code::ReplicaBehind,
+    Code::MasterDownThere,
+];
+
+pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    let own = lossy_dashboard(seen);
+    out.extend(own.map(|addr| {
+        describe(addr, Sickness::LosesPackets)
+            .effect("The dashboard and the other processes of its host are slow.")
+            .advice("Drain its host, and then stop and repair that.")
+            .admin(format!("host drain {}", quoted(host(addr))))
+    }));
+    let sickness = |addr: &str| {
+        let probed = seen
+            .facts
+            .slow
+            .iter()
+            .filter(|it| it.0 == addr)
+            .map(|it| it.1);
+        let all = probed.chain(seen.stats.sickness(addr));
+        all.filter(|it| own.is_none() || *it != Sickness::LosesPackets)
+            .min()
+    };
+    for (addr, poll) in seen.processes() {
+        let Some(found) = sickness(addr).filter(|_| poll.down().is_none_or(|it| it.is_timeout()))
+        else {
+            continue;
+        };
+        let symptom = describe(addr, found);
+        for other in out
+            .iter_mut()
+            .filter(|it| it.finding.object == addr && CONSEQUENCES.contains(&it.code))
+        {
+            other.causes.push(symptom.finding.id.clone());
+        }
+        let mut groups = seen.stats.group.models.iter();
+        let is_sentinel = seen
+            .stats
+            .sentinels
+            .model
+            .servers
+            .iter()
+            .any(|it| it == addr);
+        out.push(
+            match groups.find(|it| it.servers.iter().any(|it| it.addr == addr)) {
+                Some(group) => {
+                    let successor = successor(seen, group, |it| sickness(it).is_none());
+                    of_server(symptom, (group, successor), addr, found)
+                }
+                None if is_sentinel => symptom
+                    .effect(match found.disables() {
+                        true => "It cannot vote, so a failover needs the other sentinels.",
+                        false => "A failover that needs its vote takes longer.",
+                    })
+                    .advice("Repair its host, or replace it with a sentinel on another host."),
+                None => symptom
+                    .effect("Its clients are slow.")
+                    .advice("Drain its host, and then stop and repair that.")
+                    .admin(format!("host drain {}", quoted(host(addr)))),
+            },
+        );
+    }
+}
+
+/// Returns the leading dashboard if it loses packets to most other hosts, and so is the cause.
+fn lossy_dashboard<'a>(seen: &Observed<'a>) -> Option<&'a str> {
+    let own = seen.facts.dashboards.first()?;
+    let count = |addrs: &mut dyn Iterator<Item = &'a str>| {
+        BTreeSet::from_iter(addrs.map(host).filter(|it| *it != host(own))).len()
+    };
+    let lossy = seen
+        .facts
+        .slow
+        .iter()
+        .filter(|it| it.1 == Sickness::LosesPackets);
+    let (lossy, all) = (
+        count(&mut lossy.map(|it| it.0.as_str())),
+        count(&mut seen.processes().map(|it| it.0)),
+    );
+    (lossy > 1 && lossy > all / 2).then_some(own)
+}
+
+fn describe(addr: &str, sickness: Sickness) -> Symptom {
+    let symptom = match sickness.disables() {
+        true => Symptom::new(Warning, Code::DiskFails, addr).caused_by(Code::DiskFull, host(addr)),
+        false => Symptom::new(Warning, Code::ProcessSlow, addr),
+    };
+    symptom
+        .caused_by(Code::HostDown, host(addr))
+        .summary(match sickness {
+            Sickness::DiskFails => format!("The disk of {addr} refuses writes."),
+            Sickness::DiskHangs => format!("The disk of {addr} does not answer."),
+            Sickness::DiskSlow => format!("{addr} is slow, because it waits for its disk."),
+            Sickness::LosesPackets => format!("{addr} is slow, because its network loses packets."),
+            Sickness::Stalls => format!(
+                "{addr} is slow: it pauses often, and is not busy. Check its disk, swap and \
+             CPU limit."
+            ),
+        })
+}
+
+/// Returns a healthy replica whose promotion loses nothing.
+fn successor<'a>(
+    seen: &Observed<'_>,
+    group: &'a Group,
+    is_healthy: impl Fn(&str) -> bool,
+) -> Option<&'a str> {
+    let is_copy = |addr: &&String| {
+        let info = seen.stats.server_poll(addr).up();
+        info.is_some_and(|it| {
+            it.text("master_link_status") == "up" && it.text("slave_priority") != "0"
+        }) && seen
+            .in_sync_set(group.id)
+            .is_none_or(|it| it.members.contains(addr))
+    };
+    let replicas = group.servers.iter().skip(1).map(|it| &it.addr);
+    replicas
+        .filter(is_copy)
+        .map(String::as_str)
+        .find(|it| is_healthy(it))
+}
+
+fn of_server(
+    symptom: Symptom,
+    (group, successor): (&Group, Option<&str>),
+    addr: &str,
+    sickness: Sickness,
+) -> Symptom {
+    let gid = group.id;
+    let symptom = symptom.group(gid).effect(match sickness.disables() {
+        true => format!("Group {gid} has one copy fewer on disk."),
+        false => format!("Requests for group {gid} may wait for it."),
+    });
+    match (group.servers[0].addr == addr, successor) {
+        (true, Some(successor)) => symptom
+            .advice(
+                "Promote a replica, which loses nothing. Then remove this server from its group.",
+            )
+            .admin(format!("group promote {gid} {}", quoted(successor))),
+        (true, None) => symptom.advice(
+            "Keep it running until a healthy replica is in sync, and then promote that one.",
+        ),
+        (false, _) => symptom
+            .advice("Remove it from its group, which then has one copy fewer. Add another replica.")
+            .admin(format!("group remove-server {gid} {}", quoted(addr))),
+    }
+}

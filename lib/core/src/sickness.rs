@@ -1,0 +1,93 @@
+//! Processes that answer, but do their job badly or not at all (`docs/design/0042-sick-hosts.md`).
+//!
+//! The status, the judge of planned changes and the spares all use these definitions.
+
+use crate::api::{ProxyReport, Stats};
+
+/// The field of `INFO` with the name of a [`Sickness`]. The dashboard adds it for a server.
+pub const FIELD: &str = "codis_sickness";
+
+/// What is wrong with a process that answers, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Sickness {
+    /// Its disk refuses writes.
+    DiskFails,
+    /// Its disk does not answer.
+    DiskHangs,
+    /// It spends most of its time waiting for its disk.
+    DiskSlow,
+    /// Its network loses packets.
+    LosesPackets,
+    /// It pauses often, and is not busy.
+    Stalls,
+}
+
+impl Sickness {
+    const ALL: [Self; 5] = [
+        Self::DiskFails,
+        Self::DiskHangs,
+        Self::DiskSlow,
+        Self::LosesPackets,
+        Self::Stalls,
+    ];
+
+    /// Returns its name in [`FIELD`].
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::DiskFails => "disk-fails",
+            Self::DiskHangs => "disk-hangs",
+            Self::DiskSlow => "disk-slow",
+            Self::LosesPackets => "loses-packets",
+            Self::Stalls => "stalls",
+        }
+    }
+
+    /// Returns the one of that name.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|it| it.as_str() == name)
+    }
+
+    /// Reads the `INFO` of a server or a sentinel.
+    pub fn of<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
+        let refuses = field("sentinel_disk_refuses") == Some("1");
+        refuses
+            .then_some(Self::DiskFails)
+            .or_else(|| Self::named(field(FIELD)?))
+    }
+
+    /// Returns true if a sentinel with it cannot vote, and a server cannot keep a copy.
+    pub const fn disables(self) -> bool {
+        matches!(self, Self::DiskFails | Self::DiskHangs)
+    }
+}
+
+impl Stats {
+    /// Returns what is wrong with the server or sentinel at this address.
+    pub fn sickness(&self, addr: &str) -> Option<Sickness> {
+        let server = self.group.stats.get(addr).map(|it| &it.stats);
+        let info = server.or_else(|| Some(&self.sentinels.stats.get(addr)?.stats))?;
+        Sickness::of(|name| info.get(name).map(String::as_str))
+    }
+
+    /// Returns true if the process at this address answers, but cannot do its job. For a proxy,
+    /// that is the admin address of one that is not ready while another one is.
+    pub fn is_disabled(&self, addr: &str) -> bool {
+        let is_ready = |it: &ProxyReport| it.stats.as_ref()?.ready;
+        let Some(proxy) = self.proxy.models.iter().find(|it| it.admin_addr == addr) else {
+            return self.sickness(addr).is_some_and(Sickness::disables);
+        };
+        let mut findings = self
+            .findings
+            .iter()
+            .flatten()
+            .flat_map(|it| it.with_consequences());
+        self.proxy.stats.get(&proxy.token).and_then(is_ready) == Some(false)
+            && self
+                .proxy
+                .stats
+                .values()
+                .any(|it| is_ready(it) == Some(true))
+            && findings.any(|it| it.object == addr)
+    }
+}

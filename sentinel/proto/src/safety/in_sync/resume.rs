@@ -1,0 +1,115 @@
+//! Resumes a group from sealed files (`docs/design/0041-a-restart-of-everything.md`).
+
+use std::time::Duration;
+
+use super::change::ASK_PERIOD;
+use crate::core::Core;
+use crate::detection::link::Purpose;
+use crate::effect::Command;
+use crate::failover::steps::{LEAD_TIME_MAX, Next};
+use crate::failover::unfit::{self, Unfit};
+use crate::instance::Replica;
+use crate::master::Master;
+use crate::master::course::Failover;
+use crate::master::probe::Probe;
+use crate::schedule::Who;
+
+/// How long a whole replica waits for the master, so that a reboot moves no master.
+const RETURN_MAX: Duration = Duration::from_secs(10);
+
+impl Master {
+    /// Returns the run whose seal lets the master start, if no running member could replace it.
+    pub(crate) fn resumable_run(&self, core: &Core) -> Option<&str> {
+        let is_idle = !core.link_is_up(self.server.node.link)
+            && !self.members().any(|it| self.is_usable(core, it));
+        let set = self
+            .in_sync
+            .set()
+            .filter(|_| is_idle && !self.votes.is_abstaining());
+        set.map(|it| it.master.as_str())
+    }
+
+    /// Returns true if the master has started parked, and waits for a leader's order.
+    pub(crate) fn awaits_opening(&self) -> bool {
+        self.server.loaded.is_sealed()
+            && self.in_sync.set().is_some()
+            && self
+                .server
+                .info
+                .as_ref()
+                .is_some_and(|it| it.1.is_parked_since_start())
+    }
+
+    /// Returns true if the master's files are from an earlier stop than its last one.
+    pub(crate) fn has_old_disk(&self) -> bool {
+        self.in_sync
+            .set()
+            .is_some_and(|it| self.server.loaded.is_outdated(it))
+    }
+
+    /// Returns true if a restarted master needs no comparison: it is whole, or a leader has judged
+    /// its seal.
+    pub(crate) fn has_sealed_data(&self) -> bool {
+        let server = &self.server;
+        let is_named = self
+            .in_sync
+            .set()
+            .is_some_and(|it| it.master == server.run_id);
+        server.aof.setback().is_none()
+            && (self.in_sync.is_whole(server) || (is_named && server.loaded.is_sealed()))
+    }
+
+    /// Returns true if the promotion of a replica loses no acknowledged write.
+    pub(crate) fn is_lossless(&self, replica: &Replica) -> bool {
+        let is_down = self.server.node.s_down.is_some();
+        self.in_sync.is_member(replica) || (is_down && self.in_sync.is_whole(&replica.server))
+    }
+
+    /// Delays the promotion of a whole replica while the master may only be booting.
+    pub(crate) fn refusal_by_reboot(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
+        let (node, wait) = (&self.server.node, RETURN_MAX.min(self.settings.master_wait));
+        let waits = self.in_sync.is_whole(&replica.server)
+            && !core.link_is_up(node.link)
+            && core.age(node.s_down?) < wait;
+        waits.then(|| {
+            let wait = wait.as_millis();
+            let text =
+                format!("it has restarted with every write; the master has {wait} ms to return");
+            Unfit::lossy(unfit::WAITING, text)
+        })
+    }
+
+    /// Returns true if a parked master has reported since `probe` began, and may get a new set.
+    pub(super) fn may_open(&self, core: &Core, probe: Probe) -> bool {
+        self.awaits_opening()
+            && probe.is_answered(&self.server)
+            && self.restarts.lost_data().is_none()
+            && !(self.must_yield(core) || self.awaits_comparison(core))
+    }
+
+    /// Orders a parked master to take that role. Returns `None` unless the leader waits for that.
+    pub(super) fn open_master(
+        &mut self,
+        core: &mut Core,
+        failover: &Failover,
+        probe: Probe,
+    ) -> Option<Next> {
+        let is_ordered = self.in_sync.opened_at() == Some(failover.epoch);
+        let is_late = core.age(probe.began) >= LEAD_TIME_MAX || core.stall.is_tilt();
+        if is_ordered && self.report_for_set(core, probe).is_ok() {
+            return None;
+        } else if is_ordered && is_late {
+            // The old set must not be confirmed: its leases would let an unnamed master write.
+            self.abort(core, "-failover-abort-slave-timeout");
+            return Some(Next::Again);
+        } else if !is_ordered {
+            (!is_late && self.may_open(core, probe)).then_some(())?;
+            let command = Command::Reconfigure { follow: None };
+            core.send(self.server.node.link, Purpose::Reconfigure, command)?;
+            self.in_sync.note_opening(failover.epoch);
+            self.emit_for(core, "+master-resumes", &Who::Master);
+            self.ask_info_now(core, &Who::Master);
+        }
+        Some(Next::At(Some(core.now + ASK_PERIOD)))
+    }
+}

@@ -1,0 +1,79 @@
+//! What a server's path shows of the files that it has loaded, and whether it still has their data.
+
+use codis_core::identity::{INFO_FIELD, Seal, Tail};
+use codis_core::in_sync::InSyncSet;
+use codis_core::topology::parking;
+
+use crate::info::Info;
+use crate::rules::seals::{self, Sealed};
+
+/// The files from which one run has started.
+#[derive(Debug, Default)]
+pub(crate) struct Loaded {
+    run_id: String,
+    seals: Vec<Seal>,
+    pub(crate) tail: Tail,
+    /// Its replication id in the last report from before any sync.
+    history: Option<String>,
+    /// Whether it then had any keys, and keys without an expiry.
+    had_keys: (bool, bool),
+}
+
+impl Info {
+    /// Returns true if it has followed no server since its start.
+    pub(crate) fn is_parked_since_start(&self) -> bool {
+        self.master_link_down_ms < 0
+            && self.data.history_before.is_empty()
+            && self.master == Some(parking())
+    }
+}
+
+impl Loaded {
+    /// Records an INFO reply of the server.
+    pub(crate) fn note(&mut self, info: &Info) {
+        let field = |name: &str| {
+            let mut lines = info.text.lines();
+            lines.find_map(|it| it.strip_prefix(name)?.strip_prefix(':'))
+        };
+        if self.run_id != info.run_id {
+            let path = field(INFO_FIELD).unwrap_or_default();
+            *self = Self {
+                run_id: info.run_id.clone(),
+                seals: Seal::all_in(path),
+                tail: Tail::of_path(path),
+                ..Self::default()
+            };
+        }
+        if self.is_sealed() && !info.master_link_up && Seal::is_pristine(field) {
+            let keys = info.data.keys.unwrap_or(0);
+            self.history = Some(info.data.history.clone());
+            self.had_keys = (info.loading || keys > 0, keys > info.data.expires);
+        }
+    }
+
+    pub(crate) const fn is_sealed(&self) -> bool {
+        !self.seals.is_empty()
+    }
+
+    /// Returns true if these are a master's files from another stop than its last one.
+    pub(crate) fn is_outdated(&self, set: &InSyncSet) -> bool {
+        self.is_sealed()
+            && set.master != self.run_id
+            && self.seals.iter().all(|it| it.run_id != set.master)
+    }
+
+    /// Returns true if the process has all writes that were acknowledged under `set`.
+    pub(crate) fn is_whole(&self, set: &InSyncSet, info: &Info) -> bool {
+        let mut report = info.report();
+        // Only a master expires keys.
+        report.is_emptied &= if report.is_master {
+            self.had_keys.1
+        } else {
+            self.had_keys.0
+        };
+        self.seals.iter().any(|it| {
+            let seal = Sealed::new(&*it.run_id, [&*it.history, &*it.history_before]);
+            seals::is_whole(set, seal, self.history.as_deref(), report).is_empty()
+        })
+    }
+}

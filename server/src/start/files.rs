@@ -1,0 +1,124 @@
+//! What a start does with the data files.
+
+use std::env;
+use std::path::Path;
+
+use anyhow::Context as _;
+use codis_runtime::peer::Login;
+
+use super::STATE_DIRECTORY;
+use crate::admit::sets_aside;
+use crate::args::Arguments;
+use crate::ask::{Settlement, Starting, probe};
+use crate::data::{self, DataFiles};
+use crate::decide::Role;
+use crate::identity::LastRun;
+use crate::operator::Operator;
+use crate::seal::SealFile;
+use crate::state::State;
+
+/// The file in the state directory with the ends of the data files at the last starts.
+const STARTS: &str = "starts";
+
+pub(super) fn last_run(state: &State, files: &DataFiles) -> LastRun {
+    let settings = state.last_settings();
+    let has = |name: &str, value: &str| {
+        let found = settings.as_ref().and_then(|it| it.value(&[name]));
+        found.is_some_and(|it| it.eq_ignore_ascii_case(value))
+    };
+    LastRun {
+        written_at: files.written_at(),
+        has_synced: has("appendonly", "yes") && has("appendfsync", "always"),
+    }
+}
+
+/// Removes what a crash has left. Returns true if the files are from before the last full sync.
+pub(super) fn repair(
+    arguments: &Arguments,
+    operator: &Operator,
+    dir: &Path,
+    files: &DataFiles,
+) -> anyhow::Result<bool> {
+    let is_outdated = files.are_outdated(operator);
+    files.trim_unwritten()?;
+    if is_outdated {
+        tracing::warn!(
+            "the server has crashed before it had saved its last full sync. Its files are older, \
+             so it counts as without data until its role is decided"
+        );
+        // The unfinished files are the evidence for the next start.
+        return Ok(true);
+    }
+    // Other servers may use a `dir` that the operator has named.
+    let is_private = arguments.state_dir.is_some() || env::var_os(STATE_DIRECTORY).is_some();
+    if is_private && operator.data_dir(dir) == dir {
+        data::remove_unfinished(dir);
+    }
+    Ok(false)
+}
+
+/// Sets the files aside if a master that may lack some of their data is about to replace them.
+pub(super) async fn keep_files(
+    files: &DataFiles,
+    server: &Starting<'_>,
+    settled: &Settlement,
+) -> anyhow::Result<()> {
+    let role = &settled.role;
+    let (Role::ReplicaOf(master), true) = (role, files.has_data() && !settled.resumes) else {
+        return Ok(());
+    };
+    let probed = match server.before.role == *role {
+        true => probe(master, server.login).await,
+        false => None,
+    };
+    if sets_aside(server.before, role, probed.as_ref(), files.age()) {
+        let set = files.set_aside().context(
+            "set the data files aside before the master replaces them: free some disk space, or \
+             move them away yourself",
+        )?;
+        let set = set.display();
+        tracing::warn!("{master} may lack some of this server's data: its files are kept in {set}");
+    }
+    Ok(())
+}
+
+/// Sets damaged files aside if a running master has the data. Otherwise the server tries them,
+/// since it accepts some files that its checker rejects.
+pub(super) async fn replace_damaged(
+    files: &mut DataFiles,
+    role: &Role,
+    login: &Login,
+) -> anyhow::Result<()> {
+    let master = match role {
+        Role::ReplicaOf(master) => probe(master, login).await,
+        Role::Master => None,
+    };
+    if master.is_none_or(|it| it.loading) {
+        tracing::error!(
+            "the data files are damaged, and no master can replace them: if the server does not \
+             start, follow \"Damaged data files\" in the runbook"
+        );
+        return Ok(());
+    }
+    let set = files
+        .set_aside()
+        .and_then(|set| files.remove().map(|()| set));
+    let set = set.context("set the damaged data files aside: move them away yourself")?;
+    let set = set.display();
+    tracing::warn!("the data files are damaged: they are kept in {set}, and the server syncs");
+    Ok(())
+}
+
+/// Returns the names of the directories that show the sentinels how recent the files are. A server
+/// that `is_deposed` may have writes that its master never had, so its tail shows no order.
+pub(super) fn evidence(dir: &Path, files: &DataFiles, is_deposed: bool) -> Vec<String> {
+    let tail = files.tail(&dir.join(STARTS));
+    let tail = tail.inspect_err(|error| tracing::warn!("cannot sample the data files: {error}"));
+    let tail = tail.ok().filter(|_| !is_deposed).unwrap_or_default();
+    let seals = SealFile::new(dir).read(files);
+    seals
+        .iter()
+        .map(ToString::to_string)
+        .chain(tail.names())
+        .collect()
+}
