@@ -240,6 +240,8 @@ applications: build
 drills: build setup
 	@$(DRILL) run redundancy --times 3 --jobs 4
 	@$(DRILL) run packet-loss
+	@$(DRILL) run sick --jobs 3
+	@$(DRILL) run reboot --seed 1-50 --jobs 4
 	@$(DRILL) run combinations --times 5 --jobs 8
 	@$(DRILL) run pairs --seed 1-100 --jobs 8 --write-ack 0
 	@$(DRILL) run pairs --seed 101-200 --jobs 8 --write-ack 1

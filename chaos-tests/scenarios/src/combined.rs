@@ -14,7 +14,9 @@ mod operator;
 mod pairs;
 mod probe;
 mod reach;
+mod reboot;
 mod redundancy;
+mod sick;
 mod singles;
 mod soak;
 mod spares;
@@ -41,7 +43,9 @@ pub use named::named;
 pub use older::{ADVICE_ABOUT, CRASH_LOOP_ABOUT, OLD_DISKS_ABOUT, advice, crash_loop, old_disks};
 pub use pairs::{LINEARIZABLE_ABOUT, PAIRS_ABOUT, linearizable, pairs, pairs_with_migration};
 pub use reach::{PACKET_LOSS_ABOUT, packet_loss};
+pub use reboot::{REBOOT_ABOUT, reboot};
 pub use redundancy::redundancy;
+pub use sick::{SICK_ABOUT, SICK_SEEDS, sick};
 pub use singles::singles;
 pub use soak::{SOAK_ABOUT, soak};
 pub use spares::{REPLACE_HOSTS_ABOUT, REPLACE_ZONE_ABOUT, replace_hosts, replace_zone};
@@ -199,6 +203,8 @@ enum Event {
     FullSync(u32),
     /// The sentinels replace any master.
     Failover,
+    /// A dashboard takes a process for sick.
+    Alarm,
 }
 
 /// Starts a cluster on isolated hosts and plays `script`. The process must have been started by a

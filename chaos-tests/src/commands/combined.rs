@@ -38,6 +38,8 @@ const CRASH_LOOP: &str = "crash-loop";
 /// These seeds make 1,000 crashes.
 const CRASH_LOOP_SEEDS: u64 = 20;
 const OLD_DISKS: &str = "old-disks";
+const SICK: &str = "sick";
+const REBOOT: &str = "reboot";
 const ADVICE: &str = "advice";
 const REPLACE_HOSTS: &str = "replace-hosts";
 const REPLACE_ZONE: &str = "replace-zone";
@@ -52,7 +54,7 @@ const VERDICT_FILE: &str = "verdict.json";
 #[derive(Args, Clone, Default, PartialEq, Eq)]
 pub struct Selection {
     /// For the random scenarios, such as `pairs`: a seed, or a range such as 1-200; may be given
-    /// more than once [default: 1; for `crash-loop`, 1-20].
+    /// more than once [default: 1; for `crash-loop`, 1-20; for `sick`, 1-18].
     #[arg(long, value_parser = seeds, value_name = "N[-M]")]
     seed: Vec<RangeInclusive<u64>>,
     /// `proxy_write_ack` [default: sync, unless the scenario is about another mode].
@@ -100,6 +102,8 @@ pub fn list() -> Vec<(&'static str, String)> {
         (LINEARIZABLE, combined::LINEARIZABLE_ABOUT),
         (CRASH_LOOP, combined::CRASH_LOOP_ABOUT),
         (OLD_DISKS, combined::OLD_DISKS_ABOUT),
+        (SICK, combined::SICK_ABOUT),
+        (REBOOT, combined::REBOOT_ABOUT),
         (ADVICE, combined::ADVICE_ABOUT),
         (REPLACE_HOSTS, combined::REPLACE_HOSTS_ABOUT),
         (REPLACE_ZONE, combined::REPLACE_ZONE_ABOUT),
@@ -167,6 +171,8 @@ impl Selection {
             LINEARIZABLE => Some(combined::linearizable),
             CRASH_LOOP => Some(combined::crash_loop),
             OLD_DISKS => Some(combined::old_disks),
+            SICK => Some(combined::sick),
+            REBOOT => Some(combined::reboot),
             ADVICE => Some(combined::advice),
             REPLACE_HOSTS => Some(combined::replace_hosts),
             REPLACE_ZONE => Some(combined::replace_zone),
@@ -175,10 +181,10 @@ impl Selection {
         let mut scripts: Vec<_> = if let Some(draw) = draw {
             let mut seeds: BTreeSet<_> = self.seed.iter().cloned().flatten().collect();
             if seeds.is_empty() {
-                let last = if name == CRASH_LOOP {
-                    CRASH_LOOP_SEEDS
-                } else {
-                    1
+                let last = match name {
+                    CRASH_LOOP => CRASH_LOOP_SEEDS,
+                    SICK => combined::SICK_SEEDS,
+                    _ => 1,
                 };
                 seeds.extend(1..=last);
             }
@@ -187,7 +193,8 @@ impl Selection {
             anyhow::ensure!(
                 self.seed.is_empty(),
                 "--seed applies only to `{PAIRS}`, `{LINEARIZABLE}`, `{CRASH_LOOP}`, \
-                 `{OLD_DISKS}`, `{ADVICE}`, `{REPLACE_HOSTS}` and `{REPLACE_ZONE}`"
+                 `{OLD_DISKS}`, `{SICK}`, `{REBOOT}`, `{ADVICE}`, \
+                 `{REPLACE_HOSTS}` and `{REPLACE_ZONE}`"
             );
             let of = |set, scripts: Vec<Script>| {
                 scripts

@@ -25,6 +25,7 @@ use crate::process::Plan;
 use disk::Disk;
 use network::Network;
 
+pub use disk::Defect;
 pub use network::{Block, Filter};
 
 /// The programs that are needed, and the Debian package of each.
@@ -155,6 +156,14 @@ impl Hosts {
     /// The helper process cannot be started.
     pub fn set_disk_slow(&mut self, host: Host, is_slow: bool) -> anyhow::Result<()> {
         self.disk(host)?.set_slow(is_slow)
+    }
+
+    /// Makes the disk of `host` fail.
+    ///
+    /// # Errors
+    /// A tool fails.
+    pub fn damage_disk(&mut self, host: Host, defect: Defect) -> anyhow::Result<()> {
+        self.disk(host)?.damage(defect)
     }
 
     /// Makes everything durable that was written to any disk.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use codis_cluster::hosts::{Block, Filter};
+use codis_cluster::hosts::{Block, Defect, Filter};
 use codis_cluster::layout::{Host, Layout, Member, Net, Role};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -12,6 +12,8 @@ pub enum Fault {
     Kill(Member),
     /// `kill -9`; the process stays down until healed.
     Stop(Member),
+    /// SIGTERM; the process stays down until healed.
+    Terminate(Member),
     /// [`Fault::Stop`] of the server that is the group's master now.
     StopMaster(u32),
     /// The server is down, and an unrelated Redis has its address.
@@ -25,6 +27,8 @@ pub enum Fault {
     EmptyDisk(Host),
     FullDisk(Host),
     SlowDisk(Host),
+    /// Healing restarts the host, or replaces the disk, if the defect needs that.
+    BadDisk(Host, Defect),
     /// Each `fsync` of the process takes this long.
     SlowFsync(Member, Duration),
     /// The round trip between this host and the others.
@@ -188,6 +192,8 @@ impl fmt::Display for Fault {
             Self::EmptyDisk(host) => write!(f, "empty the disk of {}", host.name()),
             Self::FullDisk(host) => write!(f, "fill the disk of {}", host.name()),
             Self::SlowDisk(host) => write!(f, "stall the disk of {}", host.name()),
+            Self::BadDisk(host, it) => write!(f, "the disk of {} fails: {it:?}", host.name()),
+            Self::Terminate(it) => write!(f, "stop {} cleanly", it.name()),
             Self::Partition(partition) => partition.fmt(f),
             Self::Limit(it, limit) => write!(f, "{} 1 at {}", limit.setting().0, it.name()),
             Self::SlowRead(group) => write!(f, "slow read in group {group}"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use codis_cluster::layout::{Member, Role};
+use codis_cluster::layout::{Host, Member, Role};
 use codis_cluster::standard;
 use codis_core::rng::SplitMix64;
 use codis_peers::load::checker::Gap;
@@ -43,6 +43,10 @@ pub enum Action {
     FollowAdvice,
     /// A step of a drill with spare servers.
     Spares(super::spares::Action),
+    /// A step of a restart of everything.
+    Reboot(super::reboot::Action),
+    /// Injects the fault. The first finding must name the host, unless little harm is done.
+    Sicken(Host, Fault),
 }
 
 /// The only excuses for a loss in `crash-loop` and `old-disks`.

@@ -32,6 +32,7 @@ const POLLED: Step = Pause(millis(1500));
 pub fn redundancy() -> Vec<Script> {
     let single = vec![
         slow_election(),
+        super::sick::slow_but_healthy(),
         older_replica(),
         crash_after_switchover(),
         proxy_without_replica(),

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::Burst::{ExpiringKeys, LargeValue, Rewrite, SlowRead, SlowWrite};
 use super::Condition::Replaced;
-use super::Step::{Expect, Inject, Load, MeasureRedundancy, PauseUntil};
+use super::Step::{Expect, Forbid, Inject, Load, MeasureRedundancy, PauseUntil};
 use super::named::secs;
 use super::redundancy::{SHIPPED_DOWN_AFTER, without_errors};
-use super::{Fault, Script};
+use super::{Event, Fault, Script};
 
 /// What `soak` does, in one line.
 pub const SOAK_ABOUT: &str =
@@ -15,7 +15,7 @@ pub const SOAK_ABOUT: &str =
 
 /// The script that runs for `duration`. Each minute loads the next group.
 pub fn soak(duration: Duration) -> Script {
-    let mut steps = vec![MeasureRedundancy];
+    let mut steps = vec![MeasureRedundancy, Forbid(Event::Alarm)];
     for minute in 0..duration.as_secs().div_ceil(60) {
         let group = (minute % 3 + 1) as u32;
         let slow = SHIPPED_DOWN_AFTER / 10 * (5 - minute % 5) as u32;

@@ -8,7 +8,9 @@ mod failovers;
 mod inject;
 mod members;
 mod older;
+mod reboot;
 mod recover;
+mod sick;
 mod spares;
 
 use std::collections::BTreeMap;
@@ -87,6 +89,7 @@ pub struct Stage<'a> {
     meter: Option<Meter>,
     older: Older,
     spares: Spares,
+    deletions: reboot::Deletions,
 }
 
 const fn moving_slot(group: &Group) -> u16 {
@@ -224,6 +227,7 @@ impl<'a> Stage<'a> {
             meter: None,
             older: Older::default(),
             spares: Spares::default(),
+            deletions: JoinSet::new(),
             check: None,
             objects: Objects::start(&proxy_addrs(&layout), places)?,
             failovers: (!script.objects.is_empty()).then(|| Failovers::watch(&layout)),

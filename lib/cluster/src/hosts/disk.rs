@@ -13,17 +13,33 @@ use super::{run, text};
 
 const FILLER: &str = "filler";
 
-/// Blocks all writes for 1.5 s at a time, until its standard input closes. A frozen file system
-/// would outlive a killed drill, and so would the processes that wait for it. So this helper does
-/// not die with its parent: it sees the end of its input, and thaws.
+/// Blocks all writes for `$1` seconds at a time, until its standard input closes. A frozen file
+/// system would outlive a killed drill, and so would the processes that wait for it. So this helper
+/// does not die with its parent: it sees the end of its input, and thaws.
 const STALL: &str = r#"
 trap '' INT TERM HUP
 while fsfreeze --freeze "$0"; do
-    read -r -t 1.5; status=$?
+    read -r -t "$1"; status=$?
     fsfreeze --unfreeze "$0"
     [ $status -gt 128 ] || exit 0
     sleep 0.1
 done"#;
+
+/// Without any block, the device fails all reads and writes.
+const DESTROY: &str = r#"
+truncate --size 0 "$1" && losetup --set-capacity "$(findmnt -no SOURCE "$0")""#;
+
+/// A way in which a disk fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Defect {
+    /// Writes wait until [`super::Hosts::set_disk_slow`] ends that.
+    Hung,
+    /// The file system is read-only until the host restarts.
+    ReadOnly,
+    /// The device returns errors until it is replaced.
+    Dead,
+}
 
 #[derive(Debug)]
 pub struct Disk {
@@ -95,14 +111,26 @@ impl Disk {
             // This closes its standard input first.
             stall.wait()?;
         }
-        if is_slow {
-            let stall = Command::new("bash")
-                .args(["-c", STALL, &text(&self.dir)])
-                .stdin(Stdio::piped())
-                .process_group(0)
-                .spawn();
-            self.stall = Some(stall.context("start bash")?);
+        if is_slow { self.stall("1.5") } else { Ok(()) }
+    }
+
+    pub fn damage(&mut self, defect: Defect) -> anyhow::Result<()> {
+        self.set_slow(false)?;
+        let (dir, image) = (text(&self.dir), text(&self.image));
+        match defect {
+            Defect::Hung => self.stall("3600"),
+            Defect::ReadOnly => run(&["mount", "-o", "remount,abort", &dir], ""),
+            Defect::Dead => run(&["bash", "-c", DESTROY, &dir, &image], ""),
         }
+    }
+
+    fn stall(&mut self, seconds: &str) -> anyhow::Result<()> {
+        let stall = Command::new("bash")
+            .args(["-c", STALL, &text(&self.dir), seconds])
+            .stdin(Stdio::piped())
+            .process_group(0)
+            .spawn();
+        self.stall = Some(stall.context("start bash")?);
         Ok(())
     }
 

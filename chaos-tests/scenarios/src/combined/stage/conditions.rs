@@ -157,7 +157,7 @@ impl Stage<'_> {
         ranges.is_ok_and(|ranges| ranges.iter().all(|range| range.target_id == 0))
     }
 
-    async fn is_redundant(&mut self) -> bool {
+    pub(super) async fn is_redundant(&mut self) -> bool {
         let records = self.topology().await;
         let is_full = |group: &Group| {
             let set = records.get(&group.id).and_then(|it| it.in_sync.as_ref());

@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use codis_cluster::hosts::Defect;
 use codis_cluster::layout::{Host, Member};
+use codis_cluster::process::Process;
 use codis_cluster::programs::Programs;
 use codis_cluster::query;
 use codis_core::resp::Value;
@@ -34,12 +36,10 @@ impl Stage<'_> {
             failovers.begin_fault();
         }
         match fault {
-            Fault::Kill(member) | Fault::Stop(member) => {
-                self.cluster.process(&member.addr)?.kill();
-                if matches!(fault, Fault::Stop(_)) {
-                    self.cluster.set_disabled(member, true);
-                }
-            }
+            Fault::Kill(member) => self.cluster.process(&member.addr)?.kill(),
+            Fault::Stop(member) => self.disable(member)?.kill(),
+            Fault::Terminate(member) => self.disable(member)?.terminate(),
+            Fault::BadDisk(host, defect) => self.cluster.hosts()?.damage_disk(*host, *defect)?,
             Fault::Freeze(member) => self.cluster.process(&member.addr)?.freeze(),
             Fault::Stranger(_) | Fault::Swap(_) => self.take_addresses(fault)?,
             Fault::StopMaster(group) => self.stop_master(*group).await?,
@@ -108,7 +108,7 @@ impl Stage<'_> {
                 self.consoles.remove(&member.addr);
                 self.configure(member, "maxmemory", "0")?;
             }
-            Fault::Stop(member) => self.cluster.set_disabled(member, false),
+            Fault::Stop(it) | Fault::Terminate(it) => self.cluster.set_disabled(it, false),
             Fault::Stranger(_) | Fault::Swap(_) => self.return_addresses(fault),
             Fault::Freeze(member) => self.cluster.process(&member.addr)?.thaw(),
             Fault::PowerOff(hosts) => {
@@ -120,7 +120,17 @@ impl Stage<'_> {
                 self.cluster.hosts()?.set_disk_full(*host, false)?;
                 self.damage(*host, since);
             }
-            Fault::SlowDisk(host) => self.cluster.hosts()?.set_disk_slow(*host, false)?,
+            Fault::SlowDisk(host) | Fault::BadDisk(host, Defect::Hung) => {
+                self.cluster.hosts()?.set_disk_slow(*host, false)?;
+            }
+            Fault::BadDisk(host, defect) => {
+                match defect {
+                    Defect::Dead => self.cluster.empty_disk(*host)?,
+                    _ => self.cluster.power_off(&[*host])?,
+                }
+                self.cluster.power_on(*host)?;
+                self.damage(*host, since);
+            }
             Fault::Partition(_) => self.apply_partitions()?,
             Fault::Limit(member, limit) => {
                 let (key, value) = limit.setting();
@@ -142,6 +152,11 @@ impl Stage<'_> {
             }
         }
         self.cluster.hosts()?.filter(&filters)
+    }
+
+    fn disable(&mut self, member: &Member) -> anyhow::Result<&mut Process> {
+        self.cluster.set_disabled(member, true);
+        self.cluster.process(&member.addr)
     }
 
     async fn stop_master(&mut self, group: u32) -> anyhow::Result<()> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use codis_cluster::layout::Layout;
+use codis_cluster::layout::{Layout, Role};
 use codis_cluster::query;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -54,8 +54,11 @@ impl Stage<'_> {
         let group = |id: u32| &self.cluster.layout().groups[id as usize - 1];
         match event {
             // Polls would miss a member that returns at once.
-            Event::Leave(id) => self.count_logged(&["-in-sync ", &group(id).monitor()]),
-            Event::Failover => self.count_logged(&["+switch-master "]),
+            Event::Leave(id) => {
+                self.count_logged(Role::Sentinel, &["-in-sync ", &group(id).monitor()])
+            }
+            Event::Failover => self.count_logged(Role::Sentinel, &["+switch-master "]),
+            Event::Alarm => self.count_logged(Role::Dashboard, &["a process is sick"]),
             Event::FullSync(id) => {
                 let mut count = 0;
                 for server in &group(id).servers {
@@ -68,11 +71,17 @@ impl Stage<'_> {
         }
     }
 
-    /// Returns the highest number of lines with all of `parts` in the log of a sentinel.
-    fn count_logged(&self, parts: &[&str]) -> anyhow::Result<usize> {
+    /// Returns the highest number of lines with all of `parts` in the log of such a process.
+    fn count_logged(&self, role: Role, parts: &[&str]) -> anyhow::Result<usize> {
         let (matches, mut count) = (|line: &&str| parts.iter().all(|it| line.contains(it)), 0);
-        for sentinel in self.cluster.layout().sentinels() {
-            let log = std::fs::read_to_string(self.cluster.planner().log(sentinel))?;
+        for member in self
+            .cluster
+            .layout()
+            .members
+            .iter()
+            .filter(|it| it.role == role)
+        {
+            let log = std::fs::read_to_string(self.cluster.planner().log(member))?;
             count = count.max(log.lines().filter(matches).count());
         }
         Ok(count)
@@ -85,6 +94,7 @@ impl Stage<'_> {
             self.facts.broken.extend((count > 0).then(|| match event {
                 Event::Leave(it) => format!("P4: a healthy member left group {it} ({count})"),
                 Event::FullSync(it) => format!("P4: group {it} needed a full sync ({count})"),
+                Event::Alarm => format!("P5: a healthy process was called sick ({count})"),
                 Event::Failover => format!("P4: a healthy master was replaced ({count})"),
             }));
         }

@@ -244,7 +244,7 @@ async fn reported_losses(control: &Control) -> BTreeSet<u32> {
 }
 
 /// Returns the groups in which these findings report a loss, or a possible one.
-fn doubted(findings: &[Finding]) -> BTreeSet<u32> {
+pub(super) fn doubted(findings: &[Finding]) -> BTreeSet<u32> {
     let codes = [Code::DataLost, Code::WritesInDoubt, Code::CopyInDoubt].map(Code::as_str);
     let all = findings.iter().flat_map(Finding::with_consequences);
     let reports = all.filter(|it| codes.contains(&it.code.as_str()));

@@ -17,7 +17,7 @@ fn status(groups: &[[&str; 2]]) -> Status {
     let host = |(host, zone): (&str, &str)| HostStatus {
         host: host.to_owned(),
         zone: zone.to_owned(),
-        if_lost: Vec::new(),
+        ..HostStatus::default()
     };
     Status {
         groups: groups.iter().zip(1..).map(group).collect(),
