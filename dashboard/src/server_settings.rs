@@ -358,7 +358,7 @@ async fn apply(context: &Context, audit: &Audit, group: u32, order: Order<'_>) -
     warnings
 }
 
-/// Gives the servers that have missed a `server unset` the value of their file, if that is safe.
+/// Restores the value of its file at each server that has missed a `server unset`, if that is safe.
 async fn restore_files(
     context: &Context,
     audit: &Audit,

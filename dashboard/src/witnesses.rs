@@ -191,6 +191,14 @@ fn proxy_claims(context: &Context, cluster: &Cluster) -> BTreeMap<u32, Vec<Word>
 /// # Errors
 /// It is not, so the server must not be made its replica.
 pub async fn confirm_master(context: &Context, server: &str) -> Result<(), Failure> {
+    if context.state.cluster().placement().uses_spares()
+        && let Ok(mut peer) = context.connect(server, crate::servers::ANSWER_MAX).await
+        && let Ok(Some(product)) = crate::spares::owner::foreign(context, &mut peer).await
+    {
+        return Err(Failure::new(format!(
+            "server-[{server}] belongs to another cluster, [{product}]; remove it from this one"
+        )));
+    }
     let deadline = Instant::now() + CONFIRM_MAX;
     loop {
         let Some(why) = objection(context, server).await else {
@@ -210,14 +218,6 @@ pub async fn confirm_master(context: &Context, server: &str) -> Result<(), Failu
 async fn objection(context: &Context, server: &str) -> Option<String> {
     let cluster = context.state.cluster();
     let group = cluster.find_server(server)?.0.id;
-    if cluster.placement().uses_spares()
-        && let Ok(mut peer) = context.connect(server, crate::servers::ANSWER_MAX).await
-        && let Ok(Some(product)) = crate::spares::owner::foreign(context, &mut peer).await
-    {
-        return Some(format!(
-            "another cluster, [{product}], has it. Remove it from this one"
-        ));
-    }
     if let Some(why) = unconfirmed(context, &cluster).remove(&group) {
         return Some(format!(
             "{why}. Make sure that this dashboard reaches the sentinels"

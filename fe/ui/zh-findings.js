@@ -338,7 +338,7 @@ export const FINDINGS = {
   "The disk of {addr} does not answer.": "{addr} 的磁盘无响应。",
   "{addr} is slow, because it waits for its disk.": "{addr} 因等待磁盘而运行缓慢。",
   "{addr} is slow, because its network loses packets.": "{addr} 因网络丢包而运行缓慢。",
-  "{addr} is slow: it pauses often, and is not busy. Check its disk, swap and CPU limit.": "{addr} 运行缓慢：它频繁停顿，但并不繁忙。请检查其磁盘、swap 和 CPU 限制。",
+  "{addr} is slow: it pauses often, and is not busy. Check its disk, swap, network and CPU limit.": "{addr} 运行缓慢：它频繁停顿，但并不繁忙。请检查其磁盘、swap、网络和 CPU 限制。",
   "Group {gid} has one copy fewer on disk.": "Group {gid} 在磁盘上少了一份副本。",
   "Requests for group {gid} may wait for it.": "发往 group {gid} 的请求可能需要等待它。",
   "Promote a replica, which loses nothing. Then remove this server from its group.": "请提升一个 replica，这不会丢失数据。然后将该实例从 group 中移除。",
@@ -357,4 +357,5 @@ export const FINDINGS = {
   "Only {place} runs a dashboard.": "只有 {place} 运行着 dashboard。",
   "If that host is lost, failovers work, but no spare replaces a server.": "如果该主机丢失，故障切换仍然可用，但备用实例不会替换丢失的实例。",
   "Run a second dashboard on another host, with etcd or ZooKeeper as the coordinator.": "请在另一台主机上运行第二个 dashboard，并使用 etcd 或 ZooKeeper 作为 coordinator。",
+  "Its group needs it. Keep it until a healthy master and a healthy replica are in sync.": "其所在 group 仍需要它。请保留它，直到正常的 master 与正常的 replica 完成同步。",
 };

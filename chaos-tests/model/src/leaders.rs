@@ -156,12 +156,13 @@ impl Check {
         let master = state.report(sentinel.view.master);
         // While the master is down, `ha_unclean_after` may pass at any time.
         let is_gone = |set| master.is_none_or(|it| sets::has_master_changed(set, it));
-        let consent = if set.is_some_and(is_gone) {
-            let has_holder = self.has_holder(state, index);
-            Consent::LastResort { has_holder }
-        } else {
-            Consent::None
-        };
+        let consent =
+            if set.is_some_and(is_gone) && !self.is_whole(state, index, sentinel.view.master) {
+                let has_holder = self.has_holder(state, index);
+                Consent::LastResort { has_holder }
+            } else {
+                Consent::None
+            };
         let objections = sets::may_promote(Policy::InSyncSet, is_member, consent);
         let is_allowed = match is_forced {
             true => !is_member && sets::may_force(is_forced, true),
@@ -175,6 +176,11 @@ impl Check {
             is_keeping: false,
         });
         state.faults += u8::from(is_forced);
+        let stopped = &mut state.servers[usize::from(sentinel.view.master)];
+        if !is_member && !stopped.is_up() && stopped.kept_run() != 0 {
+            stopped.outstay();
+            self.excuse_if_set_is_lost(state);
+        }
         (is_allowed && state.server(to).is_up()).then_some(())
     }
 

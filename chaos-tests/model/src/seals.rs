@@ -15,6 +15,8 @@ pub(crate) struct Files {
     is_pristine: bool,
     /// The sealed run, while neither a fault nor a sync has touched its data. No rule reads this.
     kept: Id,
+    /// The stop has synced the write, and no sync has replaced those files.
+    is_durable: bool,
     /// The first seal, and whether those files have the write.
     first: (Sealed<Id>, bool),
 }
@@ -37,6 +39,22 @@ impl Server {
         }
     }
 
+    /// Returns true if a crash cannot take the write from its disk.
+    pub(crate) fn is_durable(self) -> bool {
+        self.files.is_some_and(|it| it.is_durable)
+    }
+
+    /// Records a sync from its master.
+    pub(crate) fn replace_files(&mut self) {
+        self.touch();
+        self.files.iter_mut().for_each(|it| it.is_durable = false);
+    }
+
+    /// Counts a stop as a fault, because it has lasted for longer than the operator would wait.
+    pub(crate) fn outstay(&mut self) {
+        self.files.iter_mut().for_each(|it| it.kept = 0);
+    }
+
     /// Stops it cleanly. A parked server keeps its seal, and an emptied one gets none.
     pub(crate) fn stop(&mut self, is_parked: bool) -> Option<()> {
         let seal = Sealed::new(self.run_id, [self.history, self.history_before]);
@@ -45,6 +63,7 @@ impl Server {
             self.files = Some(Files {
                 seal: Some(seal),
                 is_pristine: false,
+                is_durable: self.has_write,
                 kept: if life == Life::Up { self.run_id } else { 0 },
                 first: self.files.map_or((seal, self.has_write), |it| it.first),
             });
@@ -55,7 +74,7 @@ impl Server {
     /// Ends it, and restores the files of its first clean stop.
     pub(crate) fn revert(&mut self) -> Option<()> {
         let files = self.files.as_mut()?;
-        (files.seal, files.kept) = (Some(files.first.0), 0);
+        (files.seal, files.kept, files.is_durable) = (Some(files.first.0), 0, files.first.1);
         (self.life, self.has_write) = (Life::Down, files.first.1);
         Some(())
     }

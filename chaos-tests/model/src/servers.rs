@@ -38,7 +38,7 @@ impl Check {
             if self.can_inject(state, Fault::ServerCrash) {
                 add(ServerStep::Crash(Disk::Complete));
                 add(ServerStep::Crash(Disk::Lost));
-                if server.has_write {
+                if server.has_write && !server.is_durable() {
                     add(ServerStep::Crash(Disk::WithoutWrite));
                 }
             }
@@ -104,7 +104,7 @@ impl Check {
         }
         (replica.history, replica.has_write) = (master.history, master.has_write);
         replica.life = Life::Up;
-        replica.touch();
+        replica.replace_files();
         if let (Write::Executed { marks, .. }, true) = (&mut state.write, master.has_write) {
             *marks |= 1 << before.run_id;
         }

@@ -129,5 +129,6 @@ async fn a_proxy_and_a_dashboard_that_return_after_a_recovery_are_reported() {
         "codis-admin records recover --confirm",
         "manages the proxies",
     );
+    board.online().await;
     admin(&board, "group resync 1");
 }

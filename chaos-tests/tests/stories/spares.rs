@@ -354,7 +354,7 @@ async fn a_spare_replaces_a_replica_that_answers_but_cannot_sync() {
             .await
             .unwrap();
     }
-    until_states(board, &[(&sick, SpareState::Replaced)]).await;
+    until_states(board, &[(&sick, SpareState::Returned)]).await;
     until_member(board, &spare).await;
     assert!(spare.has("before").await);
 }

@@ -151,7 +151,10 @@ async fn stats(context: &Context, kept: &Kept, proxy: &Proxy) -> Result<ProxyAns
             Ok(ProxyAnswer::Stats(figures))
         }
         Err(error) => {
-            context.proxies.note_refusal(&error);
+            // With a higher term, this dashboard would keep deposing the one with newer records.
+            if context.lease.objection().is_none() || context.polls.notes().rival.is_none() {
+                context.proxies.note_refusal(&error);
+            }
             let failed = Err(Failure::from(&error));
             context.polls.handle_proxy(&proxy.token, failed);
             Err(error)

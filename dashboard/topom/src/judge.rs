@@ -201,7 +201,15 @@ impl GroupChange<'_> {
             let needed = self.groups[at].min_sync.max(self.write_acks[at].replicas());
             usize::from(needed)
         };
-        let lacked = needed(0).saturating_sub(before.copies());
+        // A replica whose disk fails may still confirm writes, so its removal can stop them.
+        let is_leaving = |it: &&Server| {
+            it.is_copy
+                && it.sickness.is_some()
+                && !it.process.is_up
+                && after.server(it.addr()).is_none()
+        };
+        let leaving = before.servers.iter().skip(1).filter(is_leaving).count();
+        let lacked = needed(0).saturating_sub(before.copies() + leaving);
         let (left, needed) = (after.copies(), needed(1));
         let gains_slots = after.slots > before.slots || !before.is_used;
         let is_worse = stops || needed.saturating_sub(left) > lacked || gains_slots;

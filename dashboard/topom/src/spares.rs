@@ -122,7 +122,10 @@ impl Survey<'_> {
     fn continue_with(&self, calm: &Calm<'_>, replacement: &Replacement) -> Option<Action> {
         let (group, Replacement { lost, spare, .. }) = (calm.group, replacement);
         let others = || addrs(group).filter(|it| *it != spare);
-        let is_lost = |addr: &str| self.time_left(calm, addr) == Ok(Duration::ZERO);
+        let is_lost =
+            |addr: &str| self.time_left(calm, addr) == Ok(Duration::ZERO) && calm.is_outsider(addr);
+        // A member can be in sync although it cannot save.
+        let has_recovered = calm.is_in_sync(lost) && self.failing_for(lost).is_none();
         let retire = |addr| action(group, addr, Kind::Retire(calm.epoch));
         if self.is_paused(group) {
             self.attach(calm, spare)
@@ -130,8 +133,8 @@ impl Survey<'_> {
             calm.is_outsider(lost).then(|| retire(lost))
         } else if calm.is_in_sync(spare) {
             let other = others().find(|it| is_lost(it)).map(retire);
-            other.or_else(|| Some(action(group, spare, Kind::Keep)))
-        } else if calm.is_in_sync(lost)
+            other.or_else(|| has_recovered.then(|| action(group, spare, Kind::Keep)))
+        } else if has_recovered
             && calm.is_outsider(spare)
             && others().all(|it| self.polls.server(it).is_some())
         {

@@ -66,7 +66,8 @@ async fn a_snapshot_is_made_if_the_next_start_may_need_it() {
     switched.call("CONFIG SET appendonly no").await;
     let mut unsaved = with_key("").await;
     unsaved.call("CONFIG SET appendonly yes").await;
-    let mut denied = with_key(&format!("{APPENDS}rename-command SHUTDOWN \"\"\n")).await;
+    let renamed = "rename-command SHUTDOWN \"\"\nrename-command CONFIG \"\"\n";
+    let mut denied = with_key(&format!("{APPENDS}{renamed}")).await;
     let mut decided = with_key(&format!("{APPENDS}shutdown-on-sigterm save\n")).await;
     for server in [
         &mut edited,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use codis_cluster::layout::{Host, Layout, Member, Net};
+use codis_cluster::layout::{Host, Layout, Member, Net, Role};
 use codis_core::rng::SplitMix64;
 
 use super::fault::{Fault, host};
@@ -38,10 +38,11 @@ fn in_turn(rng: &mut SplitMix64, mut members: Vec<Member>, step: fn(Fault) -> St
 
 /// The script of `seed`.
 pub fn reboot(seed: u64) -> Script {
-    let (mut rng, all) = (
+    let (mut rng, mut all) = (
         SplitMix64::new(seed),
         Layout::six_hosts(Net::ISOLATED).members,
     );
+    all.retain(|it| it.role != Role::FrontEnd);
     let last = if rng.percent(70) { 3 } else { 6 };
     let absent = seed
         .is_multiple_of(2)

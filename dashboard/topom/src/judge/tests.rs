@@ -54,6 +54,10 @@ const SMALL: Edit = |it| {
     let capacity = &mut first(it).servers[1].capacity;
     (capacity.used, capacity.limit) = (300, 100);
 };
+const HUNG_DISK: Edit = |it| {
+    REPLICA_DOWN(it);
+    first(it).servers[1].sickness = Some(codis_core::sickness::Sickness::DiskHangs);
+};
 const SENTINEL_DOWN: Edit = |it| it.sentinels[2].is_up = false;
 
 /// The command, the state before it, its change, and the promises that it breaks.
@@ -75,6 +79,7 @@ const CASES: &[(&str, Edit, Edit, &[Promise])] = &[
     ("remove a replica", HEALTHY, |it| it.remove("b:1"), &[]),
     ("remove a needed copy", NEEDS_COPY, |it| it.remove("b:1"), &[Writes]),
     ("remove a dead one", |it| { NEEDS_COPY(it); REPLICA_DOWN(it) }, |it| it.remove("b:1"), &[]),
+    ("remove a sick one", |it| { NEEDS_COPY(it); HUNG_DISK(it) }, |it| it.remove("b:1"), &[Writes]),
     ("remove the last copy", MASTER_DOWN, |it| it.remove("b:1"), &[Keys]),
     ("remove a sentinel", HEALTHY, |it| it.remove("a:2"), &[]),
     ("remove a second one", SENTINEL_DOWN, |it| it.remove("a:2"), &[Quorum]),

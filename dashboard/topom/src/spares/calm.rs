@@ -74,11 +74,7 @@ impl<'a> Survey<'a> {
         } else if self.is_drained(addr) {
             return Err("its host is drained");
         } else if let Some(failing) = self.failing_for(addr) {
-            let left = self.policy.after.saturating_sub(failing);
-            let may_end = !left.is_zero() || calm.is_outsider(addr);
-            return may_end
-                .then_some(left)
-                .ok_or("it may still be in the in-sync set");
+            return Ok(self.policy.after.saturating_sub(failing));
         }
         let Some(Poll::Down { silent_for, error }) = self.polls.servers.get(addr) else {
             return Err("it answers");

@@ -89,7 +89,11 @@ impl Survey<'_> {
     }
 
     /// Returns why a replacement that has begun does not continue.
-    fn obstacle(&self, group: u32, Replacement { spare, .. }: &Replacement) -> Option<String> {
+    fn obstacle(
+        &self,
+        group: u32,
+        Replacement { spare, lost, .. }: &Replacement,
+    ) -> Option<String> {
         let group = self.cluster.group(group).ok()?;
         let calm = match self.calm(group) {
             Ok(_) if self.is_paused(group) => Err("the failover of the group is paused"),
@@ -102,6 +106,12 @@ impl Survey<'_> {
         let why = match self.polls.server(spare) {
             Some(_) if self.failing_for(spare).is_some() => {
                 "cannot sync either; check its master and both logs"
+            }
+            _ if calm.is_in_sync(spare)
+                && calm.is_in_sync(lost)
+                && self.failing_for(lost).is_some() =>
+            {
+                "is in sync, and so is the sick server; remove that from its group"
             }
             _ if self.polls.syncs.contains(spare) || calm.is_master(spare) => return None,
             Some(it) if calm.is_followed_by(it) || it.may_attach(group, true) => return None,

@@ -198,6 +198,19 @@ fn a_replica_that_cannot_sync_gets_one_spare() {
 }
 
 #[test]
+fn a_member_that_cannot_save_gets_a_spare_and_stays() {
+    let mut product = Product::without_replica(0);
+    product.run("r:1", Some("m:1"));
+    product.show_set("1/m/h/r@r:1", 1);
+    product.polls.failing.insert("r:1".to_owned(), AFTER);
+    assert_eq!(product.advance(), "Begin s:1");
+    assert_eq!(product.advance(), "Attach s:1");
+    product.run("s:1", Some("m:1"));
+    product.show_set("1/m/h/r@r:1/s@s:1", 2);
+    product.assert_blocked("remove that");
+}
+
+#[test]
 fn nothing_begins_without_a_confirmed_master() {
     let changes: [fn(&mut Product); 5] = [
         |it| it.stop("m:1"),

@@ -18,9 +18,9 @@ const CONSEQUENCES: [Code; 4] = [
 ];
 
 pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
-    let own = lossy_dashboard(seen);
-    out.extend(own.map(|addr| {
-        describe(addr, Sickness::LosesPackets)
+    let own = sick_dashboard(seen);
+    out.extend(own.map(|(addr, found)| {
+        describe(addr, found)
             .effect("The dashboard and the other processes of its host are slow.")
             .advice("Drain its host, and then stop and repair that.")
             .admin(format!("host drain {}", quoted(host(addr))))
@@ -33,8 +33,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             .filter(|it| it.0 == addr)
             .map(|it| it.1);
         let all = probed.chain(seen.stats.sickness(addr));
-        all.filter(|it| own.is_none() || *it != Sickness::LosesPackets)
-            .min()
+        all.filter(|it| own.is_none_or(|own| own.1 != *it)).min()
     };
     for (addr, poll) in seen.processes() {
         let Some(found) = sickness(addr).filter(|_| poll.down().is_none_or(|it| it.is_timeout()))
@@ -60,7 +59,11 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             match groups.find(|it| it.servers.iter().any(|it| it.addr == addr)) {
                 Some(group) => {
                     let successor = successor(seen, group, |it| sickness(it).is_none());
-                    of_server(symptom, (group, successor), addr, found)
+                    let master = &group.servers[0].addr;
+                    let may_leave = seen.stats.server_poll(master).up().is_some()
+                        && sickness(master).is_none()
+                        && has_extra_copy(seen, group, addr);
+                    of_server(symptom, (group, successor), (addr, may_leave), found)
                 }
                 None if is_sentinel => symptom
                     .effect(match found.disables() {
@@ -77,22 +80,21 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     }
 }
 
-/// Returns the leading dashboard if it loses packets to most other hosts, and so is the cause.
-fn lossy_dashboard<'a>(seen: &Observed<'a>) -> Option<&'a str> {
+/// Returns the leading dashboard if it sees one sickness at most other hosts, and so is the cause.
+fn sick_dashboard<'a>(seen: &Observed<'a>) -> Option<(&'a str, Sickness)> {
     let own = seen.facts.dashboards.first()?;
     let count = |addrs: &mut dyn Iterator<Item = &'a str>| {
         BTreeSet::from_iter(addrs.map(host).filter(|it| *it != host(own))).len()
     };
-    let lossy = seen
-        .facts
-        .slow
-        .iter()
-        .filter(|it| it.1 == Sickness::LosesPackets);
-    let (lossy, all) = (
-        count(&mut lossy.map(|it| it.0.as_str())),
-        count(&mut seen.processes().map(|it| it.0)),
-    );
-    (lossy > 1 && lossy > all / 2).then_some(own)
+    let half = count(&mut seen.processes().map(|it| it.0)) / 2;
+    let is_common = |sickness: &Sickness| {
+        let sick = seen.facts.slow.iter().filter(|it| it.1 == *sickness);
+        count(&mut sick.map(|it| it.0.as_str())) > half.max(1)
+    };
+    let found = [Sickness::LosesPackets, Sickness::Stalls]
+        .into_iter()
+        .find(is_common)?;
+    Some((own, found))
 }
 
 fn describe(addr: &str, sickness: Sickness) -> Symptom {
@@ -108,8 +110,8 @@ fn describe(addr: &str, sickness: Sickness) -> Symptom {
             Sickness::DiskSlow => format!("{addr} is slow, because it waits for its disk."),
             Sickness::LosesPackets => format!("{addr} is slow, because its network loses packets."),
             Sickness::Stalls => format!(
-                "{addr} is slow: it pauses often, and is not busy. Check its disk, swap and \
-             CPU limit."
+                "{addr} is slow: it pauses often, and is not busy. Check its disk, swap, \
+                 network and CPU limit."
             ),
         })
 }
@@ -135,10 +137,20 @@ fn successor<'a>(
         .find(|it| is_healthy(it))
 }
 
+/// Returns true if the group's writes have enough replicas without this one.
+fn has_extra_copy(seen: &Observed<'_>, group: &Group, addr: &str) -> bool {
+    match seen.in_sync_set(group.id) {
+        Some(set) => {
+            set.members.len() > usize::from(set.min) || set.members.iter().all(|it| it != addr)
+        }
+        None => group.servers.len() - 1 > usize::from(seen.stats.write_ack.mode.replicas()),
+    }
+}
+
 fn of_server(
     symptom: Symptom,
     (group, successor): (&Group, Option<&str>),
-    addr: &str,
+    (addr, may_leave): (&str, bool),
     sickness: Sickness,
 ) -> Symptom {
     let gid = group.id;
@@ -154,6 +166,9 @@ fn of_server(
             .admin(format!("group promote {gid} {}", quoted(successor))),
         (true, None) => symptom.advice(
             "Keep it running until a healthy replica is in sync, and then promote that one.",
+        ),
+        (false, _) if !may_leave => symptom.advice(
+            "Its group needs it. Keep it until a healthy master and a healthy replica are in sync.",
         ),
         (false, _) => symptom
             .advice("Remove it from its group, which then has one copy fewer. Add another replica.")

@@ -92,11 +92,23 @@ impl Tail {
             Some((i64::from(own.depth), i64::from(theirs.depth)))
         }));
         let &(own, theirs) = shared.iter().min()?;
-        let (lead, later) = (own - theirs, if own < theirs { other } else { self });
+        let lead = own - theirs;
+        let (earlier, later) = if lead < 0 {
+            (self, other)
+        } else {
+            (other, self)
+        };
         // The earlier files would have any such anchor too.
         let is_unshared = |it: &Anchor| (lead.abs()..own.max(theirs)).contains(&it.depth.into());
         let agree = shared.iter().all(|(own, theirs)| own - theirs == lead);
-        (agree && !later.anchors.iter().any(is_unshared)).then_some(lead)
+        // They would also have most deeper ones. Some occur twice in the longer files.
+        let covered = lead.abs()..=lead.abs() + i64::from(earlier.anchors.last()?.depth);
+        let expected = later
+            .anchors
+            .iter()
+            .filter(|it| covered.contains(&it.depth.into()));
+        let is_common = 4 * shared.len() >= 3 * expected.count();
+        (agree && is_common && !later.anchors.iter().any(is_unshared)).then_some(lead)
     }
 }
 
@@ -132,6 +144,12 @@ mod tests {
     #[test]
     fn files_that_have_diverged_have_no_order() {
         let [one, other] = [1000..1050, 2000..2040].map(|it| Vec::from_iter((0..500).chain(it)));
+        assert_eq!(shown(&one).lead_over(&shown(&other)), None);
+    }
+
+    #[test]
+    fn two_jobs_with_the_same_last_commands_have_no_order() {
+        let [one, other] = [1000..2000, 3000..4000].map(|it| Vec::from_iter(it.chain(0..8)));
         assert_eq!(shown(&one).lead_over(&shown(&other)), None);
     }
 

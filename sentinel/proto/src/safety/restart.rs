@@ -111,9 +111,11 @@ impl Master {
     /// has a new history; its stored lag then shows that its data is this group's.
     fn surplus(&self, restart: &Restart, master: &Data, replica: &Replica) -> Option<String> {
         let info = replica.info()?;
+        // An old disk can end with the same commands, if a job repeats them.
+        let is_old = self.has_old_disk() || self.server.aof.is_older_than(&replica.server.aof);
         match self.lead_of(replica) {
-            Some(..=0) => return None,
-            Some(lead) if self.is_comparable(replica) => {
+            Some(..=0) if !is_old => return None,
+            Some(lead @ 1..) if self.is_comparable(replica) => {
                 return Some(format!("has {lead} later commands in its append-only file"));
             }
             Some(_) | None => {}

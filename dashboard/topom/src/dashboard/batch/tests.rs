@@ -68,8 +68,14 @@ fn a_commit_that_fails_fails_all_that_saw_it() {
     };
     let (recorded, ended) = batch.failed(Time::ZERO, failure);
     let answers: Vec<_> = ended.into_iter().map(told).collect();
-    let created = Err("store: create group-[1] failed".to_owned());
-    assert_eq!(answers, [created, Err("store: commit failed".to_owned())]);
+    let created = Err("store: create group-[1] failed: no answer in time".to_owned());
+    assert_eq!(
+        answers,
+        [
+            created,
+            Err("store: commit failed: no answer in time".to_owned())
+        ]
+    );
     assert_eq!(recorded.edits.len(), 1);
 }
 

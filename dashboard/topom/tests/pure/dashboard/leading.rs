@@ -47,7 +47,10 @@ fn after_a_store_that_failed_all_records_are_read_anew() {
     let [Reply::Edited(Err(error))] = &driver.replies[..] else {
         panic!("{:?}", driver.replies);
     };
-    assert_eq!(error.to_string(), "store: create group-[2] failed");
+    assert_eq!(
+        error.to_string(),
+        "store: create group-[2] failed: no answer in time"
+    );
     driver.edit(|cluster| edit::create_group(cluster, 2));
     assert!(driver.call(is_commit).is_none());
     let (id, _) = driver.call(is_load).unwrap();

@@ -92,7 +92,9 @@ impl Master {
         let members = self.in_sync.set().map_or(&[][..], |set| &set.members);
         let has_room = self.in_sync.set().is_some() && members.len() < MEMBERS_MAX;
         let both = self.in_sync.set().zip(self.in_sync.report(&self.server));
-        let is_unnamed = both.is_some_and(|(set, master)| set.master != master.run_id);
+        let is_unnamed = both.is_some_and(|(set, master)| {
+            empty_set(set.min, master).is_some_and(|it| it.master != set.master)
+        });
         self.next_min() != self.in_sync.set().map(|set| set.min)
             || (is_unnamed && self.restarts.lost_data().is_none())
             || members.iter().any(|it| self.is_leaving(core, it))
@@ -128,7 +130,7 @@ impl Master {
 
     /// Starts to verify the set, after this sentinel was elected to confirm the master.
     pub(crate) fn begin_check(&mut self, core: &mut Core, failover: &Failover) -> Next {
-        if self.next_min().is_none() {
+        if self.next_min().is_none() && !self.awaits_opening() {
             return self.confirm(core, failover, None);
         }
         let probe = Probe::begin(core);
