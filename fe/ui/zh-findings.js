@@ -63,7 +63,7 @@ export const FINDINGS = {
   "Check its latest keys. If too much is missing, restore a backup.": "请检查最新的 key。如果缺失过多，请从备份恢复。",
   "The master of group {gid} has restarted from its own files after a crash.": "Group {gid} 的 master 在崩溃后已从自己的文件重启。",
   "Writes that had not reached its disk are gone, if there were any.": "如果当时有尚未落盘的写入，这些写入已丢失。",
-  "Check the last keys before the crash. appendfsync always prevents this loss.": "请检查崩溃前最后写入的 key。appendfsync always 可以避免这种丢失。",
+  "Check the last keys before the crash; a replica's set-aside may have them. appendfsync always prevents this loss.": "请检查崩溃前最后写入的 key；replica 的 set-aside 中可能还有它们。appendfsync always 可避免这种丢失。",
   "The clock of {addr} is {seconds} s ahead of the others.": "{addr} 的时钟比其他实例快 {seconds} 秒。",
   "The clock of {addr} is {seconds} s behind the others.": "{addr} 的时钟比其他实例慢 {seconds} 秒。",
   "A failover or a migration changes the lifetime of keys by that much.": "故障切换或迁移会使 key 的剩余有效期产生同样大小的偏差。",

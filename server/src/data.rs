@@ -19,6 +19,8 @@ use crate::operator::{Operator, SNAPSHOT_DEFAULT};
 const ASIDE: &str = "set-aside";
 /// The directory, beside the data, with links to the files of a running server.
 const HELD: &str = ".master-files";
+/// The file that marks a set of [`DataFiles::set_aside_routinely`].
+const ROUTINE: &str = ".routine";
 /// How many sets are kept.
 const SETS_MAX: usize = 2;
 /// An upper bound on the size of a snapshot without keys.
@@ -173,6 +175,18 @@ impl DataFiles {
             return Ok(last);
         }
         self.add_set(|set| self.link_into(set))
+    }
+
+    /// Sets the files of a replica aside after its clean stop. Such sets replace each other, so
+    /// that reboots do not evict a set with lost writes.
+    pub(crate) fn set_aside_routinely(&self) -> io::Result<PathBuf> {
+        match &self.own_sets()?[..] {
+            [.., last] if self.is_linked_in(last) => return Ok(last.clone()),
+            [.., _, last] if last.join(ROUTINE).exists() => remove_tree(last)?,
+            _ => {}
+        }
+        let set = self.set_aside()?;
+        fs::write(set.join(ROUTINE), "").map(|()| set)
     }
 
     /// Returns true if the links of [`Self::hold`] are those of the present files.

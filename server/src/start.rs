@@ -162,7 +162,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
                 // After the role is decided: a snapshot may be old, so a replica with data must be
                 // preferred to it.
                 files.adopt_snapshot(&operator)?;
-                keep_files(&files, &starting, &settled).await?;
+                keep_files(&files, &starting, &settled, &dir).await?;
                 Ok(settled)
             })?
         }

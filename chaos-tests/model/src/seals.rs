@@ -99,7 +99,8 @@ impl Check {
             let (files, report) = (state.server(server).files?, state.report(server)?);
             let set = state.set(state.sentinels[sentinel].view.set)?;
             let loaded = files.is_pristine.then_some(report.run_id);
-            Some(seals::is_whole(set, files.seal?, loaded, report))
+            let parent = state.set(state.sentinels[sentinel].parent);
+            Some(seals::is_whole(set, parent, files.seal?, loaded, report))
         };
         judge().is_some_and(|it| self.allows(it))
     }

@@ -151,8 +151,8 @@ impl Finding {
                 "it is a spare of product [{product}] in the same store: remove it there first"
             ),
             Self::Owned { product } => format!(
-                "it is a spare of another cluster, [{product}]: remove it there first. If that \
-                 cluster is gone, --force takes it over"
+                "it is a spare of another cluster, [{product}]: remove it there first, unless \
+                 that cluster is gone"
             ),
             Self::Bound { product, group } => format!(
                 "its disk belongs to group-[{group}] of product [{product}]: remove it there \

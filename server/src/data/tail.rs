@@ -27,17 +27,21 @@ impl DataFiles {
         let Some(last) = parts.first() else {
             return Ok(Tail::default());
         };
-        let end = format!("{} {}", last.metadata()?.len(), last.display());
+        let end = place(last, last.metadata()?.len())?;
         let earlier = fs::read_to_string(starts).unwrap_or_default();
         let start = earlier.lines().find(|it| *it != end).unwrap_or_default();
         fs::write(starts, format!("{end}\n{start}\n"))?;
         File::open(starts)?.sync_all()?;
         let (mut left, mut commands) = (READ_MAX, Vec::new());
         for part in parts {
-            let start = start.split_once(' ').filter(|it| part == Path::new(it.1));
+            let start = start
+                .split(' ')
+                .next()
+                .and_then(|it| it.parse().ok())
+                .filter(|it| place(&part, *it).is_ok_and(|it| it == start));
             let file = File::open(part)?;
             let size = file.metadata()?.len();
-            let written = start.and_then(|it| size.checked_sub(it.0.parse().ok()?));
+            let written = start.and_then(|it| size.checked_sub(it));
             let count = written.unwrap_or(size).min(left);
             let mut bytes = vec![0; count as usize];
             file.read_exact_at(&mut bytes, size - count)?;
@@ -46,6 +50,19 @@ impl DataFiles {
         }
         Ok(Tail::of(&commands))
     }
+}
+
+/// Names an offset in a file. The name includes a checksum of the bytes before it, because a
+/// rewrite in Redis 6.2 keeps the name of the file.
+fn place(part: &Path, offset: u64) -> io::Result<String> {
+    let mut bytes = vec![0; offset.min(4096) as usize];
+    let from = offset - bytes.len() as u64;
+    File::open(part)?.read_exact_at(&mut bytes, from)?;
+    Ok(format!(
+        "{offset} {:08x} {}",
+        crc32fast::hash(&bytes),
+        part.display()
+    ))
 }
 
 /// Returns the checksum of a command. In Redis 6.2, each server computes its own deadlines.
@@ -136,6 +153,16 @@ mod tests {
                 .get_packed_command()
         };
         commands.split("; ").flat_map(encode).collect()
+    }
+
+    #[test]
+    fn a_rewrite_under_the_same_name_voids_a_place() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let [first, appended, rewritten] = ["abc", "abcd", "xbcd"].map(|content| {
+            fs::write(&file, content).unwrap();
+            place(file.path(), 3).unwrap()
+        });
+        assert!(first == appended && first != rewritten);
     }
 
     #[test]

@@ -62,6 +62,7 @@ pub(super) async fn keep_files(
     files: &DataFiles,
     server: &Starting<'_>,
     settled: &Settlement,
+    dir: &Path,
 ) -> anyhow::Result<()> {
     let role = &settled.role;
     let (Role::ReplicaOf(master), true) = (role, files.has_data() && !settled.resumes) else {
@@ -72,12 +73,19 @@ pub(super) async fn keep_files(
         false => None,
     };
     if sets_aside(server.before, role, probed.as_ref(), files.age()) {
-        let set = files.set_aside().context(
+        let is_sealed = !SealFile::new(dir).read(files).is_empty();
+        let set = match is_sealed && server.before.role != Role::Master {
+            true => files.set_aside_routinely(),
+            false => files.set_aside(),
+        };
+        let set = set.context(
             "set the data files aside before the master replaces them: free some disk space, or \
              move them away yourself",
         )?;
         let set = set.display();
-        tracing::warn!("{master} may lack some of this server's data: its files are kept in {set}");
+        tracing::warn!(
+            "the master may lack some of this server's data: its files are kept in {set}"
+        );
     }
     Ok(())
 }

@@ -149,7 +149,10 @@ fn writes_in_doubt(seen: &Observed<'_>, group: &Group) -> Option<Symptom> {
                 "The master of group {gid} has restarted from its own files after a crash."
             ))
             .effect("Writes that had not reached its disk are gone, if there were any.")
-            .advice("Check the last keys before the crash. appendfsync always prevents this loss.")
+            .advice(
+                "Check the last keys before the crash; a replica's set-aside may have \
+                 them. appendfsync always prevents this loss.",
+            )
             .began(seen.facts.now.saturating_sub_unsigned(uptime))
             .caused_by(Code::DataLost, &group_name(gid))
     };

@@ -121,7 +121,7 @@ impl InSync {
     /// Returns true if a restarted server has all acknowledged writes from its sealed files.
     pub(crate) fn is_whole(&self, server: &Server) -> bool {
         let both = self.set().zip(server.info.as_ref());
-        both.is_some_and(|(set, (_, info))| server.loaded.is_whole(set, info))
+        both.is_some_and(|(set, (_, info))| server.loaded.is_whole(set, self.parent.as_ref(), info))
     }
 
     pub(crate) const fn opened_at(&self) -> Option<Epoch> {

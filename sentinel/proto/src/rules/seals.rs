@@ -22,16 +22,19 @@ impl<Id> Sealed<Id> {
 
 /// Judges whether a process has all acknowledged writes, although the set does not name it.
 /// `loaded` is the replication id that it had before any sync, if that was seen.
-pub fn is_whole<Id: Copy + Eq + Default>(
-    set: impl Set<Id>,
+pub fn is_whole<Id: Copy + Eq + Default, S: Set<Id>>(
+    set: S,
+    parent: Option<S>,
     seal: Sealed<Id>,
     loaded: Option<Id>,
     server: Report<Id>,
 ) -> Objections {
     let is_named = set.master() == seal.run_id || set.contains(seal.run_id);
+    let had_stream = |set: S| seal.histories.contains(&set.history());
+    let was_master = parent.is_some_and(|it| it.master() == seal.run_id && had_stream(it));
     let has_kept = loaded.is_some_and(|it| has_stream(it, server).is_empty());
     Objections::NONE
         .require(Rule::SealedRun, is_named)
-        .require(Rule::MemberStream, seal.histories.contains(&set.history()))
+        .require(Rule::MemberStream, had_stream(set) || was_master)
         .require(Rule::SealedData, has_kept)
 }

@@ -28,6 +28,8 @@ pub(crate) use loaded::Loaded;
 
 /// A master whose uptime is at most this when it is first seen is assumed to have started with us.
 const JUST_STARTED: Duration = Duration::from_secs(2);
+/// File times that differ by less may only show the difference between two clocks.
+const SKEW_MAX: Duration = Duration::from_secs(60);
 
 /// The result of comparing a restarted master with its replicas.
 enum Finding {
@@ -121,7 +123,9 @@ impl Master {
             Some(_) | None => {}
         }
         // The extra keys of an old disk may have been deleted or migrated since.
-        if replica.server.aof.is_older_than(&self.server.aof) && !restart.has_emptied(master) {
+        let is_behind = replica.server.aof.is_older_than(&self.server.aof)
+            || (!is_old && self.has_old_files(replica));
+        if is_behind && !restart.has_emptied(master) {
             return None;
         }
         if self.has_better_aof(replica) && !follows_present_run(master, &info.data) {
@@ -135,6 +139,23 @@ impl Master {
             restart.histories()
         };
         missing(master, &info.data, histories)
+    }
+
+    /// Returns true if a parked replica has files from long before the master's end.
+    fn has_old_files(&self, replica: &Replica) -> bool {
+        let both = self.in_sync.set().zip(replica.info());
+        both.is_some_and(|(set, info)| replica.server.loaded.is_of_former_member(set, info))
+            || self
+                .file_times(replica)
+                .is_some_and(|(own, master)| own + SKEW_MAX < master)
+                && !self.server.aof.has_lost_writes()
+    }
+
+    /// Returns when the files of a parked replica, and those of the master, were last written.
+    fn file_times(&self, replica: &Replica) -> Option<(Duration, Duration)> {
+        let own = replica.info().filter(|it| it.is_parked_since_start())?;
+        own.loaded_files
+            .zip(self.server.info.as_ref()?.1.loaded_files)
     }
 
     /// Returns by how many commands the files of a restarted replica continue those of the master.
@@ -297,9 +318,7 @@ impl Master {
                 }
                 Some(_) => {}
             }
-            // Outside the set, it may have missed deletions that the master's file has.
-            let is_unproven = self.in_sync.excludes(replica) && self.server.aof.is_whole();
-            let before = had_more(&master, replica, restart).filter(|_| !is_unproven);
+            let before = had_more(&master, replica, restart).filter(|_| !self.may_lag(replica));
             let synced = |what| format!("{addr} {what}, and has since synced with it");
             gone = gone.or(before.map(synced));
         }
@@ -320,6 +339,16 @@ impl Master {
             (None, Some(what)) => Finding::Gone(what),
             (None, None) => Finding::Whole,
         }
+    }
+
+    /// Returns true if a replica may have missed deletions that the master's file has: it is
+    /// outside the set, or has joined only after the restart.
+    fn may_lag(&self, replica: &Replica) -> bool {
+        let is_named = self
+            .in_sync
+            .set()
+            .is_some_and(|it| it.master == self.server.run_id);
+        (is_named || self.in_sync.excludes(replica)) && self.server.aof.is_whole()
     }
 
     /// Describes what the append-only files of a restarted master have lost. Without an in-sync
@@ -343,7 +372,12 @@ impl Master {
         let is_longer = self.in_sync.set().is_some() && own.has_lost_writes() && aof.is_whole();
         let has_keys = replica.info().is_some_and(|it| it.data.keys > Some(0));
         let is_likely = is_newer || is_longer || (self.has_old_disk() && has_keys);
+        // A former member can still be newer than an old disk.
+        let is_later = self
+            .file_times(replica)
+            .is_some_and(|(own, master)| own > master);
         (is_likely && !self.in_sync.excludes(replica))
+            || (self.has_old_disk() && has_keys && is_later && replica.lag.was_in_sync())
             || (self.is_comparable(replica) && self.lead_of(replica) > Some(0))
     }
 

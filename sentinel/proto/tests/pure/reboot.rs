@@ -129,3 +129,39 @@ fn after_a_power_cut_the_later_file_wins_although_it_has_fewer_keys() {
         assert_eq!(outcome(&mut world), expected, "{}", world.log());
     }
 }
+
+#[test]
+fn the_old_disk_of_a_replica_loses_although_it_has_more_keys() {
+    for shown in ["sealed-older-first-0", "written-1000"] {
+        let mut world = stopped(9);
+        start(&mut world, 2, 500, shown, true);
+        start(&mut world, 1, 100, "written-900000", false);
+        assert_eq!(outcome(&mut world), (Some(1), 0), "{}", world.log());
+    }
+}
+
+#[test]
+fn a_former_member_replaces_an_old_disk_only_if_its_files_are_later() {
+    for (written, master) in [(9000, 2), (1000, 1)] {
+        let mut world = group(false, 10);
+        world.kill(2);
+        world.until(ms(9000), "an empty set", |it| !has_member(it));
+        world.run(ms(3000));
+        stop_all(&mut world);
+        start(
+            &mut world,
+            2,
+            50,
+            &format!("written-{written}/../sealed-run2-first-0"),
+            true,
+        );
+        start(
+            &mut world,
+            1,
+            100,
+            "written-5000/../sealed-older-first-0",
+            false,
+        );
+        assert_eq!(outcome(&mut world), (Some(master), 1), "{}", world.log());
+    }
+}

@@ -62,8 +62,20 @@ impl Loaded {
             && self.seals.iter().all(|it| it.run_id != set.master)
     }
 
+    /// Returns true if a replica still has the files of a run that is not in the set.
+    pub(crate) fn is_of_former_member(&self, set: &InSyncSet, info: &Info) -> bool {
+        self.is_sealed()
+            && info.is_parked_since_start()
+            && !self.seals.iter().any(|it| set.has(&it.run_id))
+    }
+
     /// Returns true if the process has all writes that were acknowledged under `set`.
-    pub(crate) fn is_whole(&self, set: &InSyncSet, info: &Info) -> bool {
+    pub(crate) fn is_whole(
+        &self,
+        set: &InSyncSet,
+        parent: Option<&InSyncSet>,
+        info: &Info,
+    ) -> bool {
         let mut report = info.report();
         // Only a master expires keys.
         report.is_emptied &= if report.is_master {
@@ -73,7 +85,7 @@ impl Loaded {
         };
         self.seals.iter().any(|it| {
             let seal = Sealed::new(&*it.run_id, [&*it.history, &*it.history_before]);
-            seals::is_whole(set, seal, self.history.as_deref(), report).is_empty()
+            seals::is_whole(set, parent, seal, self.history.as_deref(), report).is_empty()
         })
     }
 }
