@@ -36,13 +36,14 @@ fn two_elections_and_a_fault_of_a_server_break_no_invariant() {
 
 #[test]
 fn clean_stops_and_old_disks_break_no_invariant() {
-    holds(bound(2, 1, 3, WITH_SEALS), 1);
+    holds(bound(2, 1, 2, WITH_SEALS), 1);
 }
 
 #[test]
 #[ignore = "takes minutes: make model-long"]
 fn clean_stops_break_no_invariant_in_the_large_bounds() {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    holds(bound(2, 1, 3, WITH_SEALS), threads);
     holds(bound(2, 2, 3, &[CleanStop, OldDisk]), threads);
     holds(bound(3, 1, 3, &[CleanStop, OldDisk]), threads);
 }

@@ -144,10 +144,11 @@ fn the_old_disk_of_a_replica_loses_although_it_has_more_keys() {
 fn a_former_member_replaces_an_old_disk_only_if_its_files_are_later() {
     for (written, master) in [(9000, 2), (1000, 1)] {
         let mut world = group(false, 10);
-        world.kill(2);
-        world.until(ms(9000), "an empty set", |it| !has_member(it));
+        edit(&mut world, 2).priority = 0;
+        world.until(ms(5000), "an empty set", |it| !has_member(it));
         world.run(ms(3000));
         stop_all(&mut world);
+        edit(&mut world, 2).priority = 100;
         start(
             &mut world,
             2,
