@@ -166,6 +166,7 @@ pub fn shown(board: &Dashboard, command: &str, values: Values<'_>) -> String {
 }
 
 /// Runs a command that must be refused for `cause`, and returns the message.
+#[track_caller]
 pub fn refused(board: &Dashboard, command: &str, cause: &str) -> String {
     let message = refusal(&attempt(board, command, &[]));
     assert!(message.contains(cause), "{message}");

@@ -38,6 +38,7 @@ pub fn stderr(output: &Output) -> String {
 }
 
 /// What a run that must be refused said; it must have printed nothing.
+#[track_caller]
 pub fn refusal(output: &Output) -> String {
     let told = stderr(output);
     assert_eq!(output.status.code(), Some(1), "{told}");

@@ -108,9 +108,10 @@ async fn no_slots_migrate_to_a_drained_master() {
 async fn a_setting_that_evicts_or_locks_out_is_refused_and_a_password_is_not_logged() {
     let product = Product::groups(&[1]).start().await;
     let (board, master) = (&product.board, &product.groups[0][0]);
-    fill(&master.addr);
+    // Writes make the dashboard read and then set this size, which could overwrite it.
     let backlog = ["CONFIG", "SET", "repl-backlog-size", "64mb"];
     master.call(&backlog).await.unwrap();
+    fill(&master.addr);
     let below_backlog = "codis-admin server set maxmemory 40mb";
     refused(board, below_backlog, "repl-backlog-size");
     admin(board, "server set maxmemory-policy volatile-lru --force");
