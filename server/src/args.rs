@@ -60,6 +60,7 @@ Environment:
   CODIS_SENTINEL_AUTH_USER  ACL user at the sentinels (default: the default user)
   CODIS_SENTINEL_WAIT       seconds to wait for a majority, 0 to 3600 (default: 30)
   CODIS_STOP_WAIT           seconds without progress after which a stop is forced (default: 60)
+  CODIS_SERVER_MEMORY       memory that data and buffers must fit into, such as 2gb
   CODIS_SERVER_PROGRAM      the server (default: redis-server or valkey-server in PATH)
   CODIS_TLS_REDIS           TLS to sentinels and other servers: off, mixed or on
                             (default: mixed with `tls-replication yes`, else off)

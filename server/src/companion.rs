@@ -22,6 +22,7 @@ use crate::data::DataFiles;
 use crate::decide::Role;
 use crate::identity::Identity;
 use crate::local::Local;
+use crate::memory;
 use crate::operator::Operator;
 use crate::preserver;
 use crate::seal::SealFile;
@@ -49,7 +50,9 @@ pub(crate) fn spawn(state_dir: &Path, lock: File, data_lock: Option<File>) -> an
     let start = || {
         let mut command = Command::new(env::current_exe()?);
         command.arg(FLAG).arg(std::process::id().to_string());
-        let is_needed = |name: &str| name.starts_with("CODIS_TLS_") || name == "CODIS_STOP_WAIT";
+        let is_needed = |name: &str| {
+            name.starts_with("CODIS_TLS_") || ["CODIS_STOP_WAIT", memory::BUDGET].contains(&name)
+        };
         let variables = env::vars_os().filter(|it| it.0.to_str().is_some_and(is_needed));
         command.arg(state_dir).env_clear().envs(variables);
         let unused_output = data_lock.map_or_else(Stdio::null, Stdio::from);
@@ -204,6 +207,7 @@ impl Settings {
         let note = self.in_force.value(&[NOTE_SETTING]).unwrap_or_default();
         let noted = Memory::read(note).context("the memory is unknown")?;
         let local = Local::new(&self.state_dir, &self.in_force, &self.file)?;
+        let budget = memory::budget()?;
         let (mut is_needed, mut server) = (false, None);
         usage::probe_disk(local.dir().to_owned());
         // One bit for each recent look at the server.
@@ -213,7 +217,7 @@ impl Settings {
                 sleep(MEASURE_EVERY / LOOKS).await;
                 waits = waits << 1 | u64::from(waits_for_disk(pid));
             }
-            let Some((memory, free)) = usage::measure_memory(Path::new("/"), pid) else {
+            let Some((memory, free)) = memory::measure(pid, budget) else {
                 continue;
             };
             let disk = usage::disk(local.dir());

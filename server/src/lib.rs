@@ -21,6 +21,7 @@ mod identity;
 mod listing;
 mod local;
 pub mod locate;
+mod memory;
 pub mod operator;
 mod owner;
 mod preserver;

@@ -16,7 +16,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_core::addr::Addr;
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
-use codis_runtime::{build, host, signals, telemetry, tls, usage};
+use codis_runtime::{build, host, signals, telemetry, tls};
 use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::runtime::Builder;
@@ -127,6 +127,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let operator = Operator::read(&arguments.file, &arguments.lines)?;
     let (server, program, question) = (operator.endpoint()?, program()?, question()?);
     stop_wait()?;
+    let budget = crate::memory::budget()?;
     let dir = state_dir(arguments.state_dir.as_deref(), &operator)?;
     crate::default_user::check_not_open(&operator, &dir)?;
     let (state, lock) = open_state(&dir, &operator)?;
@@ -180,7 +181,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let is_deposed = before.role == Role::Master && settled.role != Role::Master;
     let evidence = evidence(&dir, &files, is_outdated || is_deposed);
     let file = identity.record(&state.file(), settled.replaces, last, &evidence)?;
-    let product = product_lines(&state, &operator, &program);
+    let product = product_lines(&state, &operator, &program, budget);
     state.write(&(settings(&state, &operator, &dir, &settled) + &product))?;
     log.flush();
     start_companion(&operator, &identity, &dir, (lock, data_lock))?;
@@ -202,8 +203,13 @@ fn start_companion(
     companion::spawn(dir, lock, data_lock)
 }
 
-fn product_lines(state: &State, operator: &Operator, program: &Path) -> String {
-    let memory = usage::measure_memory(Path::new("/"), std::process::id()).map(|it| it.0);
+fn product_lines(
+    state: &State,
+    operator: &Operator,
+    program: &Path,
+    budget: Option<u64>,
+) -> String {
+    let memory = crate::memory::measure(std::process::id(), budget).map(|it| it.0);
     product::lines(
         state.product_settings(),
         &state.owner(),
@@ -318,7 +324,7 @@ fn open_state(dir: &Path, operator: &Operator) -> anyhow::Result<(State, File)> 
 }
 
 /// Reads an environment variable; an empty one counts as not set.
-fn variable(name: &str) -> anyhow::Result<Option<String>> {
+pub(crate) fn variable(name: &str) -> anyhow::Result<Option<String>> {
     match env::var(name) {
         Ok(value) if value.trim().is_empty() => Ok(None),
         Ok(value) => Ok(Some(value.trim().to_owned())),
