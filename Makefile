@@ -19,7 +19,7 @@ UPGRADED ?= $(RELEASED) 8b7686d1 949c9f39 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build build-dev packages image containers release install up drill drill-hosts bench bench-quick bench-cluster bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
+.PHONY: help setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-quick bench-cluster bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -48,6 +48,7 @@ help:
 	@echo 'make model-long  check the safety rules of the sentinel exhaustively, in the large bounds'
 	@echo 'make lintian  build the packages, and check them with lintian'
 	@echo 'make old-hosts  run the packaged programs on glibc 2.17, and install and remove the RPMs; needs root'
+	@echo 'make chart  check the templates and the roles of the Helm chart at an API server; needs root'
 	@echo 'make containers  run the compose file and the Helm chart under checked clients; needs root'
 	@echo 'make upgrade  test a rolling upgrade from each of the last releases under load'
 	@echo 'make versions  import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9'
@@ -204,6 +205,10 @@ lintian: packages setup
 old-hosts: packages setup
 	@packages/test-glibc
 	@packages/test rpm
+
+chart:
+	@scripts/setup containers
+	@containers/test --stacks api api-oldest
 
 containers: image
 	@scripts/setup containers

@@ -41,4 +41,6 @@ jobs:
         with:
           fetch-depth: 0
       - uses: ./.github/actions/prepare
+      - if: matrix.part == 'containers'
+        run: containers/delegate-cgroups
       - run: make test-long PARTS=${{ matrix.part }}

@@ -315,6 +315,9 @@ pub struct RollOut {
     /// Only mark the groups that the description lacks, so that this revision keeps them
     #[arg(long, conflicts_with_all = ["allow_shrink", "read_nodes", "prepare"])]
     pub keep_groups: bool,
+    /// Change nothing, and wait until the job has rolled out this revision
+    #[arg(long, conflicts_with_all = ["allow_shrink", "read_nodes", "prepare", "keep_groups"])]
+    pub observe: bool,
 }
 
 /// Which entries of the audit log to list.

@@ -6,6 +6,11 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
+# The objects and the cluster are named after the release, RELEASE-nameOverride, or fullnameOverride.
+# The name cannot change later.
+nameOverride: ""
+fullnameOverride: ""
+
 # A higher number adds groups and rebalances the slots.
 groups: 2
 # Permits fewer groups, servers or sentinels. A group's slots migrate first, and its volumes are
@@ -22,6 +27,23 @@ tls:
   # every certificate of this CA, so use a separate CA.
   existingSecret: ""
 
+acl:
+  # A secret whose key users.acl has the users of the clients. The proxies reload it.
+  existingSecret: ""
+
+# Objects for the Prometheus Operator.
+metrics:
+  serviceMonitor:
+    enabled: false
+    # The labels by which your Prometheus selects it.
+    labels: {}
+    interval: 15s
+  # The alert rules. They cover all releases that a Prometheus scrapes, so one copy is enough.
+  prometheusRule:
+    # Both follow the ServiceMonitor by default.
+    enabled: null
+    labels: {}
+
 clusterDomain: cluster.local
 # How long a new pod stays unready. Keep it above the time for which the cluster's DNS caches a
 # name, often 30 s, so that the others reach it before the next one stops. A proxy is ready as soon
@@ -36,7 +58,17 @@ readNodes: false
 storageClass: ""
 nodeSelector: {}
 tolerations: []
+# Each component below can have a priorityClassName of its own.
+priorityClassName: ""
+# For all objects except the volumes.
+commonLabels: {}
+podLabels: {}
 podAnnotations: {}
+# The user and the group of all processes and volumes. With `auto`, OpenShift chooses them.
+userId: 10001
+# Keys that override the chart's own, which meet the `restricted` level: for pods and for containers.
+podSecurityContext: {}
+securityContext: {}
 
 server:
   # For each group, including its master.
@@ -45,10 +77,11 @@ server:
   # For the handover, and for the first append-only file of this or another server after a full
   # sync, or the final snapshot: about two minutes each for 10 GB.
   terminationGracePeriodSeconds: 600
-  # Lines of redis.conf. Keep maxmemory at about half of the container's memory. Periodic
+  # Lines of redis.conf. Keep maxmemory at about half of the memory request. Periodic
   # snapshots are off, unless these lines have `save` or `appendonly no`.
   settings: |
     maxmemory 1gb
+  # The buffers of replication are sized to fit the memory request.
   resources:
     requests: {cpu: 250m, memory: 2Gi}
 
@@ -59,8 +92,10 @@ sentinel:
     requests: {cpu: 100m, memory: 64Mi}
 
 proxy:
+  # A HorizontalPodAutoscaler overrides it.
   replicas: 2
   serviceType: ClusterIP
+  serviceAnnotations: {}
   # More than drain_delay plus drain_timeout.
   terminationGracePeriodSeconds: 30
   # Keys of proxy.toml.
@@ -85,11 +120,13 @@ dashboard:
 # The web page.
 fe:
   replicas: 1
+  serviceAnnotations: {}
   resources:
     requests: {cpu: 10m, memory: 32Mi}
 
-# Three members store the product's records.
+# Three members store the cluster's records.
 etcd:
+  # The quota of the database is a quarter of it, and at most 2Gi.
   storage: 1Gi
   resources:
     requests: {cpu: 100m, memory: 128Mi}
@@ -101,14 +138,25 @@ apply:
   resources:
     requests: {cpu: 10m, memory: 32Mi}
 
+# The pod for which `helm --wait` waits, and in which you run restores.
+toolbox:
+  # A restore needs the memory of the largest group.
+  resources:
+    requests: {cpu: 10m, memory: 32Mi}
+
 # Backups in S3 (docs/reference/backups.md).
 backup:
   # s3://BUCKET/PREFIX. Empty: no backups.
   target: ""
   # A secret with the variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and optionally
-  # AWS_ENDPOINT. `codis-admin backup list` and `restore` need them too: run those in the follower's
-  # pod, or set the variables on another machine.
+  # AWS_ENDPOINT. The toolbox gets them too, even without a target.
   existingSecret: ""
+  # The account of the backup pods and the toolbox, for a web identity in place of access keys.
+  serviceAccount:
+    create: false
+    # An existing account, or the name of the new one; by default NAME-backup.
+    name: ""
+    annotations: {}
   # When a job takes a backup of one instant, and deletes old ones.
   schedule: "0 3 * * *"
   keep: 7d

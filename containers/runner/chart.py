@@ -1,7 +1,6 @@
 """Installs, upgrades and rolls back the chart, with Helm or as rendered manifests."""
 
 import base64
-import json
 import ssl
 import subprocess
 from pathlib import Path
@@ -14,13 +13,17 @@ from pods import Pod
 
 RELEASE = "codis"
 SERVICE = f"{RELEASE}-proxy"
-WAIT = ["--wait", "--wait-for-jobs", "--timeout=1h"]
+TOOLBOX = f"{RELEASE}-toolbox"
+INSTANCE = "app.kubernetes.io/instance"
 
 
 class Chart:
     def __init__(self, cluster: Cluster, helm: str, has_tls: bool, is_rendered: bool) -> None:
         self.cluster, self.is_rendered = cluster, is_rendered
         self.folder = CONTAINERS / "chart"
+        # Rendered manifests are applied as Argo CD does, with their hooks and secrets.
+        self.is_synced = False
+        self._secrets: dict[str, dict[str, str]] = {}
         # The values of each revision, from the first.
         self.history: list[Json] = []
         self._helm = cluster.host.tools / f"kubernetes-helm={helm}/bin/helm"
@@ -68,7 +71,8 @@ class Chart:
         if self.is_rendered:
             self._apply(waits)
         else:
-            self._run(*self._upgrading(self.values), *(WAIT if waits else []))
+            self._create_secrets()
+            self._run(*self._upgrading(self.values), *self._waiting(waits))
 
     def roll_back(self, waits: bool = True) -> None:
         """Returns to the previous revision."""
@@ -76,10 +80,35 @@ class Chart:
         if self.is_rendered:
             self._apply(waits)
         else:
-            self._run("rollback", RELEASE, *(WAIT if waits else []))
+            self._run("rollback", RELEASE, *self._waiting(waits))
+
+    def attempt(self, changes: Json, *options: str) -> tuple[int, str]:
+        """Runs an upgrade whose values do not last."""
+        return self.helm(*self._upgrading(self.values | changes), *options)
 
     def dry_run(self, changes: Json) -> tuple[int, str]:
-        return self.helm(*self._upgrading(self.values | changes), "--dry-run=server")
+        return self.attempt(changes, "--dry-run=server")
+
+    def render(self, changes: Json) -> list[Json]:
+        template = ["template", RELEASE, str(self.folder), "--kube-version=1.29.0"]
+        return self.cluster.parse(self._run(*template, *_options(self.values | changes)))
+
+    def finish(self, job: str) -> tuple[bool, str]:
+        """Waits for a job, and returns whether it has succeeded, and its log."""
+
+        def conditions() -> set[str]:
+            status = self.cluster.get("job", job)["status"]
+            return {it["type"] for it in status.get("conditions", [])} & {"Complete", "Failed"}
+
+        wait_for(lambda: None if conditions() else f"{job} runs; {self.unsettled()}", period=2)
+        return "Complete" in conditions(), self.cluster.api.kubectl("logs", f"job/{job}")[1]
+
+    def run_hook(self, objects: list[Json]) -> tuple[bool, str]:
+        hooks = [it for it in objects if _is_hook(it)]
+        self.cluster.apply(hooks)
+        outcome = self.finish(_job(hooks))
+        self.cluster.kubectl("delete", *(f"{it['kind']}/{it['metadata']['name']}" for it in hooks))
+        return outcome
 
     def expect_refusal(self, changes: Json, words: str) -> None:
         if self.is_rendered:
@@ -102,7 +131,7 @@ class Chart:
             if not pod.is_ready:
                 return f"{pod.name}: {pod.container}"
         sets = [*self.cluster.pods.sets.values(), *self._deployments.values()]
-        wanted = sum(it["spec"]["replicas"] for it in sets)
+        wanted = sum(it["spec"]["replicas"] for it in sets if it["metadata"]["name"] != TOOLBOX)
         return None if len(pods) == wanted else f"{len(pods)} of {wanted} pods exist"
 
     def proxies(self) -> list[Endpoint]:
@@ -128,19 +157,23 @@ class Chart:
     def _upgrading(self, values: Json) -> list[str]:
         return ["upgrade", "--install", RELEASE, str(self.folder), *_options(values)]
 
+    def _waiting(self, waits: bool) -> list[str]:
+        # A released chart has no toolbox.
+        jobs = [] if self.folder == CONTAINERS / "chart" else ["--wait-for-jobs"]
+        return ["--wait", "--timeout=1h", *jobs] if waits else []
+
     def _apply(self, waits: bool) -> None:
         """Like a tool that prunes nothing."""
-        template = ["template", RELEASE, str(self.folder), "--no-hooks", "--kube-version=1.29.0"]
-        manifests = self._run(*template, *_options(self.values))
-        applied = self.cluster.kubectl("apply", "-o", "name", "-f", "-", stdin=manifests)
-        [job] = [name for name in applied.split() if name.startswith("job.batch/")]
-
-        def incomplete() -> str | None:
-            status = json.loads(self.cluster.kubectl("get", job, "-o", "json"))["status"]
-            return None if status.get("succeeded") else f"{job} runs; {self.unsettled()}"
-
+        objects = self.render({})
+        if self.is_synced:
+            for each in objects:
+                each["metadata"]["labels"][INSTANCE] = "application"
+            _expect_success(*self.run_hook(objects))
+        self._create_secrets()
+        objects = [it for it in objects if not _is_hook(it)]
+        self.cluster.apply(objects)
         if waits:
-            wait_for(incomplete, period=2)
+            _expect_success(*self.finish(_job(objects)))
 
     def _evict(self, name: str) -> str | None:
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
@@ -154,19 +187,44 @@ class Chart:
         secret = {"metadata": {"name": name}, "stringData": data}
         self.cluster.api.call("POST", f"{CORE}/secrets", secret)
 
+    def _create_secrets(self) -> None:
+        while self._secrets:
+            self.create_secret(*self._secrets.popitem())
+
     def _create_certificate(self) -> None:
         folder = self.cluster.host.folder / "tls"
         certify(folder, f"DNS:*.{RELEASE}-pods.{DOMAIN},DNS:{SERVICE}.{DOMAIN}")
         self._tls = ssl.create_default_context(cafile=folder / "ca.crt")
         names = ("ca.crt", "tls.crt", "tls.key")
-        self.create_secret("tls", {name: (folder / name).read_text() for name in names})
+        self._secrets["tls"] = {name: (folder / name).read_text() for name in names}
         self._first_values["tls.existingSecret"] = "tls"
 
     def _create_passwords(self) -> None:
         # Characters that a shell, TOML or Redis could misread.
         names = ("product", "sentinel", "admin", "session")
-        self.create_secret("own", {name: f"{name} \"'\\n&$x#" for name in names})
+        self._secrets["own"] = {name: f"{name} \"'\\n&$x#" for name in names}
         self._first_values["existingSecret"] = "own"
+
+
+def _is_hook(manifest: Json) -> bool:
+    return "helm.sh/hook" in (manifest["metadata"].get("annotations") or {})
+
+
+def _job(objects: list[Json]) -> str:
+    [name] = [it["metadata"]["name"] for it in objects if it["kind"] == "Job"]
+    return name
+
+
+def _expect_success(has_succeeded: bool, log: str) -> None:
+    if not has_succeeded:
+        raise Failure(f"a job has failed: {log}")
+
+
+def documented(words: str) -> str:
+    """Returns the command of the manual that contains these words."""
+    blocks = (CONTAINERS.parent / "docs/containers.md").read_text().split("```")[1::2]
+    [line] = [line for block in blocks for line in block.splitlines() if words in line]
+    return line.strip()
 
 
 def _options(values: Json) -> list[str]:

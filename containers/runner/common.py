@@ -54,6 +54,12 @@ def expect(what: str, found: object, wanted: object) -> None:
         raise Failure(f"{what}: expected {wanted}, found {found}")
 
 
+def expect_in(text: str, *parts: str) -> None:
+    for part in parts:
+        if part not in text:
+            raise Failure(f"expected {part!r} in: {text[-2000:]}")
+
+
 def wait_for(obstacle: Callable[[], str | None], period: float = 0.2) -> None:
     """Waits until `obstacle` describes none."""
     deadline = time.monotonic() + PATIENCE_SECONDS

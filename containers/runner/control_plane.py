@@ -29,7 +29,7 @@ class ControlPlane:
         self.programs = host.tools / f"kubernetes-server={version}/bin"
         self.config = host.folder / "kubeconfig"
         self._host = host
-        self._kubectl = host.tools / f"kubernetes-client={version}/bin/kubectl"
+        self.client = host.tools / f"kubernetes-client={version}/bin/kubectl"
         self._token = secrets.token_hex()
         tls = host.folder / "api-tls"
         certify(tls, f"IP:{API_ADDRESS}")
@@ -63,7 +63,7 @@ class ControlPlane:
         """Returns the exit code and the output."""
         cache = f"--cache-dir={self._host.folder}/kubectl"
         done = subprocess.run(
-            [self._kubectl, f"--kubeconfig={self.config}", cache, *arguments],
+            [self.client, f"--kubeconfig={self.config}", cache, *arguments],
             input=stdin, capture_output=True, text=True,
         )
         return done.returncode, done.stdout + (done.stderr if done.returncode else "")

@@ -1,9 +1,12 @@
 """The namespaces of one cluster: its network, its scratch space and its processes."""
 
+import contextlib
+import os
+import signal
 import subprocess
 from pathlib import Path
 
-from common import Failure, run
+from common import Failure, run, wait_for
 
 # The runner has its own network namespace, so these addresses collide with none.
 SUBNET = "10.244.0"
@@ -44,6 +47,20 @@ class Host:
             self._processes[name] = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder
             )
+
+    def power_off(self, node: str) -> None:
+        """Kills all processes in the cgroup of a node."""
+        process, root = self._processes.pop(node), Path("/sys/fs/cgroup")
+        cgroup = root / node if (root / node).exists() else root / "pids" / node
+
+        def running() -> str | None:
+            with contextlib.suppress(OSError):
+                for file in cgroup.rglob("cgroup.procs"):
+                    for pid in filter(None, map(int, file.read_text().split())):
+                        os.kill(pid, signal.SIGKILL)
+            return f"{node} runs" if process.poll() is None else None
+
+        wait_for(running, period=0.01)
 
     def check_daemons(self) -> None:
         for name, process in list(self._processes.items()):

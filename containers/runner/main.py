@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+import rendering
 import sizes
 import story
 import surroundings
@@ -27,17 +28,22 @@ STEPS: dict[str, Callable[[Story], None]] = {
         story.add_group, story.delete_each, story.delete_all,
         updates.zones, updates.update, updates.update_while_unready, updates.roll_back_an_update,
         updates.broken_revisions, updates.lose_master_while_broken, updates.drain,
-        updates.update_from_release, updates.templates, updates.lose_master_of_small_replica,
-        sizes.groups, sizes.replicas, sizes.roll_back_a_growth,
+        updates.update_from_release, updates.lose_master_of_small_replica, updates.atomic,
+        updates.autoscale_and_restart, updates.uninstall_and_drain, updates.rename,
+        sizes.groups, sizes.replicas, sizes.roll_back_a_growth, sizes.volumes,
         surroundings.lose_etcd_volume, surroundings.sidecar, surroundings.backup,
+        surroundings.users, surroundings.memory, surroundings.metrics, surroundings.lose_node,
     )
 }
-CHART_STEPS = """templates zones update update-while-unready roll-back-an-update
-    broken-revisions lose-master-while-broken lose-master-of-small-replica drain groups replicas
-    roll-back-a-growth lose-etcd-volume sidecar backup delete-all"""
+CHART_STEPS = """memory metrics users autoscale-and-restart backup volumes atomic
+    uninstall-and-drain zones update update-while-unready roll-back-an-update broken-revisions
+    lose-master-while-broken lose-master-of-small-replica drain groups replicas roll-back-a-growth
+    lose-etcd-volume sidecar delete-all lose-node"""
 # Versions of Kubernetes and Helm. The oldest is the minimum of the chart.
 NEWEST, OLDEST = ("1.34.3", "4.2.0"), ("1.29.4", "3.15.1")
-RELEASED = "8b7686d1"
+RELEASED = "17f3b154"
+# Its stateful sets replace their own pods.
+WITHOUT_JOB = "8b7686d1"
 
 
 @dataclass(frozen=True)
@@ -46,19 +52,25 @@ class Stack:
     steps: str
     has_tls: bool = False
     is_rendered: bool = False
-    is_released: bool = False
+    is_synced: bool = False
+    has_nodes: bool = True
+    # The commit whose chart is installed first.
+    released: str | None = None
 
 
 STACKS = {
+    "api": Stack(NEWEST, "", has_nodes=False),
+    "api-oldest": Stack(OLDEST, "", has_nodes=False),
     "compose": Stack(NEWEST, "add-group delete-each delete-all"),
     "chart": Stack(NEWEST, CHART_STEPS),
     "chart-tls": Stack(OLDEST, CHART_STEPS, has_tls=True),
     "rendered": Stack(
         OLDEST, "update-from-release roll-back-an-update broken-revisions groups replicas",
-        is_rendered=True, is_released=True,
+        is_rendered=True, released=WITHOUT_JOB,
     ),
-    "released": Stack(NEWEST, "update-from-release", is_released=True),
-    "released-tls": Stack(OLDEST, "update-from-release", has_tls=True, is_released=True),
+    "synced": Stack(NEWEST, "rename add-group", has_tls=True, is_rendered=True, is_synced=True),
+    "released": Stack(NEWEST, "update-from-release", released=RELEASED),
+    "released-tls": Stack(OLDEST, "update-from-release", has_tls=True, released=RELEASED),
 }
 
 
@@ -69,7 +81,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--dns-cache", type=int, default=3, help="in seconds; clusters have 30")
     parser.add_argument("--keep", action="store_true", help="leave the cluster running afterwards")
     parser.add_argument("--image", type=Path, required=True, help="an archive of `make image`")
-    parser.add_argument("--released", default=RELEASED, help="the commit to upgrade from")
+    parser.add_argument("--released", help="another commit to upgrade from")
     parser.add_argument("--released-image", type=Path, help="its image; by default the new one")
     parser.add_argument("--tools", type=Path, required=True, help=argparse.SUPPRESS)
     parser.add_argument("--only", choices=STACKS, help=argparse.SUPPRESS)
@@ -81,6 +93,10 @@ def parse_arguments() -> argparse.Namespace:
 def take_steps(name: str, host: Host, arguments: argparse.Namespace) -> None:
     stack = STACKS[name]
     kubernetes, helm = stack.versions
+    if not stack.has_nodes:
+        empty = Cluster(host, kubernetes, [], arguments.dns_cache)
+        rendering.check(name, Chart(empty, helm, False, False), arguments.released or RELEASED)
+        return
     archives = [path.resolve() for path in (arguments.image, arguments.released_image) if path]
     cluster = Cluster(host, kubernetes, archives, arguments.dns_cache)
     running: Story
@@ -88,8 +104,12 @@ def take_steps(name: str, host: Host, arguments: argparse.Namespace) -> None:
         running = Story(name, Compose(cluster))
     else:
         chart = Chart(cluster, helm, stack.has_tls, stack.is_rendered)
-        if stack.is_released:
-            chart.use_commit(arguments.released)
+        chart.is_synced = stack.is_synced
+        if stack.has_tls and not stack.released:
+            # As on OpenShift, the image does not know this user.
+            chart.values["userId"] = "1000670000"
+        if stack.released:
+            chart.use_commit(arguments.released or stack.released)
             if not arguments.released_image:
                 chart.values["image.tag"] = cluster.image.partition(":")[2]
         running = Story(name, chart)
@@ -116,7 +136,7 @@ def run_stack(name: str, arguments: argparse.Namespace) -> int:
 
 def main() -> int:
     arguments = parse_arguments()
-    if not arguments.image.exists():
+    if any(STACKS[it].has_nodes for it in arguments.stacks) and not arguments.image.exists():
         sys.exit(f"{arguments.image} is missing: run `make image`")
     if arguments.only:
         os.umask(0o022)

@@ -68,7 +68,7 @@ class Pods:
 
     def all(self) -> list[Pod]:
         """Returns those of daemons."""
-        return [pod for pod in self.with_jobs() if not pod.is_job]
+        return [pod for pod in self.with_jobs() if not pod.is_job and "toolbox" not in pod.name]
 
     def with_jobs(self) -> list[Pod]:
         return sorted(self._pods.values(), key=lambda pod: pod.name)

@@ -1,7 +1,8 @@
-"""Steps that change the numbers of groups, servers and sentinels of the chart."""
+"""Steps that change the numbers of groups, servers and sentinels of the chart, and its volumes."""
 
 from chart import RELEASE, Chart
 from common import Json, expect, hold, wait_for
+from rendering import follow_advice_to_grow
 from story import Story
 
 MORE = {"server.replicas": "3", "sentinel.replicas": "5", "proxy.replicas": "3"}
@@ -18,6 +19,7 @@ def _expect_kept_by_rollback(story: Story[Chart]) -> None:
     hold(3)
     expect("stopped pods", [pod.name for pod in pods if pod.is_stopping], [])
     expect("slots", _owners(story), owners)
+    story.cluster.get("pdb", f"{RELEASE}-server-3")
 
 
 def _shrink(story: Story[Chart]) -> None:
@@ -98,3 +100,10 @@ def roll_back_a_growth(story: Story[Chart]) -> None:
     wait_for(incomplete, period=1)
     story.stack.roll_back()
     _expect_members(story, 2, 3, 2)
+
+
+def volumes(story: Story[Chart]) -> None:
+    before = story.pods.all()
+    follow_advice_to_grow(story.stack, {"server.storage": "9Gi"})
+    story.stack.upgrade({"server.storage": "9Gi"})
+    expect("stopped pods", [pod.name for pod in before if pod.is_stopping], [])

@@ -2,8 +2,8 @@
 
 from collections import Counter
 
-from chart import RELEASE, Chart
-from common import CONTAINERS, Failure, expect, hold, wait_for
+from chart import RELEASE, Chart, documented
+from common import CONTAINERS, Failure, expect, expect_in, hold, wait_for
 from node import ZONES
 from pods import Pod
 from story import Story
@@ -164,23 +164,56 @@ def zones(story: Story[Chart]) -> None:
         expect(f"zones of group {group}", len(set(own)), len(own))
 
 
-def templates(story: Story[Chart]) -> None:
-    """Renders the chart without changing the release."""
-    chart, file = story.stack, story.cluster.host.folder / "tag.yaml"
+def atomic(story: Story[Chart]) -> None:
+    """Helm notices a broken revision, and returns only when its rollback is complete."""
+    before = _members(story)
+    broken = {"server.settings": "no-such-setting 1"}
+    code, output = story.stack.attempt(broken, "--atomic", "--timeout=90s")
+    expect("the exit code", code, 1)
+    expect_in(output, "has been rolled back")
+    expect("after the rollback", story.stack.unsettled(), None)
+    expect("replaced pods", sum(it.is_gone for it in before), story.groups)
 
-    def rendered(*options: str) -> str:
-        return chart.helm("template", RELEASE, str(chart.folder), *options)[1]
 
-    # YAML reads 1.10 as 1.1, which is another image.
-    file.write_text("image: {tag: 1.10}")
-    chart.expect_refusal({"file": file}, "put it in quotes")
-    file.write_text('image: {tag: "1.10"}')
-    expect("a quoted tag is used", 'codis-ha:1.10"' in rendered(f"--values={file}"), True)
-    # `--reuse-values` omits the defaults that the previous chart lacked.
-    without_defaults = {"backup.target": "s3://codis/chart", "backup.schedule": "null"}
-    chart.expect_refusal(without_defaults, "--reset-then-reuse-values")
-    # Applied with the other manifests, the hook of rollbacks would stop a shrink.
-    upgrade = chart.dry_run({"allowShrink": "true"})[1]
-    for text, has_hook in ((upgrade, True), (rendered("--set=allowShrink=true"), False)):
-        found = ["--allow-shrink" in text, "--keep-groups" in text]
-        expect("the job and the hook are rendered", found, [True, has_hook])
+def autoscale_and_restart(story: Story[Chart]) -> None:
+    """Four proxies run, and the values have two. A job by hand then restarts them in turn."""
+    chart, kubectl, proxies = story.stack, story.cluster.kubectl, f"{RELEASE}-proxy"
+    kubectl("autoscale", "statefulset", proxies, "--min=4", "--max=4")
+    wait_for(lambda: None if len(chart.proxies()) == 4 else "the autoscaler has not acted")
+    before = [it.pod for it in chart.proxies()]
+    chart.upgrade({"tls.enabled": "true"})
+    expect("stopped proxies", [it.name for it in before if not it.is_ready], [])
+    expect("proxies", len(story.status()["proxies"]), 4)
+    story.cluster.shell(documented("rollout restart"))
+    story.cluster.shell(documented("--from=cronjob/codis-apply"))
+    expect_in(chart.finish("codis-restart")[1], '"tls.enabled" is unknown', "match the revision")
+    _expect_replaced(before)
+    kubectl("delete", "job/codis-restart", f"hpa/{proxies}")
+    # Helm 4 changes no field that another program has set.
+    kubectl("scale", "statefulset", proxies, "--replicas=2")
+    del chart.values["tls.enabled"]
+    chart.upgrade({})
+    expect("proxies", len(story.status()["proxies"]), 2)
+
+
+def uninstall_and_drain(story: Story[Chart]) -> None:
+    """The nodes of all servers drain. A new installation then has all data."""
+    servers = [it for it in _members(story) if "server" in it.name]
+    others = [it for it in story.pods.all() if it not in servers]
+    with story.fault():
+        expect("the exit code", story.stack.helm("uninstall", RELEASE)[0], 0)
+        story.cluster.wait_until_gone(others)
+        for node in sorted({it.state["spec"]["nodeName"] for it in servers}):
+            story.cluster.kubectl("drain", node, "--delete-emptydir-data", "--timeout=3m")
+            story.cluster.kubectl("uncordon", node)
+        story.cluster.wait_until_gone(servers)
+        story.stack.upgrade({})
+        story.wait_until_whole()
+
+
+def rename(story: Story[Chart]) -> None:
+    """The templates cannot see the running release, so the hook refuses."""
+    has_succeeded, log = story.stack.run_hook(story.stack.render({"nameOverride": "new"}))
+    expect("the hook has succeeded", has_succeeded, False)
+    expect_in(log, "cannot be renamed")
+    story.cluster.kubectl("rollout", "status", f"deployment/{RELEASE}-toolbox", "--timeout=1m")

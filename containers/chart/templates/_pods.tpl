@@ -5,29 +5,23 @@ The templates of this file take a dictionary:
   values   its part of the values: replicas, resources, and optionally storage
   file     optionally its settings file, which appears with passwords in /run/codis
   main     the command, ports and probes of its container, as YAML
-  env      optionally more variables
+  env      optionally more variables; a map is the source of a value
+  acl      optionally a secret that appears in /etc/codis-acl
+  account  optionally its service account
   grace    optionally the seconds that a stop may take
   keep     true if only the job may delete the set
 */}}
-
-{{/* Takes the name of a value that should be text, and the value. YAML reads 1.10 as 1.1. */}}
-{{- define "codis.text" -}}
-{{- $text := kindIs "float64" (last .) | ternary (toJson (last .)) (toString (last .)) }}
-{{- if and (kindIs "float64" (last .)) (not (regexMatch "^[0-9]{1,15}$" $text)) }}
-{{- fail (printf "%s is read as the number %s: put it in quotes" (first .) $text) }}
-{{- end }}
-{{- $text }}
-{{- end }}
 
 {{- define "codis.container" -}}
 {{- $image := .root.Values.image }}
 {{- $tag := include "codis.text" (list "image.tag" ($image.tag | default .root.Chart.AppVersion)) -}}
 image: {{ printf "%s:%s" $image.repository $tag | quote }}
 imagePullPolicy: {{ $image.pullPolicy }}
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
+{{- $context := dict
+  "allowPrivilegeEscalation" false
+  "readOnlyRootFilesystem" true
+  "capabilities" (dict "drop" (list "ALL")) }}
+securityContext: {{ include "codis.overridden" (list $context .root.Values.securityContext) }}
 resources: {{ toJson .values.resources }}
 volumeMounts:
   - {name: data, mountPath: /data}
@@ -39,13 +33,21 @@ volumeMounts:
   {{- if .root.Values.tls.existingSecret }}
   - {name: tls, mountPath: /etc/codis-tls, readOnly: true}
   {{- end }}
+  {{- if .acl }}
+  - {name: acl, mountPath: /etc/codis-acl, readOnly: true}
+  {{- end }}
 {{- end }}
 
 {{- define "codis.env" -}}
 - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
 - {name: CODIS_ADMIN_AUTH_FILE, value: /etc/codis-passwords/admin}
 {{- range $name, $value := .env }}
-- {name: {{ $name }}, value: {{ quote $value }}}
+{{- if kindIs "map" $value }}
+- {name: {{ $name }}, valueFrom: {{ toJson $value }}}
+{{- else }}
+{{- /* Kubernetes would expand $(NAME). */}}
+- {name: {{ $name }}, value: {{ replace "$" "$$" $value | toJson }}}
+{{- end }}
 {{- end }}
 {{- if .root.Values.tls.existingSecret }}
 - {name: CODIS_TLS_REDIS, value: "on"}
@@ -84,20 +86,38 @@ requiredDuringSchedulingIgnoredDuringExecution:
 {{- end }}
 {{- end }}
 
+{{- define "codis.podSecurityContext" -}}
+{{- $context := dict
+  "runAsNonRoot" true
+  "fsGroupChangePolicy" "OnRootMismatch"
+  "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- if ne (toString .userId) "auto" }}
+{{- range list "runAsUser" "runAsGroup" "fsGroup" }}
+{{- $_ := set $context . ($.userId | default 10001 | int64) }}
+{{- end }}
+{{- end }}
+{{- include "codis.overridden" (list $context .podSecurityContext) }}
+{{- end }}
+
 {{- define "codis.pod" -}}
 {{- $all := .root.Values }}
-{{- $annotations := dict }}
-{{- range $name, $value := $all.podAnnotations }}
-{{- $_ := set $annotations $name (include "codis.text" (list $name $value)) }}
-{{- end }}
+{{- $annotations := include "codis.texts" (list $all.podAnnotations) | fromYaml }}
 {{- if .file }}
+{{- $_ := set $annotations "kubectl.kubernetes.io/default-container" "main" }}
 {{- /* In a config map, the settings of a broken revision would reach old pods that restart. */}}
 {{- $_ := set $annotations "codis-ha/settings" (include (printf "codis.%s" .file) .root) }}
 {{- end -}}
 metadata:
-  labels: {{- include "codis.selector" . | nindent 4 }}
+  {{- $labels := dict "root" .root "name" .name "more" $all.podLabels }}
+  labels: {{- include "codis.componentLabels" $labels | nindent 4 }}
   annotations: {{ toJson $annotations }}
 spec:
+  {{- with .account }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
+  {{- with .values.priorityClassName | default $all.priorityClassName }}
+  priorityClassName: {{ quote . }}
+  {{- end }}
   automountServiceAccountToken: false
   # The variables of a service named codis-something would look like settings.
   enableServiceLinks: false
@@ -107,13 +127,7 @@ spec:
   tolerations: {{ toJson $all.tolerations }}
   affinity:
     podAntiAffinity: {{- include "codis.antiAffinity" . | nindent 6 }}
-  securityContext:
-    runAsNonRoot: true
-    runAsUser: 10001
-    runAsGroup: 10001
-    fsGroup: 10001
-    fsGroupChangePolicy: OnRootMismatch
-    seccompProfile: {type: RuntimeDefault}
+  securityContext: {{ include "codis.podSecurityContext" $all }}
   {{- if .file }}
   initContainers:
     - name: settings
@@ -146,6 +160,10 @@ spec:
     - name: tls
       secret: {secretName: {{ . }}, defaultMode: 288}
     {{- end }}
+    {{- with .acl }}
+    - name: acl
+      secret: {secretName: {{ quote . }}, defaultMode: 288, items: [{key: users.acl, path: users.acl}]}
+    {{- end }}
 {{- end }}
 
 {{/* Makes Helm, Argo CD and Flux leave an object that is no longer in the manifests. */}}
@@ -159,15 +177,16 @@ kustomize.toolkit.fluxcd.io/prune: disabled
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .root.Release.Name }}-{{ .name }}
-  labels: {{- include "codis.selector" . | nindent 4 }}
+  name: {{ include "codis.name" .root }}-{{ .name }}
+  labels: {{- include "codis.componentLabels" . | nindent 4 }}
   annotations:
     codis-ha/job: {{ include "codis.job" .root }}
+    codis-ha/origin: {{ include "codis.origin" .root | quote }}
     {{- if .keep }}
     {{- include "codis.keep" . | nindent 4 }}
     {{- end }}
 spec:
-  serviceName: {{ .root.Release.Name }}-pods
+  serviceName: {{ include "codis.name" .root }}-pods
   replicas: {{ .values.replicas }}
   # A member that waits for the others must not block their creation.
   podManagementPolicy: Parallel
@@ -191,9 +210,10 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .root.Release.Name }}-{{ .name }}
-  labels: {{- include "codis.selector" . | nindent 4 }}
+  name: {{ include "codis.name" .root }}-{{ .name }}
+  labels: {{- include "codis.componentLabels" . | nindent 4 }}
   {{- if .keep }}
+  # The job adds owners, so that the budget still ends with the release.
   annotations: {{- include "codis.keep" . | nindent 4 }}
   {{- end }}
 spec:

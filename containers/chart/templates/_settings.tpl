@@ -22,8 +22,7 @@ replica-announce-ip "@ip@"
 {{ include "codis.redisTls" 6379 }}
 {{- end }}
 {{- /* The included file takes no snapshots, since it has an append-only file. Later lines override these. */}}
-{{- $appendonly := regexFindAll "(?im)^[ \t]*appendonly[ \t]+\\S+" (.Values.server.settings | default "") -1 }}
-{{- if $appendonly | last | default "" | regexMatch "(?i)[ \t].?no" }}
+{{- if eq (include "codis.directive" (list . "appendonly")) "no" }}
 save 3600 1
 save 300 100
 {{- end }}
@@ -43,7 +42,7 @@ sentinel metrics-port 9355
 
 {{/* What dashboards and proxies share. Pod addresses change, so no certificate can name them. */}}
 {{- define "codis.common.toml" -}}
-product_name = {{ .Release.Name | quote }}
+product_name = {{ include "codis.name" . | quote }}
 product_auth = "@product@"
 sentinel_auth_pass = "@sentinel@"
 admin_auth = "@admin@"
@@ -57,9 +56,24 @@ tls_verify_name = false
 {{- end }}
 {{- end }}
 
-{{/* YAML reads off, on, no and yes as booleans. Some keys need the word. */}}
-{{- define "codis.keys" -}}
-{{- range $key, $value := . }}
+{{/*
+A TOML file. Takes the name of a value, its settings, the lines on which other pods rely, and
+defaults that the settings override.
+*/}}
+{{- define "codis.toml" -}}
+{{ .fixed }}
+{{- range $key, $value := .settings }}
+{{- if not (kindIs "invalid" $value) }}
+{{- $_ := set $.defaults $key $value }}
+{{- end }}
+{{- end }}
+{{- range $key, $value := .defaults }}
+{{- if or (kindIs "map" $value) (not (regexMatch "^[-\\w]+$" $key)) }}
+{{- fail (printf "%s.%s is not a setting: expected a key of the TOML file with one value" $.name $key) }}
+{{- else if regexMatch (printf "(?m)^%s =" $key) $.fixed }}
+{{- fail (printf "the chart sets %s itself: remove it from %s" $key $.name) }}
+{{- end }}
+{{- /* YAML reads off, on, no and yes as booleans. Some keys need the word. */}}
 {{- if not (kindIs "bool" $value) }}
 {{- else if regexMatch "_after$|_span$|^ha_lease$|^tls_redis$|^tls_http$" $key }}
 {{- $value = ternary "on" "off" $value }}
@@ -70,25 +84,37 @@ tls_verify_name = false
 {{- end }}
 {{- end }}
 
-{{- define "codis.dashboard.toml" -}}
+{{- define "codis.dashboard.fixed" -}}
 {{ include "codis.common.toml" . }}
 coordinator_name = "etcd"
 coordinator_addr = {{ include "codis.coordinator" . | quote }}
-{{- if not (hasKey (.Values.dashboard.settings | default dict) "sentinel_quorum") }}
-sentinel_quorum = {{ div .Values.sentinel.replicas 2 | add1 }}
-{{- end }}
-{{- include "codis.keys" .Values.dashboard.settings }}
 {{- end }}
 
-{{- define "codis.proxy.toml" -}}
+{{- define "codis.dashboard.toml" -}}
+{{ include "codis.toml" (dict
+  "name" "dashboard.settings"
+  "settings" .Values.dashboard.settings
+  "fixed" (include "codis.dashboard.fixed" .)
+  "defaults" (dict "sentinel_quorum" (div .Values.sentinel.replicas 2 | add1))) }}
+{{- end }}
+
+{{- define "codis.proxy.fixed" -}}
 {{ include "codis.common.toml" . }}
-session_auth = "@session@"
-ha_cache = "/data/proxy.routes"
 {{- if .Values.tls.existingSecret }}
 proxy_tls_addr = "0.0.0.0:19443"
 proxy_tls_only = true
 {{- end }}
-{{- include "codis.keys" .Values.proxy.settings }}
+{{- if (.Values.acl).existingSecret }}
+proxy_acl_file = "/etc/codis-acl/users.acl"
+{{- end }}
+{{- end }}
+
+{{- define "codis.proxy.toml" -}}
+{{ include "codis.toml" (dict
+  "name" "proxy.settings"
+  "settings" .Values.proxy.settings
+  "fixed" (include "codis.proxy.fixed" .)
+  "defaults" (dict "session_auth" "@session@" "ha_cache" "/data/proxy.routes")) }}
 {{- end }}
 
 {{- define "codis.product.toml" -}}

@@ -5,6 +5,7 @@
   "root" .root
   "name" .name
   "values" $values
+  "account" (include "codis.backupAccount" .root)
   "main" "command: [codis-admin, backup]"
   "env" (dict
     "CODIS_DASHBOARD" (include "codis.dashboards" .root)
@@ -31,12 +32,14 @@
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $.Release.Name }}-backup
+  name: {{ include "codis.name" $ }}-backup
   labels: {{- include "codis.labels" $ | nindent 4 }}
 spec:
   schedule: {{ quote .schedule }}
   concurrencyPolicy: Forbid
   jobTemplate:
+    metadata:
+      labels: {{- include "codis.labels" $ | nindent 8 }}
     spec:
       backoffLimit: 2
       {{- $prune := list "prune" .target (print "--keep=" .keep) "--confirm" }}
@@ -48,8 +51,8 @@ spec:
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ $.Release.Name }}-follower
-  labels: {{- include "codis.selector" $follower | nindent 4 }}
+  name: {{ include "codis.name" $ }}-follower
+  labels: {{- include "codis.componentLabels" $follower | nindent 4 }}
 spec:
   replicas: 1
   # A target has one follower.
@@ -59,4 +62,13 @@ spec:
   template: {{- include "codis.backupPod" $follower | nindent 4 }}
 {{- end }}
 {{- end }}
+{{- end }}
+{{- if ((.Values.backup).serviceAccount).create }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ include "codis.backupAccount" . | quote }}
+  labels: {{- include "codis.labels" . | nindent 4 }}
+  annotations: {{- include "codis.texts" (list .Values.backup.serviceAccount.annotations) | nindent 4 }}
 {{- end }}

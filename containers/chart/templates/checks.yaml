@@ -1,7 +1,49 @@
-{{- /* Refuses values that would break the product. `helm template` cannot see a running one. */}}
-{{- $release := .Release.Name }}
-{{- if not (regexMatch "^[a-z][-a-z0-9]{0,39}$" $release) }}
-{{- fail "the release name must be a DNS label of at most 40 characters, starting with a letter" }}
+{{- /* Refuses values that would break the cluster. `helm template` cannot see a running one. */}}
+{{- $name := include "codis.name" . }}
+{{- $origin := include "codis.origin" . }}
+{{- if not (regexMatch "^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$" $name) }}
+{{- fail (printf "the name %q must be a DNS label of at most 40 characters, starting with a letter: set fullnameOverride" $name) }}
+{{- end }}
+
+{{- /* All dependencies of a parent chart share the map `.Release`. */}}
+{{- with get .Release (print "codis-ha/" $name) }}
+{{- fail (printf "%s and %s would both be named %s: set nameOverride in the values of the new one" (base .) (base $origin) $name) }}
+{{- end }}
+{{- $_ := set .Release (print "codis-ha/" $name) $origin }}
+
+{{- range $label := list "name" "instance" "component" }}
+{{- range $value := list "commonLabels" "podLabels" }}
+{{- if hasKey (get $.Values $value | default dict) (print "app.kubernetes.io/" $label) }}
+{{- fail (printf "the chart selects its pods by app.kubernetes.io/%s: remove it from %s" $label $value) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* Only another alias in the same parent chart may have another name. */}}
+{{- $top := print (regexFind "^[^/]+/[^/]+" $origin) "/charts/" }}
+{{- /* The running sets by component. */}}
+{{- $sets := dict }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- $selector := .spec.selector.matchLabels | default dict }}
+{{- $instance := get $selector "app.kubernetes.io/instance" }}
+{{- $component := get $selector "app.kubernetes.io/component" }}
+{{- $its := dig "annotations" "codis-ha/origin" "" .metadata }}
+{{- if ne (get $selector "app.kubernetes.io/name") "codis-ha" }}
+{{- else if eq $instance $name }}
+{{- $_ := set $sets $component . }}
+{{- else if ne $component "server-1" }}
+{{- else if and (not $its) (eq $instance $.Release.Name) }}
+{{- fail (printf "the release %s cannot be renamed to %s: upgrade without nameOverride and fullnameOverride, which its chart ignored, and add aliases only afterwards" $instance $name) }}
+{{- else if and (hasPrefix (print $.Release.Name "/") $its) (or (eq $its $origin) (not (hasPrefix $top $its))) }}
+{{- fail (printf "the release is named %s, and cannot be renamed to %s: restore nameOverride and fullnameOverride" $instance $name) }}
+{{- end }}
+{{- end }}
+
+{{- /* Later, unknown values are warnings: they must not block the repair of a running cluster. */}}
+{{- with include "codis.unknownValues" . }}
+{{- if and $.Release.IsInstall (include "codis.isLive" $) (not $sets) }}
+{{- fail (printf "correct or remove these values; `helm show values` lists the known ones:%s" .) }}
+{{- end }}
 {{- end }}
 
 {{- $wanted := dict "sentinel" .Values.sentinel.replicas }}
@@ -9,23 +51,66 @@
 {{- $count := lt $index (int $.Values.groups) | ternary $.Values.server.replicas 0 }}
 {{- $_ := set $wanted (printf "server-%d" (add1 $index)) $count }}
 {{- end }}
-{{- range $name, $count := $wanted }}
-{{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace (printf "%s-%s" $release $name) }}
-{{- if and $set (gt (int $set.spec.replicas) (int $count)) }}
+{{- range $component, $count := $wanted }}
+{{- $set := get $sets $component }}
 {{- $advice := "" }}
-{{- if not (dig "metadata" "annotations" "codis-ha/job" "" $set) }}
+{{- if not $set }}
+{{- /* While volumes grow, the pods have no set, and the hook cannot remove them. */}}
+{{- $pod := printf "%s-%s-%d" $name $component (int $count) }}
+{{- with and $.Release.IsUpgrade (lookup "v1" "Pod" $.Release.Namespace $pod) }}
+{{- $advice = and (not .metadata.ownerReferences) "upgrade with the present numbers first" }}
+{{- end }}
+{{- else if le (int $set.spec.replicas) (int $count) }}
+{{- else if not (dig "metadata" "annotations" "codis-ha/job" "" $set) }}
 {{- $advice = "upgrade to this chart with the present numbers first" }}
 {{- else if not $.Values.allowShrink }}
-{{- $advice = "raise the numbers, or set allowShrink=true to remove them from the product" }}
+{{- $advice = "raise the numbers, or set allowShrink=true to remove them from the cluster" }}
 {{- end }}
 {{- if $advice }}
-{{- fail (printf "these values delete pods of %s: %s" $set.metadata.name $advice) }}
-{{- end }}
+{{- fail (printf "these values delete pods of %s-%s: %s" $name $component $advice) }}
 {{- end }}
 {{- end }}
 
-{{- with lookup "v1" "Service" .Release.Namespace (printf "%s-proxy" $release) }}
+{{- /* Kubernetes would reject another claim template, after Helm has changed other objects. */}}
+{{- range $kind := list "server" "sentinel" "etcd" }}
+{{- $size := (get $.Values $kind).storage }}
+{{- $bytes := include "codis.bytes" $size | int64 }}
+{{- $smaller := list }}
+{{- $claims := list }}
+{{- range $component, $set := $sets }}
+{{- $isRendered := or (eq $component "etcd") (get $wanted $component) }}
+{{- range and $isRendered (hasPrefix $kind $component) $set.spec.volumeClaimTemplates | default list }}
+{{- $class := .spec.storageClassName | default "" }}
+{{- $present := .spec.resources.requests.storage }}
+{{- if ne $class ($.Values.storageClass | default "") }}
+{{- fail (printf "storageClass cannot change in a running release: set it to %q" $class) }}
+{{- else if lt $bytes (include "codis.bytes" $present | int64) }}
+{{- fail (printf "volumes cannot shrink: set %s.storage to %s" $kind $present) }}
+{{- else if gt $bytes (include "codis.bytes" $present | int64) }}
+{{- $smaller = append $smaller $set.metadata.name }}
+{{- range until (int $set.spec.replicas) }}
+{{- $claims = append $claims (printf "data-%s-%d" $set.metadata.name .) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if $smaller }}
+{{- $kubectl := print "  kubectl -n " $.Release.Namespace }}
+{{- fail (list
+  (printf "an upgrade alone cannot grow %s.storage. Run these commands, which stop no pod, and then repeat it:" $kind)
+  (printf `%s patch pvc %s -p '{"spec":{"resources":{"requests":{"storage":"%v"}}}}' &&` $kubectl (join " " $claims) $size)
+  (printf "%s delete statefulset %s --cascade=orphan" $kubectl (join " " $smaller)) | join "\n") }}
+{{- end }}
+{{- end }}
+
+{{- with lookup "v1" "Service" .Release.Namespace (printf "%s-proxy" $name) }}
 {{- if ne (int (first .spec.ports).port) (int (include "codis.clientPort" $)) }}
 {{- fail "TLS cannot be turned on or off in a running release: restore tls.existingSecret" }}
+{{- end }}
+{{- end }}
+
+{{- with (.Values.backup).serviceAccount }}
+{{- if and .annotations (not .create) }}
+{{- fail "backup.serviceAccount.annotations needs backup.serviceAccount.create=true" }}
 {{- end }}
 {{- end }}

@@ -15,8 +15,10 @@ command:
   - --advertise-client-urls={{ $own }}:2379
   - --initial-advertise-peer-urls={{ $own }}:2380
   - --initial-cluster={{ join "," $members }}
-  - --initial-cluster-token={{ .Release.Namespace }}-{{ .Release.Name }}
+  - --initial-cluster-token={{ .Release.Namespace }}-{{ include "codis.name" . }}
   - --auto-compaction-retention=1h
+  {{- /* The volume also has the write-ahead log, and a second database during a defragmentation. */}}
+  - --quota-backend-bytes={{ div (include "codis.bytes" .Values.etcd.storage) 4 | min 0x80000000 }}
   # A member that returns must not depose the leader.
   - --pre-vote
   - --logger=zap
@@ -62,7 +64,7 @@ readinessProbe:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Release.Name }}-etcd
+  name: {{ include "codis.name" . }}-etcd
   labels: {{- include "codis.labels" . | nindent 4 }}
 spec:
   podSelector:
@@ -70,5 +72,5 @@ spec:
   ingress:
     - from:
         - podSelector:
-            matchLabels: {{- include "codis.labels" . | nindent 14 }}
+            matchLabels: {{- include "codis.releaseSelector" . | nindent 14 }}
     - ports: [{port: http}]

@@ -11,8 +11,8 @@ ports: [{name: http, containerPort: 18090}]
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ .Release.Name }}-fe
-  labels: {{- include "codis.selector" $set | nindent 4 }}
+  name: {{ include "codis.name" . }}-fe
+  labels: {{- include "codis.componentLabels" $set | nindent 4 }}
 spec:
   replicas: {{ .Values.fe.replicas }}
   selector:
@@ -22,8 +22,11 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-fe
+  name: {{ include "codis.name" . }}-fe
   labels: {{- include "codis.labels" . | nindent 4 }}
+  {{- with .Values.fe.serviceAnnotations }}
+  annotations: {{- include "codis.texts" (list .) | nindent 4 }}
+  {{- end }}
 spec:
   selector: {{- include "codis.selector" $set | nindent 4 }}
   ports: [{name: http, port: 18090, targetPort: http}]

@@ -15,7 +15,8 @@ ports:
 {{- include "codis.statefulSet" (dict
   "root" .
   "name" "proxy"
-  "values" .Values.proxy
+  "values" (merge (dict "replicas" (include "codis.proxies" .)) .Values.proxy)
+  "acl" (.Values.acl).existingSecret
   "file" "proxy.toml"
   "main" (include "codis.proxy" .)
   "grace" .Values.proxy.terminationGracePeriodSeconds) }}
@@ -23,8 +24,11 @@ ports:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-proxy
+  name: {{ include "codis.name" . }}-proxy
   labels: {{- include "codis.labels" . | nindent 4 }}
+  {{- with .Values.proxy.serviceAnnotations }}
+  annotations: {{- include "codis.texts" (list .) | nindent 4 }}
+  {{- end }}
 spec:
   type: {{ .Values.proxy.serviceType }}
   selector: {{- include "codis.selector" (dict "root" . "name" "proxy") | nindent 4 }}

@@ -26,6 +26,7 @@ lifecycle:
   "grace" $.Values.server.terminationGracePeriodSeconds
   "keep" true
   "env" (dict
+    "CODIS_SERVER_MEMORY" (dict "resourceFieldRef" (dict "resource" "requests.memory" "divisor" "1"))
     "CODIS_SENTINELS" (include "codis.sentinels" $)
     "CODIS_SENTINEL_AUTH_FILE" "/etc/codis-passwords/sentinel")) }}
 {{- end }}

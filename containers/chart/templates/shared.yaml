@@ -1,13 +1,13 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-pods
+  name: {{ include "codis.name" . }}-pods
   labels: {{- include "codis.labels" . | nindent 4 }}
 spec:
   clusterIP: None
   # Members must find each other in order to become ready.
   publishNotReadyAddresses: true
-  selector: {{- include "codis.labels" . | nindent 4 }}
+  selector: {{- include "codis.releaseSelector" . | nindent 4 }}
 {{- if not .Values.existingSecret }}
 {{- $kept := (lookup "v1" "Secret" .Release.Namespace (include "codis.secret" .)).data }}
 ---

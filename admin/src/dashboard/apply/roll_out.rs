@@ -7,10 +7,12 @@ mod api;
 mod decide;
 mod release;
 mod shrink;
+mod turns;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::env;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
@@ -23,6 +25,7 @@ use tokio::time::{sleep, timeout};
 use self::api::{Api, Kind};
 use self::decide::Next;
 use self::release::{Release, Set};
+use self::turns::Turn;
 use super::file::{self, Description};
 use super::plan::Permits;
 use super::{Dashboard, Run, Waiting, lines, note_line};
@@ -34,8 +37,19 @@ const PERIOD: Duration = Duration::from_secs(1);
 const STATUS_MAX: Duration = Duration::from_secs(15);
 /// A tool creates the pods of a revision at most this long before its job.
 const REVISION_SPAN: Duration = Duration::from_secs(60);
+const MATCHES: &str = "the pods and the product match the revision";
 const PRIORITY: &str = "replica-priority";
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+/// The annotation of each set that names its Helm release and its chart, as `RELEASE/PATH`.
+const ORIGIN: &str = "codis-ha/origin";
+
+// The chart passes these as variables, which the program of an older image ignores.
+/// The value of [`ORIGIN`] in this revision.
+const ORIGIN_VARIABLE: &str = "CHART_ORIGIN";
+/// The name of the job that runs this process.
+const JOB_VARIABLE: &str = "CHART_JOB";
+/// Warnings about the values, one in each line.
+const WARNINGS_VARIABLE: &str = "CHART_WARNINGS";
 
 struct Job<'a> {
     command: &'a RollOut,
@@ -66,11 +80,27 @@ pub async fn run(
         waiting: Waiting::new(Some(Duration::from_secs(command.wait))),
         is_updated: Cell::new(false),
     };
+    if command.observe {
+        let since = Timestamp::now();
+        job.retry(async || job.check_rolled_out(since).await)
+            .await?;
+        return say(MATCHES).map(|()| Answer::Done);
+    }
+    for warning in env::var(WARNINGS_VARIABLE).unwrap_or_default().lines() {
+        output::note(&note_line(&format!("warning: {warning}")));
+    }
     if command.keep_groups {
         job.retry(async || job.keep_groups().await).await?;
         return Ok(Answer::Done);
     }
     if command.prepare {
+        if let Some(name) = job.retry(async || job.other_name().await).await? {
+            bail!(
+                "the running release is named {name}, and cannot be renamed to {}: restore \
+                 nameOverride and fullnameOverride",
+                command.release
+            );
+        }
         let prepared = job.retry(async || job.prepare().await).await;
         prepared.context(
             "the release cannot change to this revision: repair the product, or keep the present \
@@ -79,6 +109,8 @@ pub async fn run(
         return Ok(Answer::Done);
     }
     let created = job.retry(async || job.take_over().await).await?;
+    let created = created.context("another revision has taken over")?;
+    job.retry(async || job.tie_budgets().await).await?;
     tokio::select! {
         done = job.configure(created) => done.map(|()| Answer::Done),
         Err(error) = job.update_pods() => Err(error),
@@ -139,19 +171,92 @@ impl Job<'_> {
         others.into_iter().chain(groups).map(own).collect()
     }
 
-    /// Deletes older jobs, and returns the creation time of this one. A tool that does not prune
-    /// would otherwise find the job of an earlier revision complete, and not run it again.
-    async fn take_over(&self) -> anyhow::Result<Timestamp> {
-        let jobs = self.api.list::<release::Object>(Kind::Job).await?;
-        self.own_sets(&self.release().await?)?;
-        let jobs = jobs.iter().map(|it| &it.metadata);
-        let jobs = jobs.filter(|it| it.component() == "apply");
-        let own = jobs.clone().find(|it| it.name == self.command.job);
-        let created = own.context("this job has been deleted")?.created();
-        for job in jobs.filter(|it| it.created() < created) {
-            self.api.delete(Kind::Job, &job.id()).await?;
+    async fn turns(&self) -> anyhow::Result<Vec<Turn>> {
+        let jobs = self.api.list(Kind::Job).await?;
+        Ok(jobs.iter().filter_map(Turn::of).collect())
+    }
+
+    /// Returns the creation time of this job when it may act, or `None` if it never will.
+    ///
+    /// It deletes the jobs of earlier revisions. A tool that does not prune would otherwise find
+    /// such a job complete, and not run it again.
+    async fn take_over(&self) -> anyhow::Result<Option<Timestamp>> {
+        let name = env::var(JOB_VARIABLE).unwrap_or_else(|_| self.command.job.clone());
+        let (all, release) = (self.turns().await?, self.release().await?);
+        let own = all.iter().find(|it| it.id.name == name);
+        let own = own.context("this job has been deleted")?;
+        match self.own_sets(&release) {
+            Err(_) if own.is_manual() => return Ok(None),
+            sets => sets?,
+        };
+        if let Some(other) = own.predecessor(&all) {
+            bail!("job {} is still running", other.id.name);
         }
-        Ok(created)
+        let is_earlier = |it: &&Turn| it.revision != own.revision && it.created < own.created;
+        for job in all.iter().filter(is_earlier).filter(|it| !it.is_manual()) {
+            // No role names the job of an older chart. It has stopped acting anyway.
+            if let Err(error) = self.api.delete(Kind::Job, &job.id).await {
+                output::note(&note_line(&format!(
+                    "{error:#}; delete it before you return to its revision"
+                )));
+            }
+        }
+        Ok(Some(own.created))
+    }
+
+    /// Makes the budgets of the groups end with the release. Helm keeps them, and without
+    /// sentinels they would refuse each drain.
+    async fn tie_budgets(&self) -> anyhow::Result<()> {
+        // The role of an older chart does not allow it.
+        if env::var_os(ORIGIN_VARIABLE).is_none() {
+            return Ok(());
+        }
+        let (release, budgets) = (self.release().await?, self.api.list(Kind::Budget).await?);
+        let sets = self.own_sets(&release)?.into_iter();
+        let (groups, others): (Vec<_>, Vec<_>) = sets.partition(|it| it.group().is_some());
+        let owners = Vec::from_iter(others.iter().map(|it| &it.id));
+        for budget in budgets.iter().map(|it| &it.metadata) {
+            if groups.iter().any(|it| it.id.name == budget.name) {
+                self.api.set_owners(&budget.id(), &owners).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the name under which this release runs, if that is not the name in this revision.
+    async fn other_name(&self) -> anyhow::Result<Option<String>> {
+        let Ok(origin) = env::var(ORIGIN_VARIABLE) else {
+            return Ok(None);
+        };
+        let sets = self.api.of_all_releases(Kind::StatefulSet).await?;
+        let is_own = |set: &&release::Object| match set.metadata.annotation(ORIGIN) {
+            Some(its) => its == origin,
+            // An older chart names its objects after the Helm release.
+            None => origin.split('/').next() == Some(set.instance()),
+        };
+        let sets = sets
+            .iter()
+            .filter(|it| it.metadata.component() == "server-1");
+        let mut names = sets.filter(is_own).map(release::Object::instance);
+        Ok(names
+            .find(|it| *it != self.command.release)
+            .map(str::to_owned))
+    }
+
+    /// Succeeds if a job has completed this revision, and all pods are up to date and ready.
+    async fn check_rolled_out(&self, since: Timestamp) -> anyhow::Result<()> {
+        let complete = turns::check_complete(&self.turns().await?, &self.command.job, since);
+        complete.map_err(anyhow::Error::msg)?;
+        for set in self.own_sets(&self.release().await?)? {
+            let name = &set.id.name;
+            ensure!(set.is_observed && set.is_whole(), "{name} is not ready");
+            let is_outdated = set.pods.iter().any(|it| it.is_outdated);
+            ensure!(
+                !is_outdated,
+                "{name} has changed since the job: start another one"
+            );
+        }
+        Ok(())
     }
 
     async fn configure(&self, created: Timestamp) -> anyhow::Result<()> {
@@ -165,7 +270,7 @@ impl Job<'_> {
             self.retry(async || self.record_zones().await).await?;
         }
         self.retry(async || self.check_kept().await).await?;
-        say("the pods and the product match the revision")
+        say(MATCHES)
     }
 
     async fn apply(&self, created: Timestamp) -> anyhow::Result<()> {

@@ -9,9 +9,10 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::release::Object;
+use super::release::{INSTANCE, Object};
 
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const CHART: &str = "app.kubernetes.io/name=codis-ha";
 const CALL_MAX: Duration = Duration::from_secs(30);
 
 /// The objects of one release.
@@ -19,7 +20,7 @@ pub struct Api {
     http: reqwest::Client,
     url: String,
     namespace: String,
-    selector: String,
+    release: String,
 }
 
 #[derive(Clone, Copy)]
@@ -41,8 +42,8 @@ pub struct Id {
 }
 
 #[derive(Deserialize)]
-struct List<T> {
-    items: Vec<T>,
+struct List {
+    items: Vec<Object>,
 }
 
 impl Id {
@@ -80,15 +81,34 @@ impl Api {
                 false => format!("https://{host}:{port}"),
             },
             namespace: account_file("namespace")?,
-            selector: percent_encoded(&format!(
-                "app.kubernetes.io/name=codis-ha,app.kubernetes.io/instance={release}"
-            )),
+            release: release.to_owned(),
         })
     }
 
-    pub async fn list<T: DeserializeOwned>(&self, kind: Kind) -> anyhow::Result<Vec<T>> {
-        let path = format!("{}?labelSelector={}", self.path(kind), self.selector);
-        Ok(self.get::<List<T>>(&path).await?.items)
+    pub async fn list(&self, kind: Kind) -> anyhow::Result<Vec<Object>> {
+        let mut all = match kind {
+            Kind::Pod | Kind::Claim => {
+                self.select(kind, &format!("{CHART},{INSTANCE}={}", self.release))
+                    .await?
+            }
+            _ => self.of_all_releases(kind).await?,
+        };
+        all.retain(|it| it.instance() == self.release);
+        Ok(all)
+    }
+
+    /// Lists the objects of this chart in the namespace.
+    pub async fn of_all_releases(&self, kind: Kind) -> anyhow::Result<Vec<Object>> {
+        self.select(kind, CHART).await
+    }
+
+    async fn select(&self, kind: Kind, labels: &str) -> anyhow::Result<Vec<Object>> {
+        let path = format!(
+            "{}?labelSelector={}",
+            self.path(kind),
+            percent_encoded(labels)
+        );
+        Ok(self.get::<List>(&path).await?.items)
     }
 
     pub async fn node(&self, name: &str) -> anyhow::Result<Object> {
@@ -121,16 +141,27 @@ impl Api {
     pub async fn stop_rolling(&self, id: &Id) -> anyhow::Result<()> {
         let strategy = json!({"type": "OnDelete", "rollingUpdate": null});
         let patch = json!({"spec": {"updateStrategy": strategy}});
-        self.patch_set(id, patch).await
+        self.patch(Kind::StatefulSet, id, patch).await
     }
 
     pub async fn annotate_set(&self, id: &Id, name: &str, value: &str) -> anyhow::Result<()> {
         let patch = json!({"metadata": {"annotations": {name: value}}});
-        self.patch_set(id, patch).await
+        self.patch(Kind::StatefulSet, id, patch).await
     }
 
-    async fn patch_set(&self, id: &Id, patch: Value) -> anyhow::Result<()> {
-        let path = format!("{}/{}", self.path(Kind::StatefulSet), id.name);
+    /// Makes Kubernetes delete a budget when all of these stateful sets are gone.
+    pub async fn set_owners(&self, budget: &Id, sets: &[&Id]) -> anyhow::Result<()> {
+        let owner = |set: &&Id| {
+            let Id { name, uid, .. } = set;
+            json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": name, "uid": uid})
+        };
+        let owners = Vec::from_iter(sets.iter().map(owner));
+        let patch = json!({"metadata": {"ownerReferences": owners}});
+        self.patch(Kind::Budget, budget, patch).await
+    }
+
+    async fn patch(&self, kind: Kind, id: &Id, patch: Value) -> anyhow::Result<()> {
+        let path = format!("{}/{}", self.path(kind), id.name);
         let answer = self.call(Method::PATCH, &path, Some(patch)).await.map(drop);
         answer.with_context(|| format!("cannot change {}", id.name))
     }

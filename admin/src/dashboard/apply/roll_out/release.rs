@@ -11,6 +11,10 @@ use super::api::{Api, Id, Kind};
 
 /// The annotation for [`Set::kept_from`].
 pub const KEPT_FROM: &str = "codis-ha/kept-from";
+/// The annotation for [`Set::job`]. Jobs have it too.
+pub const JOB: &str = "codis-ha/job";
+/// The label with the name of a release.
+pub const INSTANCE: &str = "app.kubernetes.io/instance";
 
 pub struct Release {
     /// By component, such as `proxy` or `server-2`.
@@ -74,7 +78,27 @@ pub struct Metadata {
     deletion_timestamp: Option<String>,
 }
 
+impl Object {
+    /// Returns the name of its release. Argo CD overwrites that label of the objects that it
+    /// creates, but neither their selectors nor their templates.
+    pub fn instance(&self) -> &str {
+        let selected = self.spec["selector"]["matchLabels"][INSTANCE].as_str();
+        let of_pods = self.spec["template"]["metadata"]["labels"][INSTANCE].as_str();
+        let own = self.metadata.labels.get(INSTANCE).map(String::as_str);
+        selected.or(of_pods).or(own).unwrap_or_default()
+    }
+
+    pub fn has_condition(&self, name: &str) -> bool {
+        let mut conditions = self.status["conditions"].as_array().into_iter().flatten();
+        conditions.any(|it| it["type"] == name && it["status"] == "True")
+    }
+}
+
 impl Metadata {
+    pub fn annotation(&self, name: &str) -> Option<&str> {
+        self.annotations.get(name).map(String::as_str)
+    }
+
     pub fn id(&self) -> Id {
         Id {
             name: self.name.clone(),
@@ -95,8 +119,8 @@ impl Metadata {
 
 impl Release {
     pub async fn read(api: &Api, domain: &str) -> anyhow::Result<Self> {
-        let sets = api.list::<Object>(Kind::StatefulSet).await?;
-        let pods = api.list::<Object>(Kind::Pod).await?;
+        let sets = api.list(Kind::StatefulSet).await?;
+        let pods = api.list(Kind::Pod).await?;
         let sets = sets.iter().map(|it| Set::of(it, &pods, domain));
         Ok(Self {
             sets: sets.map(|it| (it.component.clone(), it)).collect(),
@@ -125,7 +149,7 @@ impl Set {
             .filter(|it| it.metadata.component() == metadata.component());
         let mut pods = Vec::from_iter(pods.filter_map(|it| Pod::of(it, template, domain)));
         pods.sort_by_key(|it| it.ordinal);
-        let annotation = |name: &str| metadata.annotations.get(name).cloned().unwrap_or_default();
+        let annotation = |name: &str| metadata.annotation(name).unwrap_or_default().to_owned();
         Self {
             id: Id {
                 version: Some(metadata.resource_version.clone()),
@@ -133,7 +157,7 @@ impl Set {
             },
             component: metadata.component().to_owned(),
             replicas: usize::deserialize(&spec["replicas"]).unwrap_or(1),
-            job: annotation("codis-ha/job"),
+            job: annotation(JOB),
             kept_from: annotation(KEPT_FROM),
             is_observed: status["observedGeneration"] == metadata.generation,
             is_rolling: spec["updateStrategy"]["type"] != "OnDelete",

@@ -1,6 +1,6 @@
 //! Removes the members and the groups that a revision lacks.
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use codis_core::addr::host_of;
 
 use super::super::file::Description;
@@ -41,10 +41,15 @@ impl Job<'_> {
             return Ok(());
         }
         // The job of the present revision would add the members again, and count on their pods.
-        for job in self.api.list::<Object>(Kind::Job).await? {
-            let name = &job.metadata.name;
-            if *name != self.command.job && release.sets.values().any(|it| it.job == *name) {
-                self.api.delete(Kind::Job, &job.metadata.id()).await?;
+        for job in self.turns().await? {
+            let is_present = release.sets.values().any(|it| it.job == job.revision);
+            if !is_present || job.revision == self.command.job {
+                continue;
+            }
+            // No role names a manual job, or that of an older chart.
+            let deleted = self.api.delete(Kind::Job, &job.id).await;
+            if job.outcome.is_none() {
+                deleted.with_context(|| format!("wait for job {}, or delete it", job.id.name))?;
             }
         }
         let (dashboard, state) = self.judged_product().await?;
@@ -62,12 +67,18 @@ impl Job<'_> {
         let (dashboard, state) = self.judged_product().await?;
         self.execute(&dashboard, &self.removals(&state, &release))
             .await?;
+        // An autoscaler may have changed their number, so the set is read after the records.
+        let (proxies, release) = (dashboard.status().await?.proxies, self.release().await?);
+        let count = release
+            .sets
+            .get("proxy")
+            .map_or(usize::MAX, |it| it.replicas);
         let is_listed = |addr: &str| {
             let pod = addr.split('.').next().and_then(|it| it.rsplit_once('-'));
-            pod.and_then(|it| it.1.parse().ok())
-                .is_none_or(|it: usize| it < self.command.proxies)
+            let ordinal = pod.and_then(|it| it.1.parse::<usize>().ok());
+            ordinal.is_none_or(|it| it < count) || release.pod_at(addr).is_some()
         };
-        for proxy in dashboard.status().await?.proxies {
+        for proxy in proxies {
             if self.is_pod(&proxy.admin_addr) && !is_listed(&proxy.admin_addr) {
                 say(&format!("remove proxy {}", proxy.admin_addr))?;
                 dashboard.put("proxy/remove", &[&proxy.token, "1"]).await?;
@@ -182,8 +193,8 @@ impl Job<'_> {
     /// The set goes first: the pods of a set that remains must not lose their volumes.
     async fn delete(&self, set: &Set, is_empty: bool) -> anyhow::Result<()> {
         let own = |it: &Object| it.metadata.component() == set.component;
-        let budgets = self.api.list::<Object>(Kind::Budget).await?;
-        let claims = self.api.list::<Object>(Kind::Claim).await?;
+        let budgets = self.api.list(Kind::Budget).await?;
+        let claims = self.api.list(Kind::Claim).await?;
         self.api.delete(Kind::StatefulSet, &set.id).await?;
         for budget in budgets.into_iter().filter(own) {
             self.api.delete(Kind::Budget, &budget.metadata.id()).await?;
