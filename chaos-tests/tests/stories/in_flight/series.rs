@@ -175,6 +175,14 @@ async fn round(product: &mut Product, seed: u64, fault: Fault) -> [usize; 2] {
             server.info("master_link_status").await.as_deref() == Some("up")
         })
         .await;
+        // A master streams to a new replica only after its first acknowledgement.
+        let (key, value) = (format!("{TAG}streamed"), format!("{seed} {index}"));
+        assert_eq!(reader.text(&["SET", &key, &value]), "OK");
+        let mut replica = Client::connect(&server.addr);
+        until("it receives writes", async || {
+            fault == Fault::Migration || replica.text(&["GET", &key]) == value
+        })
+        .await;
     }
     until_redundant(product).await;
     until("the slot rests", async || {
