@@ -84,6 +84,8 @@ pub enum Safeguard {
     ProxyLease,
     /// A proxy acknowledges a write only when all members have it.
     ProxyWaits,
+    /// A later set without members acknowledges a write only if its master still answers.
+    MasterAnswers,
     /// A master does not start while a member may have more than its disk.
     ServerWaits,
     /// `group replicate` compares the master and the server with the set.

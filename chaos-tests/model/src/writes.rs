@@ -100,7 +100,12 @@ impl Check {
                 let both = state.set(epoch).zip(state.set(sent));
                 both.is_some_and(|(set, before)| {
                     let all_have_it = set.members & !marks == 0 || !self.has(Safeguard::ProxyWaits);
-                    epoch >= sent && sets::continues(set, before) && all_have_it
+                    let master = state.servers[server_of(set.master)];
+                    let must_answer =
+                        epoch > sent && set.members == 0 && self.has(Safeguard::MasterAnswers);
+                    let is_present =
+                        !must_answer || (master.is_up() && master.run_id == set.master);
+                    epoch >= sent && sets::continues(set, before) && all_have_it && is_present
                 })
             }
         }

@@ -77,6 +77,24 @@ fn sync_marks_match_no_pattern_and_pass_full_servers() {
 }
 
 #[codis_bed::test]
+fn a_set_without_members_confirms_an_older_write_after_the_master_has_answered_again() {
+    let (master, replicas) = group(1);
+    let (fixture, _sentinels) = in_sync(&master, &replicas[0]);
+    let (mut client, mut monitor) = (fixture.client(), master.client());
+    assert_eq!(monitor.text(&["MONITOR"]), "OK");
+    replicas[0].signal(Signal::STOP);
+    for value in ["older", "newer"] {
+        assert_eq!(client.text(&["SET", "k", value]), "OK");
+    }
+    let lines = std::iter::repeat_with(|| monitor.read().text());
+    let lines = lines.skip_while(|it| !it.contains("older"));
+    let lines = Vec::from_iter(lines.take_while(|it| !it.contains("newer")));
+    let sender = lines[0].split(' ').nth(2).unwrap();
+    let question = format!("{sender} \"PING\"");
+    assert!(lines.iter().any(|it| it.ends_with(&question)), "{lines:?}");
+}
+
+#[codis_bed::test]
 fn sync_marks_reach_a_member_from_a_master_without_shard_channels() {
     let master = match peer("redis-6.2") {
         Some(program) => Server::start_program(&program, free_port(), &[]),

@@ -60,6 +60,15 @@ fn each_rule_of_proxies_and_servers_is_needed() {
 }
 
 #[test]
+#[ignore = "needs two elections: make model-long"]
+fn a_master_without_members_must_answer_after_an_election() {
+    counterexample(without(
+        Safeguard::MasterAnswers,
+        bound(2, 2, 1, &[CleanStop]),
+    ));
+}
+
+#[test]
 fn the_rule_of_the_dashboard_is_needed() {
     counterexample(without(
         Safeguard::DashboardCompares,

@@ -14,6 +14,7 @@
 //! A server matches each `PUBLISH` against all patterns of its subscribers. So a mark is a
 //! `SPUBLISH` once one of those has reached each member, which takes Redis 7 and the right to it.
 
+mod alone;
 mod evidence;
 mod silent;
 mod subscriber;
@@ -31,6 +32,7 @@ use codis_core::in_sync::marks::{self, Form};
 use codis_core::in_sync::vouch::ASK_AFTER;
 use codis_core::time::Time;
 
+use self::alone::Presence;
 pub(super) use self::evidence::Evidence;
 use self::subscriber::Subscriber;
 use super::answered::Answered;
@@ -69,6 +71,8 @@ struct State {
     set: Option<Arc<InSyncSet>>,
     /// One for each member, from the first write on.
     subscribers: Vec<Subscriber>,
+    /// Exists if this set has no members, and follows another one on the present link.
+    presence: Option<Rc<Presence>>,
     /// Oldest first.
     writes: VecDeque<(Place, Answered)>,
     /// The number of the last reply that was kept.
@@ -102,6 +106,7 @@ impl State {
     fn can_confirm(&self) -> bool {
         let set = self.set.as_ref();
         set.is_none_or(|set| !set.is_short() && self.subscribers.len() >= set.members.len())
+            && self.presence.as_ref().is_none_or(|it| it.is_proven())
     }
 
     /// Returns true if a write needs no confirmation.
@@ -241,10 +246,12 @@ impl Conn {
         // The time for a new member counts from now.
         state.stalled_at = backends.local.now();
         let before = std::mem::replace(&mut state.set, set.clone());
-        if set
+        let continues = set
+            .as_ref()
             .zip(before)
-            .is_some_and(|(set, before)| !set.continues(&before))
-        {
+            .map(|(set, before)| set.continues(&before));
+        state.presence = (continues == Some(true) && members.is_empty()).then(Rc::default);
+        if continues == Some(false) {
             state.sent.void(self.state.borrow().taken);
             drop(state);
             for (_, write) in self.marks.take_if(|_| true) {
@@ -284,6 +291,7 @@ impl Conn {
     pub(crate) fn confirm_marked(self: &Rc<Self>, backends: &Rc<Backends>) {
         if self.marks.len() > 0 && self.follow_set(backends) {
             self.subscribe(backends);
+            self.ask_presence(backends);
             if self
                 .marks
                 .state
@@ -410,6 +418,7 @@ impl Conn {
         let (mut state, conn) = (self.marks.state.borrow_mut(), self.state.borrow());
         state.sent.end_link(conn.taken);
         state.overtakers.clear();
+        state.presence = None;
         state.threshold_at = Time::ZERO;
         if conn.closing {
             state.subscribers.clear();
