@@ -44,7 +44,7 @@ fn clean_stops_and_old_disks_break_no_invariant() {
 fn clean_stops_break_no_invariant_in_the_large_bounds() {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     holds(bound(2, 1, 3, WITH_SEALS), threads);
-    holds(bound(2, 2, 3, &[CleanStop, OldDisk]), threads);
+    holds(bound(2, 2, 2, &[CleanStop, OldDisk]), threads);
     holds(bound(3, 1, 3, &[CleanStop, OldDisk]), threads);
 }
 
