@@ -80,6 +80,8 @@ fn a_search_finds_the_fault_without_each_safeguard() {
 #[test]
 fn rare_sequences_break_no_rule() {
     for (seed, profile, line) in [
+        // The list of sentinels changes back while a call with another one is unanswered.
+        (2265, Profile::Repairs, "the step Remove(1) is complete"),
         (7485, Profile::Confirmed, "a sweep has ended the late copy"),
         (
             6995,

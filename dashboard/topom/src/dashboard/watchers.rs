@@ -153,9 +153,8 @@ impl Watchers {
             Err(failure) if failure.result == CallResult::Answer => SyncStatus::Refusing,
             Err(_) => SyncStatus::Unreachable,
         };
-        if status == SyncStatus::InStep {
-            peer.taken = Some(servers.clone());
-        }
+        // A call without an answer may have replaced the list that it had taken.
+        peer.taken = (status == SyncStatus::InStep).then(|| servers.clone());
         peer.end(now, status, servers);
     }
 
