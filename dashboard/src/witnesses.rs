@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_core::api::{ProxyStats, ProxyWitness, Slot};
+use codis_core::api::{ProxyStats, ProxyWitness, SentinelStats, Slot};
 use codis_core::epoch::Epoch;
 use codis_core::in_sync;
 use codis_core::paths::monitor_name;
@@ -140,6 +140,15 @@ pub async fn testify_sentinel(context: &Context, addr: &str, seen: &BTreeMap<Str
 
 /// Returns the groups whose master on record the last polls do not confirm.
 pub fn unconfirmed(context: &Context, cluster: &Cluster) -> BTreeMap<u32, Unconfirmed> {
+    unconfirmed_by(context, cluster, |_| true)
+}
+
+/// Like [`unconfirmed`], but only with the sentinels that count.
+fn unconfirmed_by(
+    context: &Context,
+    cluster: &Cluster,
+    counts: fn(&SentinelStats) -> bool,
+) -> BTreeMap<u32, Unconfirmed> {
     if !cluster.has_sentinels() {
         return BTreeMap::new();
     }
@@ -158,7 +167,7 @@ pub fn unconfirmed(context: &Context, cluster: &Cluster) -> BTreeMap<u32, Unconf
                 epoch: Epoch(epoch.unwrap_or(0)),
             }
         };
-        let words = sentinels.iter();
+        let words = sentinels.iter().filter(|it| counts(&it.1));
         let words = words.map(|(addr, it)| Some(word(addr, &it.sentinel.get(&name)?.master)));
         let of_proxies = claims.get(&group).map_or(&[][..], Vec::as_slice);
         let checked = confirm::master(cluster, group, &Vec::from_iter(words), of_proxies);
@@ -227,6 +236,13 @@ async fn objection(context: &Context, server: &str) -> Option<String> {
     let has_set = cluster.fence().sync && cluster.has_sentinels() && cluster.is_in_use(group);
     if !has_set || server == master {
         return None;
+    }
+    // A sentinel that has lost its state may have forgotten a failover.
+    let votes = |it: &SentinelStats| !it.stats.contains_key("sentinel_rejoining");
+    if let Some(why) = unconfirmed_by(context, &cluster, votes).remove(&group) {
+        return Some(format!(
+            "{why}. Repeat the command when the others have rejoined"
+        ));
     }
     let (of_master, of_server) = tokio::join!(standing(context, master), standing(context, server));
     let monitor = monitor_name(&context.settings.product_name, group);

@@ -59,11 +59,12 @@ impl Check {
         order_to_follow(state, server, view.master)
     }
 
-    /// The dashboard counts each sentinel that names the master, whatever its votes.
+    /// The dashboard counts each sentinel that names the master and does not abstain.
     pub(crate) fn replicate(&self, state: &mut State, index: usize, server: u8) -> Option<()> {
         let view = state.sentinels[index].view;
         let confirms = |it: &&Sentinel| {
             it.recovery != Recovery::Blank
+                && self.allows(epochs::may_testify(it.voter().is_abstaining))
                 && it.view.master == view.master
                 && it.view.epoch <= view.epoch
                 && !self.awaits_result(state, it, view.epoch)

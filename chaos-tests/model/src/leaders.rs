@@ -11,7 +11,7 @@ use crate::state::{
     Choice, Course, Decision, Id, InSync, Life, PROMOTED, SENTINELS, State, Write, server_of,
 };
 use crate::step::{LeaderStep, Step, Subset, indexes};
-use crate::{Check, Fault};
+use crate::{Assumption, Check, Fault};
 
 impl Check {
     pub(crate) fn list_leader(&self, state: &State, index: usize, steps: &mut Vec<Step>) {
@@ -180,6 +180,10 @@ impl Check {
         if !is_member && !stopped.is_up() && stopped.kept_run() != 0 {
             stopped.outstay();
             self.excuse_if_set_is_lost(state);
+        }
+        let has_stopped = state.server(sentinel.view.master).files.is_some();
+        if !is_member && has_stopped && self.assumes(Assumption::RankedCopies) {
+            self.excuse_if_struck(state, |it, set| it.has_copied_later_run(set.master));
         }
         (is_allowed && state.server(to).is_up()).then_some(())
     }

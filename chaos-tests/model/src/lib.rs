@@ -101,6 +101,8 @@ pub enum Assumption {
     TimelyResults,
     /// A member with new replication ids from two unpublished promotions is not the last copy.
     OneAbortedPromotion,
+    /// A leader that accepts a loss ranks a member first that has copied a reopened master.
+    RankedCopies,
     /// A sentinel that knows a set also knows the previous master's set.
     KnownParent,
     /// A restarted master acknowledges no write before a set names it.

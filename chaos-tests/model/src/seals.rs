@@ -3,7 +3,7 @@
 use codis_sentinel_proto::rules::seals::{self, Sealed};
 
 use crate::Check;
-use crate::state::{Id, Life, Server, State};
+use crate::state::{Id, Life, PROMOTED, Server, State, server_of};
 use crate::step::{Subset, indexes};
 
 /// What the clean stops of a server have left.
@@ -15,6 +15,8 @@ pub(crate) struct Files {
     is_pristine: bool,
     /// The sealed run, while neither a fault nor a sync has touched its data. No rule reads this.
     kept: Id,
+    /// The replication id of that run.
+    stream: Id,
     /// The stop has synced the write, and no sync has replaced those files.
     is_durable: bool,
     /// The first seal, and whether those files have the write.
@@ -25,6 +27,13 @@ impl Server {
     /// Returns the earlier run whose data it really has; zero if there is none.
     pub(crate) fn kept_run(self) -> Id {
         self.files.map_or(0, |it| it.kept)
+    }
+
+    /// Returns true if its data is from a later run of the server that has had the run `master`.
+    pub(crate) fn has_copied_later_run(self, master: Id) -> bool {
+        let sealed = self.files.filter(|it| it.kept != 0);
+        let stream = sealed.map_or(self.history, |it| it.stream);
+        stream > master && stream < PROMOTED && server_of(stream) == server_of(master)
     }
 
     pub(crate) fn is_sealed(self) -> bool {
@@ -62,6 +71,7 @@ impl Server {
         if !is_parked {
             self.files = Some(Files {
                 seal: Some(seal),
+                stream: self.history,
                 is_pristine: false,
                 is_durable: self.has_write,
                 kept: if life == Life::Up { self.run_id } else { 0 },

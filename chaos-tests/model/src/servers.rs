@@ -2,7 +2,7 @@
 
 use codis_sentinel_proto::rules::sets::Set;
 
-use crate::state::{Decision, Id, InSync, Life, PROMOTED, State, Write};
+use crate::state::{Decision, Id, InSync, Life, PROMOTED, Server, State, Write};
 use crate::step::{Disk, ServerStep, Step, Subset};
 use crate::{Assumption, Check, Fault};
 
@@ -114,12 +114,22 @@ impl Check {
     /// Excuses the write if faults have struck the master and all members of a set that may be in
     /// force: the last one under which proxies could write, or a later one.
     pub(crate) fn excuse_if_set_is_lost(&self, state: &mut State) {
+        self.excuse_if_struck(state, |_, _| false);
+    }
+
+    /// Like [`Check::excuse_if_set_is_lost`], with more servers that count as struck.
+    pub(crate) fn excuse_if_struck(
+        &self,
+        state: &mut State,
+        is_struck: fn(Server, InSync) -> bool,
+    ) {
         let has_survivor = |set: InSync| {
             state.servers.iter().any(|it| {
                 let is_unpublished = |id: Id| id >= PROMOTED && id != set.history;
                 let is_renamed = is_unpublished(it.history) && is_unpublished(it.history_before);
                 let is_named = |run_id| run_id == set.master || set.contains(run_id);
                 ((it.life == Life::Up && is_named(it.run_id)) || is_named(it.kept_run()))
+                    && !is_struck(*it, set)
                     && !(is_renamed && self.assumes(Assumption::OneAbortedPromotion))
             })
         };

@@ -1,7 +1,7 @@
 //! The product does not enforce these assumptions, and each test shows what happens without one.
 //! When the product closes such a gap, its assumption and its test go away.
 
-use codis_model::Fault::{SentinelLoss, SentinelRestart, ServerCrash, SilentStart};
+use codis_model::Fault::{CleanStop, SentinelLoss, SentinelRestart, ServerCrash, SilentStart};
 use codis_model::{Assumption, Bound, Check, Invariant};
 
 use crate::{bound, counterexample};
@@ -83,6 +83,17 @@ fn two_aborted_promotions_hide_a_member() {
     loses(
         Assumption::OneAbortedPromotion,
         bound(2, 2, 1, &[ServerCrash]),
+        &steps,
+    );
+}
+
+#[test]
+#[ignore = "needs three servers: make model-long"]
+fn an_accepted_loss_can_overlook_a_member_that_has_copied_a_reopened_master() {
+    let steps = ["opens the parked master", "M stops cleanly", "chooses"];
+    loses(
+        Assumption::RankedCopies,
+        bound(3, 1, 2, &[CleanStop]),
         &steps,
     );
 }
