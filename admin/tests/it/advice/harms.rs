@@ -159,6 +159,9 @@ async fn a_moved_server_reports_its_old_limit_and_is_not_promoted_until_it_is_ra
     let (board, master, moved) = (&product.board, &product.groups[0][0], &product.groups[1][1]);
     admin(board, "server set maxmemory 4mb --group 2");
     admin(board, "server set maxmemory-policy allkeys-lru --group 2");
+    // Servers that have seen an unset keep the value. Any other would get that of its file.
+    admin(board, "server unset maxmemory --group 2");
+    admin(board, "server unset maxmemory-policy --group 2");
     until_writes(product.data(), "key0").await;
     fill(product.data());
     let other = &product.groups[1][0];

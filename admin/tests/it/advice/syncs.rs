@@ -288,6 +288,8 @@ async fn a_master_with_files_from_before_its_sync_does_not_erase_the_other_copy(
     let fork = fork_of(second).await;
     second.process.kill();
     signal(&fork, "KILL");
+    // With the seal of its clean stop, the other copy would be promoted without a command.
+    std::fs::remove_file(product.bed.path("server-2/state/seal")).unwrap();
     *first = Redis::up(&specs[0]).await;
     second.process = specs[1].launch();
     let waits = async || second.process.log().contains("only outdated files");
