@@ -31,7 +31,7 @@ def lose_etcd_volume(story: Story[Chart]) -> None:
 
 
 def lose_node(story: Story[Chart]) -> None:
-    """The node of a master is lost for good, with its volumes."""
+    """The node of a master is permanently lost, with its volumes."""
     master = story.status()["groups"][0]["servers"][0]["addr"].partition(".")[0]
     nodes = {pod.name: pod.state["spec"]["nodeName"] for pod in story.pods.all()}
     lost = [pod for pod in story.pods.all() if nodes[pod.name] == nodes[master]]

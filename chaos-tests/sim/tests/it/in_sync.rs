@@ -82,6 +82,8 @@ fn rare_sequences_break_no_rule() {
     for (seed, profile, line) in [
         // The list of sentinels changes back while a call with another one is unanswered.
         (2265, Profile::Repairs, "the step Remove(1) is complete"),
+        // A new sentinel reaches only the one that has missed a failover.
+        (4965, Profile::Repairs, "the step Add(3) is complete"),
         (7485, Profile::Confirmed, "a sweep has ended the late copy"),
         (
             6995,

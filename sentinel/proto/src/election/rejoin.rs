@@ -15,12 +15,12 @@
 //! are gone, it abstains until an operator removes them (`SENTINEL RESET`). A sentinel with no
 //! peers and a quorum of 1 can conflict only with itself, so it just waits for the timeout.
 
+use codis_core::epoch::Epoch;
 use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::machine::Machine;
 use crate::master::Master;
-use crate::master::peers::Peers;
 use crate::rules::epochs::may_rejoin;
 
 /// Returns the time by which every election from before our start has ended.
@@ -29,10 +29,17 @@ pub(crate) fn elections_end_at(core: &Core) -> Time {
 }
 
 /// Returns true if enough peers have sent a hello since [`elections_end_at`].
-pub(crate) fn has_enough_hellos(core: &Core, peers: &Peers, quorum: u32) -> bool {
-    let late = peers.count_hellos(|hello| hello.at >= elections_end_at(core));
-    // Only known voters count: the larger majority of a longer record must not lower the number.
-    may_rejoin(late, peers.voters(), quorum as usize).is_empty()
+pub(crate) fn has_enough_hellos(core: &Core, master: &Master) -> bool {
+    let late = master
+        .peers
+        .count_hellos(|hello| hello.at >= elections_end_at(core));
+    // A voter that is cut off is never discovered, and may be the only one that knows the last
+    // election. A group without any election can start while one sentinel is down.
+    let voters = match master.config.epoch() {
+        Epoch::ZERO => master.peers.voters(),
+        _ => master.voters(),
+    };
+    may_rejoin(late, voters, master.quorum as usize).is_empty()
 }
 
 impl Machine {

@@ -148,11 +148,14 @@ impl Master {
         if !self.votes.is_abstaining() {
             return None;
         }
-        let due = rejoin::elections_end_at(core);
+        let mut due = rejoin::elections_end_at(core);
+        if self.settings.product_sentinels == 0 {
+            due = due.max(self.votes.count_due());
+        }
         if core.now < due {
             return Some(due);
         }
-        if rejoin::has_enough_hellos(core, &self.peers, self.quorum) {
+        if rejoin::has_enough_hellos(core, self) {
             self.votes.stop_abstaining(core.current_epoch);
             core.disk.want();
             self.emit_for(core, "+rejoined", &Who::Master);

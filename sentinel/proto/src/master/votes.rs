@@ -31,6 +31,8 @@ pub(crate) struct Votes {
     /// Earlier votes may have been lost with the state, so none is cast
     /// ([`crate::election::rejoin`]).
     is_abstaining: bool,
+    /// Until then, a dashboard that has just added this monitor may report the number of voters.
+    count_due: Time,
 }
 
 impl Votes {
@@ -39,6 +41,14 @@ impl Votes {
             is_abstaining,
             ..Self::default()
         }
+    }
+
+    pub(crate) const fn count_due(&self) -> Time {
+        self.count_due
+    }
+
+    pub(crate) const fn expect_count_by(&mut self, time: Time) {
+        self.count_due = time;
     }
 
     pub(crate) const fn leader(&self) -> Option<&SentinelId> {
