@@ -139,8 +139,8 @@ async fn a_frozen_member_of_etcd_and_a_hidden_quota_are_reported() {
 async fn a_mistyped_address_gets_no_password_and_a_long_one_is_not_logged() {
     let bed = Bed::new();
     let store = format!("coordinator_addr = '{}'", bed.path("store").display());
-let lines = format!("{store}\nadmin_auth = 'a-long-secret'");
-let board = bed.dashboard_on("127.0.0.1", free_port(), &lines, &[]);
+    let lines = format!("{store}\nadmin_auth = 'a-long-secret'");
+    let board = bed.dashboard_on("127.0.0.1", free_port(), &lines, &[]);
     let attempt = |words: &[&str]| {
         let words = [&["--dashboard", &board.addr], words].concat();
         codis_bed::tool::admin_in(("CODIS_ADMIN_AUTH", "a-long-secret"), &words)
