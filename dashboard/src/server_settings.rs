@@ -1,5 +1,7 @@
 //! Applies the settings of the product to its servers. [`codis_topom::server_settings`] decides.
 
+mod left;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +19,7 @@ use futures_util::future::join_all;
 use redis::{Value, cmd};
 use tokio::time::{Instant, sleep};
 
+use self::left::left_over;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::identities::setting;
@@ -63,6 +66,7 @@ impl Unapplied {
 /// Keeps the servers' settings current until the term ends.
 pub async fn manage(context: Arc<Context>) {
     let (mut last, mut read_at) = (BTreeMap::new(), Instant::now());
+    let mut unsure = BTreeSet::new();
     loop {
         sleep(CHECK_EVERY).await;
         let _turn = context.configuring.acquire().await;
@@ -83,6 +87,7 @@ pub async fn manage(context: Arc<Context>) {
                     .is_some_and(|(old, _): &(Values, _)| !old.is_empty());
             let has_changed = before.as_ref() != Some(&seen);
             let is_watched = !is_empty || differences.iter().any(|it| it.group == group.id);
+            let is_watched = is_watched || unsure.contains(&group.id);
             if (has_changed && may_have_note) || (is_watched && (has_changed || is_time)) {
                 due.push(group.id);
             }
@@ -92,11 +97,10 @@ pub async fn manage(context: Arc<Context>) {
             read_at = Instant::now();
         }
         let audit = Audit::own("server/set");
-        join_all(
-            due.into_iter()
-                .map(|it| apply(&context, &audit, it, Order::default())),
-        )
-        .await;
+        let order = Order::default();
+        let all = join_all(due.iter().map(|it| apply(&context, &audit, *it, order))).await;
+        unsure.retain(|it| !due.contains(it));
+        unsure.extend(due.iter().zip(all).filter(|it| it.1.1).map(|it| *it.0));
     }
 }
 
@@ -278,7 +282,7 @@ async fn apply_all(
 ) -> Result<Vec<String>, Failure> {
     let applied = join_all(groups.iter().map(|it| apply(context, audit, *it, order))).await;
     let mut warnings = Vec::new();
-    for warning in applied.into_iter().flatten() {
+    for warning in applied.into_iter().flat_map(|it| it.0) {
         match warning {
             Unapplied::Later(text) => warnings.push(text),
             Unapplied::Refused(text) => return Err(Failure::new(text)),
@@ -303,11 +307,21 @@ async fn apply_all(
     Ok(warnings)
 }
 
-/// Brings the servers of a group up to date, and records the differences. Returns warnings.
-async fn apply(context: &Context, audit: &Audit, group: u32, order: Order<'_>) -> Vec<Unapplied> {
+/// Brings the servers of a group up to date, and records the differences. Returns warnings, and
+/// whether to read it again: a change of roles closes connections, which can hide a difference.
+async fn apply(
+    context: &Context,
+    audit: &Audit,
+    group: u32,
+    order: Order<'_>,
+) -> (Vec<Unapplied>, bool) {
     let wanted = context.state.cluster().server_settings().of_group(group);
     let mut servers = read_group(context, group, &wanted).await;
     restore_files(context, audit, (group, &wanted), &mut servers, order).await;
+    let is_unsure = servers.iter().any(|(_, answer)| match answer {
+        Ok((_, server)) => !rules::left_over(&wanted, server).is_empty(),
+        Err(error) => matches!(error, Error::Broken { .. }),
+    });
     let master = master(&servers).cloned();
     let (mut warnings, mut differences) =
         (Vec::new(), left_over(group, &wanted, &mut servers).await);
@@ -355,7 +369,7 @@ async fn apply(context: &Context, audit: &Audit, group: u32, order: Order<'_>) -
         context.polls.set_syncs_each_write(group, syncs);
     }
     context.polls.set_setting_differences(group, differences);
-    warnings
+    (warnings, is_unsure)
 }
 
 /// Restores the value of its file at each server that has missed a `server unset`, if that is safe.
@@ -386,39 +400,6 @@ async fn restore_files(
             }
         }
     }
-}
-
-/// Returns the values from earlier records in which a server differs from another of its group.
-async fn left_over(group: u32, wanted: &Values, servers: &mut Group) -> Vec<SettingDiffers> {
-    let mut answering = Vec::from_iter(servers.iter_mut().filter_map(|(addr, answer)| {
-        let (peer, server) = answer.as_mut().ok()?;
-        Some((&*addr, peer, rules::left_over(wanted, server)))
-    }));
-    let names: BTreeSet<String> = answering
-        .iter()
-        .flat_map(|it| it.2.keys().cloned())
-        .collect();
-    let mut differences = Vec::new();
-    for name in names {
-        let mut values = Vec::new();
-        for (addr, peer, left) in &mut answering {
-            let value = setting(peer, parameter(&name)).await.ok().flatten();
-            let value = value.and_then(|it| reported(&name, &it));
-            values.extend(value.map(|it| (*addr, left.get(&name) == Some(&it), it)));
-        }
-        for (addr, _, actual) in values.iter().filter(|it| it.1) {
-            let other = values.iter().find(|it| it.2 != *actual);
-            differences.extend(other.map(|(_, _, value)| SettingDiffers {
-                group,
-                server: (*addr).clone(),
-                name: name.clone(),
-                wanted: value.clone(),
-                actual: Some(actual.clone()),
-                obstacle: SettingDiffers::LEFT_OVER.to_owned(),
-            }));
-        }
-    }
-    differences
 }
 
 async fn configure(
