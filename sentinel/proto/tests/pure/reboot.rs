@@ -166,3 +166,32 @@ fn a_former_member_replaces_an_old_disk_only_if_its_files_are_later() {
         assert_eq!(outcome(&mut world), (Some(master), 1), "{}", world.log());
     }
 }
+
+/// The member has copied the master's next run, which stopped again before a set named it.
+#[test]
+fn an_accepted_loss_prefers_a_member_without_the_sets_stream_to_a_lagging_replica() {
+    for have_sentinels_restarted in [false, true] {
+        let mut world = World::with(3, 3, 11, |it| {
+            (it.write_ack_sync, it.lease, it.unclean_after) = (true, ms(500), ms(5000));
+        });
+        world.settle();
+        world.run(ms(3000));
+        edit(&mut world, 1).has_offsets = false;
+        edit(&mut world, 3).frozen = true;
+        edit(&mut world, 3).lags = true;
+        (1..=2).for_each(|n| edit(&mut world, n).offset = 2000);
+        world.run(ms(10_000));
+        let set = world.sentinels[0].machine.in_sync_set(NAME).unwrap();
+        assert!(set.has("run2") && !set.has("run3"), "{}", world.log());
+
+        world.kill(1);
+        edit(&mut world, 3).frozen = false;
+        let member = edit(&mut world, 2);
+        (member.data.history, member.offset) = ("reopened".into(), 14);
+        for n in (0..3).filter(|_| have_sentinels_restarted) {
+            world.crash(n);
+            world.restart(n, 70 + n as u64);
+        }
+        assert_eq!(outcome(&mut world), (Some(2), 1), "{}", world.log());
+    }
+}
