@@ -44,8 +44,10 @@ impl Machine {
             failover_timeout: self.core.timing.default_failover_timeout,
             ..MasterSettings::default()
         };
-        let id = self.add_master(name, addr, quorum, settings);
         let again = self.core.floors.contains_key(name);
+        // It may have voted in the elections of this group, and then lost its state.
+        self.core.rejoining |= !again && known.as_ref().is_some_and(|it| it.0 > Epoch::ZERO);
+        let id = self.add_master(name, addr, quorum, settings);
         self.core.floors.entry(name.to_owned()).or_default();
         if let Some(master) = self.masters.get_mut(&id) {
             let is_from_operator = known.is_none();

@@ -49,7 +49,7 @@ impl Machine {
         self.core.rejoining && (self.masters.is_empty() || self.masters.values().any(forgot))
     }
 
-    /// Ends the rejoin once no master abstains, so that masters added later can vote immediately.
+    /// Ends the rejoin once no master abstains, so that a new group can vote immediately.
     pub(crate) fn rejoin(&mut self) {
         if self.core.rejoining && !self.is_rejoining() {
             self.core.rejoining = false;

@@ -127,3 +127,17 @@ fn a_single_sentinel_rejoins_by_itself() {
     assert_eq!(world.count("+try-failover"), 0);
     world.until(ms(9000), "a switch", |world| world.all_say(&server(2)));
 }
+
+/// A dashboard can fail between the monitors of two groups, so the rejoin has ended meanwhile.
+#[test]
+fn a_later_monitor_abstains_if_its_group_has_had_an_election() {
+    for (epoch, abstains) in [(Epoch::ZERO, false), (Epoch(3), true)] {
+        let mut world = World::new(3, 2, 1);
+        world.settle();
+        let (now, machine) = (world.now, &mut world.sentinels[0].machine);
+        machine.record_master(now, "later", epoch, &server(9));
+        machine.monitor(now, "later", server(9), 2).unwrap();
+        let mut refuses = |name| machine.failover(now, name, None) == Err(OrderError::Rejoining);
+        assert_eq!((refuses("later"), refuses(NAME)), (abstains, false));
+    }
+}
