@@ -4,6 +4,7 @@ image:
   # By default the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
+  # The names of secrets.
   pullSecrets: []
 
 # The objects and the cluster are named after the release, RELEASE-nameOverride, or fullnameOverride.

@@ -98,6 +98,26 @@ def settings(chart: Chart) -> None:
     expect_in(_warnings(chart, {"server.settings": "RequirePass x"}), "overrides requirepass")
 
 
+def mistakes(chart: Chart) -> None:
+    for name, value, words in (
+        ("proxy.settings.proxy_addr", "0.0.0.0:6379", "use port 19000"),
+        ("dashboard.settings.tls_redis", "on", "turns TLS on"),
+        ("dashboard.settings.sentinel_quorum", "5", "no failover"),
+        ("proxy.settings.session_auth", "123456", "must be text"),
+        ("server.settings", "maxmemory 4Gi", "like 4gb"),
+        ("server.storage", "8", "only 8 bytes"),
+        ("tls", "true", "object"),
+    ):
+        chart.expect_refusal({name: value}, words)
+    warnings = _warnings(chart, {"server.settings": "hz 10", "backup.follow": "true"})
+    expect_in(warnings, "has no maxmemory")
+    expect_in(warnings, "without backup.target")
+    pods = _pods(chart.render({"image.pullSecrets": "{own}", "nodeSelector.fast": "true"}))
+    spec = pods[f"{RELEASE}-proxy"]["spec"]
+    expect("pull secrets", spec["imagePullSecrets"], [{"name": "own"}])
+    expect("the selector", spec["nodeSelector"], {"fast": "true"})
+
+
 def resources(chart: Chart) -> None:
     for size, request, fits in (("2gb", "2Gi", True), ("2GB", "2G", False), ("1g", "0.9Gi", False)):
         values = {"server.settings": f"maxmemory {size}"}
@@ -140,7 +160,8 @@ def usual_values(chart: Chart) -> None:
             expect(name, container["securityContext"]["readOnlyRootFilesystem"], False)
         has_account = spec.get("serviceAccountName") == f"{RELEASE}-backup"
         expect(name, has_account, name.endswith(("backup", "follower", "toolbox")))
-    [rules] = [it["spec"]["groups"] for it in objects if it["kind"] == "PrometheusRule"]
+    rules, of_backups = [it["spec"]["groups"] for it in objects if it["kind"] == "PrometheusRule"]
+    expect_in(of_backups[0]["rules"][0]["expr"], f'cronjob="{RELEASE}-backup"')
     shipped = (CONTAINERS.parent / "conf/prometheus/codis.rules.yml").read_text()
     expect("alerts", sum(len(it["rules"]) for it in rules), shipped.count("- alert:"))
     chart.expect_refusal(_file(chart, {"podLabels": {INSTANCE: "x"}}), "selects its pods")
@@ -255,7 +276,7 @@ def check(name: str, chart: Chart, released: str) -> None:
         chart.folder = CONTAINERS / "chart"
 
     steps: list[Callable[[Chart], None]] = [
-        unknown_values, texts, settings, resources, usual_values, aliases,
+        unknown_values, texts, settings, mistakes, resources, usual_values, aliases,
         install_released, upgrade_in_place, rights, storage, clean_up,
     ]
     for step in steps:

@@ -4,6 +4,7 @@ from collections import Counter
 
 from chart import RELEASE, Chart, documented
 from common import CONTAINERS, Failure, expect, expect_in, hold, wait_for
+from images import OLD_TAG
 from node import ZONES
 from pods import Pod
 from story import Story
@@ -42,7 +43,9 @@ def update(story: Story[Chart]) -> None:
 def update_from_release(story: Story[Chart]) -> None:
     before = _members(story)
     story.stack.folder = CONTAINERS / "chart"
-    story.stack.upgrade({"image.tag": "next"})
+    # Of the two stacks with Helm, one covers each way in which the toolbox waits.
+    has_tls = "tls.existingSecret" in story.stack.values
+    story.stack.upgrade({"image.tag": OLD_TAG if has_tls else "next"})
     _expect_replaced(before)
 
 

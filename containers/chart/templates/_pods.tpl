@@ -122,8 +122,12 @@ spec:
   # The variables of a service named codis-something would look like settings.
   enableServiceLinks: false
   terminationGracePeriodSeconds: {{ .grace | default 30 }}
-  imagePullSecrets: {{ toJson $all.image.pullSecrets }}
-  nodeSelector: {{ toJson $all.nodeSelector }}
+  {{- $secrets := list }}
+  {{- range $all.image.pullSecrets }}
+  {{- $secrets = append $secrets (kindIs "map" . | ternary . (dict "name" (toString .))) }}
+  {{- end }}
+  imagePullSecrets: {{ toJson $secrets }}
+  nodeSelector: {{ include "codis.texts" (list $all.nodeSelector) | fromYaml | toJson }}
   tolerations: {{ toJson $all.tolerations }}
   affinity:
     podAntiAffinity: {{- include "codis.antiAffinity" . | nindent 6 }}

@@ -26,7 +26,7 @@ replica-announce-ip "@ip@"
 save 3600 1
 save 300 100
 {{- end }}
-{{ .Values.server.settings }}
+{{ .Values.server.settings | default "" }}
 {{- end }}
 
 {{- define "codis.sentinel.conf" -}}
@@ -74,7 +74,9 @@ defaults that the settings override.
 {{- fail (printf "the chart sets %s itself: remove it from %s" $key $.name) }}
 {{- end }}
 {{- /* YAML reads off, on, no and yes as booleans. Some keys need the word. */}}
-{{- if not (kindIs "bool" $value) }}
+{{- if and (eq $key "session_auth") (not (kindIs "string" $value)) }}
+{{- fail (printf "%s.session_auth must be text: put it in quotes, or use --set-string" $.name) }}
+{{- else if not (kindIs "bool" $value) }}
 {{- else if regexMatch "_after$|_span$|^ha_lease$|^tls_redis$|^tls_http$" $key }}
 {{- $value = ternary "on" "off" $value }}
 {{- else if hasSuffix "_auth_clients" $key }}

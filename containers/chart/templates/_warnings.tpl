@@ -62,6 +62,12 @@ the value {{ join "." $path | quote }} is unknown, and has no effect
 {{- with include "codis.exceedsRequest" . }}
 {{ . }}, so a full node evicts the servers first: set server.resources.requests.memory to twice maxmemory
 {{- end }}
+{{- if regexMatch "^0*[a-z]*$" (include "codis.directive" (list . "maxmemory")) }}
+server.settings has no maxmemory, so a server can outgrow its memory request: add that line
+{{- end }}
+{{- if and (.Values.backup).follow (not (.Values.backup).target) }}
+backup.follow has no effect without backup.target
+{{- end }}
 {{- range list "podSecurityContext" "securityContext" }}
 {{- if not (dig "enabled" true (get $.Values . | default dict)) }}
 {{ . }}.enabled has no effect: on OpenShift, set userId=auto
@@ -73,6 +79,6 @@ server.settings overrides {{ . }}, so the other pods may not reach the servers: 
 {{- end }}
 {{- end }}
 {{- if include "codis.hasOldImage" . }}
-image.tag names an older version, with which --wait needs --wait-for-jobs: use an image of {{ .Chart.AppVersion }}
+image.tag names an older version, with which --wait ignores a job that you start yourself: use an image of {{ .Chart.AppVersion }}
 {{- end }}
 {{- end }}

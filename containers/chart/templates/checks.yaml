@@ -75,6 +75,9 @@
 {{- range $kind := list "server" "sentinel" "etcd" }}
 {{- $size := (get $.Values $kind).storage }}
 {{- $bytes := include "codis.bytes" $size | int64 }}
+{{- if and $.Release.IsInstall (include "codis.isLive" $) (not $sets) (lt $bytes (eq $kind "etcd" | ternary 500_000_000 1_000_000)) }}
+{{- fail (printf "%s.storage is only %d bytes: use a size such as 1Gi" $kind $bytes) }}
+{{- end }}
 {{- $smaller := list }}
 {{- $claims := list }}
 {{- range $component, $set := $sets }}
@@ -112,5 +115,34 @@
 {{- with (.Values.backup).serviceAccount }}
 {{- if and .annotations (not .create) }}
 {{- fail "backup.serviceAccount.annotations needs backup.serviceAccount.create=true" }}
+{{- end }}
+{{- if and .create (regexMatch (printf "^%s-(apply|prepare|toolbox)$" $name) (toString .name)) }}
+{{- fail (printf "the chart has its own account %s: choose another backup.serviceAccount.name" .name) }}
+{{- end }}
+{{- end }}
+
+{{- /* With these settings a pod can be ready, although it cannot do its job. */}}
+{{- $ports := dict "proxy" (dict "proxy_addr" 19000 "admin_addr" 11080) "dashboard" (dict "admin_addr" 18080) }}
+{{- range $kind, $keys := $ports }}
+{{- $settings := (get $.Values $kind).settings | default dict }}
+{{- range $key, $port := $keys }}
+{{- with get $settings $key }}
+{{- if not (regexMatch (printf `^(0\.0\.0\.0|\[::\]|@ip@)?:%d$` $port) (toString .)) }}
+{{- fail (printf "the services use port %d: remove %s from %s.settings" $port $key $kind) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- range list "tls_redis" "tls_http" "proxy_tls_only" }}
+{{- if has (get $settings . | toString) (list "on" "true") }}
+{{- fail (printf "tls.existingSecret turns TLS on for all pods: remove %s from %s.settings" . $kind) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if gt (int (.Values.dashboard.settings).sentinel_quorum) (int .Values.sentinel.replicas) }}
+{{- fail "no failover could start: sentinel_quorum in dashboard.settings exceeds sentinel.replicas" }}
+{{- end }}
+{{- with include "codis.directive" (list . "maxmemory") }}
+{{- if not (regexMatch "^[0-9]+[kmg]?b?$" .) }}
+{{- fail (printf "Redis cannot read maxmemory %s: write it like 4gb" .) }}
 {{- end }}
 {{- end }}

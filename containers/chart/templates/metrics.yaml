@@ -61,3 +61,30 @@ metadata:
   labels: {{- include "codis.componentLabels" $set | nindent 4 }}
 spec: {{- .Files.Get "files/codis.rules.yml" | fromYaml | toYaml | nindent 2 }}
 {{- end }}
+{{- /* Each release has its own rule for its backup job. The metrics are those of kube-state-metrics. */}}
+{{- if and (or $monitor.enabled $rule.enabled) (.Values.backup).target }}
+{{- $job := printf `{namespace="%s", cronjob="%s-backup"}` .Release.Namespace $name }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ $name }}-backup
+  {{- $_ := set $set "more" ($rule.labels | default $monitor.labels) }}
+  labels: {{- include "codis.componentLabels" $set | nindent 4 }}
+spec:
+  groups:
+    - name: codis-backup-job
+      rules:
+        - alert: CodisBackupJobLate
+          expr: >-
+            kube_cronjob_status_last_schedule_time{{ $job }}
+            unless kube_cronjob_status_last_successful_time{{ $job }}
+            >= kube_cronjob_status_last_schedule_time{{ $job }}
+          for: 6h
+          labels: {severity: warn, product: {{ .Release.Namespace }}/{{ $name }}}
+          annotations:
+            summary: The last scheduled backup of {{ $name }} has not succeeded within six hours.
+            description: >-
+              A restore may lack all writes since the previous backup. The log of the newest job of
+              the CronJob {{ $name }}-backup has the cause.
+{{- end }}
