@@ -250,6 +250,7 @@ def storage(chart: Chart) -> None:
     for kind in ("etcd", "sentinel", "server"):
         larger = {f"{kind}.storage": "9Gi"}
         follow_advice_to_grow(chart, larger)
+        chart.expect_refusal(larger | {"nameOverride": "other"}, "cannot be renamed")
         if kind == "server":
             chart.expect_refusal(larger | {"groups": "1"}, "with the present numbers first")
         _succeeded(chart.attempt(larger, "--no-hooks"))
@@ -264,6 +265,7 @@ def clean_up(chart: Chart) -> None:
     chart.cluster.kubectl("label", "secret/parent", f"{INSTANCE}={RELEASE}")
     _succeeded(chart.helm("uninstall", RELEASE))
     chart.expect_refusal({"nameOverride": "other"}, "cannot be renamed")
+    chart.expect_refusal({"tls.existingSecret": "tls"}, "TLS cannot")
     chart.cluster.shell(documented("pvc,secret"))
     left = chart.cluster.kubectl("get", "sts,pdb,pvc,secret", f"-l{INSTANCE}={RELEASE}", "-o=name")
     expect("remaining objects", left.split(), ["secret/parent"])

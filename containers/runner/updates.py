@@ -43,6 +43,9 @@ def update(story: Story[Chart]) -> None:
 def update_from_release(story: Story[Chart]) -> None:
     before = _members(story)
     story.stack.folder = CONTAINERS / "chart"
+    story.stack.expect_refusal({"clusterDomain": "other"}, "clusterDomain cannot change")
+    story.stack.create_secret("other", dict.fromkeys(("product", "sentinel", "admin"), "x"))
+    story.stack.expect_refusal({"existingSecret": "other"}, "password product cannot change")
     # Of the two stacks with Helm, one covers each way in which the toolbox waits.
     has_tls = "tls.existingSecret" in story.stack.values
     story.stack.upgrade({"image.tag": OLD_TAG if has_tls else "next"})
@@ -216,7 +219,10 @@ def uninstall_and_drain(story: Story[Chart]) -> None:
 
 def rename(story: Story[Chart]) -> None:
     """The templates cannot see the running release, so the hook refuses."""
+    # This is the state in which volumes grow.
+    story.cluster.kubectl("delete", "statefulset", f"{RELEASE}-server-1", "--cascade=orphan")
     has_succeeded, log = story.stack.run_hook(story.stack.render({"nameOverride": "new"}))
     expect("the hook has succeeded", has_succeeded, False)
     expect_in(log, "cannot be renamed")
+    story.stack.upgrade({})
     story.cluster.kubectl("rollout", "status", f"deployment/{RELEASE}-toolbox", "--timeout=1m")

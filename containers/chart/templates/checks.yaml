@@ -31,7 +31,8 @@
 {{- if ne (get $selector "app.kubernetes.io/name") "codis-ha" }}
 {{- else if eq $instance $name }}
 {{- $_ := set $sets $component . }}
-{{- else if ne $component "server-1" }}
+{{- /* An uninstall keeps only the servers, and these have no set while their volumes grow. */}}
+{{- else if not (has $component (list "server-1" "proxy")) }}
 {{- else if and (not $its) (eq $instance $.Release.Name) }}
 {{- fail (printf "the release %s cannot be renamed to %s: upgrade without nameOverride and fullnameOverride, which its chart ignored, and add aliases only afterwards" $instance $name) }}
 {{- else if and (hasPrefix (print $.Release.Name "/") $its) (or (eq $its $origin) (not (hasPrefix $top $its))) }}
@@ -106,9 +107,28 @@
 {{- end }}
 {{- end }}
 
-{{- with lookup "v1" "Service" .Release.Namespace (printf "%s-proxy" $name) }}
-{{- if ne (int (first .spec.ports).port) (int (include "codis.clientPort" $)) }}
+{{- /* New pods could not reach the running ones. */}}
+{{- with get $sets "server-1" | default (get $sets "proxy") }}
+{{- $pod := .spec.template.spec }}
+{{- $secrets := dict }}
+{{- range $pod.volumes }}
+{{- $_ := set $secrets .name (.secret).secretName }}
+{{- end }}
+{{- if ne (empty $secrets.tls) (empty $.Values.tls.existingSecret) }}
 {{- fail "TLS cannot be turned on or off in a running release: restore tls.existingSecret" }}
+{{- end }}
+{{- /* A release that has never started must remain correctable. */}}
+{{- if (.status).readyReplicas }}
+{{- if not (contains (print (include "codis.domain" $) ":") (toJson $pod)) }}
+{{- fail "clusterDomain cannot change in a running release: restore it, or roll back" }}
+{{- end }}
+{{- $present := (lookup "v1" "Secret" $.Release.Namespace $secrets.passwords).data }}
+{{- $next := (lookup "v1" "Secret" $.Release.Namespace (include "codis.secret" $)).data | default dict }}
+{{- range list "product" "sentinel" "admin" }}
+{{- if and $present (ne (get $present .) (get $next .)) }}
+{{- fail (printf "the password %s cannot change in a running release: restore existingSecret, or first create that secret with the passwords of %s" . $secrets.passwords) }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- end }}
 

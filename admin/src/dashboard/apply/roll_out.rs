@@ -234,9 +234,10 @@ impl Job<'_> {
             // An older chart names its objects after the Helm release.
             None => origin.split('/').next() == Some(set.instance()),
         };
+        // An uninstall keeps only the servers, and these have no set while their volumes grow.
         let sets = sets
             .iter()
-            .filter(|it| it.metadata.component() == "server-1");
+            .filter(|it| matches!(it.metadata.component(), "server-1" | "proxy"));
         let mut names = sets.filter(is_own).map(release::Object::instance);
         Ok(names
             .find(|it| *it != self.command.release)
