@@ -20,6 +20,8 @@ const ROUND: Duration = Duration::from_secs(1);
 const COLLECT: Duration = Duration::from_millis(100);
 /// `CODIS_SENTINEL_WAIT`.
 const WAIT: Duration = Duration::from_secs(30);
+/// How long a start waits before an operator follows the runbook.
+const OPERATOR_COMES: Duration = Duration::from_secs(90);
 
 /// The state directory of a server, and the start that is in progress.
 #[derive(Debug)]
@@ -163,7 +165,9 @@ impl World {
             answers: &place.answers,
             own: &place.own,
             before: &before,
-            has_data: has_keys || self.sabotage == Sabotage::NeverEmpty,
+            has_data: has_keys
+                || self.sabotage == Sabotage::NeverEmpty
+                || self.may_start_empty(node, waited),
             servers: &servers,
             waited,
             wait: WAIT,
@@ -191,8 +195,15 @@ impl World {
         member.node.comeback.as_master = false;
         self.stats.starts += 1;
         self.run_server(node);
-        self.check_start(node);
+        self.check_start(node, self.may_start_empty(node, waited));
         true
+    }
+
+    /// Returns true if an operator has created `start-empty`, because the whole group has lost its
+    /// disks. The start would otherwise wait for a retired server that still has keys.
+    fn may_start_empty(&self, node: usize, waited: Duration) -> bool {
+        let mut servers = self.servers_of(self.nodes[node].node.group);
+        waited > OPERATOR_COMES && servers.all(|it| it.boot.is_erased || !it.is_on_record)
     }
 
     /// What the other servers of its group report to a server that starts.

@@ -230,13 +230,14 @@ impl World {
     }
 
     /// A server has started: as the current master it must have what the others have.
-    pub(super) fn check_start(&mut self, node: usize) {
+    /// With `is_forced`, an operator has accepted the loss.
+    pub(super) fn check_start(&mut self, node: usize, is_forced: bool) {
         let server = &self.nodes[node].node;
         if !server.is_master() || server.group == POOL || self.master_of(server.group) != node {
             return;
         }
         self.excuse_apps();
-        if let Some((_, text)) = self.accept_loss(node) {
+        if let Some((_, text)) = self.accept_loss(node).filter(|_| !is_forced) {
             self.fail(Rule::LastCopy, format!("after its start, {text}"));
         }
     }
