@@ -84,6 +84,8 @@ fn rare_sequences_break_no_rule() {
         (2265, Profile::Repairs, "the step Remove(1) is complete"),
         // A new sentinel reaches only the one that has missed a failover.
         (4965, Profile::Repairs, "the step Add(3) is complete"),
+        // A dashboard with older records reaches only a proxy that has no table.
+        (12522, Profile::Rollback, "verdict: Stale"),
         (7485, Profile::Confirmed, "a sweep has ended the late copy"),
         (
             6995,

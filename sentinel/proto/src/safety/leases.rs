@@ -75,8 +75,11 @@ impl Machine {
         let is_new = self.core.holders.note_request(now, holder, number);
         let mut answers = Vec::with_capacity(claims.len());
         for (name, claim) in claims {
-            let id = self.names.get(name);
-            let master = id.and_then(|id| self.masters.get_mut(id));
+            let id = self.names.get(name).copied();
+            if let (Some(id), Claim::Table(_, table, _)) = (id, claim) {
+                self.note_table(id, *table);
+            }
+            let master = id.and_then(|id| self.masters.get_mut(&id));
             answers.push(master.map_or(Answer::OFF, |master| {
                 let claim = Some(*claim).filter(|_| is_new);
                 master.claimed(&mut self.core, holder, claim)
@@ -156,6 +159,12 @@ impl Master {
             (Some(_), Floor::Unknown) => Verdict::Refused,
             (Some(revision), Floor::At(floor)) if revision < floor => Verdict::Stale,
             (Some(revision), floor) if floor.outdates(revision) => Verdict::Stale,
+            // A floor precedes its flip, so older records can pass it in a new term.
+            (Some(table), Floor::At(floor))
+                if table.term > floor.term && !self.witness.trusts(table) =>
+            {
+                Verdict::Stale
+            }
             // Our vote is neither sent nor counted while this lease lasts.
             _ if drains && self.leases.renew(core.now, holder, lease) => Verdict::Drain,
             _ if self.try_grant(core, holder, epoch, lease) => Verdict::Granted,
