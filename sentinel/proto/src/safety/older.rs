@@ -59,7 +59,7 @@ impl Machine {
             .values()
             .filter(|it| product.is_some() && it.settings.product_id == product);
         let newest = monitors
-            .map(|it| it.settings.product_version)
+            .map(|it| it.settings.product_version.max(it.witness.leased_version))
             .fold(own.witness.leased_version, u64::max);
         if let Some(own) = self
             .masters

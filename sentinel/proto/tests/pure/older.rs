@@ -1,7 +1,7 @@
 //! Older state does not overwrite newer state.
 
 use codis_core::epoch::Epoch;
-use codis_core::lease::{Claim, Verdict};
+use codis_core::lease::{Claim, FenceVerdict, Verdict};
 use codis_core::records::Term;
 use codis_core::table::Revision;
 
@@ -142,6 +142,9 @@ fn a_term_that_began_with_records_from_before_a_flip_gets_no_lease() {
     });
     world.settle();
     let epoch = world.config_epoch(0);
+    let (now, floor) = (world.now, Revision::of(Term(2), 5, 1));
+    let fenced = world.sentinels[0].machine.fence(now, NAME, epoch, floor);
+    assert_eq!(fenced, FenceVerdict::Off);
     let mut is_granted = |term, version| {
         let claim = Claim::Table(epoch, Revision::of(Term(term), version, 9), 3);
         world.lease(0, "proxy", claim).verdict == Verdict::Granted
