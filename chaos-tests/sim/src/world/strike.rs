@@ -314,6 +314,8 @@ impl World {
         process.disk.crash(lands);
         let turn = process.turn;
         self.lose_state(who);
+        // The interrupted write may have reached the disk.
+        self.note_stored_sets(who);
         log!(self, "s{} dies by {blow:?} for {down:?}", who + 1);
         self.stats.crashes += 1;
         self.net.off[who] |= blow == Blow::PowerOff;
