@@ -87,6 +87,8 @@ pub(crate) struct Master {
     pub(crate) in_sync: InSync,
     pub(crate) samples: Samples,
     pub(crate) witness: crate::safety::older::Witness,
+    /// Until then, the client that has added this monitor may still be sending its settings.
+    pub(crate) settings_due: Time,
 
     // Reports.
     pub(crate) obstacles: Obstacles,
@@ -120,6 +122,7 @@ impl Master {
             writes: Writes::default(),
             restarts: Restarts::default(),
             votes: Votes::new(core.rejoining),
+            settings_due: Time::ZERO,
             candidacy: Candidacy::new(core.now),
             course: Course::Idle,
             selection: Selection::default(),

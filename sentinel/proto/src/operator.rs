@@ -53,6 +53,7 @@ impl Machine {
             let is_from_operator = known.is_none();
             let epoch = known.map_or(Epoch::ZERO, |(epoch, _)| epoch);
             master.config = Config::new(epoch, is_from_operator);
+            master.settings_due = now + self.core.timing.publish_period;
             if epoch > Epoch::ZERO {
                 let due = now + self.core.timing.election_timeout;
                 master.votes.expect_count_by(due);

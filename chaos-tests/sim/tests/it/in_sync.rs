@@ -86,6 +86,8 @@ fn rare_sequences_break_no_rule() {
         (4965, Profile::Repairs, "the step Add(3) is complete"),
         // A dashboard with older records reaches only a proxy that has no table.
         (12522, Profile::Rollback, "verdict: Stale"),
+        // A monitor that is still without settings sees the return of a former master first.
+        (19436, Profile::Runbook, "+failover-loss"),
         (7485, Profile::Confirmed, "a sweep has ended the late copy"),
         (
             6995,
