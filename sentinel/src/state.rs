@@ -93,8 +93,10 @@ impl Store {
         }
     }
 
-    /// Checks that the file is writable.
+    /// Checks that the file is writable, and makes it durable. The previous run may have ended
+    /// between a rename and its sync, and this run relies on what it has read.
     pub fn check(&self) -> io::Result<()> {
+        File::open(dir_of(&self.path))?.sync_all()?;
         match self.form {
             Form::Operator => OpenOptions::new().append(true).open(&self.path).map(drop),
             Form::State => {
@@ -145,8 +147,7 @@ fn replace_with(
     mode: Option<u32>,
     prepare: impl FnOnce(&Path) -> io::Result<()>,
 ) -> io::Result<()> {
-    let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    let dir = parent.unwrap_or_else(|| Path::new("."));
+    let dir = dir_of(path);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let temporary = dir.join(format!("{name}.{}", random::hex(3)?));
     let written = write_new(&temporary, content, mode).and_then(|()| {
@@ -159,6 +160,11 @@ fn replace_with(
         let _ = fs::remove_file(&temporary);
     }
     written
+}
+
+fn dir_of(path: &Path) -> &Path {
+    let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    parent.unwrap_or_else(|| Path::new("."))
 }
 
 /// Returns a file's permissions, if it exists.
