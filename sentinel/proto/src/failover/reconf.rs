@@ -270,7 +270,7 @@ impl Master {
             && server.node.was_up_for(core, convert_after)
             && self.may_overwrite(core, server.role_since)
             && self.looks_sane(core, 2 * core.timing.info_period);
-        // Without its settings, a new monitor would not report the writes that this discards.
+        // Only its settings show a new monitor whether the discarded writes were acknowledged.
         let has_settings = self.policy().measures_lag() || core.now >= self.settings_due;
         if (known_deposed || waited) && has_settings && !self.has_missed_failover() {
             self.report_unreplicated(core, addr);

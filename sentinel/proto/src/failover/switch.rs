@@ -40,6 +40,7 @@ impl Master {
         let set = self.set_after_promotion(core, to, kept);
         let (old, who) = (self.addr().clone(), Who::Replica(to.clone()));
         let old_alive = self.server.node.s_down.is_none() || self.is_alive_but_unfit(core);
+        let has_returned = self.server.node.s_down.is_none() && !failover.forced;
         let (coordinated, is_marked) = (failover.coordinated, failover.marker.is_some());
         self.config.raise(failover.epoch);
         self.emit_for(core, "+promoted-slave", &who);
@@ -65,7 +66,9 @@ impl Master {
             let command = Command::Reconfigure { follow: None };
             core.send(self.server.node.link, Purpose::Reconfigure, command);
         }
-        if old_alive && self.may_reconfigure(core, &old, core.now) {
+        // It may have taken writes while it was away. Those are reported before it is converted.
+        let needs_comparison = has_returned && self.may_have_unreplicated(&old);
+        if old_alive && !needs_comparison && self.may_reconfigure(core, &old, core.now) {
             let event = (!coordinated).then_some("+convert-to-slave");
             self.order_to_follow(core, &old, event);
         }

@@ -20,14 +20,16 @@ impl Master {
     /// Returns true if such writes are reported. With `write_ack` they were never acknowledged, and
     /// with an in-sync set the loss is reported at the promotion.
     const fn reports_unreplicated(&self) -> bool {
-        self.policy().measures_lag() && self.settings.write_ack == 0 && self.in_sync.set().is_none()
+        self.settings.write_ack == 0 && self.in_sync.set().is_none()
     }
 
     /// Returns true if a replica last reported the master role, and so must not be reconfigured
     /// before its current INFO has been compared.
     pub(crate) fn may_have_unreplicated(&self, addr: &Addr) -> bool {
         let info = self.replicas.get(addr).and_then(Replica::info);
-        self.reports_unreplicated() && info.is_some_and(|info| info.role == Role::Master)
+        self.policy().measures_lag()
+            && self.reports_unreplicated()
+            && info.is_some_and(|info| info.role == Role::Master)
     }
 
     /// Reports the writes that a replaced master is about to discard.

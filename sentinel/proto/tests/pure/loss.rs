@@ -194,6 +194,16 @@ fn is_return_reported(world: &mut World) -> bool {
 }
 
 #[test]
+fn a_monitor_without_settings_reports_the_writes_of_a_master_that_was_cut_off() {
+    let mut world = World::new(3, 2, 1);
+    world.settle();
+    world.servers.get_mut(&server(1)).unwrap().frozen = true;
+    world.until(ms(2000), "a switch", |world| world.all_say(&server(2)));
+    world.run(ms(15_000));
+    assert!(is_return_reported(&mut world), "{}", world.log());
+}
+
+#[test]
 fn sentinels_that_restarted_report_the_writes_of_a_master_that_was_cut_off() {
     let mut world = isolate_master(2);
     (0..3).for_each(|n| world.crash(n));
