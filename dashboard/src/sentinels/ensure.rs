@@ -83,6 +83,8 @@ impl SentinelSync {
         let mut seen = monitors(settings, &mut peer).await?;
         witnesses::testify_sentinel(context, &self.addr, &seen).await;
         witnesses::check_sentinel(context, &self.addr, &seen).map_err(Error::Refused)?;
+        // The floors that it has before any order show whether it has kept its state.
+        self.report_leasing(context, &seen).await;
         let newer;
         let (mut cluster, mut held) = (cluster, BTreeMap::new());
         if wanted.iter().any(|one| !seen.contains_key(&one.name)) {

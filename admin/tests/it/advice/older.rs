@@ -417,3 +417,34 @@ async fn a_master_that_restarts_from_its_files_after_a_crash_is_reported() {
     })
     .await;
 }
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_new_leader_starts_a_proxy_only_after_most_sentinels_have_answered() {
+    let mut product = Product::groups(&[1]).proxies(1).start().await;
+    until("the fence covers the proxy", async || {
+        let reports = product.board.stats().await.proxy.stats.into_values();
+        reports.flat_map(|it| it.stats).any(|it| it.fenced)
+    })
+    .await;
+    product.board.process.stop();
+    product.sentinels[1..]
+        .iter_mut()
+        .for_each(|it| it.process.kill());
+    product.board = product.bed.dashboard().await;
+    let proxy = product.bed.proxy().await;
+    let add = format!("codis-admin proxy add {}", proxy.admin);
+    refused(&product.board, &add, "start the missing sentinels");
+    let reports = product.board.stats().await.proxy.stats;
+    assert!(
+        reports
+            .values()
+            .any(|it| it.slots_error.contains("sends no slots"))
+    );
+
+    let binary = neighbour("codis-sentinel");
+    product
+        .bed
+        .sentinel_again(&mut product.sentinels[1], &binary)
+        .await;
+    until_writes(&proxy.data, "k").await;
+}

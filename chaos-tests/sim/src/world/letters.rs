@@ -10,7 +10,7 @@ use codis_core::epoch::Epoch;
 use codis_core::in_sync::{DRAINING_SUFFIX, InSyncSet};
 use codis_core::lease::{Answer, Claim, Verdict};
 use codis_core::mastership::Mastership;
-use codis_core::table::Revision;
+use codis_core::table::{Floor, Revision};
 use codis_core::time::Time;
 use codis_core::topology::Topology;
 use codis_sentinel_proto::Machine;
@@ -45,7 +45,7 @@ pub(super) enum Letter {
     /// The answer to it.
     Listed(Vec<Topology>),
     /// A dashboard reads the monitors, and sets this floor on those that have none.
-    Monitors(Revision),
+    Monitors(Option<Revision>),
     /// What the monitors show.
     Leasing(BTreeMap<String, Fields>),
     /// `SENTINEL FENCE`, and the number of the dashboard's call.
@@ -140,10 +140,7 @@ impl World {
             }
             let host = self.plan.board_host(board);
             self.ask_sentinels(host, life, &Letter::List);
-            let process = self.boards[board].process.as_ref();
-            if let Some(view) = process.and_then(|it| it.machine().view()) {
-                self.ask_sentinels(host, life, &Letter::Monitors(view.layout.revision));
-            }
+            self.ask_sentinels(host, life, &Letter::Monitors(None));
         }
     }
 
@@ -194,6 +191,23 @@ impl World {
                 records.chain([Said::List { sentinel, groups }]).collect()
             }
             Letter::Leasing(seen) => {
+                // A dashboard sets a floor only after it has read what the sentinel knows.
+                let lacks_floor = seen.values().any(|it| {
+                    it["lease-floor"]
+                        .parse()
+                        .ok()
+                        .and_then(Floor::revision)
+                        .is_none()
+                });
+                let view = process.and_then(|it| it.machine().view());
+                let table = view.map(|it| it.layout.revision);
+                if lacks_floor && table.is_some() && self.boards[board].life == life {
+                    self.post(
+                        who,
+                        (self.plan.board_host(board), life),
+                        Letter::Monitors(table),
+                    );
+                }
                 let sentinel = self.sentinels[who].addr.to_string();
                 return self.reach_board(board, life, Input::Leasing(sentinel, seen));
             }
@@ -274,14 +288,14 @@ pub(super) fn listed(records: &[Topology]) -> Vec<Listed> {
 }
 
 /// Sets the floor of each monitor that has none, and reports all as `SENTINEL MASTERS` does.
-fn monitors(machine: &mut Machine, now: Time, table: Revision) -> Letter {
+fn monitors(machine: &mut Machine, now: Time, table: Option<Revision>) -> Letter {
     let mut seen = BTreeMap::new();
     for name in machine.master_names() {
         let Some((settings, quorum)) = machine.settings_of(&name) else {
             continue;
         };
         let (mut floor, lease) = (settings.lease_floor, settings.lease.as_millis());
-        if floor.revision().is_none() {
+        if let (None, Some(table)) = (floor.revision(), table) {
             floor.raise(table);
             let settings = MasterSettings {
                 lease_floor: floor,

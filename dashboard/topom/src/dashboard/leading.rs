@@ -1,7 +1,9 @@
 //! What belongs to one term: all parts of a dashboard that leads, and who is handed what.
 
+use std::collections::BTreeMap;
+
 use codis_core::records::Term;
-use codis_core::stamp::ProductId;
+use codis_core::stamp::{ProductId, UNWITNESSED};
 use codis_core::time::Time;
 use codis_core::write_ack::WriteAck;
 
@@ -15,7 +17,7 @@ use super::input::{Answer, Audit, EditError, Push, Reply, Request, Said, Ticket}
 use super::marks::Marks;
 use super::pinning::Pinning;
 use super::promotions::Promotions;
-use super::proxies::{Over, Proxies, Waiter};
+use super::proxies::{Over, Proxies, ProxyState, Waiter};
 use super::records::{Caller, Ended, Owner};
 use super::removals::Removals;
 use super::runner::Runner;
@@ -88,7 +90,7 @@ impl Leading {
             removals: Removals::default(),
             jobs: Runner::new(write_ack, spares, term.0),
             watchers: Watchers::default(),
-            witnesses: Witnesses::new(now, new_id),
+            witnesses: Witnesses::new(now, &cluster, new_id),
             early: Vec::new(),
             is_closing: false,
         }
@@ -159,8 +161,11 @@ impl Leading {
         let (now, cx) = (self.cx.now, &mut self.cx);
         self.sentinels.run(cx);
         self.coverage.run(cx);
-        cx.proxies
-            .call(now, &cx.records.view().layout, &mut cx.calls);
+        let permit_slots = self.witnesses.permit_slots();
+        if permit_slots {
+            cx.proxies
+                .call(now, &cx.records.view().layout, &mut cx.calls);
+        }
         let mut has_moved = self.end_waits();
         let cx = &mut self.cx;
         self.health.run(cx);
@@ -175,14 +180,16 @@ impl Leading {
         for token in self.starts.take_ended() {
             self.health.handle_started(now, &token);
         }
-        for (held, result) in self.fences.run(cx) {
-            match held {
-                Held::Slot(slot) => self.slots.handle_fenced(slot, result),
-                Held::All => self.pinning.handle_fenced(cx, result),
+        if permit_slots {
+            for (held, result) in self.fences.run(cx) {
+                match held {
+                    Held::Slot(slot) => self.slots.handle_fenced(slot, result),
+                    Held::All => self.pinning.handle_fenced(cx, result),
+                }
             }
+            self.pinning.run(cx);
+            has_moved |= self.slots.run(cx, &self.witnesses);
         }
-        self.pinning.run(cx);
-        has_moved |= self.slots.run(cx, &self.witnesses);
         has_moved |= self.promotions.run(cx);
         has_moved |= self.syncs.run(cx);
         has_moved |= self.jobs.run(cx);
@@ -207,15 +214,20 @@ impl Leading {
             let all = [records, verdict, waits, self.health.poll_timeout()];
             return all.into_iter().flatten().min();
         }
-        let all = [
-            records,
-            self.cx.proxies.poll_timeout(),
-            self.sentinels.poll_timeout(),
-            self.coverage.poll_timeout(),
+        let of_slots = [
+            self.cx.proxies.next_call(),
             self.fences.poll_timeout(),
             self.pinning.poll_timeout(),
-            self.health.poll_timeout(),
             self.slots.poll_timeout(),
+        ];
+        let of_slots = of_slots.into_iter().flatten().min();
+        let all = [
+            of_slots.filter(|_| self.witnesses.permit_slots()),
+            records,
+            self.cx.proxies.next_wait_end(),
+            self.sentinels.poll_timeout(),
+            self.coverage.poll_timeout(),
+            self.health.poll_timeout(),
             self.promotions.poll_timeout(),
             self.syncs.poll_timeout(),
             self.jobs.poll_timeout(),
@@ -224,6 +236,17 @@ impl Leading {
             self.watchers.poll_timeout(self.cx.records.cluster()),
         ];
         all.into_iter().flatten().min()
+    }
+
+    /// Returns the state of each proxy, by token.
+    pub fn proxy_states(&self, now: Time) -> BTreeMap<String, ProxyState> {
+        let mut states = self.cx.proxies.states(now);
+        if *self.witnesses.trust() == Trust::Trusted && !self.witnesses.permit_slots() {
+            for state in states.values_mut() {
+                state.status.failing = Some(UNWITNESSED.to_owned());
+            }
+        }
+        states
     }
 
     /// A request.
@@ -304,6 +327,10 @@ impl Leading {
                 force,
             } => self.removals.begin(cx, (ticket, audit), token, force),
             Request::Settle => self.sentinels.settle(cx, ticket),
+            Request::Pins(..) if !self.witnesses.permit_slots() => {
+                cx.calls
+                    .reply(ticket, Reply::Done(Err(UNWITNESSED.to_owned())));
+            }
             Request::Pins(audit, change) => self.pinning.begin(cx, (ticket, audit), change),
             Request::Run(audit, task) => self.jobs.begin(cx, ticket, audit, task),
         }
@@ -418,6 +445,9 @@ impl Leading {
                 self.health.handle_caught_up(cx, token, stalls, is_held);
             }
             Waiter::Job(job) => self.jobs.handle_pushed(job, &over.behind),
+            Waiter::Start(id) if !self.witnesses.permit_slots() => {
+                self.starts.end(cx, id, Err(UNWITNESSED.to_owned()));
+            }
             Waiter::Start(id) => self.starts.handle_filled(cx, id, &over),
         }
     }

@@ -214,8 +214,13 @@ impl Dashboard {
                 self.leader.handle_refused(&why, Some(floor.term));
             }
             Input::Leasing {
-                sentinel, leasing, ..
-            } => self.in_term(|it| it.coverage.handle_sentinel(sentinel, leasing)),
+                sentinel,
+                leasing,
+                floor,
+            } => self.in_term(|it| {
+                it.witnesses.handle_floor(sentinel.clone(), floor);
+                it.coverage.handle_sentinel(sentinel, leasing);
+            }),
             Input::Testified(testimony) => {
                 self.in_term(|it| it.witnesses.handle(&it.cx, testimony))
             }
@@ -274,7 +279,7 @@ impl Dashboard {
     /// Returns the state of each proxy, by token.
     pub fn proxies(&self) -> BTreeMap<String, ProxyState> {
         let leading = self.leading.as_ref();
-        leading.map_or_else(BTreeMap::new, |it| it.cx.proxies.states(self.now))
+        leading.map_or_else(BTreeMap::new, |it| it.proxy_states(self.now))
     }
 
     /// Returns the progress of the migrations.

@@ -326,10 +326,10 @@ impl Proxies {
         }
     }
 
-    /// When to call [`Proxies::call`] and [`Proxies::next_over`] at the latest.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    /// When to call [`Proxies::call`] at the latest.
+    pub fn next_call(&self) -> Option<Time> {
         let rows = self.known.values().map(|known| known.row.poll_timeout());
-        rows.chain([self.next_wait_end()]).flatten().min()
+        rows.flatten().min()
     }
 
     /// When the next wait ends at the latest.

@@ -226,7 +226,8 @@ impl Starts {
         self.end(cx, id, Err(text));
     }
 
-    fn end(&mut self, cx: &mut Context, id: u64, outcome: Result<(), String>) {
+    /// Ends a start with this result.
+    pub fn end(&mut self, cx: &mut Context, id: u64, outcome: Result<(), String>) {
         let Some(start) = self.of.remove(&id) else {
             return;
         };

@@ -2,15 +2,16 @@
 //!
 //! A *witness* is a proxy or a sentinel, which shows the stamp of the newest records that it has
 //! seen. A term changes nothing until the witnesses were asked, and nothing while one contradicts
-//! the records. Deleting keys needs more than that: see [`Witnesses::proof`].
+//! the records. Sending slots and deleting keys need more than that: see
+//! [`Witnesses::permit_slots`] and [`Witnesses::proof`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use codis_core::api::Slot;
 use codis_core::model::ActionState;
-use codis_core::stamp::{Conflict, Objection, ProductId, Stamp};
-use codis_core::table::Route;
+use codis_core::stamp::{Conflict, Objection, ProductId, Stamp, UNWITNESSED};
+use codis_core::table::{Revision, Route};
 use codis_core::time::Time;
 
 use super::calls::Purpose;
@@ -92,6 +93,8 @@ pub struct Witnesses {
     trust: Trust,
     check_until: Time,
     known: BTreeMap<Witness, Known>,
+    /// Whether each sentinel had a floor when this term first looked, and so had kept its state.
+    had_floor: BTreeMap<String, bool>,
     /// The tokens of the proxies that have answered or failed.
     asked: BTreeSet<String>,
     /// A witness that has seen newer records. That stays true when it stops.
@@ -100,24 +103,38 @@ pub struct Witnesses {
     highest: u64,
     /// An operator has repaired or confirmed the records in this term.
     is_confirmed: bool,
+    /// The version with which this term began, until enough sentinels have agreed with it.
+    unwitnessed: Option<u64>,
 }
 
 impl Witnesses {
-    pub fn new(now: Time, new_id: Option<ProductId>) -> Self {
+    pub fn new(now: Time, cluster: &Cluster, new_id: Option<ProductId>) -> Self {
         Self {
             new_id,
             trust: new_id.map_or(Trust::Trusted, |_| Trust::Checking),
             check_until: now + CHECK_MAX,
             known: BTreeMap::new(),
+            had_floor: BTreeMap::new(),
             asked: BTreeSet::new(),
             newer: None,
             highest: 0,
             is_confirmed: new_id.is_none(),
+            unwitnessed: new_id
+                .map(|_| cluster.stamp().version)
+                .filter(|_| cluster.fence().leases),
         }
     }
 
     pub const fn trust(&self) -> &Trust {
         &self.trust
+    }
+
+    /// Returns true if slots may be sent to proxies, and migrated.
+    ///
+    /// A floor precedes its flip, so records from before that flip would pass it in a new term.
+    /// Only the sentinels that have granted leases since then can reveal such records.
+    pub const fn permit_slots(&self) -> bool {
+        self.unwitnessed.is_none()
     }
 
     /// Handles what a witness has shown.
@@ -127,10 +144,14 @@ impl Witnesses {
             stamp,
             stored,
         } = testimony;
-        if cx.records.cluster().stamp().conflict(stamp) == Some(Conflict::Newer) {
+        let (mut own, before) = (cx.records.cluster().stamp(), self.known.get(&witness));
+        if let (Some(version), None) = (self.unwitnessed, before) {
+            // It has none of this term's changes, which must not hide that it is ahead.
+            own.version = version;
+        }
+        if own.conflict(stamp) == Some(Conflict::Newer) {
             self.newer.get_or_insert_with(|| witness.to_string());
         }
-        let before = self.known.get(&witness);
         let known = Known {
             stamp,
             stored,
@@ -138,6 +159,13 @@ impl Witnesses {
             had_version: before.map_or(stamp.version > 0, |it| it.had_version),
         };
         self.known.insert(witness, known);
+    }
+
+    /// Handles the highest floor of a sentinel.
+    pub fn handle_floor(&mut self, sentinel: String, floor: Revision) {
+        self.had_floor
+            .entry(sentinel)
+            .or_insert(floor > Revision::ZERO);
     }
 
     /// Handles the poll of a proxy on record.
@@ -185,6 +213,7 @@ impl Witnesses {
     /// Forgets all objections, after an operator has repaired or confirmed the records.
     pub fn handle_recovered(&mut self) {
         self.known.clear();
+        self.unwitnessed = None;
         (self.newer, self.highest, self.is_confirmed) = (None, 0, true);
     }
 
@@ -205,8 +234,14 @@ impl Witnesses {
                 .get_or_insert_with(|| "this dashboard".to_owned());
         }
         self.highest = self.highest.max(version);
-        self.known
-            .retain(|it, known| is_listed(&cluster, it) || cx.now < known.at + FOREIGN_FOR);
+        self.unwitnessed = self
+            .unwitnessed
+            .filter(|it| !self.would_reveal_flip(&cluster, *it));
+        self.known.retain(|it, known| {
+            // A sentinel that was removed may have this term's version when it is added again.
+            let may_return = self.unwitnessed.is_some() && known.stamp.id == cluster.stamp().id;
+            is_listed(&cluster, it) || may_return || cx.now < known.at + FOREIGN_FOR
+        });
         let is_checking = self.trust == Trust::Checking && cx.now < self.check_until;
         let trust = match self.objection(cx.now, &cluster) {
             Some(objection) => Trust::Outdated(objection),
@@ -221,6 +256,9 @@ impl Witnesses {
             cx.records.set_refusal(Some(objection.to_string()));
         } else {
             cx.records.set_refusal(None);
+            if !self.permit_slots() {
+                tracing::warn!("{UNWITNESSED}");
+            }
             // Records of an earlier version, or ones that a dashboard without stamps has changed.
             if stamp::follow(&cluster, new_id).is_some() {
                 let decide = move |it: &Cluster| Ok(Vec::from_iter(stamp::follow(it, new_id)));
@@ -287,6 +325,25 @@ impl Witnesses {
             true => are_versioned || has_sentinels && has_proxies,
             false => has_proxies && (has_sentinels || !cluster.has_sentinels()),
         }
+    }
+
+    /// Returns true if no further sentinel is needed to reveal a flip after `version`. One that has
+    /// lost its state reveals nothing.
+    fn would_reveal_flip(&self, cluster: &Cluster, version: u64) -> bool {
+        let all = &cluster.sentinel().servers;
+        let have_state = all.iter().filter_map(|addr| {
+            let known = self.known.get(&Witness::Sentinel(addr.clone()))?;
+            let is_own = cluster.stamp().conflict(known.stamp).is_none();
+            Some(
+                is_own
+                    && (known.had_version
+                        || version == 0
+                        || self.had_floor.get(addr) == Some(&true)),
+            )
+        });
+        !cluster.fence().leases
+            || have_state.clone().count() == all.len()
+            || have_state.filter(|it| *it).count() > all.len() / 2
     }
 
     fn is_majority(&self, cluster: &Cluster, counts: impl Fn(&Known) -> bool) -> bool {

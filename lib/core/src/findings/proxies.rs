@@ -9,6 +9,7 @@ use super::{Code, Symptom, masters};
 use crate::api::Severity::{Critical, Warning};
 use crate::api::{Problem, ProxyStats};
 use crate::model::{Group, Proxy};
+use crate::stamp::UNWITNESSED;
 
 pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     let (stats, all) = (seen.stats, &seen.stats.proxy.models);
@@ -57,7 +58,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             ),
             Poll::Up(figures) => {
                 out.extend((!figures.online).then(|| {
-                    reinit(unavailable(), proxy)
+                    resend(seen, unavailable(), proxy)
                         .summary(format!("Proxy {addr} is not online."))
                         .needs_new_poll()
                 }));
@@ -71,7 +72,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                 let unreached = figures.sentinels.unreached.iter();
                 out.extend(unreached.map(|(replica, error)| misses_replica(addr, replica, error)));
                 out.extend(stale_users(addr, figures));
-                if has_leases && !figures.fenced {
+                if has_leases && figures.online && !figures.fenced {
                     out.push(shared(not_fenced(addr), first_unfenced.get_or_insert(addr)));
                 }
             }
@@ -92,6 +93,21 @@ fn reinit(symptom: Symptom, proxy: &Proxy) -> Symptom {
     symptom
         .advice("Send it the slots again.")
         .admin(format!("proxy resync {}", quoted(&proxy.token)))
+}
+
+/// Like [`reinit`], unless the dashboard withholds the slots.
+fn resend(seen: &Observed<'_>, symptom: Symptom, proxy: &Proxy) -> Symptom {
+    let report = seen.stats.proxy.stats.get(&proxy.token);
+    if report.is_none_or(|it| it.slots_error != UNWITNESSED) {
+        return reinit(symptom, proxy);
+    }
+    symptom
+        .summary(format!(
+            "The dashboard sends no slots to proxy {} yet.",
+            proxy.admin_addr
+        ))
+        .advice("Start the sentinels that do not answer. They must confirm the records first.")
+        .caused_by(Code::NoQuorum, "")
 }
 
 /// Returns the problems that a proxy reports. An older one reports only its leases.
@@ -170,7 +186,7 @@ fn behind(seen: &Observed<'_>, proxy: &Proxy, figures: &ProxyStats) -> Option<Sy
                 "Proxy {addr} has different routes than the dashboard."
             ))
             .effect("Its clients may get errors for slots that have migrated.");
-        reinit(symptom, proxy).detail(error).needs_new_poll()
+        resend(seen, symptom, proxy).detail(error).needs_new_poll()
     })
 }
 

@@ -146,6 +146,46 @@ fn a_sweep_waits_for_a_majority_of_the_sentinels_but_not_for_a_silent_proxy() {
 }
 
 #[test]
+fn no_proxy_gets_slots_until_a_majority_of_the_sentinels_has_answered() {
+    let is_about_slots = |it: &Call| {
+        matches!(
+            it,
+            Call::Proxy {
+                call: ProxyCall::Fill { .. } | ProxyCall::Slots | ProxyCall::Digest,
+                ..
+            }
+        )
+    };
+    let mut driver = migrating(true);
+    driver.testify(sentinel(1), stamp(1, 5));
+    // This one has lost its state.
+    driver.testify(sentinel(3), Stamp::default());
+    driver.ask(Request::Refill(vec![0]));
+    for _ in 0..30 {
+        driver.pass(Duration::from_secs(1));
+        assert!(driver.call(is_about_slots).is_none());
+    }
+    let (_, shown) = driver.machine.proxies().pop_first().unwrap();
+    assert_eq!(
+        shown.status.failing.unwrap(),
+        codis_core::stamp::UNWITNESSED
+    );
+    driver.testify(sentinel(2), stamp(1, 5));
+    assert!(driver.call(is_about_slots).is_some());
+}
+
+#[test]
+fn a_change_before_any_sentinel_has_answered_hides_no_rollback() {
+    let mut driver = migrating(true);
+    driver.work();
+    driver.edit(|it| edit::remove_sentinel(it, "s:3"));
+    driver.work();
+    assert!(driver.machine.view().unwrap().cluster.stamp().version >= 6);
+    driver.testify(sentinel(1), stamp(1, 6));
+    assert_eq!(driver.conflict(), Some(Conflict::Newer));
+}
+
+#[test]
 fn without_a_witness_an_inherited_sweep_asks_the_keys() {
     for (shown, needs_check) in [(stamp(1, 5), false), (Stamp::default(), true)] {
         let mut driver = migrating(false);
