@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Addr {
-    host: String,
+    host: Arc<str>,
     port: u16,
 }
 
@@ -56,7 +57,7 @@ impl Addr {
             .and_then(|h| h.strip_suffix(']'))
             .map(str::to_owned);
         Self {
-            host: bare.unwrap_or(host),
+            host: bare.unwrap_or(host).into(),
             port,
         }
     }

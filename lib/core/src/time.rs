@@ -46,6 +46,17 @@ impl Time {
     pub const fn before(self, span: Duration) -> Self {
         Self(self.0.saturating_sub(span))
     }
+
+    /// Returns the first later time that is a multiple of `period`.
+    ///
+    /// Periodic work that is due at such *beats* shares its wake-ups, and never pauses for longer
+    /// than its period (`docs/design/0043-idle-cost.md`).
+    #[must_use]
+    pub fn next_beat(self, period: Duration) -> Self {
+        let past = self.0.as_nanos().checked_rem(period.as_nanos());
+        let past = past.and_then(|it| it.try_into().ok()).unwrap_or(0);
+        self + (period - Duration::from_nanos(past))
+    }
 }
 
 impl Add<Duration> for Time {
@@ -71,6 +82,17 @@ impl fmt::Debug for Time {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_next_beat_is_later_by_at_most_a_period() {
+        let beat = |at, period| Time::from_millis(at).next_beat(Duration::from_millis(period));
+        let beats = [beat(0, 250), beat(249, 250), beat(250, 250), beat(7, 0)];
+        assert_eq!(beats.map(Time::as_millis), [250, 250, 500, 7]);
+        assert_eq!(
+            Time::from_millis(7).next_beat(Duration::MAX).0,
+            Duration::MAX
+        );
+    }
 
     #[test]
     fn distances_never_go_below_zero() {

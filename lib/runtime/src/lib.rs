@@ -4,6 +4,7 @@
 //! ([`host`]), and then serves ([`http::serve`]) until [`shutdown::Shutdown`] is requested. This
 //! crate makes no decisions about a cluster.
 
+pub mod beat;
 pub mod build;
 pub mod config;
 pub mod daemon;

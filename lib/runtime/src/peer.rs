@@ -399,6 +399,24 @@ impl Peer {
         self.call(redis::cmd("SENTINEL").arg("SLAVES").arg(name))
             .await
     }
+
+    /// `SENTINEL SLAVES` for each name, in one round trip.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn slaves_of_each(
+        &mut self,
+        names: impl IntoIterator<Item = &String>,
+    ) -> Result<Vec<Vec<Fields>>, Error> {
+        let mut commands = redis::pipe();
+        for name in names {
+            commands.cmd("SENTINEL").arg("SLAVES").arg(name);
+        }
+        let replies = self.call_all(&commands).await?;
+        let parse = |reply: redis::Value| Ok(redis::from_redis_value(reply.extract_error()?)?);
+        let all: Result<_, RedisError> = replies.into_iter().map(parse).collect();
+        all.map_err(|error| self.explain(redis::cmd("SENTINEL").arg("SLAVES"), &error))
+    }
 }
 
 /// Parses a topology record. A malformed one is logged and dropped.
