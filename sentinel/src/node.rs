@@ -45,8 +45,8 @@ mod waits;
 use deferred::DeferredFailover;
 use waits::Waits;
 
-/// The most client calls that are handled in a row, before other sources are polled.
-const CALLS_IN_A_ROW: usize = 64;
+/// The most events of one source that are handled in a row, before other sources are polled.
+const EVENTS_IN_A_ROW: usize = 64;
 
 /// Why the loop ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -196,6 +196,8 @@ pub async fn run(parts: Parts) -> End {
 
 impl Node {
     async fn serve(&mut self, inlets: &mut Inlets) -> End {
+        // A new timer would wake the runtime with a system call. A later deadline does not.
+        let mut timer = std::pin::pin!(tokio::time::sleep_until(self.next_wake()));
         loop {
             let wall = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
             self.machine.set_wall_clock(self.now(), wall);
@@ -207,13 +209,22 @@ impl Node {
             if let Some(end) = self.end {
                 return end;
             }
+            timer.as_mut().reset(self.next_wake());
             tokio::select! {
                 biased;
                 signal = inlets.signals.next() => match signal {
                     SIGHUP => self.handle_sighup(),
                     other => self.stop(signals::name(other)),
                 },
-                Some(report) = inlets.links.recv() => self.link_reported(report),
+                Some(report) = inlets.links.recv() => {
+                    self.link_reported(report);
+                    for _ in 1..EVENTS_IN_A_ROW {
+                        // An effect may close the connection of the next report.
+                        self.execute_effects();
+                        let Ok(report) = inlets.links.try_recv() else { break };
+                        self.link_reported(report);
+                    }
+                }
                 Some(done) = inlets.persisted.recv() => self.persisted(done),
                 Some(answer) = inlets.names.recv() => self.resolved(answer),
                 Some(report) = inlets.scripts.recv() => {
@@ -221,10 +232,10 @@ impl Node {
                         self.emit_event(&event);
                     }
                 }
-                () = tokio::time::sleep_until(self.next_wake()) => {}
+                () = &mut timer => {}
                 Some(call) = inlets.calls.recv() => {
                     self.called(call);
-                    for _ in 1..CALLS_IN_A_ROW {
+                    for _ in 1..EVENTS_IN_A_ROW {
                         let Ok(call) = inlets.calls.try_recv() else { break };
                         self.called(call);
                     }

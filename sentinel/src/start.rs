@@ -16,7 +16,6 @@ use codis_sentinel_proto::Machine;
 use codis_sentinel_proto::ids::SentinelId;
 use codis_sentinel_proto::settings::Settings;
 use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
 
 use crate::acl::{self, DeclarationError, Users};
 use crate::args::{self, Arguments, HELP, Invocation};
@@ -284,8 +283,8 @@ async fn serve(start: Start) -> Result<End, Error> {
     greet(&config, &process, &log);
     let (mut resolver, mut names) = Resolver::new(Arc::new(resolver::System));
     let known = resolver.resolve_all(&config.hosts(), &mut names).await;
-    let origin = Instant::now();
-    let machine = machine(&config, myid, &known)?;
+    let origin = codis_runtime::beat::origin();
+    let machine = machine(Time::from_origin(origin.elapsed()), &config, myid, &known)?;
     let (calls, call_receiver) = mpsc::channel(REQUESTS_LEN);
     let shared = Arc::new(shared(&config, start.endpoints.users, calls, &log));
     codis_runtime::usage::probe_disk(start.store.path.with_file_name("."));
@@ -366,6 +365,7 @@ async fn serve_metrics(config: &Config, shared: &Arc<Shared>, log: &Log) -> Resu
 
 /// Creates the machine, with the host names resolved so far.
 fn machine(
+    now: Time,
     config: &Config,
     myid: SentinelId,
     known: &[(String, IpAddr)],
@@ -380,7 +380,7 @@ fn machine(
         seed: random::seed().map_err(system(NO_RANDOMNESS))?,
     };
     let (snapshot, names) = (config.snapshot(myid), config.globals.names());
-    let mut machine = Machine::with_names(Time::ZERO, settings, snapshot, names, known);
+    let mut machine = Machine::with_names(now, settings, snapshot, names, known);
     if !cfg!(debug_assertions) {
         machine.survive_breaches();
     }

@@ -233,6 +233,7 @@ impl Core {
             assert!(known, "only a user of a link can be renamed on it");
             link.down.remove(from);
             link.users.insert(to.clone());
+            self.touch(Key::Link(id));
             self.touch(Key::Node(to.0, to.1));
         }
     }
@@ -291,16 +292,17 @@ impl Core {
     /// Connects, disconnects and pings as due on one link. Returns the next deadline.
     pub(crate) fn sweep_link(&mut self, id: LinkId) -> Option<Time> {
         let link = self.links.get_mut(&id)?;
-        let host = link.addr.host().to_owned();
-        if self.hosts.is_unknown(&host) {
-            self.resolve(&host);
+        let addr = link.addr.clone();
+        let host = addr.host();
+        if self.hosts.is_unknown(host) {
+            self.resolve(host);
             return Some(self.now + RESOLVE_PERIOD);
         }
         let attempts = link.attempts;
         let (next, closed) = link.sweep(self.now, self.stall.lost, &mut self.out);
-        if link.attempts != attempts || self.hosts.wrong_ip(&host).is_some() {
+        if link.attempts != attempts || self.hosts.wrong_ip(host).is_some() {
             // The server may have restarted at another address, or the resolver has caught up.
-            self.resolve(&host);
+            self.resolve(host);
         }
         if closed {
             self.touch_users(id);

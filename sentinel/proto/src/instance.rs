@@ -26,8 +26,8 @@ pub(crate) struct Node {
     pub(crate) s_down: Option<Time>,
     /// When it last became S_DOWN; kept after it recovers.
     pub(crate) s_down_last: Option<Time>,
-    /// When our last hello was sent on the current connection.
-    pub(crate) published: Option<Time>,
+    /// When the next hello is due; `None` means now.
+    pub(crate) publish_at: Option<Time>,
     /// The connection on which `published` (and a server's INFO) was sent.
     pub(crate) connection: u64,
 }
@@ -41,7 +41,7 @@ impl Node {
             watched_since: core.awake(),
             s_down: None,
             s_down_last: None,
-            published: None,
+            publish_at: None,
             connection: 0,
         }
     }
@@ -71,8 +71,8 @@ impl Node {
     }
 
     /// Reschedules the next hello for `at`, given that hellos are sent every `period`.
-    pub(crate) fn publish_no_later(&mut self, at: Time, period: Duration) {
-        self.published = self.published.map(|_| at.before(period));
+    pub(crate) fn publish_no_later(&mut self, at: Time) {
+        self.publish_at = self.publish_at.map(|due| due.min(at));
     }
 
     /// Returns true if the instance has not become S_DOWN within the last `span`.
@@ -145,7 +145,8 @@ impl Server {
         self.info_command = None;
         // Delay the next hello: it would extend a replaced master's replication stream. If it
         // arrived before `SLAVEOF`, that server would need a full resync.
-        self.node.published = (role == Role::Replica).then_some(core.now);
+        self.node.publish_at =
+            (role == Role::Replica).then(|| core.now + core.timing.publish_period);
     }
 
     /// Returns the last INFO if it was requested after the command `after`.

@@ -45,3 +45,4 @@ pub use input::{
     PingReply, Reply, TcpAcks, WriteProbe, WriteRefusal,
 };
 pub use machine::Machine;
+pub use safety::leases::Standing;

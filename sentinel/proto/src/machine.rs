@@ -371,10 +371,7 @@ impl Machine {
             && let Some(master) = self.masters.get_mut(&id)
             && let Some(node) = master.node_mut(&who)
         {
-            node.publish_no_later(
-                self.core.now + timing.publish_retry(),
-                timing.publish_period,
-            );
+            node.publish_no_later(self.core.now + timing.publish_retry());
             self.core.touch(Key::Node(id, who));
         }
     }

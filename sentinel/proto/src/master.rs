@@ -340,9 +340,9 @@ impl Master {
             return;
         };
         let sent = core.publish(link, self);
-        let now = core.now;
+        let next = self.id.next_beat(core.now, core.timing.publish_period);
         if let Some(node) = self.node_mut(who) {
-            node.published = sent.then_some(now);
+            node.publish_at = sent.then_some(next);
         }
     }
 
@@ -353,7 +353,7 @@ impl Master {
         if link.opened != connection {
             let opened = link.opened;
             self.node_mut(who)?.connection = opened;
-            self.node_mut(who)?.published = None;
+            self.node_mut(who)?.publish_at = None;
             if let Some(server) = self.server_mut(who) {
                 server.info_sent = None;
                 server.info_command = None;
@@ -385,13 +385,12 @@ impl Master {
     }
 
     fn publish_if_due(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
-        let period = core.timing.publish_period;
         if *who == Who::Master && (self.may_hold_writes_back(core) || self.course.is_leading()) {
             // The hello would wait for the end of the pause and delay PING and INFO. It would also
             // extend the replication stream that the chosen replica is about to complete.
             return Some(core.now + core.timing.publish_retry());
         }
-        let due = |node: &Node| node.published.map(|at| at + period);
+        let due = |node: &Node| node.publish_at;
         if due(self.node(who)?).is_none_or(|at| at <= core.now) {
             self.publish_to(core, who);
         }

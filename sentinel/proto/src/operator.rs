@@ -198,9 +198,15 @@ impl Machine {
         self.repace();
         self.core.touch(Key::Tilt);
         self.core.touch_links();
-        for master in self.masters.values() {
+        for master in self.masters.values_mut() {
             self.core.touch(Key::Master(master.id));
+            let hello_at = master
+                .id
+                .next_beat(self.core.now, self.core.timing.publish_period);
             for who in master.instances() {
+                if let Some(node) = master.node_mut(&who) {
+                    node.publish_at = node.publish_at.and(Some(hello_at));
+                }
                 self.core.touch(Key::Node(master.id, who));
             }
         }

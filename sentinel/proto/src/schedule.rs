@@ -5,15 +5,34 @@
 //! deadline. The cost of a wake-up therefore depends on what is due, not on how much is monitored.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::ids::{LinkId, SentinelId};
 
+/// The replies to two periodic requests may be this much closer together than their beats.
+pub(crate) const JITTER: Duration = Duration::from_millis(50);
+/// The number of masters whose periodic requests are due together.
+const BATCH_LEN: u64 = 32;
+/// The time between two batches. It spreads them evenly over each of the usual periods.
+const BATCH_SHIFT_MS: u64 = 285;
+
 /// The machine's id for a master; stable while its name is monitored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct MasterId(pub u64);
+
+impl MasterId {
+    /// Returns when a periodic request for this master is due again, at most `period` after `sent`.
+    ///
+    /// The requests of a batch of masters are due together, so they share wake-ups and packets.
+    /// The batches take turns, so that no election waits behind the replies of all servers.
+    pub(crate) fn next_beat(self, sent: Time, period: Duration) -> Time {
+        let shift = Duration::from_millis(self.0 / BATCH_LEN * BATCH_SHIFT_MS);
+        (sent + shift).next_beat(period).before(shift)
+    }
+}
 
 /// Identifies an instance within one master.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -260,7 +260,9 @@ pub fn renamed(renames: &BTreeMap<String, String>, command: &str) -> Vec<u8> {
 
 /// Parses INFO. Replicas that announce a host name are dropped unless names are resolved.
 fn info(text: &[u8], names: bool) -> Info {
-    let mut info = Info::parse(&String::from_utf8_lossy(text));
+    // The lossy conversion is slow even for valid text.
+    let lossy = |_| Info::parse(&String::from_utf8_lossy(text));
+    let mut info = str::from_utf8(text).map_or_else(lossy, Info::parse);
     info.replicas
         .retain(|addr| hosts::is_usable(addr.host(), names));
     info

@@ -264,8 +264,11 @@ fn link_down_ms(value: &str) -> i64 {
 
 /// Iterates over the `key:value` lines of an INFO reply.
 fn fields(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    text.lines()
-        .filter_map(|line| line.trim_end().split_once(':'))
+    // Keys are too short for `split_once` to pay for its set-up.
+    text.lines().filter_map(|line| {
+        let (key, rest) = line.split_at(line.bytes().position(|it| it == b':')?);
+        Some((key, rest[1..].trim_end()))
+    })
 }
 
 /// Returns false for the all-zero id that stands for "no replication id".

@@ -253,7 +253,7 @@ impl Link {
                 self.ping.waiting_since.get_or_insert(awake);
             }
             Channel::PubSub => {}
-            Channel::Probe => self.lost_probe(reason == DisconnectReason::TimedOut),
+            Channel::Probe => self.lost_probe(awake, reason == DisconnectReason::TimedOut),
         }
         if let Some(conn) = self.conn_mut(channel) {
             conn.state = State::Idle;
@@ -337,8 +337,10 @@ impl Link {
             }
             self.open(now, stalled, channel, out);
         }
-        let ping = self.ping_if_due(awake, out).map(|at| at + stalled);
-        let probe = self.probe_if_due(awake, out).map(|at| at + stalled);
+        let ping = self.ping_if_due(awake, stalled, out).map(|at| at + stalled);
+        let probe = self
+            .probe_if_due(awake, stalled, out)
+            .map(|at| at + stalled);
         let mut next = sooner(
             sooner(ping, probe),
             self.probe_host_if_due(now, stalled, out),
@@ -348,6 +350,12 @@ impl Link {
             next = sooner(next, self.retry_at(stalled, channel));
         }
         (next, closed)
+    }
+
+    /// Like [`MasterId::next_beat`], in awake time.
+    fn next_beat(&self, sent: Time, stalled: Duration, period: Duration) -> Time {
+        let master = self.users.first().map_or(MasterId(0), |it| it.0);
+        master.next_beat(sent + stalled, period).before(stalled)
     }
 
     fn conn(&self, channel: Channel) -> Option<&Conn> {
@@ -416,7 +424,6 @@ impl Link {
         let Some(retry_at) = self.retry_at(stalled, channel) else {
             return;
         };
-        let (link, addr, auth) = (self.id, self.addr.clone(), self.auth.clone());
         let Some(conn) = self.conn_mut(channel) else {
             return;
         };
@@ -427,10 +434,10 @@ impl Link {
         conn.attempted = Some(now);
         self.attempts += 1;
         out.push(Effect::Connect {
-            link,
+            link: self.id,
             channel,
-            addr,
-            auth,
+            addr: self.addr.clone(),
+            auth: self.auth.clone(),
         });
     }
 }

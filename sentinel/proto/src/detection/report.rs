@@ -104,7 +104,7 @@ impl Master {
             return None;
         }
         let period = self.info_period(core, who);
-        let due = server.info_sent.map(|at| at + period);
+        let due = server.info_sent.map(|at| self.id.next_beat(at, period));
         if due.is_some_and(|at| at > core.now) {
             return due;
         }

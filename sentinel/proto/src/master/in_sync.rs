@@ -33,6 +33,8 @@ pub(crate) type Asker = (String, u8);
 pub(crate) struct InSync {
     /// `None` if writes are acknowledged without a set.
     set: Option<InSyncSet>,
+    /// Counts the changes of `set`.
+    changes: u64,
     /// The set of the previous master, while that process is a member.
     parent: Option<InSyncSet>,
     /// The snapshot that holds it.
@@ -69,6 +71,11 @@ impl InSync {
         self.set.as_ref()
     }
 
+    /// Returns a number that changes with the set.
+    pub(crate) const fn changes(&self) -> u64 {
+        self.changes
+    }
+
     pub(crate) const fn empty_since(&self) -> Option<Time> {
         self.empty_since
     }
@@ -91,6 +98,7 @@ impl InSync {
         let parent = parent.cloned();
         *self = Self {
             set,
+            changes: self.changes + 1,
             parent,
             adopted_at: core.now,
             adopted_after: core.out.last_command(),
@@ -150,6 +158,7 @@ impl InSync {
         let members = self.set.iter_mut().flat_map(|set| &mut set.members);
         for member in members.filter(|it| it.addr == *from) {
             member.addr = to.clone();
+            self.changes += 1;
         }
     }
 

@@ -15,12 +15,13 @@ use crate::core::Core;
 use crate::info::{Data, Info, Role};
 use crate::instance::Replica;
 use crate::master::replicas::Replicas;
+use crate::schedule::JITTER;
 
 /// The time between two INFO of each server while lag is measured.
 pub(crate) const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 /// A replica is behind if it is missing what the master had this long ago. Its own offset is up to
 /// one period old.
-const LAG_MAX: Duration = Duration::from_secs(2);
+const LAG_MAX: Duration = Duration::from_secs(2).saturating_sub(JITTER);
 
 /// What the master reported while it was up.
 #[derive(Debug, Default)]

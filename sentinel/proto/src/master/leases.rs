@@ -34,7 +34,7 @@ const CONFIRMATIONS_MAX: u32 = 3;
 /// The leases of one master, and what waits for them.
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
-    held: BTreeMap<String, Lease>,
+    held: BTreeMap<HolderId, Lease>,
     /// The unknown leases of the previous run have expired by this time.
     forgotten_until: Time,
     /// The last epoch for which a lease was requested.
@@ -51,6 +51,24 @@ pub(crate) struct Leases {
     confirmations: u32,
 }
 
+/// Identifies a proxy process. Comparing names would be most of the cost of a renewal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct HolderId(pub u64);
+
+/// The proxy that has sent a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Holder<'a> {
+    pub(crate) id: HolderId,
+    pub(crate) name: &'a str,
+}
+
+impl Holder<'_> {
+    /// Returns true if it understands the verdict `drain`.
+    pub(crate) fn can_drain(self) -> bool {
+        self.name.ends_with(DRAINING_SUFFIX)
+    }
+}
+
 /// One proxy's permit to write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lease {
@@ -58,6 +76,7 @@ pub(crate) struct Lease {
     /// The revision of the holder's slot table, if it sent one.
     revision: Option<Revision>,
     until: Time,
+    can_drain: bool,
 }
 
 /// A value, and the snapshot that makes it durable.
@@ -70,6 +89,7 @@ struct Stored<T> {
 impl Lease {
     pub(crate) fn new(
         now: Time,
+        holder: Holder<'_>,
         lasts: Duration,
         epoch: Epoch,
         revision: Option<Revision>,
@@ -78,6 +98,7 @@ impl Lease {
             epoch,
             revision,
             until: now + with_drift(lasts),
+            can_drain: holder.can_drain(),
         }
     }
 }
@@ -94,7 +115,7 @@ impl Leases {
         &mut self,
         core: &Core,
         votes: &Votes,
-        holder: &str,
+        holder: HolderId,
         lease: Lease,
     ) -> bool {
         // The checks below have passed for this epoch, and no lower one is granted afterwards.
@@ -102,8 +123,8 @@ impl Leases {
             return true;
         }
         self.held.retain(|_, held| held.until > core.now);
-        let has_room = self.held.len() < HOLDERS_MAX || self.held.contains_key(holder);
-        let mut others = self.held.iter().filter(|(other, _)| *other != holder);
+        let has_room = self.held.len() < HOLDERS_MAX || self.held.contains_key(&holder);
+        let mut others = self.held.iter().filter(|(other, _)| **other != holder);
         if !has_room || others.any(|(_, held)| held.epoch < lease.epoch) {
             return false;
         }
@@ -116,32 +137,32 @@ impl Leases {
         self.stored.value = lease.epoch;
         let is_durable = core.disk.is_durable(self.stored.durable_with);
         if is_durable {
-            self.held.insert(holder.to_owned(), lease);
+            self.held.insert(holder, lease);
         }
         is_durable
     }
 
     /// Returns true if all proxies with a lease understand the verdict `drain`.
     pub(crate) fn can_all_drain(&self, now: Time) -> bool {
-        let mut held = self.held.iter();
-        held.all(|(holder, lease)| lease.until <= now || holder.ends_with(DRAINING_SUFFIX))
+        let mut held = self.held.values();
+        held.all(|lease| lease.until <= now || lease.can_drain)
     }
 
     /// Replaces a lease of the same epoch that has not ended. Returns false if there is none.
-    pub(crate) fn renew(&mut self, now: Time, holder: &str, lease: Lease) -> bool {
-        let held = self.held.get_mut(holder);
+    pub(crate) fn renew(&mut self, now: Time, holder: HolderId, lease: Lease) -> bool {
+        let held = self.held.get_mut(&holder);
         let held = held.filter(|it| it.until > now && it.epoch == lease.epoch);
         held.map(|held| *held = lease).is_some()
     }
 
     /// Drops a holder's lease if it is below `epoch`. Returns true in that case.
-    pub(crate) fn release_below(&mut self, holder: &str, epoch: Epoch) -> bool {
+    pub(crate) fn release_below(&mut self, holder: HolderId, epoch: Epoch) -> bool {
         let is_below = self
             .held
-            .get(holder)
+            .get(&holder)
             .is_some_and(|lease| lease.epoch < epoch);
         if is_below {
-            self.held.remove(holder);
+            self.held.remove(&holder);
         }
         is_below
     }

@@ -15,7 +15,7 @@ use crate::failover::unfit::{self, Unfit};
 use crate::ids::LinkId;
 use crate::info::{Info, Trouble};
 use crate::input::{CannotTell, PingReply, WriteProbe, WriteRefusal};
-use crate::schedule::sooner;
+use crate::schedule::{JITTER, sooner};
 use crate::settings::{MasterSettings, WriteCheck};
 
 /// A refusal from PING or a probe is valid for this long, unless a later reply contradicts it.
@@ -115,7 +115,7 @@ impl Writes {
     /// long.
     fn was_observed_at(&self, at: Time) -> bool {
         let observed = self.probe.or(self.ping).or(self.info);
-        observed.is_some_and(|observed| observed.last >= at)
+        observed.is_some_and(|observed| observed.last + JITTER >= at)
     }
 
     /// Returns when a master that refuses writes becomes S_DOWN.

@@ -11,11 +11,11 @@
 //! and that was never sent, or our own in an attempt that we aborted.
 
 mod fence;
-
-use std::collections::BTreeMap;
+mod holders;
+mod standing;
 
 use codis_core::epoch::Epoch;
-use codis_core::in_sync::{DRAINING_SUFFIX, InSyncSet};
+use codis_core::in_sync::InSyncSet;
 use codis_core::lease::{Answer, Claim, Verdict};
 use codis_core::table::{Floor, Revision};
 use codis_core::time::Time;
@@ -28,36 +28,13 @@ use crate::input::Opinion;
 use crate::machine::Machine;
 use crate::master::Master;
 use crate::master::course::{Course, Failover};
-use crate::master::leases::Lease;
+use crate::master::leases::{Holder, Lease};
 use crate::rules::Rule;
 use crate::rules::epochs::{self, LeaseRequest};
 use crate::schedule::{Key, Who};
 
-/// The most proxies whose last request is remembered.
-const KNOWN_MAX: usize = 4096;
-
-/// The sequence number and the arrival time of each holder's last request.
-#[derive(Debug, Default)]
-pub(crate) struct Holders(BTreeMap<String, (u64, Time)>);
-
-impl Holders {
-    /// Records a request. Returns true if it is newer than all earlier ones of its holder.
-    fn note_request(&mut self, now: Time, holder: &str, number: u64) -> bool {
-        if let Some(known) = self.0.get_mut(holder) {
-            let is_new = number > known.0;
-            *known = (number.max(known.0), now);
-            return is_new;
-        }
-        if self.0.len() >= KNOWN_MAX {
-            let oldest = self.0.iter().min_by_key(|(_, (_, at))| *at);
-            if let Some(oldest) = oldest.map(|(holder, _)| holder.clone()) {
-                self.0.remove(&oldest);
-            }
-        }
-        self.0.insert(holder.to_owned(), (number, now));
-        true
-    }
-}
+pub(crate) use holders::Holders;
+pub use standing::Standing;
 
 impl Machine {
     /// Handles a proxy's claims: lease requests, releases and reports. The answers are in the same
@@ -68,36 +45,26 @@ impl Machine {
     pub fn lease(
         &mut self,
         now: Time,
-        (holder, number): (&str, u64),
+        request: (&str, u64),
         claims: &[(String, Claim)],
     ) -> Vec<Answer> {
-        self.enter(now);
-        let is_new = self.core.holders.note_request(now, holder, number);
         let mut answers = Vec::with_capacity(claims.len());
-        for (name, claim) in claims {
-            let id = self.names.get(name).copied();
-            if let (Some(id), Claim::Table(_, table, _)) = (id, claim) {
-                self.note_table(id, *table);
-            }
-            let master = id.and_then(|id| self.masters.get_mut(&id));
-            answers.push(master.map_or(Answer::OFF, |master| {
-                let claim = Some(*claim).filter(|_| is_new);
-                master.claimed(&mut self.core, holder, claim)
-            }));
-        }
-        self.settle();
+        let mut once = Standing::once(claims);
+        self.renew(now, request, &mut once, |_, answer, _| {
+            answers.push(*answer)
+        });
         answers
     }
 }
 
 impl Master {
-    fn claimed(&mut self, core: &mut Core, holder: &str, claim: Option<Claim>) -> Answer {
+    fn claimed(&mut self, core: &mut Core, holder: Holder<'_>, claim: Option<Claim>) -> Answer {
         let mut lasts = self.settings.lease;
         let verdict = match claim {
             None => Verdict::Refused,
             Some(Claim::Fenced(epoch)) => {
-                if self.leases.release_below(holder, epoch) {
-                    self.note_stopped(core, holder);
+                if self.leases.release_below(holder.id, epoch) {
+                    self.note_stopped(core, holder.name);
                     core.touch(Key::Master(self.id));
                 }
                 if self.drains(core, holder) {
@@ -107,7 +74,7 @@ impl Master {
                 }
             }
             Some(Claim::Wrote(epoch)) => {
-                self.note_first_write(core, holder, epoch);
+                self.note_first_write(core, holder.name, epoch);
                 Verdict::Refused
             }
             Some(Claim::Lost(epoch)) => {
@@ -117,11 +84,11 @@ impl Master {
                 Verdict::Refused
             }
             Some(Claim::Late(epoch, member)) => {
-                self.note_late(core, holder, epoch, member);
+                self.note_late(core, holder.name, epoch, member);
                 Verdict::Refused
             }
             Some(Claim::Vouch(epoch, member, ticket)) => {
-                let answer = self.vouch(core, holder, (epoch, member, ticket));
+                let answer = self.vouch(core, holder.name, (epoch, member, ticket));
                 lasts = answer.map(|(_, excused)| excused).unwrap_or_default();
                 answer.map_or(Verdict::Off, |(verdict, _)| verdict)
             }
@@ -147,33 +114,27 @@ impl Master {
     fn grant(
         &mut self,
         core: &mut Core,
-        holder: &str,
+        holder: Holder<'_>,
         epoch: Epoch,
         revision: Option<Revision>,
     ) -> Verdict {
         let lasts = self.settings.lease;
-        let lease = Lease::new(core.now, lasts, epoch, revision);
+        let lease = Lease::new(core.now, holder, lasts, epoch, revision);
         let drains = self.drains(core, holder) && epoch == self.config.epoch();
         match (revision, self.settings.lease_floor) {
             _ if lasts.is_zero() => Verdict::Off,
             (Some(_), Floor::Unknown) => Verdict::Refused,
             (Some(revision), Floor::At(floor)) if revision < floor => Verdict::Stale,
             (Some(revision), floor) if floor.outdates(revision) => Verdict::Stale,
-            // A floor precedes its flip, so older records can pass it in a new term.
-            (Some(table), Floor::At(floor))
-                if table.term > floor.term && !self.witness.trusts(table) =>
-            {
-                Verdict::Stale
-            }
             // Our vote is neither sent nor counted while this lease lasts.
-            _ if drains && self.leases.renew(core.now, holder, lease) => Verdict::Drain,
+            _ if drains && self.leases.renew(core.now, holder.id, lease) => Verdict::Drain,
             _ if self.try_grant(core, holder, epoch, lease) => Verdict::Granted,
             _ => Verdict::Refused,
         }
     }
 
-    fn drains(&self, core: &Core, holder: &str) -> bool {
-        holder.ends_with(DRAINING_SUFFIX) && self.drains_until(core).is_some()
+    fn drains(&self, core: &Core, holder: Holder<'_>) -> bool {
+        holder.can_drain() && self.drains_until(core).is_some()
     }
 
     /// Returns true if a majority of `sentinels` intersects every majority of those on record. A
@@ -191,7 +152,13 @@ impl Master {
         }
     }
 
-    fn try_grant(&mut self, core: &mut Core, holder: &str, epoch: Epoch, lease: Lease) -> bool {
+    fn try_grant(
+        &mut self,
+        core: &mut Core,
+        holder: Holder<'_>,
+        epoch: Epoch,
+        lease: Lease,
+    ) -> bool {
         let config_epoch = self.config.epoch();
         self.leases
             .note_request(core, epoch, self.votes.epoch() > config_epoch);
@@ -204,12 +171,12 @@ impl Master {
         };
         let is_allowed = epochs::may_grant(self.voter(core), request).is_empty()
             && self.leases.applied() <= config_epoch
-            && self.set_allows_holder(holder);
+            && self.set_allows_holder(holder.name);
         if is_allowed && let Err(breach) = self.check_lease(core, epoch) {
             self.report_breach(core, breach);
             return false;
         }
-        is_allowed && self.leases.try_grant(core, &self.votes, holder, lease)
+        is_allowed && self.leases.try_grant(core, &self.votes, holder.id, lease)
     }
 
     /// Schedules a re-election if an open vote blocks a request. Its leader may be gone.

@@ -3,14 +3,10 @@
 
 use std::sync::Arc;
 
-use std::collections::BTreeMap;
-
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::in_sync::InSyncSet;
-use codis_core::records::Term;
 use codis_core::stamp::Stamp;
-use codis_core::table::Revision;
 use codis_core::time::Time;
 
 use crate::core::Core;
@@ -19,11 +15,8 @@ use crate::hello::Hello;
 use crate::info::{Info, Role};
 use crate::machine::Machine;
 use crate::master::Master;
-use crate::schedule::{MasterId, Who};
+use crate::schedule::Who;
 use crate::view::WitnessView;
-
-/// The most terms whose first version is remembered.
-const TERMS_MAX: usize = 64;
 
 /// What a sentinel has seen of one group since it started.
 #[derive(Debug, Default)]
@@ -32,48 +25,11 @@ pub(crate) struct Witness {
     pub(crate) leased_version: u64,
     /// The time of the last such request.
     pub(crate) leased_at: Option<Time>,
-    /// For each recent term, the first version that was requested while none newer was known.
-    first_versions: BTreeMap<Term, u64>,
     /// The last sign of two masters: its time, our config epoch, and our master.
     overruled: Option<(Time, Epoch, Addr)>,
 }
 
-impl Witness {
-    /// Returns true if a table's term is known to have had the current records.
-    pub(crate) fn trusts(&self, table: Revision) -> bool {
-        let first = self.first_versions.get(&table.term);
-        table.version() == 0 || first.is_some_and(|it| *it <= table.version())
-    }
-}
-
 impl Machine {
-    /// Trusts the term of a table from now on, unless newer records are known.
-    pub(crate) fn note_table(&mut self, id: MasterId, table: Revision) {
-        let Some(own) = self.masters.get(&id).filter(|it| !it.witness.trusts(table)) else {
-            return;
-        };
-        // A dashboard stores the version with only one monitor of its product.
-        let product = own.settings.product_id;
-        let monitors = self
-            .masters
-            .values()
-            .filter(|it| product.is_some() && it.settings.product_id == product);
-        let newest = monitors
-            .map(|it| it.settings.product_version.max(it.witness.leased_version))
-            .fold(own.witness.leased_version, u64::max);
-        if let Some(own) = self
-            .masters
-            .get_mut(&id)
-            .filter(|_| !table.predates(newest))
-        {
-            let versions = &mut own.witness.first_versions;
-            if versions.len() >= TERMS_MAX {
-                versions.pop_first();
-            }
-            versions.insert(table.term, table.version());
-        }
-    }
-
     /// Handles the master that a dashboard has on record, with the epoch at which it was published.
     ///
     /// A monitor adopts another master like that of a hello. Without a monitor, the next `MONITOR`

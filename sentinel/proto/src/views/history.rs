@@ -226,11 +226,14 @@ impl Master {
     /// Returns why the master is down.
     fn down_cause(&self, core: &Core) -> &'static str {
         let unwritable = self.write_unfit_at(core);
+        // `MISCONF` is no valid reply to PING, so it may be taken for silence first.
+        let is_refusing =
+            self.writes.last_misconf().is_some() && core.link_is_up(self.server.node.link);
         if (self.settings.lost_data_failover && self.restarts.lost_data().is_some())
             || self.must_yield(core)
         {
             "lost_data"
-        } else if unwritable.is_some_and(|at| at <= core.now) {
+        } else if is_refusing || unwritable.is_some_and(|at| at <= core.now) {
             "no_writes"
         } else {
             "o_down"

@@ -29,6 +29,7 @@ mod scale;
 mod second;
 mod server;
 mod stalls;
+mod standing;
 mod storms;
 mod timing;
 mod unreachable;

@@ -1,7 +1,7 @@
 //! Older state does not overwrite newer state.
 
 use codis_core::epoch::Epoch;
-use codis_core::lease::{Claim, FenceVerdict, Verdict};
+use codis_core::lease::{Claim, Verdict};
 use codis_core::records::Term;
 use codis_core::table::Revision;
 
@@ -130,29 +130,4 @@ fn a_member_that_was_flushed_before_a_poll_saw_its_keys_is_not_promoted() {
     world.kill(1);
     world.run(ms(20_000));
     assert!(world.all_say(&server(1)), "{}", world.log());
-}
-
-/// A slot was fenced at version 5, and flipped at version 6.
-#[test]
-fn a_term_that_began_with_records_from_before_a_flip_gets_no_lease() {
-    let mut world = World::with(3, 2, 5, |it| {
-        (it.lease, it.product_version) = (ms(500), 6);
-        it.product_id = Some("0000000000000001".parse().unwrap());
-        it.lease_floor.raise(Revision::of(Term(1), 5, 9));
-    });
-    world.settle();
-    let epoch = world.config_epoch(0);
-    let (now, floor) = (world.now, Revision::of(Term(2), 5, 1));
-    let fenced = world.sentinels[0].machine.fence(now, NAME, epoch, floor);
-    assert_eq!(fenced, FenceVerdict::Off);
-    let mut is_granted = |term, version| {
-        let claim = Claim::Table(epoch, Revision::of(Term(term), version, 9), 3);
-        world.lease(0, "proxy", claim).verdict == Verdict::Granted
-    };
-    assert!(is_granted(1, 5), "this table holds the slot");
-    assert!(!is_granted(2, 5));
-    assert!(is_granted(2, 6) && is_granted(2, 7));
-    assert!(is_granted(2, 6), "a proxy has only missed a change");
-    assert!(!is_granted(2, 5), "restored records repeat a term");
-    assert!(!is_granted(3, 6), "only a proxy has shown version 7");
 }

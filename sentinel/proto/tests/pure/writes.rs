@@ -43,7 +43,7 @@ fn a_refusal_that_lasts_down_after_moves_the_master() {
         let follows = world.servers[&server(1)].master.as_ref();
         assert_eq!(follows, Some(&master), "it is led at once");
         assert_eq!(world.count("+elected-leader"), 1);
-        assert_eq!(world.causes(), ["no_writes"]);
+        assert_eq!(world.causes(), ["no_writes"], "{}", world.log());
     }
 }
 
@@ -157,4 +157,14 @@ fn a_probe_that_was_just_sent_does_not_hang() {
             world.log()
         );
     }
+}
+
+#[test]
+fn a_hanging_master_stays_down_while_its_probe_reconnects() {
+    let mut world = world(1, 1, WriteCheck::Yes);
+    refuse(&mut world, WriteRefusal::Hang);
+    world.run(ms(5000));
+    assert_eq!([world.count("+sdown"), world.count("-sdown")], [3, 0]);
+    world.servers.get_mut(&server(1)).unwrap().writes = WriteProbe::Accepted;
+    world.until(ms(1000), "it is up", |it| it.count("-sdown") == 3);
 }

@@ -1,7 +1,5 @@
 //! `SENTINEL LEASE` and `SENTINEL FENCE`: which proxies may write to a master.
 
-mod standing;
-
 use codis_core::epoch::Epoch;
 use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet};
 use codis_core::lease::{Answer, Claim};
@@ -11,8 +9,6 @@ use super::super::render::bulk;
 use super::{Context, Outcome};
 use crate::pubsub::SessionId;
 
-pub use standing::Standing;
-
 const SYNTAX: &str = "ERR syntax error: SENTINEL LEASE <holder> <number> [CHANGES] \
                       [APPLIED|FENCED|WROTE|LOST <name> <epoch>] \
                       [TABLE <name> <epoch>/<revision>/<sentinels>] \
@@ -21,6 +17,10 @@ const SYNTAX: &str = "ERR syntax error: SENTINEL LEASE <holder> <number> [CHANGE
 const FENCE_SYNTAX: &str = "ERR syntax error: SENTINEL FENCE <name> <epoch> <term>.<count>";
 /// The maximum length of a name that is kept: that of a holder, or of a repeated claim.
 const NAME_BYTES_MAX: usize = 256;
+
+/// The claims that `CHANGES` repeats for a connection.
+#[derive(Debug, Default)]
+pub struct Standing(codis_sentinel_proto::Standing);
 
 pub(super) fn lease(context: &mut Context<'_>, session: SessionId, words: &[String]) -> Outcome {
     let [holder, number, rest @ ..] = words else {
@@ -41,17 +41,20 @@ pub(super) fn lease(context: &mut Context<'_>, session: SessionId, words: &[Stri
     };
     let request = (holder.as_str(), number);
     let mut once = Standing::default();
-    let standing = match only_changes {
+    let Standing(standing) = match only_changes {
         true => context.standing.entry(session).or_default(),
         false => &mut once,
     };
-    let Some(claims) = standing.merge(claims) else {
+    if !standing.merge(claims) {
         return Outcome::error("ERR too many claims");
-    };
-    let answers = context.machine.lease(context.now, request, claims);
-    let (machine, takes_sets) = (&*context.machine, holder.ends_with(HOLDER_SUFFIX));
-    let set = |name: &str| machine.in_sync_set(name).filter(|_| takes_sets);
-    Value::array(standing.changes(&answers, set, row)).into()
+    }
+    let (mut rows, takes_sets) = (Vec::new(), holder.ends_with(HOLDER_SUFFIX));
+    context
+        .machine
+        .renew(context.now, request, standing, |name, answer, set| {
+            rows.push(row(name, answer, set.filter(|_| takes_sets)));
+        });
+    Value::array(rows).into()
 }
 
 pub(super) fn fence(context: &mut Context<'_>, words: &[String]) -> Outcome {

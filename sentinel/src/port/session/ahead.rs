@@ -13,8 +13,13 @@ use crate::port::Answer;
 /// The most outstanding answers per session.
 pub const LEN_MAX: usize = 1024;
 
-/// The commands that peers send constantly. They neither change nor depend on session state.
-const QUICK: &[&str] = &["ping", "publish", "sentinel|is-master-down-by-addr"];
+/// The commands that arrive in long pipelines. They neither change nor depend on session state.
+const QUICK: &[&str] = &[
+    "ping",
+    "publish",
+    "sentinel|is-master-down-by-addr",
+    "sentinel|slaves",
+];
 
 /// Returns true if a command may be pipelined.
 pub fn may(command: &str) -> bool {

@@ -10,7 +10,7 @@ const PINGS_IN_DOWN_AFTER: u32 = 10;
 /// The shortest time between two PINGs, unless ping-period is even shorter.
 const PING_PERIOD_MIN: Duration = Duration::from_millis(50);
 /// The longest one with an in-sync set: a stall that makes a member late must not fit in between.
-const PING_PERIOD_IN_SYNC: Duration = Duration::from_millis(250);
+const PING_PERIOD_IN_SYNC: Duration = Duration::from_millis(200);
 /// Bounds of the connect timeout.
 pub(super) const CONNECT_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
@@ -23,6 +23,8 @@ const RETRY_GAP_MAX: Duration = Duration::from_millis(250);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Pace {
     pub(super) ping_period: Duration,
+    /// The stalls of a replica excuse nothing, so [`PING_PERIOD_IN_SYNC`] does not apply to it.
+    pub(super) replica_ping_period: Duration,
     /// `down-after-milliseconds`.
     pub(super) patience: Duration,
     /// A connection younger than this is not closed for being silent.
@@ -37,6 +39,7 @@ impl Pace {
         let period = (down_after / PINGS_IN_DOWN_AFTER).max(PING_PERIOD_MIN);
         Self {
             ping_period: period.min(timing.ping_period),
+            replica_ping_period: period.min(timing.ping_period),
             patience: down_after,
             age_min: timing.min_link_reconnect_period,
             pubsub_silence_max: timing.pubsub_silence_max(),

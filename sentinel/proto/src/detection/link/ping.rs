@@ -1,7 +1,8 @@
 //! The PING that checks whether a server is alive.
 
-use super::{Command, CommandId, Link, Outbox, Purpose, Time, latency};
+use super::{Command, CommandId, Duration, Link, Outbox, Purpose, Time, latency};
 use crate::input::PingReply;
+use crate::schedule::Who;
 
 /// PING state. All times are awake time.
 #[derive(Default, Debug)]
@@ -50,11 +51,23 @@ impl Link {
     }
 
     /// Sends a PING if one is due. Returns when the next one is due, in awake time.
-    pub(super) fn ping_if_due(&mut self, awake: Time, out: &mut Outbox) -> Option<Time> {
+    pub(super) fn ping_if_due(
+        &mut self,
+        awake: Time,
+        stalled: Duration,
+        out: &mut Outbox,
+    ) -> Option<Time> {
         if !self.is_up() || self.ping.in_flight.is_some() {
             return None;
         }
-        let due = self.ping.sent.map(|sent| sent + self.pace.ping_period);
+        let period = match self.users.first() {
+            Some((_, Who::Replica(_))) => self.pace.replica_ping_period,
+            _ => self.pace.ping_period,
+        };
+        let due = self
+            .ping
+            .sent
+            .map(|sent| self.next_beat(sent, stalled, period));
         if due.is_some_and(|at| awake < at) {
             return due;
         }

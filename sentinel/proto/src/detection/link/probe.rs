@@ -21,6 +21,8 @@ pub(super) struct Probe {
     sent: Option<Time>,
     /// When the first unanswered probe was sent, possibly on an earlier connection.
     silent_since: Option<Time>,
+    /// A hang that has lasted for down-after counts until then, while the next connection tests it.
+    proven_until: Time,
 }
 
 impl Link {
@@ -33,6 +35,7 @@ impl Link {
                     in_flight: None,
                     sent: None,
                     silent_since: None,
+                    proven_until: Time::ZERO,
                 });
             }
             (false, Some(_)) => {
@@ -44,11 +47,15 @@ impl Link {
     }
 
     /// Records that the probe connection has closed. If it timed out, `silent_since` is kept.
-    pub(super) fn lost_probe(&mut self, for_silence: bool) {
+    pub(super) fn lost_probe(&mut self, awake: Time, for_silence: bool) {
+        let has_lasted = |since| awake.since(since) >= self.pace.patience;
+        let is_proven = self.writes_hang_since().is_some_and(has_lasted);
         self.pending
             .retain(|_, purpose| *purpose != Purpose::WriteProbe);
         if let Some(probe) = &mut self.probe {
-            probe.in_flight = None;
+            if probe.in_flight.take().is_some() && is_proven {
+                probe.proven_until = awake + self.pace.patience / 2;
+            }
             probe.sent = None;
             probe.silent_since = probe.silent_since.filter(|_| for_silence);
         }
@@ -78,6 +85,10 @@ impl Link {
     pub(crate) fn writes_hang_since(&self) -> Option<Time> {
         let probe = self.probe.as_ref()?;
         let since = probe.silent_since?;
+        if since + self.pace.patience < probe.proven_until && self.ping.proof? < probe.proven_until
+        {
+            return Some(since);
+        }
         let (_, sent) = probe.in_flight?;
         // The current connection may be new, so its own probe must be overdue too.
         let margin = HANG_MIN.min(self.pace.patience / PROBES_IN_DOWN_AFTER);
@@ -86,13 +97,22 @@ impl Link {
     }
 
     /// Sends a write probe if one is due. Returns when the next one is due, in awake time.
-    pub(super) fn probe_if_due(&mut self, awake: Time, out: &mut Outbox) -> Option<Time> {
+    pub(super) fn probe_if_due(
+        &mut self,
+        awake: Time,
+        stalled: Duration,
+        out: &mut Outbox,
+    ) -> Option<Time> {
         let period = (self.pace.patience / PROBES_IN_DOWN_AFTER).min(PROBE_PERIOD_MAX);
+        let due = self
+            .probe
+            .as_ref()?
+            .sent
+            .map(|sent| self.next_beat(sent, stalled, period));
         let probe = self.probe.as_mut()?;
         if !probe.conn.is_up() || probe.in_flight.is_some() {
             return None;
         }
-        let due = probe.sent.map(|sent| sent + period);
         if due.is_some_and(|at| awake < at) {
             return due;
         }

@@ -10,7 +10,7 @@ use crate::effect::Effect;
 use crate::ids::SentinelId;
 use crate::info::Info;
 use crate::master::course::{Course, Order, Stage};
-use crate::master::leases::Lease;
+use crate::master::leases::{Holder, HolderId, Lease};
 use crate::schedule::MasterId;
 use crate::settings::{MasterSettings, Settings};
 
@@ -75,8 +75,16 @@ fn a_confirmation_is_refused_if_its_set_could_lose_a_write() {
 #[test]
 fn a_leader_whose_lease_lasts_is_stopped_and_reported() {
     let (mut core, mut master) = leader();
-    let lease = Lease::new(NOW, Duration::from_secs(1), Epoch::ZERO, None);
-    assert!(master.leases.try_grant(&core, &master.votes, "p", lease));
+    let holder = Holder {
+        id: HolderId(1),
+        name: "p",
+    };
+    let lease = Lease::new(NOW, holder, Duration::from_secs(1), Epoch::ZERO, None);
+    assert!(
+        master
+            .leases
+            .try_grant(&core, &master.votes, holder.id, lease)
+    );
     assert!(confirm(&mut core, &mut master, "0/m/h").is_some());
 
     let mut effects = std::iter::from_fn(|| core.out.pop());

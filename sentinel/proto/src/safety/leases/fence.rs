@@ -17,11 +17,7 @@ impl Machine {
     /// it have ended. Revision zero only checks the epoch.
     pub fn fence(&mut self, now: Time, name: &str, epoch: Epoch, floor: Revision) -> FenceVerdict {
         self.enter(now);
-        let id = self.names.get(name).copied();
-        if let Some(id) = id {
-            self.note_table(id, floor);
-        }
-        let master = id.and_then(|id| self.masters.get_mut(&id));
+        let master = self.names.get(name).and_then(|id| self.masters.get_mut(id));
         let verdict = master.map(|master| master.fence(&mut self.core, epoch, floor));
         self.settle();
         verdict.unwrap_or(FenceVerdict::Off)
@@ -31,8 +27,7 @@ impl Machine {
 impl Master {
     fn fence(&mut self, core: &mut Core, epoch: Epoch, floor: Revision) -> FenceVerdict {
         let held = self.settings.lease_floor.revision().unwrap_or_default();
-        let is_outdated = floor.term > held.term
-            && (self.settings.lease_floor.outdates(floor) || !self.witness.trusts(floor));
+        let is_outdated = self.settings.lease_floor.outdates(floor) && floor.term > held.term;
         if self.settings.lease.is_zero() || self.votes.is_abstaining() || is_outdated {
             return FenceVerdict::Off;
         }
