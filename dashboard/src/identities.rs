@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use codis_core::identity::Shown;
 use codis_core::records::GroupIdentity;
+use codis_runtime::beat;
 use codis_runtime::identity;
 use codis_runtime::peer::{Error, Login, Peer};
 use codis_topom::Cluster;
 use codis_topom::identities::{self, Command, Facts, Inspected, Users};
 use futures_util::future::join_all;
 use redis::{Cmd, Value, cmd};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::keyed::Keyed;
@@ -126,7 +127,7 @@ async fn manage_group(context: Arc<Context>, group: u32) {
         } else if !has_ids {
             context.polls.set_unbound(group, None);
         }
-        sleep(CHECK_EVERY).await;
+        beat::next(CHECK_EVERY).await;
     }
 }
 

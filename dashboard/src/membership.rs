@@ -6,6 +6,7 @@ use std::time::Duration;
 use codis_core::addr::host_of;
 use codis_core::api::Membership;
 use codis_core::model::Proxy;
+use codis_runtime::beat;
 use codis_topom::Cluster;
 use futures_util::future::join_all;
 
@@ -48,7 +49,8 @@ pub async fn manage(context: Arc<Context>) {
             view.cluster.maintenance().drained != cluster.maintenance().drained
                 || !view.cluster.proxies().eq(cluster.proxies())
         };
-        if let Ok(Err(_)) = tokio::time::timeout(CHECK_EVERY, views.wait_for(concerns)).await {
+        let due = beat::after(tokio::time::Instant::now(), CHECK_EVERY);
+        if let Ok(Err(_)) = tokio::time::timeout_at(due, views.wait_for(concerns)).await {
             return;
         }
     }

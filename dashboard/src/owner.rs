@@ -18,6 +18,7 @@ use codis_core::model::Topom;
 use codis_core::slot::SLOTS;
 use codis_core::stamp::ProductId;
 use codis_core::time::Time;
+use codis_runtime::beat;
 use codis_runtime::host;
 use codis_runtime::shutdown::Shutdown;
 use codis_topom::Dashboard;
@@ -39,7 +40,7 @@ use crate::timer::sleep_until;
 use leading::Work;
 
 /// How often the expiry time of the lock is checked.
-const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The time limit of the whole shutdown.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(12);
 /// The maximum age of the status that is published beside the records.
@@ -107,15 +108,17 @@ impl Owner {
         let (sender, messages) = mpsc::channel(QUEUE_MAX);
         // The standard library seeds each hasher from the operating system.
         let new_id = ProductId(RandomState::new().hash_one(&parts.model.token));
+        let origin = beat::origin().into_std();
+        let now = Time::from_origin(origin.elapsed());
         Self {
-            machine: Dashboard::new(Time::ZERO, machine_settings(&parts.settings))
+            machine: Dashboard::new(now, machine_settings(&parts.settings))
                 .with_write_ack(parts.settings.write_ack())
                 .with_spares(crate::spares::policy(&parts.settings))
                 .with_stamps(new_id),
             parts,
             app,
             leads,
-            origin: Instant::now(),
+            origin,
             date_sent_at: None,
             messages,
             sender,

@@ -234,10 +234,27 @@ impl Polls {
         servers.newest(addr).map(Info::fields)
     }
 
+    /// Like [`Self::server`], but returns only the fields whose names have this prefix.
+    pub(crate) fn fields_with(&self, addr: &str, prefix: &str) -> Option<Fields> {
+        let info = held(&self.servers).shared(addr)?;
+        let lines = info.text().lines().filter(|it| it.starts_with(prefix));
+        let fields = lines.filter_map(|it| it.split_once(':'));
+        Some(
+            fields
+                .map(|it| (it.0.to_owned(), it.1.to_owned()))
+                .collect(),
+        )
+    }
+
     /// The last answer of one sentinel, unless it failed to give one.
     pub fn sentinel(&self, addr: &str) -> Option<SentinelStats> {
         let sentinels = held(&self.sentinels);
         sentinels.newest(addr).cloned()
+    }
+
+    /// Like [`Self::sentinel`], without a copy.
+    pub(crate) fn shared_sentinel(&self, addr: &str) -> Option<Arc<SentinelStats>> {
+        held(&self.sentinels).shared(addr)
     }
 
     /// Returns whether a sentinel reports the in-sync set of this monitor as empty; `None` if none

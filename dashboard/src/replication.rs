@@ -9,11 +9,12 @@ use codis_core::buffers::Report;
 use codis_core::server_settings::NOTE_SETTING;
 use codis_core::sickness::Sickness;
 use codis_core::time::Time;
+use codis_runtime::beat;
 use codis_runtime::peer::{Error, Peer};
 use codis_topom::replication::{Config, Group, Replication, SETTINGS};
 use futures_util::future::{join, join_all};
 use redis::cmd;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::context::Context;
 use crate::{orders, write_ack};
@@ -83,13 +84,13 @@ async fn follow(context: &Context) {
         if advance(context).is_busy() {
             context.polls.pace().handle_read();
         }
-        sleep(CHECK_EVERY).await;
+        beat::next(CHECK_EVERY).await;
     }
 }
 
 async fn tune_all(context: &Context) {
     loop {
-        sleep(CHECK_EVERY).await;
+        beat::next(CHECK_EVERY).await;
         let due = machine(context).due();
         if !due.is_empty() {
             let _turn = context.configuring.acquire().await;

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::time::Time;
+use codis_runtime::beat;
 use codis_runtime::peer::Error;
 use codis_topom::resync::{Attempts, would_help};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::state::Audit;
@@ -18,7 +19,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 pub async fn manage(context: Arc<Context>) {
     let (origin, mut attempts) = (Instant::now(), Attempts::default());
     loop {
-        sleep(CHECK_EVERY).await;
+        beat::next(CHECK_EVERY).await;
         for (replica, master) in candidates(&context) {
             if attempts.begin(Time::from_origin(origin.elapsed()), &replica)
                 && let Err(error) = force_sync(&context, &replica, &master).await

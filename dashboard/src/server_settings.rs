@@ -10,6 +10,7 @@ use codis_core::findings::SettingDiffers;
 use codis_core::server_settings::{
     FILE_SETTINGS, Invalid, NOTE_SETTING, Setting, Values, argument, parameter, parse, reported,
 };
+use codis_runtime::beat;
 use codis_runtime::peer::{Error, Peer};
 use codis_topom::Cluster;
 use codis_topom::inquiry::ServerState;
@@ -17,7 +18,7 @@ use codis_topom::judge::Promise;
 use codis_topom::server_settings::{self as rules, MAXMEMORY, Order, POLICY, SKIPS_FSYNC, Server};
 use futures_util::future::join_all;
 use redis::{Value, cmd};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use self::left::left_over;
 use crate::context::Context;
@@ -68,7 +69,7 @@ pub async fn manage(context: Arc<Context>) {
     let (mut last, mut read_at) = (BTreeMap::new(), Instant::now());
     let mut unsure = BTreeSet::new();
     loop {
-        sleep(CHECK_EVERY).await;
+        beat::next(CHECK_EVERY).await;
         let _turn = context.configuring.acquire().await;
         let cluster = context.state.cluster();
         let is_time = read_at.elapsed() >= READ_EVERY;

@@ -12,6 +12,7 @@ use codis_core::epoch::Epoch;
 use codis_core::in_sync;
 use codis_core::paths::monitor_name;
 use codis_core::stamp::{Conflict, Stamp};
+use codis_runtime::beat;
 use codis_runtime::http::ClientError;
 use codis_topom::confirm::{self, Unconfirmed, Word};
 use codis_topom::dashboard::{Input, Task, Testimony, Witness};
@@ -154,7 +155,8 @@ fn unconfirmed_by(
     }
     let polls = &context.polls;
     let sentinels = cluster.sentinel().servers.iter();
-    let sentinels = Vec::from_iter(sentinels.filter_map(|it| Some((it, polls.sentinel(it)?))));
+    let sentinels =
+        Vec::from_iter(sentinels.filter_map(|it| Some((it, polls.shared_sentinel(it)?))));
     let claims = proxy_claims(context, cluster);
     let check = |group: u32| {
         let name = monitor_name(&context.settings.product_name, group);
@@ -267,7 +269,7 @@ async fn objection(context: &Context, server: &str) -> Option<String> {
 /// Adopts the masters that only proxies report, until the term ends.
 pub async fn adopt_from_proxies(context: Arc<Context>) {
     loop {
-        tokio::time::sleep(ADOPT_EVERY).await;
+        beat::next(ADOPT_EVERY).await;
         let cluster = context.state.cluster();
         let is_newer = |(group, words): (&u32, &Vec<Word>)| {
             words.iter().any(|it| it.epoch > cluster.epoch(*group))
@@ -287,7 +289,7 @@ pub async fn adopt_from_proxies(context: Arc<Context>) {
 /// Reloads the records if the coordinator goes back in time, until the term ends.
 pub(crate) async fn watch_store(context: Arc<Context>) {
     loop {
-        tokio::time::sleep(COMPARE_EVERY).await;
+        beat::next(COMPARE_EVERY).await;
         let own = context.state.cluster().stamp().version;
         if context.store.version().await.is_ok_and(|it| it < own)
             && let Err(error) = context.state.reload().await

@@ -1,13 +1,15 @@
 //! Brings the acknowledgement mode of the product into force. [`codis_topom::write_ack`] decides.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use codis_core::api::SentinelStats;
 use codis_core::epoch::Epoch;
 use codis_core::lease::Claim;
 use codis_core::model::Proxy;
 use codis_core::write_ack::WriteAck;
+use codis_runtime::beat;
 use codis_runtime::peer::{Error, Peer};
 use codis_topom::Cluster;
 use codis_topom::write_ack::{Observed, set_sync, unsupported};
@@ -24,13 +26,22 @@ const COALESCE: Duration = Duration::from_millis(50);
 
 /// Calls `ask` with the last polls.
 pub fn observe<T>(context: &Context, cluster: &Cluster, ask: impl FnOnce(Observed<'_>) -> T) -> T {
+    observe_with(context, cluster, &context.polls.sentinels(), ask)
+}
+
+fn observe_with<T>(
+    context: &Context,
+    cluster: &Cluster,
+    sentinels: &BTreeMap<String, SentinelStats>,
+    ask: impl FnOnce(Observed<'_>) -> T,
+) -> T {
     let settings = &context.settings;
     ask(Observed {
         product: &settings.product_name,
         file: settings.write_ack(),
         has_leases: !settings.ha_lease.duration().is_zero(),
         cluster,
-        sentinels: &context.polls.sentinels(),
+        sentinels,
         proxies: &context.polls.proxies(),
         aliases: &context.polls.aliases(),
     })
@@ -54,7 +65,12 @@ pub async fn manage(context: Arc<Context>) {
     let mut failing = BTreeSet::new();
     loop {
         let cluster = views.borrow_and_update().cluster.clone();
-        let (wants_sets, outdated) = observe(&context, &cluster, |seen| {
+        // The sentinels' statistics are large, and matter only while the mode changes.
+        let mut sentinels = BTreeMap::new();
+        if observe_with(&context, &cluster, &sentinels, |seen| seen.is_changing()) {
+            sentinels = context.polls.sentinels();
+        }
+        let (wants_sets, outdated) = observe_with(&context, &cluster, &sentinels, |seen| {
             let outdated = seen.outdated_proxies().into_iter().cloned();
             (seen.wants_sets(), outdated.collect::<Vec<_>>())
         });
@@ -77,10 +93,13 @@ pub async fn manage(context: Arc<Context>) {
             }
             failing.insert(proxy.token);
         }
-        if let Ok(Err(_)) = tokio::time::timeout(CHECK_EVERY, views.changed()).await {
-            return;
+        tokio::select! {
+            () = beat::next(CHECK_EVERY) => {}
+            changed = views.changed() => match changed {
+                Ok(()) => tokio::time::sleep(COALESCE).await,
+                Err(_) => return,
+            }
         }
-        tokio::time::sleep(COALESCE).await;
     }
 }
 

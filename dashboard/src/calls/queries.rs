@@ -1,6 +1,7 @@
 //! Answers the queries of jobs about the whole product.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
@@ -28,10 +29,10 @@ pub async fn answer(context: &Context, query: Query) -> Reading {
         }
         Query::Groups(groups) => {
             let sentinels = cluster.sentinel().servers.iter();
-            let sentinels = sentinels.map(|addr| (addr.clone(), polls.sentinel(addr)));
-            let (mut sentinels, mut reports) = (sentinels.collect(), BTreeMap::new());
+            let sentinels = sentinels.map(|addr| (addr.clone(), polls.shared_sentinel(addr)));
+            let (sentinels, mut reports) = (sentinels.collect(), BTreeMap::new());
             for id in groups {
-                let report = group(context, &cluster, id, &mut sentinels).await;
+                let report = group(context, &cluster, id, &sentinels).await;
                 reports.extend(report.map(|report| (id, report)));
             }
             Reading::Groups(reports)
@@ -76,16 +77,16 @@ pub async fn answer(context: &Context, query: Query) -> Reading {
     }
 }
 
-/// Collects the polls of one group. Its monitors are moved out of `polled`.
+/// Collects the polls of one group.
 async fn group(
     context: &Context,
     cluster: &Cluster,
     id: u32,
-    polled: &mut BTreeMap<String, Option<SentinelStats>>,
+    polled: &BTreeMap<String, Option<Arc<SentinelStats>>>,
 ) -> Option<GroupReport> {
     let members = &cluster.group(id).ok()?.servers;
     let mut report = GroupReport {
-        following: following(&context.polls.server(&members.first()?.addr)?),
+        following: following(&context.polls.fields_with(&members.first()?.addr, "slave")?),
         ..GroupReport::default()
     };
     for server in members {
@@ -104,7 +105,9 @@ async fn group(
     }
     let name = monitor_name(&context.settings.product_name, id);
     for (addr, stats) in polled {
-        let monitor = stats.as_mut().and_then(|it| it.sentinel.remove(&name));
+        let monitor = stats
+            .as_ref()
+            .and_then(|it| it.sentinel.get(&name).cloned());
         report.shown.insert(addr.clone(), monitor);
     }
     Some(report)

@@ -65,7 +65,7 @@ pub async fn call(
         SentinelCall::NextPoll { needs_answer } => {
             let polled = context.polls.sentinel_asked(addr);
             polled.notified().await;
-            while needs_answer && context.polls.sentinel(addr).is_none() {
+            while needs_answer && context.polls.shared_sentinel(addr).is_none() {
                 polled.notified().await;
             }
         }

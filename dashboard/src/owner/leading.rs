@@ -10,6 +10,7 @@ use codis_coordinator::Lock;
 use codis_core::records::{LeaderRecord, Term};
 use codis_core::time::Time;
 use codis_core::{json, paths};
+use codis_runtime::beat;
 use codis_runtime::host;
 use codis_runtime::shutdown::Shutdown;
 use codis_topom::Records;
@@ -313,7 +314,7 @@ pub(super) async fn refused(lease: Option<&Lease>) -> Refused {
 
 pub(super) async fn next_lock_poll(lock: Option<&Lock>) {
     match lock {
-        Some(_) => tokio::time::sleep(LOCK_POLL_INTERVAL).await,
+        Some(_) => beat::next(LOCK_POLL_INTERVAL).await,
         None => std::future::pending().await,
     }
 }

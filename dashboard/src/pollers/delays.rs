@@ -7,11 +7,13 @@ use std::time::Duration;
 use codis_core::resp::{Limits, ReplyScanner};
 use codis_core::sickness::Sickness;
 use codis_core::time::Time;
+use codis_runtime::beat;
 use codis_runtime::peer::{Connection, Login};
 use codis_runtime::tls::{self, Stream};
 use codis_runtime::unsafe_tcp;
-use codis_topom::slowness::Slowness;
+use codis_topom::slowness::{CALM_PAUSE, Slowness};
 use tokio::io::AsyncReadExt as _;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::context::Context;
@@ -20,6 +22,10 @@ use crate::context::Context;
 const REPLY_MAX: Duration = Duration::from_secs(8);
 const REPLY_BYTES_MAX: usize = 1 << 20;
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
+
+/// Limits how many processes are probed at the higher rate. If the dashboard itself is overloaded,
+/// all replies are late, and more probes would keep it overloaded.
+static ALERTS: Semaphore = Semaphore::const_new(32);
 
 /// The kind of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,12 +62,24 @@ pub(super) async fn poll(context: Arc<Context>, addr: String, kind: Kind) {
             while let Ok(Some(())) = timeout(REPLY_MAX, prober.probe(&mut stream)).await {
                 heard = Instant::now();
                 prober.show(prober.slowness.sickness());
-                sleep(prober.slowness.pause()).await;
+                pause(prober.slowness.pause()).await;
             }
         }
         if heard.elapsed() >= REPLY_MAX {
             prober.show(None);
         }
+    }
+}
+
+/// Waits for the next probe. Processes that need a short pause take turns.
+async fn pause(wanted: Duration) {
+    let short = async {
+        let _permit = ALERTS.acquire().await;
+        sleep(wanted).await;
+    };
+    tokio::select! {
+        () = short, if wanted < CALM_PAUSE => {}
+        () = beat::next(CALM_PAUSE) => {}
     }
 }
 

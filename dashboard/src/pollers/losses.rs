@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use codis_core::failovers::Failover;
 use codis_core::findings::{LOSS_SHOWN_FOR, LostWrites};
 use codis_core::paths::monitored_group;
+use codis_runtime::beat;
 
 use crate::context::Context;
 use crate::sentinels::failovers;
@@ -17,7 +18,7 @@ const EVERY: Duration = Duration::from_secs(3);
 pub async fn poll(context: Arc<Context>) {
     let mut recent: Vec<Failover> = Vec::new();
     loop {
-        tokio::time::sleep(EVERY).await;
+        beat::next(EVERY).await;
         // A loss stays on display while the sentinel that recorded it does not answer.
         let lossy = failovers(&context).await.into_iter();
         for failover in lossy.filter(|it| it.loss.is_some()) {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use codis_core::api::{SentinelMonitored, SentinelStats};
 use codis_core::findings::SENTINEL_ID;
-use codis_core::paths;
+use codis_topom::dashboard::Witness;
+use codis_topom::watchlist::{self, stamps};
 
 use super::ANSWER_MAX;
 use crate::context::Context;
@@ -21,12 +22,14 @@ pub async fn poll(context: Arc<Context>, addr: String) {
         let asked = tokio::time::timeout(ANSWER_MAX, ask(&context, &addr, &mut connection)).await;
         let asked = asked.unwrap_or(Err(Error::TimedOut { addr: addr.clone() }));
         let outcome = diagnose(asked).await.map_err(Failure::from);
-        let monitors = outcome.iter().flat_map(|it| &it.sentinel);
-        let seen = monitors.map(|(name, it)| (name.clone(), it.master.clone()));
-        let seen = outcome.is_ok().then(|| seen.collect());
+        let own = context.state.cluster().stamp().id;
+        let shown = outcome
+            .as_ref()
+            .ok()
+            .map(|stats| stamps::of_monitors(stats.sentinel.values().map(|it| &it.master), own));
         context.polls.handle_sentinel(&addr, outcome);
-        if let Some(seen) = seen {
-            crate::witnesses::testify_sentinel(&context, &addr, &seen).await;
+        if let Some(shown) = shown {
+            crate::witnesses::testify(&context, Witness::Sentinel(addr.clone()), shown).await;
         }
         context.polls.pace().next(turn).await;
     }
@@ -62,17 +65,10 @@ pub async fn monitored(
     peer: &mut Peer,
     product: &str,
 ) -> Result<BTreeMap<String, SentinelMonitored>, Error> {
-    let mut monitored = BTreeMap::new();
-    for master in peer.masters().await? {
-        let Some(name) = master.get("name").cloned() else {
-            continue;
-        };
-        if paths::monitored_group(product, &name).is_some() {
-            let slaves = peer.slaves(&name).await?;
-            monitored.insert(name, SentinelMonitored { master, slaves });
-        }
-    }
-    Ok(monitored)
+    let masters = watchlist::of_product(product, peer.masters().await?);
+    let slaves = peer.slaves_of_each(masters.keys()).await?;
+    let monitor = |((name, master), slaves)| (name, SentinelMonitored { master, slaves });
+    Ok(masters.into_iter().zip(slaves).map(monitor).collect())
 }
 
 /// Returns the id of a sentinel; `None` if it does not show it.

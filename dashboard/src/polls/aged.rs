@@ -145,6 +145,12 @@ impl<F: PeerStats> Answers<F> {
         aged.good().filter(|_| aged.failed.is_none())
     }
 
+    /// Like [`Self::newest`], for use after the answers are unlocked.
+    pub(super) fn shared(&self, key: &str) -> Option<Arc<F>> {
+        let aged = self.peers.get(key).filter(|it| it.failed.is_none())?;
+        aged.good.as_ref().map(|it| it.0.clone())
+    }
+
     /// Returns the last answer of each peer that answers, with the time of its arrival.
     pub fn answering(&self) -> impl Iterator<Item = (&String, &F, Instant)> {
         let answering = self.peers.iter().filter(|(_, aged)| aged.failed.is_none());

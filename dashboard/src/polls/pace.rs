@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use codis_runtime::timers;
+use codis_runtime::{beat, timers};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -21,6 +21,8 @@ pub const EVERY_UNREAD: Duration = Duration::from_secs(3);
 const READ_FOR: Duration = Duration::from_secs(15);
 /// Between two turns.
 const TICK: Duration = Duration::from_millis(250);
+/// So many consecutive peers get the same turn.
+const PEERS_IN_A_ROW: u32 = 32;
 
 /// Assigns turns, and tracks whether clients read the statistics.
 #[derive(Debug)]
@@ -41,7 +43,7 @@ pub struct Turn(u32);
 impl Default for Pace {
     fn default() -> Self {
         Self {
-            origin: Instant::now(),
+            origin: beat::origin(),
             every: timers::scaled("polls", EVERY),
             unread: timers::scaled("polls", EVERY_UNREAD),
             tick: timers::scaled("polls", TICK),
@@ -55,7 +57,7 @@ impl Default for Pace {
 impl Pace {
     /// The turn of a further peer.
     pub fn turn(&self) -> Turn {
-        Turn(self.turns.fetch_add(1, Ordering::Relaxed))
+        Turn(self.turns.fetch_add(1, Ordering::Relaxed) / PEERS_IN_A_ROW)
     }
 
     /// Returns the time from the first turn to `at`.

@@ -98,19 +98,19 @@ impl Known {
     }
 
     async fn round(&mut self, context: &Context, audit: &Audit, view: &View) -> Result<(), Error> {
-        let polled = context.polls.sentinel(&self.addr);
+        let polled = context.polls.shared_sentinel(&self.addr);
         let same = |stats: &SentinelStats| {
             let run_id = stats.stats.get("run_id");
             run_id.is_some_and(|run_id| self.sync.is_process(run_id))
         };
-        if let Some(stats) = polled.filter(same) {
+        if let Some(stats) = polled.filter(|it| same(it)) {
             let now = self.now();
             let mut wanted = self.resolve(context, view).await?;
             wanted::add_polled(context, &view.cluster, &mut wanted);
             let seen = stats
                 .sentinel
-                .into_iter()
-                .map(|(name, monitored)| (name, monitored.master))
+                .iter()
+                .map(|(name, monitored)| (name.clone(), monitored.master.clone()))
                 .collect();
             let product = (&context.settings, &*view.cluster);
             let plan = self.sync.compare(now, &wanted, product, &seen);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use codis_coordinator::{Error, Expected, Member};
 use codis_core::api::Usage;
 use codis_core::paths;
-use tokio::time::sleep;
+use codis_runtime::beat;
 
 use super::Store;
 
@@ -67,7 +67,7 @@ impl Store {
                 self.health().misses = usage.map_or(misses.saturating_add(1), |_| 0);
                 (self.health().usage, measured) = (usage, Some(Instant::now()));
             }
-            sleep(CHECK_EVERY).await;
+            beat::next(CHECK_EVERY).await;
         }
     }
 

@@ -15,6 +15,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(3600);
 
 /// Returns true if a full sync would make the replica fit. The arguments are replies to `INFO`.
 pub fn would_help(replica: &str, master: &str) -> bool {
+    // This is asked for every replica each second.
+    if replica.contains("\nunexpected_error_replies:0\r") {
+        return false;
+    }
     let abilities = |info| Abilities::read(|name| field(info, name));
     let defect = abilities(replica).defect(abilities(master));
     matches!(defect, Some(Defect::Skipped(_)))

@@ -14,8 +14,9 @@ const PARTS: u32 = 4;
 const LATE_BY: Duration = Duration::from_millis(100);
 /// The longest round trip that distance can explain.
 const DISTANCE_MAX: Duration = Duration::from_millis(150);
-/// The pause between two probes, and that after a late reply.
-const CALM_PAUSE: Duration = Duration::from_millis(500);
+/// The pause between two probes.
+pub const CALM_PAUSE: Duration = Duration::from_millis(500);
+/// The pause after a late reply.
 const ALERT_PAUSE: Duration = Duration::from_millis(50);
 
 /// One request and its reply.

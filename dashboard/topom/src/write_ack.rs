@@ -78,6 +78,13 @@ impl Observed<'_> {
         Ok(vec![Change::PutFence(Fence { write_ack, ..fence })])
     }
 
+    /// Returns true unless the records and all proxies have the mode. The sentinels do not count.
+    pub fn is_changing(&self) -> bool {
+        let mode = self.mode();
+        self.cluster.fence().sync != (mode == WriteAck::Sync)
+            || self.other_than(mode.replicas()).next().is_some()
+    }
+
     /// Returns true if the sentinels should maintain in-sync sets now.
     pub fn wants_sets(&self) -> bool {
         let has_sets = self.cluster.fence().sync;

@@ -17,18 +17,26 @@ const LEASED: &str = "leased-version";
 /// Its option for the master on record.
 const RECORDED: &str = "recorded-master";
 
-fn highest(seen: &BTreeMap<String, Fields>, name: &str) -> Option<u64> {
-    let versions = seen.values().filter_map(|it| it.get(name)?.parse().ok());
+fn highest<'a>(monitors: impl Iterator<Item = &'a Fields>, name: &str) -> Option<u64> {
+    let versions = monitors.filter_map(|it| it.get(name)?.parse().ok());
     versions.max()
 }
 
 /// Returns the newest records that a sentinel with these monitors has seen, and the version on its
 /// disk if it stores one. Any other id takes precedence over `own`.
 pub fn of(seen: &BTreeMap<String, Fields>, own: Option<ProductId>) -> (Stamp, Option<u64>) {
-    let ids = seen.values().filter_map(|it| it.get(ID)?.parse().ok());
+    of_monitors(seen.values(), own)
+}
+
+/// Like [`of`], for monitors without their names.
+pub fn of_monitors<'a>(
+    seen: impl Iterator<Item = &'a Fields> + Clone,
+    own: Option<ProductId>,
+) -> (Stamp, Option<u64>) {
+    let ids = seen.clone().filter_map(|it| it.get(ID)?.parse().ok());
     let id = ids.max_by_key(|it| Some(*it) != own);
-    let floors = seen.values().filter_map(leasing::floor);
-    let stored = highest(seen, VERSION);
+    let floors = seen.clone().filter_map(leasing::floor);
+    let stored = highest(seen.clone(), VERSION);
     let versions = floors.map(|it| it.version()).chain(highest(seen, LEASED));
     let version = versions.chain(stored).max().unwrap_or(0);
     (Stamp { id, version }, stored)
@@ -39,7 +47,7 @@ pub fn orders(stamp: Stamp, seen: &BTreeMap<String, Fields>) -> Vec<Order> {
     let Some(id) = stamp.id.map(String::from) else {
         return Vec::new();
     };
-    let mut version = highest(seen, VERSION).filter(|it| *it < stamp.version);
+    let mut version = highest(seen.values(), VERSION).filter(|it| *it < stamp.version);
     let order = |(name, fields): (&String, &Fields)| {
         let id = (*fields.get(ID)? != id).then(|| (ID, id.clone()));
         let version = version.take().map(|_| (VERSION, stamp.version.to_string()));

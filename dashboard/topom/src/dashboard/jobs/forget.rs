@@ -107,7 +107,7 @@ impl Forget {
             return Step::query(Query::Groups(vec![id]));
         }
         self.state = State::Asleep;
-        Step::Sleep(cx.now + CHECK_EVERY)
+        Step::Sleep(cx.now.next_beat(CHECK_EVERY))
     }
 
     fn shield(&mut self, cx: &Scope<'_>, group: u32, report: GroupReport) -> Step {

@@ -123,7 +123,7 @@ impl Job for MinReplicas {
                 }
             }
         }
-        Step::Sleep(cx.now + CHECK_EVERY)
+        Step::Sleep(cx.now.next_beat(CHECK_EVERY))
     }
 }
 

@@ -20,7 +20,7 @@ impl Job for RestoreAll {
     fn resume(&mut self, cx: &Scope<'_>, _: Results) -> Step {
         self.is_restoring = !self.is_restoring;
         if !self.is_restoring {
-            return Step::Sleep(cx.now + CHECK_EVERY);
+            return Step::Sleep(cx.now.next_beat(CHECK_EVERY));
         }
         let groups = cx.cluster.groups().map(|group| group.id);
         let groups = groups.filter(|id| !edit::lent(cx.cluster, *id, Lent::Promotion).is_empty());

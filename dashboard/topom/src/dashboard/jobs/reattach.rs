@@ -96,7 +96,7 @@ impl Job for Reattach {
             }
         }
         let Some(addr) = self.due.pop() else {
-            return Step::Sleep(cx.now + CHECK_EVERY);
+            return Step::Sleep(cx.now.next_beat(CHECK_EVERY));
         };
         self.state = State::Queueing;
         Step::store(&audit(&addr), move |it| edit::create_sync(it, &addr))

@@ -103,7 +103,7 @@ impl Job for Replace {
             }
             State::Acting(actions) => self.note(cx.now, actions, results),
         }
-        Step::Sleep(cx.now + CHECK_EVERY)
+        Step::Sleep(cx.now.next_beat(CHECK_EVERY))
     }
 }
 
