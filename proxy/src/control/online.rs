@@ -10,8 +10,9 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail};
 use codis_coordinator::OpenError;
 use codis_core::model::Topom;
-use codis_core::stamp::CONTRADICTED;
+use codis_core::stamp::{CONTRADICTED, UNWITNESSED};
 use codis_core::{json, paths, xauth};
+use codis_runtime::beat;
 use codis_runtime::http::Client;
 
 use super::Control;
@@ -72,8 +73,9 @@ pub async fn bring_online(
         if is_final(&error) {
             return Err(error);
         }
-        // A proxy without routes stays unready until the records are recovered.
-        if attempt >= tries && !error.to_string().contains(CONTRADICTED) {
+        // A proxy without routes stays unready until the records are recovered or confirmed.
+        let says = |text| error.to_string().contains(text);
+        if attempt >= tries && !says(CONTRADICTED) && !says(UNWITNESSED) {
             return Err(error.context(format!("not online after {tries} attempts")));
         }
         tracing::warn!(
@@ -94,7 +96,7 @@ pub async fn bring_online(
 pub async fn refresh_when_stale(control: &Control, dashboard: Option<&Dashboard>) -> Infallible {
     let mut was_stale = false;
     loop {
-        tokio::time::sleep(STALE_CHECK).await;
+        beat::next(STALE_CHECK).await;
         let mut groups = BTreeSet::from_iter(control.leases.stale_groups());
         // A dashboard of Codis 3.2 has no term, so its calls are not noticed.
         let was_led = control.witness().led_at.is_some();

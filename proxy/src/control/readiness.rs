@@ -17,9 +17,10 @@ use codis_core::api::{Limited, Usage};
 use codis_core::guard::Reads;
 use codis_core::resp::encode_command;
 use codis_core::time::Time;
+use codis_runtime::beat;
 use codis_runtime::tls;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Control;
 use crate::data::backend::{dial, retry};
@@ -175,16 +176,14 @@ impl Control {
             }
             // The grace period of a lease also runs while no balancer asks.
             self.findings();
-            tokio::time::sleep(TICK).await;
+            beat::next(TICK).await;
         }
     }
 
     async fn check_master(self: Arc<Self>, (group, address): (u32, String)) {
-        let mut ticks = interval(CHECK_PERIOD);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut stream, mut replies) = (None, 0);
         loop {
-            ticks.tick().await;
+            let began = Instant::now();
             let before = self.judge().view(self.uptime(), group);
             let links = self.shared.started().flat_map(|port| port.links());
             let links: Vec<Arc<LinkMetrics>> = links.filter(|it| *it.address == address).collect();
@@ -201,9 +200,15 @@ impl Control {
                 }
                 None => Ok(()),
             };
+            // A failure counts when the next check repeats it, which must not be at once.
+            let next = match result {
+                Ok(()) => beat::after(began, CHECK_PERIOD),
+                Err(_) => began + CHECK_PERIOD,
+            };
             let now = self.uptime();
             self.judge()
                 .handle_check(now, (group, &address), before, result);
+            sleep_until(next).await;
         }
     }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use codis_core::lease::{Answer, Claim};
 use codis_runtime::peer::{Error, Login, Peer};
-use codis_runtime::sentinels;
+use codis_runtime::{beat, sentinels};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::exchange::Exchange;
 use crate::control::Control;
@@ -68,7 +68,7 @@ impl Control {
             claimed.mark_unchanged();
             noted.mark_unchanged();
             // Anything recorded after this point has not been reported to the sentinel.
-            let sent = self.leases.now();
+            let (began, sent) = (Instant::now(), self.leases.now());
             let claims = self.leases.claims(sentinel);
             let number = sent.since_origin().as_nanos() as u64;
             let answers = match exchange.send(number, &claims).await {
@@ -101,7 +101,7 @@ impl Control {
                 // A sentinel that is busy with elections is asked less often.
                 (false, false) => pause.max(took.min(BUSY_PAUSE_MAX)),
                 // A lease counts from its request.
-                (false, true) => period.saturating_sub(took),
+                (false, true) => beat::after(began, period).duration_since(Instant::now()),
             };
             let is_news = tokio::select! {
                 _ = claimed.changed() => true,

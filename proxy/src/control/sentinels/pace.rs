@@ -6,7 +6,7 @@ use std::time::Duration;
 use codis_core::paths::monitored_group;
 use codis_core::time::Time;
 use codis_runtime::peer::{Error, Fields, Login};
-use codis_runtime::sentinels;
+use codis_runtime::{beat, sentinels};
 use tokio::task::JoinSet;
 
 use crate::control::Control;
@@ -21,8 +21,8 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 const ASK_AFTER_CHANGE: Duration = Duration::from_millis(50);
 /// How long an answer may take.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// The interval while the proxy's readiness depends on the answer.
-const ASK_IN_TROUBLE: Duration = Duration::from_millis(400);
+/// The interval while the proxy's readiness depends on the answer. It is two lease renewals.
+const ASK_IN_TROUBLE: Duration = Duration::from_nanos(1_000_000_000 / 3);
 
 /// Polls each of `sentinels` repeatedly. The tasks end when the set is dropped.
 pub fn ask_all(control: &Arc<Control>, sentinels: &[String], login: &Login) -> JoinSet<()> {
@@ -53,7 +53,7 @@ async fn ask(control: Arc<Control>, sentinel: String, login: Login) {
                 .handle_answer(now, &sentinel, views.collect());
         }
         loop {
-            tokio::time::sleep(ASK_IN_TROUBLE.min(pause)).await;
+            beat::next(ASK_IN_TROUBLE.min(pause)).await;
             if control.uptime().since(asked) >= pause || control.judge().needs_answers() {
                 break;
             }
