@@ -32,6 +32,11 @@ pub(super) struct Boot {
     pub(super) is_erased: bool,
     /// Its disk was emptied at some time.
     pub(super) was_erased: bool,
+    /// When it last lost power while it ran.
+    pub(super) cut_at: Option<Moment>,
+    /// It has started as a replica without keys, and has not synced since. Only an operator may
+    /// promote it.
+    pub(super) is_empty_replica: bool,
     /// Its `masteruser`.
     pub(super) binding: Option<Binding>,
     began: Option<Moment>,
@@ -47,6 +52,8 @@ impl Boot {
             master_of,
             is_erased: false,
             was_erased: false,
+            cut_at: None,
+            is_empty_replica: false,
             binding: None,
             began: None,
             answers: BTreeMap::new(),
@@ -65,7 +72,7 @@ impl Boot {
 
     /// The server has loaded the data of a master.
     pub(super) const fn note_sync(&mut self) {
-        self.is_erased = false;
+        (self.is_erased, self.is_empty_replica) = (false, false);
     }
 
     /// Records a sentinel's list of groups.
@@ -106,6 +113,7 @@ impl World {
             is_saved: false,
             is_erased: true,
             was_erased: true,
+            cut_at: member.boot.cut_at,
             began: member.boot.began,
             ..Boot::new(None)
         };
@@ -232,8 +240,10 @@ impl World {
     }
 
     fn run_server(&mut self, node: usize) {
-        let server = &mut self.nodes[node].node;
+        let member = &mut self.nodes[node];
+        let server = &mut member.node;
         server.start(self.now, &mut self.node_rng);
+        member.boot.is_empty_replica = !server.is_master() && server.data.keys == Some(0);
         let (follows, keys) = (&server.follows, server.data.keys);
         log!(
             self,

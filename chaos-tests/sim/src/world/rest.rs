@@ -50,7 +50,8 @@ impl World {
             let Member {
                 boot, is_on_record, ..
             } = &self.nodes[node];
-            !self.net.off[self.plan.node_host(node)] && !boot.is_erased && *is_on_record
+            let has_data = !boot.is_erased && !boot.is_empty_replica;
+            !self.net.off[self.plan.node_host(node)] && has_data && *is_on_record
         };
         self.sentinels.iter().filter(has_state).count() > self.sentinels.len() / 2
             && (0..self.groups.len()).all(|group| self.nodes_of(group).into_iter().any(is_good))

@@ -22,6 +22,8 @@ use crate::wire::{FIRST_SPARE, Server, ServerAnswer};
 pub(super) const POOL: usize = 999;
 /// The longest time from a poll to the commit that relies on it.
 const DECISION_MAX: Duration = Duration::from_secs(6);
+/// The same without any delay: the period of the polls, and the time for an answer.
+const POLL_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// Returns the addresses of the spares.
 pub(super) fn addresses(plan: &Plan) -> impl Iterator<Item = Addr> {
@@ -161,7 +163,15 @@ impl World {
             server.keys.get(*key) >= acked && !others.any(|it| it.node.keys.get(*key) >= acked)
         };
         let last = server.keys.keys().filter(is_last).min();
-        if let Some(key) = last {
+        // No dashboard can know of a fault between its poll and its commit. The keys are kept.
+        let is_too_late = |other: usize| {
+            let cut_at = self.nodes[other].boot.cut_at;
+            !self.nodes[other].is_on_record
+                || cut_at.is_some_and(|at| self.now.since(at) < POLL_AGE_MAX)
+        };
+        if self.nodes_of(server.group).into_iter().all(is_too_late) {
+            log!(self, "its group has just lost power");
+        } else if let Some(key) = last {
             let text = format!("n{} has the last copy of {key:?}, and is removed", node + 1);
             self.fail(Rule::LastCopy, text);
         }

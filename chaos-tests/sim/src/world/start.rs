@@ -172,7 +172,11 @@ impl World {
         }
         process.life += 1;
         process.turn += 1;
-        process.clock = Clock::new(self.now, origin, rate);
+        process.clock = match self.plan.seed % 1000 {
+            // With synchronised clocks, all sentinels send their periodic requests at once.
+            700.. => Clock::new(Moment(0), Duration::from_secs(1000), 1_000_000),
+            _ => Clock::new(self.now, origin, rate),
+        };
         let settings = Settings {
             myid: process.id.clone(),
             announce_port: SENTINEL_PORT,

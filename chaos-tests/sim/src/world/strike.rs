@@ -277,6 +277,9 @@ impl World {
         self.stats.crashes += 1;
         let member = &mut self.nodes[node];
         member.node.life = Life::Dead;
+        if blow == Blow::PowerOff {
+            member.boot.cut_at = Some(self.now);
+        }
         member.turn += 1;
         member.inbox.clear();
         member.jobs.clear();

@@ -18,15 +18,15 @@ const SEARCH: u64 = 2_000;
 /// prints the seeds.
 const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 13] = [
     (Sabotage::PopsAtServer, Rule::LostJob, Profile::Apps, 36),
-    (Sabotage::ClaimsAsPops, Rule::DoubleClaim, Profile::Apps, 4),
+    (Sabotage::ClaimsAsPops, Rule::DoubleClaim, Profile::Apps, 5),
     (Sabotage::NoProbes, Rule::SilentGap, Profile::Apps, 38),
     (Sabotage::AnyMarker, Rule::SilentGap, Profile::Apps, 15148),
-    (Sabotage::SilentSwitch, Rule::SilentGap, Profile::Apps, 28),
+    (Sabotage::SilentSwitch, Rule::SilentGap, Profile::Apps, 207),
     (
         Sabotage::UnleasedSubscribers,
         Rule::SilentGap,
         Profile::Apps,
-        77,
+        43,
     ),
     (
         Sabotage::UncheckedCalls,

@@ -85,9 +85,14 @@ fn rare_sequences_break_no_rule() {
         // A new sentinel reaches only the one that has missed a failover.
         (4965, Profile::Repairs, "the step Add(3) is complete"),
         // A dashboard with older records reaches only a proxy that has no table.
-        (12522, Profile::Rollback, "verdict: Stale"),
+        (12522, Profile::Rollback, "the records go from version"),
         // A monitor that is still without settings sees the return of a former master first.
         (19436, Profile::Runbook, "+failover-loss"),
+        // The old master returns with more writes while its successor is promoted.
+        (8124, Profile::Fence, "has answered during the promotion"),
+        // After a power cut, the only two sentinels have floors but no version.
+        (10692, Profile::Power, "leads under Some(Term(2))"),
+        (8207, Profile::Spares, "its group has just lost power"),
         (7485, Profile::Confirmed, "a sweep has ended the late copy"),
         (
             6995,

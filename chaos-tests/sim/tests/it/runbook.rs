@@ -7,7 +7,7 @@ use codis_sim::sabotage::Sabotage;
 use crate::runs;
 
 /// Seeds of each profile.
-const SEEDS: u64 = 10;
+const SEEDS: u64 = 11;
 
 #[test]
 fn promotions_are_forced_while_sentinels_are_added_and_removed() {
