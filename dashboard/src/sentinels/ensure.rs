@@ -77,14 +77,7 @@ impl SentinelSync {
             forget(context, audit, &self.addr).await?;
             return Err(Error::Refused(why));
         }
-        let info = peer.info().await?;
-        let run_id = info.get("run_id").map_or("", String::as_str);
-        self.list.handle_connected(run_id);
-        let mut seen = monitors(settings, &mut peer).await?;
-        witnesses::testify_sentinel(context, &self.addr, &seen).await;
-        witnesses::check_sentinel(context, &self.addr, &seen).map_err(Error::Refused)?;
-        // The floors that it has before any order show whether it has kept its state.
-        self.report_leasing(context, &seen).await;
+        let mut seen = self.examine(context, &mut peer).await?;
         let newer;
         let (mut cluster, mut held) = (cluster, BTreeMap::new());
         if wanted.iter().any(|one| !seen.contains_key(&one.name)) {
@@ -132,6 +125,23 @@ impl SentinelSync {
         held.into_values()
             .next()
             .map_or(Ok(()), |why| Err(Error::Refused(why)))
+    }
+
+    /// Returns the sentinel's monitors, after the machine has learnt what they show.
+    async fn examine(
+        &mut self,
+        context: &Context,
+        peer: &mut Peer,
+    ) -> Result<BTreeMap<String, Fields>, Error> {
+        let info = peer.info().await?;
+        let run_id = info.get("run_id").map_or("", String::as_str);
+        self.list.handle_connected(run_id);
+        let seen = monitors(&context.settings, peer).await?;
+        witnesses::testify_sentinel(context, &self.addr, &seen).await;
+        witnesses::check_sentinel(context, &self.addr, &seen).map_err(Error::Refused)?;
+        // The floors that it has before any order show whether it has kept its state.
+        self.report_leasing(context, &seen).await;
+        Ok(seen)
     }
 
     /// Reports to the dashboard's machine whether the sentinel can fence slot tables.
