@@ -172,6 +172,8 @@ export const FINDINGS = {
   "Start it. If it runs but stays offline, send it the slots again.": "请启动它。如果它在运行但一直未上线，请向它重新下发 slot。",
   "Proxy {addr} is not online.": "Proxy {addr} 未上线。",
   "Send it the slots again.": "请向它重新下发 slot。",
+  "The dashboard sends no slots to proxy {addr} yet.": "Dashboard 暂不向 proxy {addr} 下发 slot。",
+  "Start the sentinels that do not answer. They must confirm the records first.": "请启动无响应的 sentinel。它们必须先确认记录。",
   "Writes through proxy {addr} fail.": "经由 proxy {addr} 的写入失败。",
   "Its clients get errors.": "它的客户端会收到错误。",
   "Proxy {addr} has different routes than the dashboard.": "Proxy {addr} 的路由与 dashboard 不一致。",

@@ -101,11 +101,9 @@ fn resend(seen: &Observed<'_>, symptom: Symptom, proxy: &Proxy) -> Symptom {
     if report.is_none_or(|it| it.slots_error != UNWITNESSED) {
         return reinit(symptom, proxy);
     }
+    let addr = &proxy.admin_addr;
     symptom
-        .summary(format!(
-            "The dashboard sends no slots to proxy {} yet.",
-            proxy.admin_addr
-        ))
+        .summary(format!("The dashboard sends no slots to proxy {addr} yet."))
         .advice("Start the sentinels that do not answer. They must confirm the records first.")
         .caused_by(Code::NoQuorum, "")
 }
