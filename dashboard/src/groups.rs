@@ -10,6 +10,7 @@ pub use crate::deprecated::reattach;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::stamp::UNWITNESSED;
 use codis_runtime::host;
 use codis_topom::{Cluster, Refusal, edit, identities};
 
@@ -150,6 +151,9 @@ pub async fn settled_within(
     let behind = context.state.push(slots.to_vec(), revision, limit).await;
     match behind.iter().find(|behind| behind.peer.blocks()) {
         None => Ok(()),
+        Some(Behind { token, .. }) if !context.lease.is_witnessed() => Err(Failure::new(format!(
+            "proxy-[{token}] resync slots failed: {UNWITNESSED}"
+        ))),
         Some(Behind { token, .. }) => {
             Err(Failure::new(format!("proxy-[{token}] resync slots failed")))
         }

@@ -37,6 +37,7 @@ struct Inner {
     refused: watch::Sender<Option<Refused>>,
     refusals: Refusals,
     trust: watch::Sender<Trust>,
+    is_witnessed: AtomicBool,
 }
 
 /// A report that another dashboard is the leader.
@@ -59,6 +60,7 @@ impl Lease {
                 until: AtomicU64::new(0),
                 over: CancellationToken::new(),
                 denied: AtomicBool::new(false),
+                is_witnessed: AtomicBool::new(false),
                 tasks: TaskTracker::new(),
                 refused: watch::Sender::new(None),
                 refusals,
@@ -108,10 +110,18 @@ impl Lease {
     }
 
     /// Sets whether the records may be acted on.
-    pub(crate) fn set_trust(&self, trust: &Trust) {
+    pub(crate) fn set_trust(&self, trust: &Trust, is_witnessed: bool) {
+        self.inner
+            .is_witnessed
+            .store(is_witnessed, Ordering::Release);
         if *self.inner.trust.borrow() != *trust {
             self.inner.trust.send_replace(trust.clone());
         }
+    }
+
+    /// Returns true if enough sentinels have confirmed the records.
+    pub(crate) fn is_witnessed(&self) -> bool {
+        self.inner.is_witnessed.load(Ordering::Acquire)
     }
 
     /// Returns the process that contradicts the records, if there is one.

@@ -81,9 +81,10 @@ async fn recover_by(
         .stamps()
         .any(|it| cluster.stamp().conflict(it).is_some());
     if !(is_empty || conflicts || context.lease.objection().is_some()) {
+        let report = masters::find_misplaced(context, cluster, evidence).await;
         return Ok(Recovery {
             witnesses,
-            ..Recovery::default()
+            ..report
         });
     }
     evidence.names = names(cluster, &evidence).await;
@@ -288,6 +289,7 @@ async fn ask_proxy(context: &Context, addr: &str) -> Result<Answer, String> {
         sentinels: stats.sentinels.servers,
         peers: is_current.then_some(known.peers),
         write_ack: stats.write_ack.unwrap_or(0),
+        is_fenced: stats.fenced,
     };
     let rival = known
         .dashboards

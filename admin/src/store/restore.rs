@@ -122,6 +122,11 @@ fn notes(dump: &Dump, product: &str) -> Vec<String> {
             ));
         }
     }
+    if dump.ha.contains_key("product") {
+        let text = "slots that have migrated since the dump return to their old groups; start a \
+                    dashboard, and run codis-admin records recover before you start any proxy";
+        notes.push(text.to_owned());
+    }
     let foreign = |name: &&str| !name.is_empty() && *name != product;
     let mut names = dump.proxy.iter().map(|proxy| proxy.product_name.as_str());
     if let Some(other) = names.find(foreign) {

@@ -54,7 +54,10 @@ async fn until_migrated(product: &Product) {
         "the slots have migrated, and their old keys are gone",
         async || {
             let slots = product.board.stats().await.slots;
-            let actions = product.bed.record(&paths::ha_slot_action(PRODUCT)).unwrap();
+            let actions = product
+                .bed
+                .record(&paths::ha_slot_action(PRODUCT))
+                .unwrap_or_default();
             slots
                 .iter()
                 .all(|it| it.action.state == ActionState::Nothing)
@@ -292,7 +295,7 @@ async fn a_running_dashboard_notices_that_its_coordinator_went_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dump_that_no_process_contradicts_needs_no_recovery() {
+async fn the_keys_reveal_a_migration_that_no_process_remembers() {
     let mut product = Product::groups(&[1, 1]).proxies(1).start().await;
     write_keys(product.data());
     let promote = format!("codis-admin group promote 1 {}", product.groups[0][1].addr);
@@ -307,6 +310,8 @@ async fn a_dump_that_no_process_contradicts_needs_no_recovery() {
     let file = product.bed.path("dump");
     std::fs::write(&file, dump).unwrap();
     run(&product.board, "codis-admin server set maxmemory 1gb", &[]);
+    run(&product.board, "codis-admin slots move 100-115 --to 2", &[]);
+    until_migrated(&product).await;
 
     product.board.process.kill();
     product.proxies[0].process.kill();
@@ -320,9 +325,21 @@ async fn a_dump_that_no_process_contradicts_needs_no_recovery() {
         "codis-admin --config-restore={} {place} --confirm",
         file.display()
     );
-    run(&product.board, &restore, &[]);
+    let restored = attempt(&product.board, &restore, &[]);
+    let (note, check) = (
+        String::from_utf8_lossy(&restored.stderr),
+        "codis-admin records recover",
+    );
+    assert!(
+        restored.status.success() && note.contains(check),
+        "{restored:?}"
+    );
     product.board.process.restart().unwrap();
     product.board.online().await;
+    let printed = shown(&product.board, check, &[]);
+    let advice = printed.lines().find_map(|it| it.split_once(", run "));
+    run(&product.board, advice.expect(&printed).1, &[]);
+    assert!(!shown(&product.board, check, &[]).contains("slots assign"));
     let proxy = registered(&mut product, false).await;
     until_writes(&proxy.data, "later").await;
     assert_keys(&mut Client::connect(&proxy.data));

@@ -47,14 +47,13 @@ impl SentinelSync {
         &mut self,
         now: Time,
         wanted: &[Wanted],
-        (settings, cluster): (&Settings, &Cluster),
+        (context, cluster): (&Context, &Cluster),
         seen: &BTreeMap<String, Fields>,
     ) -> Plan {
-        let mut plan = self
-            .list
-            .compare(now, wanted, &options(settings, cluster), seen, false);
+        let options = options(&context.settings, cluster);
+        let mut plan = self.list.compare(now, wanted, &options, seen, false);
         plan.orders.extend(stamps::recorded_masters(wanted, seen));
-        plan.orders.extend(stamps::orders(cluster.stamp(), seen));
+        plan.orders.extend(stamp_orders(context, cluster, seen));
         self.list.handle_plan(now, &plan);
         plan
     }
@@ -116,7 +115,7 @@ impl SentinelSync {
                 break;
             }
         }
-        let stamp = stamps::orders(cluster.stamp(), &seen);
+        let stamp = stamp_orders(context, cluster, &seen);
         if store_stamp(context, audit, &mut peer, &stamp).await? {
             seen = monitors(settings, &mut peer).await?;
             witnesses::testify_sentinel(context, &self.addr, &seen).await;
@@ -198,6 +197,15 @@ async fn record_masters(
         optional(outcome.map(|_| Value::Nil))?;
     }
     Ok(!all.is_empty())
+}
+
+fn stamp_orders(
+    context: &Context,
+    cluster: &Cluster,
+    seen: &BTreeMap<String, Fields>,
+) -> Vec<Order> {
+    let stamp = stamps::to_store(cluster.stamp(), context.lease.is_witnessed());
+    stamps::orders(stamp, seen)
 }
 
 /// Sends the orders that store the stamp. Returns false if there are none.

@@ -112,7 +112,7 @@ impl Known {
                 .iter()
                 .map(|(name, monitored)| (name.clone(), monitored.master.clone()))
                 .collect();
-            let product = (&context.settings, &*view.cluster);
+            let product = (context, &*view.cluster);
             let plan = self.sync.compare(now, &wanted, product, &seen);
             if plan.orders.is_empty() {
                 self.sync.report_leasing(context, &seen).await;

@@ -14,12 +14,14 @@ use codis_core::pins::Pins;
 use codis_core::records::{Fence, LeavingSentinels, ServerSettings};
 use codis_core::server_settings::Values;
 use codis_core::slot::SlotId;
-use codis_core::stamp::{ProductId, ProductRecord, Stamp};
+use codis_core::stamp::{Conflict, ProductId, ProductRecord, Stamp};
 use codis_core::table::Revision;
 use codis_core::write_ack::WriteAck;
 
-use crate::watchlist::{Fields, Leasing, WRITE_ACK_SYNC};
+use crate::watchlist::{Fields, Leasing, WRITE_ACK_SYNC, stamps};
 use crate::{Change, Cluster, edit};
+
+pub use slots::misplaced;
 
 /// How far [`keep`] raises the version, so that it also passes that of a witness that is down.
 const KEEP_JUMP: u64 = 100_000;
@@ -49,6 +51,8 @@ pub struct ProxyEvidence {
     pub peers: Option<Vec<String>>,
     /// The number of replicas that must have a write.
     pub write_ack: u16,
+    /// The slot fence covers it, so the product uses leases.
+    pub is_fenced: bool,
 }
 
 /// What a sentinel knows.
@@ -193,6 +197,15 @@ impl Evidence {
             || leasing.count() > proxy.sentinels.len() / 2
     }
 
+    /// Returns true if most sentinels of `cluster` have answered with a version from their disks.
+    fn has_stored_majority(&self, cluster: &Cluster) -> bool {
+        let all = &cluster.sentinel().servers;
+        let stored = self.sentinels.iter().filter(|it| {
+            all.contains(&it.addr) && stamps::of_monitors(it.monitors.values(), None).1 > Some(0)
+        });
+        stored.count() > all.len() / 2
+    }
+
     fn newest_sentinel(&self) -> Option<&SentinelEvidence> {
         let monitoring = self.sentinels.iter().filter(|it| !it.monitors.is_empty());
         monitoring.max_by_key(|it| it.stamp.version)
@@ -252,9 +265,21 @@ pub fn plan(
     changes.extend(proxies(cluster, evidence, &mut report));
     changes.extend(guards(cluster, evidence, mode, &mut report));
     changes.extend(settings(cluster, evidence, &mut report));
-    let step = match slots::abandons_copy(evidence) {
-        true => RELEASE_JUMP,
-        false => 1,
+    let mut after = cluster.clone();
+    changes.iter().for_each(|it| after.apply(it));
+    let step = if slots::abandons_copy(evidence) {
+        RELEASE_JUMP
+    } else if after.fence().leases && !evidence.has_stored_majority(&after) {
+        let text = "changes that only the silent sentinels know: no slots are sent until a \
+                    majority has confirmed these records";
+        let is_silent = |addr: &String| evidence.sentinels.iter().all(|it| it.addr != *addr);
+        if after.sentinel().servers.iter().any(is_silent) {
+            report.unknown.push(text.to_owned());
+        }
+        // A higher version could hide that one of them is ahead.
+        0
+    } else {
+        1
     };
     let stamp = above(cluster, evidence, step);
     changes.push(Change::PutProduct(ProductRecord { stamp, digest: 0 }));
@@ -273,9 +298,14 @@ pub fn keep(cluster: &Cluster, evidence: &Evidence) -> Change {
 
 fn above(cluster: &Cluster, evidence: &Evidence, step: u64) -> Stamp {
     let (own, seen) = (cluster.stamp(), evidence.newest());
+    // The version of other records says nothing about these witnesses.
+    let highest = match own.conflict(seen) {
+        Some(Conflict::Foreign) if step == 0 => seen.version,
+        Some(_) | None => own.version.max(seen.version),
+    };
     Stamp {
         id: seen.id.or(own.id),
-        version: own.version.max(seen.version).saturating_add(step),
+        version: highest.saturating_add(step),
     }
 }
 
@@ -366,6 +396,17 @@ fn guards(
     if seen.is_empty() && (cluster.fence().leases || evidence.newest_proxy().is_none()) {
         return None;
     }
+    let before = crate::write_ack::mode(cluster, file);
+    let is_fenced = evidence.proxies.iter().any(|it| it.is_fenced);
+    if seen.is_empty() && is_fenced {
+        let text = format!("the write mode, which only the sentinels know: it is now {before}");
+        report.unknown.push(text);
+        return Some(Change::PutFence(Fence {
+            leases: true,
+            sync: before == WriteAck::Sync,
+            ..cluster.fence().clone()
+        }));
+    }
     let is_on = |it: &Fields| it.get(WRITE_ACK_SYNC).is_some_and(|it| it == "yes");
     let sync = seen.values().any(is_on);
     let of_sentinels = seen.values().find_map(|it| it.get("write-ack-replicas"));
@@ -373,14 +414,16 @@ fn guards(
     let number = of_proxy
         .or(of_sentinels.cloned())
         .and_then(|it| it.parse().ok());
-    let before = crate::write_ack::mode(cluster, file);
     let mode = if sync { Some(WriteAck::Sync) } else { number };
     let mode = mode.filter(|it| *it != before);
     report
         .changes
         .extend(mode.map(|mode| format!("write mode: {before} -> {mode}")));
     let fence = Fence {
-        leases: sync || cluster.fence().leases || Leasing::of(&seen).0 == Leasing::Ready,
+        leases: sync
+            || is_fenced
+            || cluster.fence().leases
+            || Leasing::of(&seen).0 == Leasing::Ready,
         proxies: cluster.fence().proxies.clone(),
         write_ack: mode.or(cluster.fence().write_ack),
         sync,

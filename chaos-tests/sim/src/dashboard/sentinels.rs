@@ -147,7 +147,8 @@ impl Process {
             if round.orders.iter().all(|it| !is_monitored(it, &seen)) {
                 round.orders.extend(plan.orders);
             }
-            round.orders.extend(stamps::orders(cluster.stamp(), &seen));
+            let stamp = stamps::to_store(stamp, self.machine.is_witnessed());
+            round.orders.extend(stamps::orders(stamp, &seen));
             round.passes += 1;
         }
         known.polled = Some(monitors);

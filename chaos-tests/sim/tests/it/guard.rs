@@ -53,7 +53,7 @@ const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 13] = [
         Sabotage::NeverOvertaken,
         Rule::Reordered,
         Profile::Confirmed,
-        0,
+        8,
     ),
 ];
 

@@ -72,6 +72,12 @@ impl Batch {
         self.members.is_empty()
     }
 
+    /// Returns true if a decision repairs the records. It chooses their version itself.
+    fn has_recovery(&self) -> bool {
+        let mut members = self.members.iter();
+        members.any(|it| matches!(it.caller, Caller::Recovery(_)) && it.decided.is_ok())
+    }
+
     /// What is to be stored.
     pub fn changes(&self) -> &[Change] {
         &self.changes
@@ -117,6 +123,7 @@ impl Batch {
         }
         if self.changes.iter().any(Change::is_stored) {
             self.derive(edit::tidy_placement(&self.cluster));
+            let new_id = new_id.filter(|_| !self.has_recovery());
             self.derive(new_id.and_then(|id| stamp::follow(&self.cluster, id)));
         }
     }

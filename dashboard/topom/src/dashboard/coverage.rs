@@ -45,7 +45,9 @@ impl Coverage {
     }
 
     /// Stores the record if it is outdated.
-    pub fn run(&mut self, cx: &mut Context) {
+    ///
+    /// The end of leases also ends the wait for witnesses, so no single sentinel may cause it then.
+    pub fn run(&mut self, cx: &mut Context, is_witnessed: bool) {
         self.retry_at.take_if(|at| *at <= cx.now);
         if self.is_storing || self.retry_at.is_some() {
             return;
@@ -53,7 +55,7 @@ impl Coverage {
         let cluster = cx.records.cluster();
         let on_record = &cluster.sentinel().servers;
         self.sentinels.retain(|addr, _| on_record.contains(addr));
-        let leases = self.uses_leases(cluster);
+        let leases = self.uses_leases(cluster) || (self.is_enabled && !is_witnessed);
         let tokens = cluster.proxies().map(|proxy| &proxy.token);
         let covered = tokens.filter(|token| {
             let stored = cluster.fence().proxies.contains(*token);

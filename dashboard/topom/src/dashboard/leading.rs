@@ -66,8 +66,7 @@ impl Leading {
         (settings, write_ack, new_id, spares): (&Settings, WriteAck, Option<ProductId>, Policy),
         calls: Calls,
     ) -> Self {
-        let mut records = Owner::new(term, records, settings.commit_max);
-        records.keep_stamp(new_id);
+        let records = Owner::new(term, records, settings.commit_max);
         let (cluster, layout) = (records.cluster().clone(), records.view().layout.clone());
         Self {
             cx: Context {
@@ -115,8 +114,8 @@ impl Leading {
     /// Has each part do what it can; false when none did anything that concerns another one.
     fn round(&mut self) -> bool {
         let (now, cx) = (self.cx.now, &mut self.cx);
-        if self.witnesses.have_seen_newer(cx.records.cluster()) {
-            // The edits that have waited for this reload must be refused too.
+        if self.witnesses.are_replaced(cx.records.cluster()) {
+            // The new verdict must apply to the edits in the queue too.
             self.witnesses.run(cx);
         }
         cx.records.run(now, &mut cx.calls);
@@ -160,8 +159,8 @@ impl Leading {
     fn act(&mut self) -> bool {
         let (now, cx) = (self.cx.now, &mut self.cx);
         self.sentinels.run(cx);
-        self.coverage.run(cx);
         let permit_slots = self.witnesses.permit_slots();
+        self.coverage.run(cx, permit_slots);
         if permit_slots {
             cx.proxies
                 .call(now, &cx.records.view().layout, &mut cx.calls);

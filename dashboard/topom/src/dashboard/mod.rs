@@ -270,6 +270,11 @@ impl Dashboard {
         self.leading.as_ref().map(|it| it.witnesses.trust())
     }
 
+    /// Returns true if this dashboard leads, and enough sentinels have confirmed its records.
+    pub fn is_witnessed(&self) -> bool {
+        self.leading.iter().any(|it| it.witnesses.permit_slots())
+    }
+
     /// Returns true if all decisions are stored.
     pub fn is_settled(&self) -> bool {
         let leading = self.leading.as_ref();

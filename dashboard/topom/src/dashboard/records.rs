@@ -146,7 +146,7 @@ impl Owner {
         }
     }
 
-    /// Keeps the stamp of the records from now on. A product without an id gets `new_id`.
+    /// Sets the id for a product that has none. With `None`, commits leave the stamp unchanged.
     pub const fn keep_stamp(&mut self, new_id: Option<ProductId>) {
         self.new_id = new_id;
     }

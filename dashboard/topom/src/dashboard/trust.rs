@@ -2,7 +2,7 @@
 //!
 //! A *witness* is a proxy or a sentinel, which shows the stamp of the newest records that it has
 //! seen. A term changes nothing until the witnesses were asked, and nothing while one contradicts
-//! the records. Sending slots and deleting keys need more than that: see
+//! the records. Sending slots, raising the version and deleting keys need more than that: see
 //! [`Witnesses::permit_slots`] and [`Witnesses::proof`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use codis_core::api::Slot;
 use codis_core::model::ActionState;
-use codis_core::stamp::{Conflict, Objection, ProductId, Stamp, UNWITNESSED};
+use codis_core::stamp::{Conflict, Objection, ProductId, ProductRecord, Stamp, UNWITNESSED};
 use codis_core::table::{Revision, Route};
 use codis_core::time::Time;
 
@@ -24,6 +24,8 @@ use crate::{Cluster, stamp};
 const CHECK_MAX: Duration = Duration::from_millis(1500);
 /// How long the word of another product's process counts. Such a proxy repeats it more often.
 const FOREIGN_FOR: Duration = Duration::from_secs(15);
+/// The pause before a failed commit of the version is retried.
+const STAMP_RETRY: Duration = Duration::from_secs(5);
 
 /// Whether the dashboard acts on its records.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,6 +87,19 @@ struct Known {
     had_version: bool,
 }
 
+impl Known {
+    /// Returns true if this sentinel has not lost what it knew. A floor proves that only if it
+    /// predates stored versions, because a leader sends floors before it has its witnesses.
+    fn has_state(&self, first_floor: Option<&Revision>) -> bool {
+        let floor = first_floor.filter(|it| **it > Revision::ZERO);
+        match self.stored {
+            Some(0) => floor.is_some_and(|it| it.version() == 0),
+            Some(_) => true,
+            None => self.had_version || floor.is_some(),
+        }
+    }
+}
+
 /// The testimonies of one term.
 #[derive(Debug)]
 pub struct Witnesses {
@@ -93,8 +108,8 @@ pub struct Witnesses {
     trust: Trust,
     check_until: Time,
     known: BTreeMap<Witness, Known>,
-    /// Whether each sentinel had a floor when this term first looked, and so had kept its state.
-    had_floor: BTreeMap<String, bool>,
+    /// The highest floor of each sentinel before this term has sent it one.
+    first_floors: BTreeMap<String, Revision>,
     /// The tokens of the proxies that have answered or failed.
     asked: BTreeSet<String>,
     /// A witness that has seen newer records. That stays true when it stops.
@@ -103,8 +118,12 @@ pub struct Witnesses {
     highest: u64,
     /// An operator has repaired or confirmed the records in this term.
     is_confirmed: bool,
-    /// The version with which this term began, until enough sentinels have agreed with it.
-    unwitnessed: Option<u64>,
+    /// Enough sentinels have agreed with the records since they were loaded or recovered.
+    is_witnessed: bool,
+    /// The stamp record with which that wait began.
+    began_with: ProductRecord,
+    /// When to check next that the version covers the contents of the records.
+    stamp_at: Option<Time>,
 }
 
 impl Witnesses {
@@ -114,14 +133,14 @@ impl Witnesses {
             trust: new_id.map_or(Trust::Trusted, |_| Trust::Checking),
             check_until: now + CHECK_MAX,
             known: BTreeMap::new(),
-            had_floor: BTreeMap::new(),
+            first_floors: BTreeMap::new(),
             asked: BTreeSet::new(),
             newer: None,
             highest: 0,
             is_confirmed: new_id.is_none(),
-            unwitnessed: new_id
-                .map(|_| cluster.stamp().version)
-                .filter(|_| cluster.fence().leases),
+            is_witnessed: new_id.is_none(),
+            began_with: cluster.product(),
+            stamp_at: Some(now),
         }
     }
 
@@ -134,7 +153,7 @@ impl Witnesses {
     /// A floor precedes its flip, so records from before that flip would pass it in a new term.
     /// Only the sentinels that have granted leases since then can reveal such records.
     pub const fn permit_slots(&self) -> bool {
-        self.unwitnessed.is_none()
+        self.is_witnessed
     }
 
     /// Handles what a witness has shown.
@@ -144,11 +163,7 @@ impl Witnesses {
             stamp,
             stored,
         } = testimony;
-        let (mut own, before) = (cx.records.cluster().stamp(), self.known.get(&witness));
-        if let (Some(version), None) = (self.unwitnessed, before) {
-            // It has none of this term's changes, which must not hide that it is ahead.
-            own.version = version;
-        }
+        let (own, before) = (cx.records.cluster().stamp(), self.known.get(&witness));
         if own.conflict(stamp) == Some(Conflict::Newer) {
             self.newer.get_or_insert_with(|| witness.to_string());
         }
@@ -163,9 +178,7 @@ impl Witnesses {
 
     /// Handles the highest floor of a sentinel.
     pub fn handle_floor(&mut self, sentinel: String, floor: Revision) {
-        self.had_floor
-            .entry(sentinel)
-            .or_insert(floor > Revision::ZERO);
+        self.first_floors.entry(sentinel).or_insert(floor);
     }
 
     /// Handles the poll of a proxy on record.
@@ -213,13 +226,17 @@ impl Witnesses {
     /// Forgets all objections, after an operator has repaired or confirmed the records.
     pub fn handle_recovered(&mut self) {
         self.known.clear();
-        self.unwitnessed = None;
         (self.newer, self.highest, self.is_confirmed) = (None, 0, true);
     }
 
-    /// Returns true if this dashboard has had newer records than these.
-    pub fn have_seen_newer(&self, cluster: &Cluster) -> bool {
-        cluster.stamp().version < self.highest
+    /// Returns true if the records have gone back or were recovered since the last verdict.
+    pub fn are_replaced(&self, cluster: &Cluster) -> bool {
+        cluster.stamp().version < self.highest || self.are_recovered(cluster)
+    }
+
+    /// A recovery stores no digest. Its commit may take effect even after an error.
+    fn are_recovered(&self, cluster: &Cluster) -> bool {
+        cluster.product().digest == 0 && cluster.product() != self.began_with
     }
 
     /// Updates the verdict.
@@ -234,36 +251,55 @@ impl Witnesses {
                 .get_or_insert_with(|| "this dashboard".to_owned());
         }
         self.highest = self.highest.max(version);
-        self.unwitnessed = self
-            .unwitnessed
-            .filter(|it| !self.would_reveal_flip(&cluster, *it));
-        self.known.retain(|it, known| {
-            // A sentinel that was removed may have this term's version when it is added again.
-            let may_return = self.unwitnessed.is_some() && known.stamp.id == cluster.stamp().id;
-            is_listed(&cluster, it) || may_return || cx.now < known.at + FOREIGN_FOR
-        });
+        if self.are_recovered(&cluster) {
+            // The recovery may have missed a sentinel that knows more.
+            self.known.clear();
+            self.began_with = cluster.product();
+            (self.is_witnessed, self.stamp_at) = (false, Some(cx.now));
+        }
+        self.is_witnessed = self.is_witnessed || self.would_reveal_flip(&cluster);
+        // Changes to outdated records must not lift their version to that of a silent witness.
+        cx.records.keep_stamp(self.is_witnessed.then_some(new_id));
+        self.known
+            .retain(|it, known| is_listed(&cluster, it) || cx.now < known.at + FOREIGN_FOR);
         let is_checking = self.trust == Trust::Checking && cx.now < self.check_until;
         let trust = match self.objection(cx.now, &cluster) {
             Some(objection) => Trust::Outdated(objection),
             None if is_checking && !self.has_enough_answers(&cluster) => Trust::Checking,
             None => Trust::Trusted,
         };
-        if trust == self.trust {
+        if trust != self.trust {
+            self.set_trust(cx, trust);
+        }
+        if self.trust == Trust::Trusted && self.is_witnessed {
+            self.raise_version(cx, new_id);
+        }
+    }
+
+    /// Raises the version if the records have changed without it: during the wait for witnesses, or
+    /// by a dashboard without stamps.
+    fn raise_version(&mut self, cx: &mut Context, new_id: ProductId) {
+        if self.stamp_at.is_none_or(|at| at > cx.now) {
             return;
         }
+        if stamp::follow(cx.records.cluster(), new_id).is_some() {
+            let decide = move |it: &Cluster| Ok(Vec::from_iter(stamp::follow(it, new_id)));
+            let what = "cannot store the version of the records";
+            cx.records.note(what, "records/stamp".to_owned(), decide);
+            self.stamp_at = Some(cx.now + STAMP_RETRY);
+        } else if cx.records.is_idle() {
+            self.stamp_at = None;
+        }
+    }
+
+    fn set_trust(&mut self, cx: &mut Context, trust: Trust) {
         if let Trust::Outdated(objection) = &trust {
             tracing::error!("{objection}");
             cx.records.set_refusal(Some(objection.to_string()));
         } else {
             cx.records.set_refusal(None);
-            if !self.permit_slots() {
+            if !self.is_witnessed {
                 tracing::warn!("{UNWITNESSED}");
-            }
-            // Records of an earlier version, or ones that a dashboard without stamps has changed.
-            if stamp::follow(&cluster, new_id).is_some() {
-                let decide = move |it: &Cluster| Ok(Vec::from_iter(stamp::follow(it, new_id)));
-                let what = "cannot store the version of the records";
-                cx.records.note(what, "records/stamp".to_owned(), decide);
             }
         }
         self.trust = trust;
@@ -327,19 +363,13 @@ impl Witnesses {
         }
     }
 
-    /// Returns true if no further sentinel is needed to reveal a flip after `version`. One that has
-    /// lost its state reveals nothing.
-    fn would_reveal_flip(&self, cluster: &Cluster, version: u64) -> bool {
-        let all = &cluster.sentinel().servers;
+    /// Returns true if no further sentinel is needed to reveal a flip that the records lack.
+    fn would_reveal_flip(&self, cluster: &Cluster) -> bool {
+        let (all, own) = (&cluster.sentinel().servers, cluster.stamp());
         let have_state = all.iter().filter_map(|addr| {
             let known = self.known.get(&Witness::Sentinel(addr.clone()))?;
-            let is_own = cluster.stamp().conflict(known.stamp).is_none();
-            Some(
-                is_own
-                    && (known.had_version
-                        || version == 0
-                        || self.had_floor.get(addr) == Some(&true)),
-            )
+            let has_state = own.version == 0 || known.has_state(self.first_floors.get(addr));
+            Some(has_state && own.conflict(known.stamp).is_none())
         });
         !cluster.fence().leases
             || have_state.clone().count() == all.len()

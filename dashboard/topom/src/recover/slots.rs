@@ -160,25 +160,73 @@ fn by_keys(evidence: &Evidence, slot: u16, known: (u32, u32)) -> Result<(u32, u3
     }
 }
 
-/// Describes the keys that groups have of slots which other groups serve.
+/// Describes the keys that are not where the records expect them. If the records have gone back and
+/// every witness is lost, those keys are the only trace of a migration.
+pub fn misplaced(cluster: &Cluster, evidence: &Evidence) -> Vec<String> {
+    let is_copy = |group, slot: &SlotMapping| {
+        let mut copies = cluster.slot_actions().groups_with_copies(slot.id);
+        copies.any(|it| it == group)
+    };
+    // Otherwise the keys are a sample, or lack the databases that seem to be pinned.
+    let has_all_keys = super::needs_keys(evidence) && evidence.pins.is_empty();
+    let is_empty_at_owner = |slot: &SlotMapping| {
+        let keys = evidence.keys.get(&slot.group_id);
+        has_all_keys && keys.is_some_and(|it| !it.contains_key(&slot.id))
+    };
+    let find = |is_empty| {
+        foreign_keys(evidence, cluster.slots(), |group, slot| {
+            !is_copy(group, slot) && is_empty_at_owner(slot) == is_empty
+        })
+    };
+    let moved = find(true).into_iter().map(|(group, range, count)| {
+        format!(
+            "at least {count} in group {group}, and none at their owner; if the records are \
+             from before a migration, run codis-admin slots assign {range} --to {group} --confirm"
+        )
+    });
+    let split = find(false).into_iter().map(|(group, range, count)| {
+        format!(
+            "at least {count} in group {group}, of slots {range}; compare them with the keys at \
+             their owner"
+        )
+    });
+    moved.chain(split).collect()
+}
+
+/// Describes the keys that a recovery leaves at other groups than their owners.
 fn leftovers(evidence: &Evidence, slots: &[SlotMapping]) -> Vec<String> {
-    let mut lines = Vec::new();
+    let describe = |(group, range, count)| {
+        format!(
+            "at least {count} in group {group}; if they are outdated, run codis-admin slots \
+             discard {range} --from {group} --confirm"
+        )
+    };
+    foreign_keys(evidence, slots, |_, _| true)
+        .into_iter()
+        .map(describe)
+        .collect()
+}
+
+/// Returns each group that has keys of a range of slots which other groups serve, with their count.
+fn foreign_keys(
+    evidence: &Evidence,
+    slots: &[SlotMapping],
+    counts: impl Fn(u32, &SlotMapping) -> bool,
+) -> Vec<(u32, String, u64)> {
+    let mut all = Vec::new();
     for (group, keys) in &evidence.keys {
         let is_foreign = |it: &SlotMapping| {
             ![0, *group].contains(&it.group_id) && it.action.state == ActionState::Nothing
         };
-        for run in slots.split(|it| !is_foreign(it)) {
+        for run in slots.split(|it| !is_foreign(it) || !counts(*group, it)) {
             let found = Vec::from_iter(run.iter().filter_map(|it| keys.get_key_value(&it.id)));
             if let (Some((first, _)), Some((last, _))) = (found.first(), found.last()) {
-                let count: u64 = found.iter().map(|it| it.1).sum();
-                lines.push(format!(
-                    "at least {count} in group {group}; if they are outdated, run codis-admin \
-                     slots discard {first}-{last} --from {group} --confirm"
-                ));
+                let count = found.iter().map(|it| it.1).sum();
+                all.push((*group, format!("{first}-{last}"), count));
             }
         }
     }
-    lines
+    all
 }
 
 fn mapping(id: u16, (owner, source): (u32, u32)) -> SlotMapping {

@@ -42,6 +42,13 @@ pub fn of_monitors<'a>(
     (Stamp { id, version }, stored)
 }
 
+/// Returns the stamp that sentinels may store. It has no version until the records are witnessed:
+/// a sentinel that has lost its state would otherwise confirm them to the next leader.
+pub const fn to_store(stamp: Stamp, is_witnessed: bool) -> Stamp {
+    let version = if is_witnessed { stamp.version } else { 0 };
+    Stamp { version, ..stamp }
+}
+
 /// Returns the orders that store the stamp: the id with each monitor, and the version with one.
 pub fn orders(stamp: Stamp, seen: &BTreeMap<String, Fields>) -> Vec<Order> {
     let Some(id) = stamp.id.map(String::from) else {

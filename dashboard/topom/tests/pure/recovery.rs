@@ -105,3 +105,55 @@ fn only_a_database_in_one_of_several_groups_is_taken_for_pinned() {
     assert_eq!(recover::unsharded(&two), [(2, 1), (3, 2)].into());
     assert!(recover::unsharded(&[(1, of(&[0, 2]))].into()).is_empty());
 }
+
+#[test]
+fn without_the_sentinels_a_recovery_keeps_the_leases_and_the_version_of_its_witness() {
+    let mut evidence = held(&["silent:1"]);
+    let proxy = &mut evidence.proxies[0];
+    (proxy.slots, proxy.is_fenced) = (form::all(&cluster(), 0, None), true);
+    proxy.sentinels = vec!["s:1".to_owned()];
+    let (cluster, report) = recovered(&evidence);
+    assert_eq!((cluster.fence().leases, cluster.stamp().version), (true, 5));
+    assert!(
+        report
+            .unknown
+            .iter()
+            .any(|it| it.contains("silent sentinels"))
+    );
+}
+
+#[test]
+fn the_advice_for_misplaced_keys_hides_no_keys_of_the_owner() {
+    let keys = [
+        (1, [(3, 8), (6, 1)].into()),
+        (2, [(1, 1), (2, 1), (4, 1), (6, 1)].into()),
+    ];
+    let evidence = Evidence {
+        keys: keys.into(),
+        ..Evidence::default()
+    };
+    let lines = recover::misplaced(&cluster(), &evidence);
+    let expected = [
+        "assign 1-2 --to 2",
+        "assign 4-4 --to 2",
+        "slots 6-6; compare",
+    ];
+    assert_eq!(lines.len(), expected.len(), "{lines:?}");
+    assert!(
+        lines
+            .iter()
+            .zip(expected)
+            .all(|(line, it)| line.contains(it)),
+        "{lines:?}"
+    );
+
+    let sampled = Evidence {
+        keys: evidence.keys,
+        ..held(&[])
+    };
+    let lines = recover::misplaced(&cluster(), &sampled);
+    assert!(
+        lines.len() == 1 && lines[0].contains("slots 1-6; compare"),
+        "{lines:?}"
+    );
+}

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use codis_core::api::Slot;
 use codis_core::model::{ActionState, SlotAction, SlotMapping};
-use codis_core::stamp::{Conflict, ProductId, Stamp};
+use codis_core::stamp::{Conflict, ProductId, ProductRecord, Stamp};
+use codis_core::table::Revision;
 use codis_topom::dashboard::{
     Answer, Audit, Call, Input, ProxyAnswer, ProxyCall, ProxyFigures, Reply, Request, Testimony,
     Trust, Witness,
 };
+use codis_topom::watchlist::Leasing;
 use codis_topom::{Change, Records, edit};
 
 use super::{Driver, is_stats, of_proxy, records};
@@ -81,6 +83,35 @@ impl Driver {
         }
     }
 
+    fn version(&self) -> u64 {
+        self.machine.view().unwrap().cluster.stamp().version
+    }
+
+    fn recover(&mut self, version: u64) {
+        let product = ProductRecord {
+            stamp: stamp(1, version),
+            digest: 0,
+        };
+        let decide = Box::new(move |_: &_| Ok(vec![Change::PutProduct(product)]));
+        self.ask(Request::Recover(Audit::own("a test"), decide));
+        self.work();
+    }
+
+    /// Shows a sentinel that has a floor of this version, and has stored none.
+    fn shows_floor(&mut self, n: u8, leasing: Leasing, version: u64) {
+        let floor = Revision::of(self.machine.term().unwrap(), version, 1);
+        self.handle(Input::Leasing {
+            sentinel: format!("s:{n}"),
+            leasing,
+            floor,
+        });
+        self.handle(Input::Testified(Testimony {
+            witness: sentinel(n),
+            stamp: stamp(1, version),
+            stored: Some(0),
+        }));
+    }
+
     fn sweeps(&self) -> bool {
         self.calls
             .iter()
@@ -123,13 +154,7 @@ fn one_witness_with_newer_records_stops_everything_but_a_recovery() {
     );
     assert!(matches!(driver.replies[..], [Reply::Edited(Err(_))]));
 
-    let product = codis_core::stamp::ProductRecord {
-        stamp: stamp(1, 7),
-        digest: 0,
-    };
-    let decide = Box::new(move |_: &_| Ok(vec![Change::PutProduct(product)]));
-    driver.ask(Request::Recover(Audit::own("a test"), decide));
-    driver.work();
+    driver.recover(7);
     assert_eq!(driver.machine.trust(), Some(&Trust::Trusted));
 }
 
@@ -180,9 +205,64 @@ fn a_change_before_any_sentinel_has_answered_hides_no_rollback() {
     driver.work();
     driver.edit(|it| edit::remove_sentinel(it, "s:3"));
     driver.work();
-    assert!(driver.machine.view().unwrap().cluster.stamp().version >= 6);
+    assert_eq!(driver.version(), 5, "the next leader compares this one too");
     driver.testify(sentinel(1), stamp(1, 6));
     assert_eq!(driver.conflict(), Some(Conflict::Newer));
+}
+
+#[test]
+fn the_version_covers_the_changes_of_the_wait_once_it_has_ended() {
+    let mut driver = migrating(true);
+    driver.testify(sentinel(1), stamp(1, 5));
+    driver.work();
+    for (lost, expected) in [("s:3", (false, 5)), ("s:2", (true, 6))] {
+        driver.edit(move |it| edit::remove_sentinel(it, lost));
+        driver.work();
+        assert_eq!((driver.machine.is_witnessed(), driver.version()), expected);
+    }
+}
+
+#[test]
+fn a_recovery_without_a_majority_hides_no_later_flip() {
+    let mut driver = migrating(true);
+    driver.testify(sentinel(1), stamp(1, 6));
+    driver.recover(6);
+    assert_eq!(driver.conflict(), None);
+    assert!(!driver.machine.is_witnessed());
+    driver.testify(sentinel(2), stamp(1, 7));
+    assert_eq!(driver.conflict(), Some(Conflict::Newer));
+    driver.recover(8);
+    driver.testify(sentinel(1), stamp(1, 6));
+    assert!(
+        !driver.machine.is_witnessed(),
+        "earlier answers do not count"
+    );
+    driver.testify(sentinel(2), stamp(1, 7));
+    assert!(driver.machine.is_witnessed());
+}
+
+#[test]
+fn a_floor_shows_a_kept_state_only_if_it_predates_stored_versions() {
+    for (version, counts) in [(5, false), (0, true)] {
+        let mut driver = migrating(true);
+        driver.testify(sentinel(1), stamp(1, 5));
+        driver.shows_floor(2, Leasing::Ready, version);
+        driver.work();
+        assert_eq!(driver.machine.is_witnessed(), counts);
+    }
+}
+
+#[test]
+fn a_sentinel_without_leases_does_not_end_the_wait() {
+    let mut driver = migrating(true);
+    let has_leases = |it: &Driver| it.machine.view().unwrap().cluster.fence().leases;
+    driver.shows_floor(1, Leasing::Unsupported, 5);
+    driver.work();
+    assert!(has_leases(&driver) && !driver.machine.is_witnessed());
+    driver.testify(sentinel(2), stamp(1, 5));
+    driver.testify(sentinel(3), stamp(1, 5));
+    driver.work();
+    assert!(!has_leases(&driver));
 }
 
 #[test]
