@@ -65,34 +65,26 @@ async fn recover_by(
     cluster: &Cluster,
     (mut evidence, witnesses): (Evidence, Vec<String>),
 ) -> Result<Recovery, Failure> {
-    let (own, found) = (cluster.stamp().id, evidence.stamps().find_map(|it| it.id));
-    if let Some(proxy) = evidence
-        .own_proxy
-        .as_ref()
-        .filter(|_| found.is_some() && found != own)
-    {
-        return Err(Failure::new(format!(
-            "proxy {proxy} serves clients by these records, so they are not lost; use another \
-             product_name for one of the two products, or stop that proxy first"
-        )));
-    }
+    check_records_unused(cluster, &evidence)?;
     let is_empty = cluster.groups().all(|it| it.servers.is_empty());
     let conflicts = evidence
         .stamps()
         .any(|it| cluster.stamp().conflict(it).is_some());
-    if !(is_empty || conflicts || context.lease.objection().is_some()) {
-        let report = masters::find_misplaced(context, cluster, evidence).await;
-        return Ok(Recovery {
-            witnesses,
-            ..report
-        });
+    let is_contradicted = is_empty || conflicts || context.lease.objection().is_some();
+    if !is_contradicted {
+        // They only repeat the records, and a new one may not have all groups yet.
+        evidence
+            .sentinels
+            .iter_mut()
+            .for_each(|it| it.monitors.clear());
     }
     evidence.names = names(cluster, &evidence).await;
     let masters = recover::masters(cluster, &evidence);
     let is_filled = |it: &ProxyEvidence| it.stamp.version > 0;
-    let is_known = evidence.newest_proxy().is_some() || evidence.proxies.iter().any(is_filled);
-    if masters.is_empty() || !is_known && evidence.sentinels.iter().all(|it| it.monitors.is_empty())
-    {
+    let is_known = evidence.newest_proxy().is_some()
+        || evidence.proxies.iter().any(is_filled)
+        || evidence.sentinels.iter().any(|it| !it.monitors.is_empty());
+    if masters.is_empty() || (is_contradicted && !is_known) {
         return Err(Failure::new(format!(
             "no process that answers knows the product ({}); name one with --from, or keep the \
              records with codis-admin records keep --force",
@@ -104,11 +96,55 @@ async fn recover_by(
             "slot {slot}: group {group} has no servers"
         )));
     }
+    let has_chosen = !request.owners.is_empty();
     evidence.owners = request.owners;
-    let unknown = masters::read(context, cluster, &masters, &mut evidence).await?;
+    let unknown = match masters::read(context, cluster, &masters, &mut evidence).await {
+        // The keys would only be listed.
+        Err(failure) if !is_contradicted && evidence.newest_proxy().is_some() => {
+            vec![failure.to_string()]
+        }
+        read => read?,
+    };
+    let mut report = if is_contradicted || recover::keys_decide(cluster, &evidence, has_chosen) {
+        apply(context, request.confirm.then_some(audit), cluster, evidence).await?
+    } else {
+        Recovery {
+            leftovers: recover::misplaced(cluster, &evidence),
+            ..Recovery::default()
+        }
+    };
+    report.witnesses = witnesses;
+    report.unknown.extend(unknown);
+    Ok(report)
+}
+
+/// Fails if a recovery would replace records that are in use by those of another product.
+fn check_records_unused(cluster: &Cluster, evidence: &Evidence) -> Result<(), Failure> {
+    let (own, found) = (cluster.stamp().id, evidence.stamps().find_map(|it| it.id));
+    if let Some(proxy) = evidence
+        .own_proxy
+        .as_ref()
+        .filter(|_| found.is_some() && found != own)
+    {
+        return Err(Failure::new(format!(
+            "proxy {proxy} serves clients by these records, so they are not lost; use another \
+             product_name for one of the two products, or stop that proxy first"
+        )));
+    }
+    Ok(())
+}
+
+/// Describes the changes that follow from the evidence. With `audit` it also stores them, unless
+/// the operator must answer a question.
+async fn apply(
+    context: &Context,
+    audit: Option<Audit>,
+    cluster: &Cluster,
+    evidence: Evidence,
+) -> Result<Recovery, Failure> {
     let facts = (context.settings.write_ack(), host::now_rfc3339());
     let (_, mut report) = recover::plan(cluster, &evidence, (facts.0, &facts.1));
-    if request.confirm && report.questions.is_empty() {
+    if let Some(audit) = audit.filter(|_| report.questions.is_empty()) {
         let stamp = cluster.stamp();
         let decide = move |it: &Cluster| match it.stamp() == stamp {
             true => Ok(recover::plan(it, &evidence, (facts.0, &facts.1)).0),
@@ -122,8 +158,6 @@ async fn recover_by(
             .changes
             .push("only the id and the version".to_owned());
     }
-    report.witnesses = witnesses;
-    report.unknown.extend(unknown);
     Ok(report)
 }
 

@@ -299,7 +299,13 @@ async fn the_keys_reveal_a_migration_that_no_process_remembers() {
     let mut product = Product::groups(&[1, 1]).proxies(1).start().await;
     write_keys(product.data());
     let promote = format!("codis-admin group promote 1 {}", product.groups[0][1].addr);
-    run(&product.board, &promote, &[]);
+    for command in [
+        &promote,
+        "codis-admin slots pause",
+        "codis-admin slots move 100-109 --to 2",
+    ] {
+        run(&product.board, command, &[]);
+    }
     let store = product.bed.path("store");
     let place = format!("--filesystem={} --product={PRODUCT}", store.display());
     let dump = shown(
@@ -310,7 +316,8 @@ async fn the_keys_reveal_a_migration_that_no_process_remembers() {
     let file = product.bed.path("dump");
     std::fs::write(&file, dump).unwrap();
     run(&product.board, "codis-admin server set maxmemory 1gb", &[]);
-    run(&product.board, "codis-admin slots move 100-115 --to 2", &[]);
+    run(&product.board, "codis-admin slots resume", &[]);
+    run(&product.board, "codis-admin slots move 110-115 --to 2", &[]);
     until_migrated(&product).await;
 
     product.board.process.kill();
@@ -337,9 +344,12 @@ async fn the_keys_reveal_a_migration_that_no_process_remembers() {
     product.board.process.restart().unwrap();
     product.board.online().await;
     let printed = shown(&product.board, check, &[]);
-    let advice = printed.lines().find_map(|it| it.split_once(", run "));
-    run(&product.board, advice.expect(&printed).1, &[]);
-    assert!(!shown(&product.board, check, &[]).contains("slots assign"));
+    assert!(
+        printed.contains("group 1, moving to 2 -> group 2"),
+        "{printed}"
+    );
+    run(&product.board, &format!("{check} --confirm"), &[]);
+    assert!(!shown(&product.board, check, &[]).contains("Changes"));
     let proxy = registered(&mut product, false).await;
     until_writes(&proxy.data, "later").await;
     assert_keys(&mut Client::connect(&proxy.data));

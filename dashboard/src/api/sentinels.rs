@@ -35,6 +35,11 @@ async fn del(call: Call) -> Reply {
     let (addr, force) = (call.text("addr")?.to_owned(), call.flag("force")?);
     let mut warnings = call.judge(|it| it.remove(&addr))?;
     warnings.extend(sentinels::withheld::check_removal(&call.context).await?);
+    if !call.context.lease.is_witnessed() {
+        let text = "the sentinels have not confirmed the records; if those were restored from a \
+                    copy, stop all proxies and run codis-admin records recover";
+        warnings.push(text.to_owned());
+    }
     sentinels::remove(&call.context, call.audit(), addr, force).await?;
     Ok(super::warned(warnings))
 }

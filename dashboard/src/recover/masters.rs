@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use codis_core::api::Recovery;
 use codis_core::pins::Pins;
 use codis_core::server_settings::{NOTE_SETTING, read_note};
 use codis_runtime::peer::{Error, Peer};
@@ -37,22 +36,6 @@ async fn open(context: &Context, addr: &str) -> Result<Master, Error> {
         is_codis_server: pins::is_codis_server(&mut peer).await?,
         peer,
     })
-}
-
-/// Reports the keys that are not where the records expect them.
-pub(super) async fn find_misplaced(
-    context: &Context,
-    cluster: &Cluster,
-    mut evidence: Evidence,
-) -> Recovery {
-    // No witness is ahead of the records, and a new sentinel may not have all groups yet.
-    let masters = recover::masters(cluster, &Evidence::default());
-    let unknown = read(context, cluster, &masters, &mut evidence).await;
-    Recovery {
-        unknown: unknown.unwrap_or_else(|failure| vec![failure.to_string()]),
-        leftovers: recover::misplaced(cluster, &evidence),
-        ..Recovery::default()
-    }
 }
 
 /// Adds the masters' settings and keys to the evidence. Unless an owner depends on the keys, they

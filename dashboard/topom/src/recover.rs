@@ -21,7 +21,7 @@ use codis_core::write_ack::WriteAck;
 use crate::watchlist::{Fields, Leasing, WRITE_ACK_SYNC, stamps};
 use crate::{Change, Cluster, edit};
 
-pub use slots::misplaced;
+pub use slots::{keys_decide, misplaced};
 
 /// How far [`keep`] raises the version, so that it also passes that of a witness that is down.
 const KEEP_JUMP: u64 = 100_000;

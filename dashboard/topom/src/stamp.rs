@@ -5,6 +5,7 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use codis_core::json;
+use codis_core::records::Maintenance;
 use codis_core::stamp::{ProductId, ProductRecord, Stamp};
 
 use crate::{Change, Cluster, arrivals};
@@ -22,6 +23,22 @@ pub fn follow(cluster: &Cluster, new_id: ProductId) -> Option<Change> {
         version: stamp.version.saturating_add(1),
     };
     (digest != old).then_some(Change::PutProduct(ProductRecord { stamp, digest }))
+}
+
+/// Returns the change that marks the keys which await a sweep as unproven, if `is_doubted`. The
+/// mark ends with the last of them.
+///
+/// Later leaders need it: the sentinels will then repeat the version that this one has sent them.
+pub(crate) fn mark_copies(cluster: &Cluster, is_doubted: bool) -> Option<Change> {
+    let was_marked = cluster.maintenance().has_unproven_copies;
+    let has_unproven_copies =
+        (was_marked || is_doubted) && !cluster.slot_actions().copies.is_empty();
+    (has_unproven_copies != was_marked).then(|| {
+        Change::PutMaintenance(Maintenance {
+            has_unproven_copies,
+            ..cluster.maintenance().clone()
+        })
+    })
 }
 
 /// Hashes what older records would damage. Masters are left out, because epochs order them. Another

@@ -252,6 +252,9 @@ pub struct Maintenance {
     /// The products whose backups were restored into this one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restored: Vec<crate::api::Restored>,
+    /// No majority of the sentinels could confirm that the keys which await a sweep are outdated.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_unproven_copies: bool,
 }
 
 /// The drain of a host.

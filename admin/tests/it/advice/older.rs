@@ -433,7 +433,8 @@ async fn a_new_leader_starts_a_proxy_only_after_most_sentinels_have_answered() {
     product.board = product.bed.dashboard().await;
     let proxy = product.bed.proxy().await;
     let add = format!("codis-admin proxy add {}", proxy.admin);
-    for command in [&add, "codis-admin group resync 1"] {
+    let remove = format!("codis-admin sentinel remove {}", product.sentinels[2].addr);
+    for command in [&add, &remove, "codis-admin group resync 1"] {
         refused(&product.board, command, "start the missing sentinels");
     }
     let reports = product.board.stats().await.proxy.stats;

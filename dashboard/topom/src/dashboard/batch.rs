@@ -123,6 +123,7 @@ impl Batch {
         }
         if self.changes.iter().any(Change::is_stored) {
             self.derive(edit::tidy_placement(&self.cluster));
+            self.derive(stamp::mark_copies(&self.cluster, false));
             let new_id = new_id.filter(|_| !self.has_recovery());
             self.derive(new_id.and_then(|id| stamp::follow(&self.cluster, id)));
         }

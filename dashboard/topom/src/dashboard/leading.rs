@@ -13,7 +13,7 @@ use super::context::Context;
 use super::coverage::Coverage;
 use super::fences::{Fences, Held};
 use super::health::Health;
-use super::input::{Answer, Audit, EditError, Push, Reply, Request, Said, Ticket};
+use super::input::{Answer, Audit, EditError, Push, Reply, Request, Said, Task, Ticket};
 use super::marks::Marks;
 use super::pinning::Pinning;
 use super::promotions::Promotions;
@@ -252,7 +252,10 @@ impl Leading {
     pub fn ask(&mut self, ticket: Ticket, request: Request) {
         let why = match self.witnesses.trust() {
             Trust::Checking => return self.early.push((ticket, request)),
-            Trust::Trusted => return self.begin(ticket, request),
+            Trust::Trusted => match self.needs_witnesses(&request) {
+                Some(why) => why,
+                None => return self.begin(ticket, request),
+            },
             Trust::Outdated(objection) => objection.to_string(),
         };
         let reply = match request {
@@ -269,6 +272,20 @@ impl Leading {
             | Request::Run(..) => Reply::Done(Err(why)),
         };
         self.cx.calls.reply(ticket, reply);
+    }
+
+    /// Returns why a request must wait until the sentinels have confirmed the records.
+    fn needs_witnesses(&self, request: &Request) -> Option<String> {
+        if self.witnesses.permit_slots() {
+            return None;
+        }
+        // It would leave the records before it is asked, and that could end the wait.
+        if let Request::Run(_, Task::RemoveSentinel { force: false, .. }) = request {
+            return Some(format!(
+                "{UNWITNESSED}; add --force only for one that is permanently lost"
+            ));
+        }
+        matches!(request, Request::Pins(..)).then(|| UNWITNESSED.to_owned())
     }
 
     fn begin(&mut self, ticket: Ticket, request: Request) {
@@ -326,10 +343,6 @@ impl Leading {
                 force,
             } => self.removals.begin(cx, (ticket, audit), token, force),
             Request::Settle => self.sentinels.settle(cx, ticket),
-            Request::Pins(..) if !self.witnesses.permit_slots() => {
-                cx.calls
-                    .reply(ticket, Reply::Done(Err(UNWITNESSED.to_owned())));
-            }
             Request::Pins(audit, change) => self.pinning.begin(cx, (ticket, audit), change),
             Request::Run(audit, task) => self.jobs.begin(cx, ticket, audit, task),
         }

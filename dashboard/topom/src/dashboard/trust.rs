@@ -120,7 +120,11 @@ pub struct Witnesses {
     is_confirmed: bool,
     /// Enough sentinels have agreed with the records since they were loaded or recovered.
     is_witnessed: bool,
-    /// The stamp record with which that wait began.
+    /// The sentinels with which this term began.
+    first_sentinels: Vec<String>,
+    /// The wait has ended although most of those have lost their state, or were removed.
+    is_doubted: bool,
+    /// The stamp record with which the wait began.
     began_with: ProductRecord,
     /// When to check next that the version covers the contents of the records.
     stamp_at: Option<Time>,
@@ -139,6 +143,8 @@ impl Witnesses {
             highest: 0,
             is_confirmed: new_id.is_none(),
             is_witnessed: new_id.is_none(),
+            first_sentinels: cluster.sentinel().servers.clone(),
+            is_doubted: false,
             began_with: cluster.product(),
             stamp_at: Some(now),
         }
@@ -257,7 +263,12 @@ impl Witnesses {
             self.began_with = cluster.product();
             (self.is_witnessed, self.stamp_at) = (false, Some(cx.now));
         }
-        self.is_witnessed = self.is_witnessed || self.would_reveal_flip(&cluster);
+        if !self.is_witnessed && self.may_end_wait(&cluster) {
+            self.is_witnessed = true;
+            self.is_doubted = cluster.fence().leases
+                && !self.is_confirmed
+                && !self.would_reveal_flip(&cluster, &self.first_sentinels);
+        }
         // Changes to outdated records must not lift their version to that of a silent witness.
         cx.records.keep_stamp(self.is_witnessed.then_some(new_id));
         self.known
@@ -272,18 +283,26 @@ impl Witnesses {
             self.set_trust(cx, trust);
         }
         if self.trust == Trust::Trusted && self.is_witnessed {
-            self.raise_version(cx, new_id);
+            self.store_verdict(cx, new_id);
         }
     }
 
     /// Raises the version if the records have changed without it: during the wait for witnesses, or
-    /// by a dashboard without stamps.
-    fn raise_version(&mut self, cx: &mut Context, new_id: ProductId) {
+    /// by a dashboard without stamps. Also stores any doubt for the next leader.
+    fn store_verdict(&mut self, cx: &mut Context, new_id: ProductId) {
         if self.stamp_at.is_none_or(|at| at > cx.now) {
             return;
         }
-        if stamp::follow(cx.records.cluster(), new_id).is_some() {
-            let decide = move |it: &Cluster| Ok(Vec::from_iter(stamp::follow(it, new_id)));
+        let is_doubted = self.is_doubted;
+        let changes = move |it: &Cluster| {
+            let all = [
+                stamp::follow(it, new_id),
+                stamp::mark_copies(it, is_doubted),
+            ];
+            Vec::from_iter(all.into_iter().flatten())
+        };
+        if !changes(cx.records.cluster()).is_empty() {
+            let decide = move |it: &Cluster| Ok(changes(it));
             let what = "cannot store the version of the records";
             cx.records.note(what, "records/stamp".to_owned(), decide);
             self.stamp_at = Some(cx.now + STAMP_RETRY);
@@ -329,7 +348,8 @@ impl Witnesses {
             let mut all = self.known.iter();
             all.any(|(witness, it)| matches!(witness, Witness::Proxy(_)) && it.had_version)
         };
-        match is_witnessed || self.is_confirmed {
+        let is_doubted = self.is_doubted || cluster.maintenance().has_unproven_copies;
+        match (is_witnessed && !is_doubted) || self.is_confirmed {
             true => Proof::Witnessed,
             false => Proof::Unavailable,
         }
@@ -363,17 +383,27 @@ impl Witnesses {
         }
     }
 
-    /// Returns true if no further sentinel is needed to reveal a flip that the records lack.
-    fn would_reveal_flip(&self, cluster: &Cluster) -> bool {
-        let (all, own) = (&cluster.sentinel().servers, cluster.stamp());
-        let have_state = all.iter().filter_map(|addr| {
-            let known = self.known.get(&Witness::Sentinel(addr.clone()))?;
-            let has_state = own.version == 0 || known.has_state(self.first_floors.get(addr));
-            Some(has_state && own.conflict(known.stamp).is_none())
-        });
+    /// Returns true if no further sentinel is needed, or none is left to ask.
+    fn may_end_wait(&self, cluster: &Cluster) -> bool {
+        let all = &cluster.sentinel().servers;
+        let has_answered = |it: &String| self.known.contains_key(&Witness::Sentinel(it.clone()));
         !cluster.fence().leases
-            || have_state.clone().count() == all.len()
-            || have_state.filter(|it| *it).count() > all.len() / 2
+            || self.would_reveal_flip(cluster, all)
+            || all.iter().all(has_answered)
+    }
+
+    /// Returns true if the answers of these sentinels would reveal a flip that the records lack.
+    fn would_reveal_flip(&self, cluster: &Cluster, all: &[String]) -> bool {
+        let own = cluster.stamp();
+        let agreeing = all.iter().filter(|&addr| {
+            self.known
+                .get(&Witness::Sentinel(addr.clone()))
+                .is_some_and(|it| {
+                    let has_state = own.version == 0 || it.has_state(self.first_floors.get(addr));
+                    has_state && own.conflict(it.stamp).is_none()
+                })
+        });
+        agreeing.count() > all.len() / 2
     }
 
     fn is_majority(&self, cluster: &Cluster, counts: impl Fn(&Known) -> bool) -> bool {

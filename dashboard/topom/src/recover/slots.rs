@@ -103,7 +103,9 @@ pub(super) fn changes(
                     if a migration has left them there";
         report.unknown.push(text.to_owned());
     }
-    report.leftovers = leftovers(evidence, &slots);
+    if report.questions.is_empty() {
+        report.leftovers = leftovers(evidence, &slots);
+    }
     describe(cluster, &slots, report);
     let differs = |it: &SlotMapping| cluster.slot(it.id).is_ok_and(|old| old != it);
     let mut changes = Vec::from_iter(slots.into_iter().filter(differs).map(Change::PutSlot));
@@ -160,37 +162,48 @@ fn by_keys(evidence: &Evidence, slot: u16, known: (u32, u32)) -> Result<(u32, u3
     }
 }
 
-/// Describes the keys that are not where the records expect them. If the records have gone back and
-/// every witness is lost, those keys are the only trace of a migration.
+/// Returns true if the keys or the operator correct records that no witness contradicts. If every
+/// witness is lost, the keys are the only trace of a migration.
+pub fn keys_decide(cluster: &Cluster, evidence: &Evidence, has_chosen: bool) -> bool {
+    let has_moved = |slot: &SlotMapping| {
+        let (owner, source) = arrivals::holders(slot);
+        let awaits_sweep = cluster.slot_actions().mark(slot.id).is_some();
+        let mut groups = evidence.keys.keys();
+        owner != 0
+            && !awaits_sweep
+            && ![owner, source]
+                .iter()
+                .any(|it| has_keys(evidence, *it, slot))
+            && groups.any(|it| has_keys(evidence, *it, slot))
+    };
+    evidence.newest_proxy().is_none() && (has_chosen || cluster.slots().iter().any(has_moved))
+}
+
+/// Describes the keys that are not where the records expect them.
 pub fn misplaced(cluster: &Cluster, evidence: &Evidence) -> Vec<String> {
-    let is_copy = |group, slot: &SlotMapping| {
+    let counts = |group, slot: &SlotMapping| {
         let mut copies = cluster.slot_actions().groups_with_copies(slot.id);
-        copies.any(|it| it == group)
+        // The range must not span a slot whose keys are all at its owner.
+        copies.all(|it| it != group)
+            && (has_keys(evidence, group, slot) || !has_keys(evidence, slot.group_id, slot))
     };
-    // Otherwise the keys are a sample, or lack the databases that seem to be pinned.
-    let has_all_keys = super::needs_keys(evidence) && evidence.pins.is_empty();
-    let is_empty_at_owner = |slot: &SlotMapping| {
-        let keys = evidence.keys.get(&slot.group_id);
-        has_all_keys && keys.is_some_and(|it| !it.contains_key(&slot.id))
-    };
-    let find = |is_empty| {
-        foreign_keys(evidence, cluster.slots(), |group, slot| {
-            !is_copy(group, slot) && is_empty_at_owner(slot) == is_empty
-        })
-    };
-    let moved = find(true).into_iter().map(|(group, range, count)| {
+    let describe = |(group, range, count)| {
         format!(
-            "at least {count} in group {group}, and none at their owner; if the records are \
-             from before a migration, run codis-admin slots assign {range} --to {group} --confirm"
+            "at least {count} in group {group}, of slots {range}; if those have migrated there, \
+             repeat this command while all proxies are stopped, with --owner if it changes nothing"
         )
-    });
-    let split = find(false).into_iter().map(|(group, range, count)| {
-        format!(
-            "at least {count} in group {group}, of slots {range}; compare them with the keys at \
-             their owner"
-        )
-    });
-    moved.chain(split).collect()
+    };
+    foreign_keys(evidence, cluster.slots(), counts)
+        .into_iter()
+        .map(describe)
+        .collect()
+}
+
+fn has_keys(evidence: &Evidence, group: u32, slot: &SlotMapping) -> bool {
+    evidence
+        .keys
+        .get(&group)
+        .is_some_and(|it| it.contains_key(&slot.id))
 }
 
 /// Describes the keys that a recovery leaves at other groups than their owners.
@@ -216,7 +229,8 @@ fn foreign_keys(
     let mut all = Vec::new();
     for (group, keys) in &evidence.keys {
         let is_foreign = |it: &SlotMapping| {
-            ![0, *group].contains(&it.group_id) && it.action.state == ActionState::Nothing
+            ![0, *group].contains(&it.group_id)
+                && matches!(it.action.state, ActionState::Nothing | ActionState::Pending)
         };
         for run in slots.split(|it| !is_foreign(it) || !counts(*group, it)) {
             let found = Vec::from_iter(run.iter().filter_map(|it| keys.get_key_value(&it.id)));

@@ -123,37 +123,28 @@ fn without_the_sentinels_a_recovery_keeps_the_leases_and_the_version_of_its_witn
 }
 
 #[test]
-fn the_advice_for_misplaced_keys_hides_no_keys_of_the_owner() {
+fn misplaced_keys_correct_the_records_only_while_no_proxy_has_a_table() {
     let keys = [
         (1, [(3, 8), (6, 1)].into()),
-        (2, [(1, 1), (2, 1), (4, 1), (6, 1)].into()),
+        (2, [(1, 1), (2, 1), (6, 1)].into()),
     ];
-    let evidence = Evidence {
+    let mut evidence = Evidence {
         keys: keys.into(),
-        ..Evidence::default()
-    };
-    let lines = recover::misplaced(&cluster(), &evidence);
-    let expected = [
-        "assign 1-2 --to 2",
-        "assign 4-4 --to 2",
-        "slots 6-6; compare",
-    ];
-    assert_eq!(lines.len(), expected.len(), "{lines:?}");
-    assert!(
-        lines
-            .iter()
-            .zip(expected)
-            .all(|(line, it)| line.contains(it)),
-        "{lines:?}"
-    );
-
-    let sampled = Evidence {
-        keys: evidence.keys,
         ..held(&[])
     };
-    let lines = recover::misplaced(&cluster(), &sampled);
+    let lines = recover::misplaced(&cluster(), &evidence);
     assert!(
-        lines.len() == 1 && lines[0].contains("slots 1-6; compare"),
+        lines[0].contains("slots 1-2;") && lines[1].contains("slots 6-6;"),
         "{lines:?}"
     );
+    assert!(!recover::keys_decide(&cluster(), &evidence, true));
+    evidence.proxies.clear();
+    assert!(recover::keys_decide(&cluster(), &evidence, false));
+    let report = recovered(&evidence).1;
+    assert_eq!((report.questions.len(), report.leftovers.len()), (1, 0));
+
+    // Leftovers beside the owner's keys prove nothing.
+    evidence.keys.insert(2, [(6, 1)].into());
+    assert!(!recover::keys_decide(&cluster(), &evidence, false));
+    assert!(recover::keys_decide(&cluster(), &evidence, true));
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use codis_core::api::Slot;
 use codis_core::model::{ActionState, SlotAction, SlotMapping};
+use codis_core::records::SlotActions;
 use codis_core::stamp::{Conflict, ProductId, ProductRecord, Stamp};
 use codis_core::table::Revision;
 use codis_topom::dashboard::{
@@ -21,7 +22,7 @@ const fn stamp(id: u64, version: u64) -> Stamp {
 }
 
 /// Records at version 5, in which slot 0 is being copied to group 2.
-fn migrating(has_leases: bool) -> Driver {
+fn migrating_records(has_leases: bool) -> Records {
     let mut stored: Records = records();
     stored.groups.extend(crate::groups(&[(2, &["m:2"])]));
     stored.slots.push(SlotMapping {
@@ -39,7 +40,15 @@ fn migrating(has_leases: bool) -> Driver {
         stored.sentinel.servers = ["s:1", "s:2", "s:3"].map(str::to_owned).into();
         stored.fence.leases = true;
     }
+    stored
+}
+
+fn lead(stored: Records) -> Driver {
     Driver::leading_as(stored, |it| it.with_stamps(ProductId(9)))
+}
+
+fn migrating(has_leases: bool) -> Driver {
+    lead(migrating_records(has_leases))
 }
 
 impl Driver {
@@ -263,6 +272,39 @@ fn a_sentinel_without_leases_does_not_end_the_wait() {
     driver.testify(sentinel(3), stamp(1, 5));
     driver.work();
     assert!(!has_leases(&driver));
+}
+
+#[test]
+fn new_sentinels_that_repeat_the_version_prove_no_sweep_to_the_next_leader() {
+    let mut stored = migrating_records(true);
+    for shown in [Stamp::default(), stamp(1, 5)] {
+        let mut driver = lead(stored);
+        (1..=3).for_each(|n| driver.testify(sentinel(n), shown));
+        driver.work();
+        driver.work();
+        assert!(
+            driver
+                .call(|it| matches!(it, Call::CheckSweep { .. }))
+                .is_some()
+                && !driver.sweeps()
+        );
+        stored = migrating_records(true);
+        stored
+            .maintenance
+            .clone_from(driver.machine.view().unwrap().cluster.maintenance());
+
+        driver.edit(|_| Ok(vec![Change::PutSlotActions(SlotActions::default())]));
+        driver.work();
+        assert!(
+            !driver
+                .machine
+                .view()
+                .unwrap()
+                .cluster
+                .maintenance()
+                .has_unproven_copies
+        );
+    }
 }
 
 #[test]
