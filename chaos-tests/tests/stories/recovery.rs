@@ -358,6 +358,50 @@ async fn the_keys_reveal_a_migration_that_no_process_remembers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_sentinels_let_no_restored_migration_delete_newer_keys() {
+    let mut product = Product::groups(&[0, 1]).proxies(1).start().await;
+    until_covered(&product).await;
+    // The slot of this key is 861. Its migration waits for the replica.
+    until_writes(product.data(), "k").await;
+    product.groups[1][1].process.signal(Signal::STOP);
+    run(&product.board, "codis-admin slots move 861 --to 2", &[]);
+    until("the copy has begun", async || {
+        let actions = product.bed.record(&paths::ha_slot_action(PRODUCT));
+        actions.is_some_and(|it| it.contains("copies"))
+    })
+    .await;
+    save(&product);
+    product.groups[1][1].process.signal(Signal::CONT);
+    until_migrated(&product).await;
+    // As if the source had not been swept yet.
+    for (master, value) in product.masters::<2>().into_iter().zip(["old", "new"]) {
+        master.call(&["SET", "k", value]).await.unwrap();
+    }
+    product.board.process.kill();
+    product.proxies[0].process.kill();
+    product
+        .sentinels
+        .iter_mut()
+        .for_each(|it| it.process.kill());
+    let _sentinels = empty_sentinels(&product).await;
+    revert(&mut product).await;
+
+    let board = &product.board;
+    until("the migration has stopped", async || {
+        let listed = attempt(board, "codis-admin slots list", &[]).stdout;
+        String::from_utf8_lossy(&listed).contains("run `codis-admin records recover`")
+    })
+    .await;
+    let recover = "codis-admin records recover --confirm";
+    assert!(!attempt(board, recover, &[]).status.success());
+    run(board, &format!("{recover} --owner 861=2"), &[]);
+    let proxy = registered(&mut product, false).await;
+    until_writes(&proxy.data, "{k}later").await;
+    let value = Client::connect(&proxy.data).run(&["GET", "k"]);
+    assert_eq!(value, Value::bulk("new"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_operator_can_keep_older_records() {
     let mut product = Product::groups(&[0, 0])
         .proxies(1)

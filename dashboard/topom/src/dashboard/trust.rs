@@ -122,7 +122,7 @@ pub struct Witnesses {
     is_witnessed: bool,
     /// The sentinels with which this term began.
     first_sentinels: Vec<String>,
-    /// The wait has ended although most of those have lost their state, or were removed.
+    /// Sweeps were due when the wait ended, and most of those had lost their state or were removed.
     is_doubted: bool,
     /// The stamp record with which the wait began.
     began_with: ProductRecord,
@@ -266,6 +266,7 @@ impl Witnesses {
         if !self.is_witnessed && self.may_end_wait(&cluster) {
             self.is_witnessed = true;
             self.is_doubted = cluster.fence().leases
+                && !cluster.slot_actions().copies.is_empty()
                 && !self.is_confirmed
                 && !self.would_reveal_flip(&cluster, &self.first_sentinels);
         }
@@ -339,8 +340,10 @@ impl Witnesses {
     /// Returns what permits a sweep that relies on the records of `version`.
     pub fn proof(&self, cluster: &Cluster, version: u64) -> Proof {
         let has_stored = |it: &Known| it.stored.is_none_or(|stored| stored >= version);
+        let is_marked = cluster.maintenance().has_unproven_copies;
+        let awaits_mark = self.is_doubted && self.stamp_at.is_some() && !is_marked;
         let is_witnessed = if cluster.fence().leases && self.new_id.is_some() {
-            if !self.is_majority(cluster, has_stored) {
+            if awaits_mark || !self.is_majority(cluster, has_stored) {
                 return Proof::Pending;
             }
             self.is_majority(cluster, |it| it.had_version)
@@ -348,8 +351,7 @@ impl Witnesses {
             let mut all = self.known.iter();
             all.any(|(witness, it)| matches!(witness, Witness::Proxy(_)) && it.had_version)
         };
-        let is_doubted = self.is_doubted || cluster.maintenance().has_unproven_copies;
-        match (is_witnessed && !is_doubted) || self.is_confirmed {
+        match (is_witnessed && !is_marked) || self.is_confirmed {
             true => Proof::Witnessed,
             false => Proof::Unavailable,
         }

@@ -176,7 +176,15 @@ pub fn keys_decide(cluster: &Cluster, evidence: &Evidence, has_chosen: bool) -> 
                 .any(|it| has_keys(evidence, *it, slot))
             && groups.any(|it| has_keys(evidence, *it, slot))
     };
-    evidence.newest_proxy().is_none() && (has_chosen || cluster.slots().iter().any(has_moved))
+    let has_begun = |slot: &SlotMapping| {
+        slot.action.state == ActionState::Pending && has_keys(evidence, slot.action.target_id, slot)
+    };
+    let is_doubted = cluster.maintenance().has_unproven_copies
+        || cluster
+            .slots()
+            .iter()
+            .any(|it| has_moved(it) || has_begun(it));
+    evidence.newest_proxy().is_none() && (has_chosen || is_doubted)
 }
 
 /// Describes the keys that are not where the records expect them.
@@ -229,8 +237,7 @@ fn foreign_keys(
     let mut all = Vec::new();
     for (group, keys) in &evidence.keys {
         let is_foreign = |it: &SlotMapping| {
-            ![0, *group].contains(&it.group_id)
-                && matches!(it.action.state, ActionState::Nothing | ActionState::Pending)
+            ![0, *group].contains(&it.group_id) && it.action.state == ActionState::Nothing
         };
         for run in slots.split(|it| !is_foreign(it) || !counts(*group, it)) {
             let found = Vec::from_iter(run.iter().filter_map(|it| keys.get_key_value(&it.id)));
