@@ -176,6 +176,8 @@ struct Process {
     crash: Option<(CrashPoint, Blow, Duration)>,
     /// What it loses in its next crash.
     loses: Option<Loss>,
+    /// It has lost its state at some time.
+    was_wiped: bool,
     /// It stalls for this long before or after (true) its next effect of this kind.
     stall_at: Option<(Mark, bool, Duration)>,
     /// The effect that it was about to execute when it stalled.

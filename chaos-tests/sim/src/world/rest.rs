@@ -44,8 +44,12 @@ impl World {
 
     /// Whether a majority of the sentinels has its state, and each group a server with its data.
     fn can_recover(&self) -> bool {
-        let has_state =
-            |it: &&super::Process| it.brain.as_ref().is_some_and(|it| !it.is_rejoining());
+        let has_state = |it: &&super::Process| {
+            // It gets the version back only from a leader whose records a majority has confirmed.
+            let mut masters = it.disk.held.masters.values();
+            let is_witness = !it.was_wiped || masters.any(|it| it.settings.product_version > 0);
+            is_witness && it.brain.as_ref().is_some_and(|it| !it.is_rejoining())
+        };
         let is_good = |node: usize| {
             let Member {
                 boot, is_on_record, ..

@@ -346,6 +346,7 @@ fn process((who, snapshot): (usize, Snapshot)) -> Process {
         disk: Disk::new(snapshot),
         crash: None,
         loses: None,
+        was_wiped: false,
         stall_at: None,
         held: None,
         wake: None,

@@ -35,6 +35,7 @@ impl World {
             log!(self, "s{} loses its state: {loss:?}", who + 1);
             let marked = self.sabotage != Sabotage::Unmarked;
             self.sentinels[who].disk.lose(loss, marked);
+            self.sentinels[who].was_wiped = true;
         }
     }
 

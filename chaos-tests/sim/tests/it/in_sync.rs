@@ -86,6 +86,8 @@ fn rare_sequences_break_no_rule() {
         (4965, Profile::Repairs, "the step Add(3) is complete"),
         // A dashboard with older records reaches only a proxy that has no table.
         (12522, Profile::Rollback, "the records go from version"),
+        // One sentinel is gone and one is wiped, so recovered records wait for the first one.
+        (8010, Profile::Rollback, "only the silent sentinels know"),
         // A monitor that is still without settings sees the return of a former master first.
         (19436, Profile::Runbook, "+failover-loss"),
         // The old master returns with more writes while its successor is promoted.
