@@ -122,7 +122,7 @@ pub struct Witnesses {
     is_witnessed: bool,
     /// The sentinels with which this term began.
     first_sentinels: Vec<String>,
-    /// Sweeps were due when the wait ended, and most of those had lost their state or were removed.
+    /// The wait has ended with sweeps on record, but without a majority of those sentinels.
     is_doubted: bool,
     /// The stamp record with which the wait began.
     began_with: ProductRecord,
