@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use codis_core::records::Term;
 use codis_core::stamp::Objection;
-use codis_topom::dashboard::Trust;
+use codis_topom::dashboard::{Confirmation, Trust};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -37,7 +37,7 @@ struct Inner {
     refused: watch::Sender<Option<Refused>>,
     refusals: Refusals,
     trust: watch::Sender<Trust>,
-    is_witnessed: AtomicBool,
+    confirmation: watch::Sender<Confirmation>,
 }
 
 /// A report that another dashboard is the leader.
@@ -60,7 +60,7 @@ impl Lease {
                 until: AtomicU64::new(0),
                 over: CancellationToken::new(),
                 denied: AtomicBool::new(false),
-                is_witnessed: AtomicBool::new(false),
+                confirmation: watch::Sender::new(Confirmation::AwaitsSentinels),
                 tasks: TaskTracker::new(),
                 refused: watch::Sender::new(None),
                 refusals,
@@ -110,18 +110,32 @@ impl Lease {
     }
 
     /// Sets whether the records may be acted on.
-    pub(crate) fn set_trust(&self, trust: &Trust, is_witnessed: bool) {
-        self.inner
-            .is_witnessed
-            .store(is_witnessed, Ordering::Release);
+    pub(crate) fn set_trust(&self, trust: &Trust, confirmation: Confirmation) {
+        let replace = |it: &mut Confirmation| std::mem::replace(it, confirmation) != confirmation;
+        self.inner.confirmation.send_if_modified(replace);
         if *self.inner.trust.borrow() != *trust {
             self.inner.trust.send_replace(trust.clone());
         }
     }
 
-    /// Returns true if enough sentinels have confirmed the records.
+    /// Returns true if the records are confirmed.
     pub(crate) fn is_witnessed(&self) -> bool {
-        self.inner.is_witnessed.load(Ordering::Acquire)
+        *self.inner.confirmation.borrow() == Confirmation::Complete
+    }
+
+    /// Returns true if no process confirms or contradicts the records, and none is left to ask.
+    pub(crate) fn awaits_keys(&self) -> bool {
+        *self.inner.confirmation.borrow() == Confirmation::AwaitsKeys
+            && *self.inner.trust.borrow() == Trust::Trusted
+    }
+
+    /// Waits until the records are not confirmed.
+    pub(crate) async fn until_unconfirmed(&self) {
+        let mut confirmation = self.inner.confirmation.subscribe();
+        // The sender lives as long as this value.
+        let _ = confirmation
+            .wait_for(|it| *it != Confirmation::Complete)
+            .await;
     }
 
     /// Returns the process that contradicts the records, if there is one.

@@ -256,8 +256,10 @@ impl Owner {
 
     /// Publishes the newest records. A request is answered only after its change is published.
     fn publish(&self) {
-        if let (Some(lease), Some(trust)) = (&self.lease, self.machine.trust()) {
-            lease.set_trust(trust, self.machine.is_witnessed());
+        if let (Some(lease), Some(trust)) = (&self.lease, self.machine.trust())
+            && let Some(confirmation) = self.machine.confirmation()
+        {
+            lease.set_trust(trust, confirmation);
         }
         if let (Some(publisher), Some(view)) = (&self.view, self.machine.view()) {
             publisher.send_if_modified(|known| {

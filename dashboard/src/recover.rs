@@ -2,6 +2,7 @@
 //! [`codis_topom::recover`] decides what follows from it.
 
 pub(crate) mod holds;
+pub(crate) mod keys;
 mod masters;
 pub(crate) mod unlisted;
 
@@ -31,6 +32,9 @@ const ANSWER_MAX: Duration = Duration::from_secs(3);
 const STOPPED_AFTER: Duration = Duration::from_millis(3200);
 /// The most processes that are asked.
 const WITNESSES_MAX: usize = 1000;
+/// The way out if the keys cannot confirm the records.
+const KEEP_ADVICE: &str = "If the records were never restored or reverted, codis-admin records \
+    keep --force confirms them";
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
@@ -71,6 +75,12 @@ async fn recover_by(
         .stamps()
         .any(|it| cluster.stamp().conflict(it).is_some());
     let is_contradicted = is_empty || conflicts || context.lease.objection().is_some();
+    let awaits_keys = !is_contradicted && context.lease.awaits_keys();
+    if awaits_keys {
+        keys::check_masters(context, cluster)?;
+        // Any table of theirs is older than the records.
+        evidence.proxies.clear();
+    }
     if !is_contradicted {
         // They only repeat the records, and a new one may not have all groups yet.
         evidence
@@ -96,7 +106,6 @@ async fn recover_by(
             "slot {slot}: group {group} has no servers"
         )));
     }
-    let has_chosen = !request.owners.is_empty();
     evidence.owners = request.owners;
     let unknown = match masters::read(context, cluster, &masters, &mut evidence).await {
         // The keys would only be listed.
@@ -105,9 +114,15 @@ async fn recover_by(
         }
         read => read?,
     };
-    let mut report = if is_contradicted || recover::keys_decide(cluster, &evidence, has_chosen) {
+    if awaits_keys {
+        check_no_gap(cluster, &evidence)?;
+    }
+    let is_unproven =
+        cluster.maintenance().has_unproven_copies && evidence.newest_proxy().is_none();
+    let mut report = if is_contradicted || awaits_keys || is_unproven {
         apply(context, request.confirm.then_some(audit), cluster, evidence).await?
     } else {
+        check_owners_kept(cluster, &evidence)?;
         Recovery {
             leftovers: recover::misplaced(cluster, &evidence),
             ..Recovery::default()
@@ -116,6 +131,34 @@ async fn recover_by(
     report.witnesses = witnesses;
     report.unknown.extend(unknown);
     Ok(report)
+}
+
+/// Fails if slots seem to have migrated to a group that the records lack.
+fn check_no_gap(cluster: &Cluster, evidence: &Evidence) -> Result<(), Failure> {
+    let gaps = recover::gaps(cluster, evidence);
+    if gaps.is_empty() {
+        return Ok(());
+    }
+    let ranges = Vec::from_iter(gaps.iter().map(|it| format!("{}-{}", it.start(), it.end())));
+    Err(Failure::new(format!(
+        "no group has keys of slots {}. If they have migrated to a group that the records lack, \
+         create it and add its servers with --force, the master first. If they are empty, add \
+         --owner SLOTS=GROUP for each range. {KEEP_ADVICE}",
+        ranges.join(", ")
+    )))
+}
+
+/// Fails if the operator has chosen another owner, although there is nothing to recover.
+fn check_owners_kept(cluster: &Cluster, evidence: &Evidence) -> Result<(), Failure> {
+    let differs =
+        |(slot, group): &(&u16, &u32)| !cluster.slot(**slot).is_ok_and(|it| it.group_id == **group);
+    match evidence.owners.iter().find(differs) {
+        Some((slot, group)) => Err(Failure::new(format!(
+            "--owner does not apply, because no process contradicts the records; to serve the keys \
+             that group {group} has, run codis-admin slots assign {slot} --to {group} --confirm"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Fails if a recovery would replace records that are in use by those of another product.

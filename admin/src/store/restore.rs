@@ -123,8 +123,8 @@ fn notes(dump: &Dump, product: &str) -> Vec<String> {
         }
     }
     if dump.ha.contains_key("product") {
-        let text = "slots that have migrated since the dump return to their old groups; start a \
-                    dashboard, and run codis-admin records recover before you start any proxy";
+        let text = "slots may have migrated since the dump; start a dashboard, and run codis-admin \
+                    records recover before you start any proxy";
         notes.push(text.to_owned());
     }
     let foreign = |name: &&str| !name.is_empty() && *name != product;

@@ -1,11 +1,13 @@
 //! Records that are outdated or lost, and their recovery.
 
+mod unconfirmed;
+
 use codis_bed::operator::{attempt, follow_finding, refused, run, shown, until_writes};
 use codis_bed::plain::Client;
 use codis_bed::process::Signal;
 use codis_bed::product::{Bed, Dashboard, PRODUCT, Product, call, until};
 use codis_bed::repeat::Load;
-use codis_bed::state::{copy_dir, empty_sentinels, registered};
+use codis_bed::state::{copy_dir, registered};
 use codis_core::model::ActionState;
 use codis_core::paths;
 use codis_core::resp::Value;
@@ -292,113 +294,6 @@ async fn a_running_dashboard_notices_that_its_coordinator_went_back() {
     board.give(862..=862, 2).await;
     std::fs::write(&path, old).unwrap();
     board.finding("records-outdated").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_keys_reveal_a_migration_that_no_process_remembers() {
-    let mut product = Product::groups(&[1, 1]).proxies(1).start().await;
-    write_keys(product.data());
-    let promote = format!("codis-admin group promote 1 {}", product.groups[0][1].addr);
-    for command in [
-        &promote,
-        "codis-admin slots pause",
-        "codis-admin slots move 100-109 --to 2",
-    ] {
-        run(&product.board, command, &[]);
-    }
-    let store = product.bed.path("store");
-    let place = format!("--filesystem={} --product={PRODUCT}", store.display());
-    let dump = shown(
-        &product.board,
-        &format!("codis-admin --config-dump {place}"),
-        &[],
-    );
-    let file = product.bed.path("dump");
-    std::fs::write(&file, dump).unwrap();
-    run(&product.board, "codis-admin server set maxmemory 1gb", &[]);
-    run(&product.board, "codis-admin slots resume", &[]);
-    run(&product.board, "codis-admin slots move 110-115 --to 2", &[]);
-    until_migrated(&product).await;
-
-    product.board.process.kill();
-    product.proxies[0].process.kill();
-    product
-        .sentinels
-        .iter_mut()
-        .for_each(|it| it.process.kill());
-    std::fs::remove_dir_all(&store).unwrap();
-    let _sentinels = empty_sentinels(&product).await;
-    let restore = format!(
-        "codis-admin --config-restore={} {place} --confirm",
-        file.display()
-    );
-    let restored = attempt(&product.board, &restore, &[]);
-    let (note, check) = (
-        String::from_utf8_lossy(&restored.stderr),
-        "codis-admin records recover",
-    );
-    assert!(
-        restored.status.success() && note.contains(check),
-        "{restored:?}"
-    );
-    product.board.process.restart().unwrap();
-    product.board.online().await;
-    let printed = shown(&product.board, check, &[]);
-    assert!(
-        printed.contains("group 1, moving to 2 -> group 2"),
-        "{printed}"
-    );
-    run(&product.board, &format!("{check} --confirm"), &[]);
-    assert!(!shown(&product.board, check, &[]).contains("Changes"));
-    let proxy = registered(&mut product, false).await;
-    until_writes(&proxy.data, "later").await;
-    assert_keys(&mut Client::connect(&proxy.data));
-    let findings = product.board.status().await.findings;
-    assert!(findings.iter().all(|it| it.code != "records-outdated"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn new_sentinels_let_no_restored_migration_delete_newer_keys() {
-    let mut product = Product::groups(&[0, 1]).proxies(1).start().await;
-    until_covered(&product).await;
-    // The slot of this key is 861. Its migration waits for the replica.
-    until_writes(product.data(), "k").await;
-    product.groups[1][1].process.signal(Signal::STOP);
-    run(&product.board, "codis-admin slots move 861 --to 2", &[]);
-    until("the copy has begun", async || {
-        let actions = product.bed.record(&paths::ha_slot_action(PRODUCT));
-        actions.is_some_and(|it| it.contains("copies"))
-    })
-    .await;
-    save(&product);
-    product.groups[1][1].process.signal(Signal::CONT);
-    until_migrated(&product).await;
-    // As if the source had not been swept yet.
-    for (master, value) in product.masters::<2>().into_iter().zip(["old", "new"]) {
-        master.call(&["SET", "k", value]).await.unwrap();
-    }
-    product.board.process.kill();
-    product.proxies[0].process.kill();
-    product
-        .sentinels
-        .iter_mut()
-        .for_each(|it| it.process.kill());
-    let _sentinels = empty_sentinels(&product).await;
-    revert(&mut product).await;
-
-    let board = &product.board;
-    until("the migration has stopped", async || {
-        let listed = attempt(board, "codis-admin slots list", &[]).stdout;
-        String::from_utf8_lossy(&listed).contains("run `codis-admin records recover`")
-    })
-    .await;
-    let recover = "codis-admin records recover --confirm";
-    assert!(!attempt(board, recover, &[]).status.success());
-    run(board, &format!("{recover} --owner 861=2"), &[]);
-    let proxy = registered(&mut product, false).await;
-    until_writes(&proxy.data, "{k}later").await;
-    let value = Client::connect(&proxy.data).run(&["GET", "k"]);
-    assert_eq!(value, Value::bulk("new"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

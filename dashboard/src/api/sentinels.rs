@@ -37,7 +37,7 @@ async fn del(call: Call) -> Reply {
     warnings.extend(sentinels::withheld::check_removal(&call.context).await?);
     if !call.context.lease.is_witnessed() {
         let text = "the sentinels have not confirmed the records; if those were restored from a \
-                    copy, stop all proxies and run codis-admin records recover";
+                    copy, check them with codis-admin records recover";
         warnings.push(text.to_owned());
     }
     sentinels::remove(&call.context, call.audit(), addr, force).await?;

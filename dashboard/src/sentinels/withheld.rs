@@ -107,7 +107,9 @@ async fn doubted(
 ) -> Option<Vec<Option<Standing>>> {
     let cluster = context.state.cluster();
     let is_known = count(context, group.id).remember() || proxies_remember(proxies, group.id);
-    if is_known || !cluster.fence().leases || !cluster.is_in_use(group.id) {
+    // Outdated records may lack the slots of a group.
+    let is_unused = !cluster.is_in_use(group.id) && context.lease.is_witnessed();
+    if is_known || !cluster.fence().leases || is_unused {
         return None;
     }
     Some(join_all(group.servers.iter().map(|it| standing(context, &it.addr))).await)

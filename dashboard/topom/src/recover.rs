@@ -4,6 +4,7 @@
 //! and [`plan`] returns the changes. No change makes the dashboard delete a key.
 
 mod groups;
+mod keys;
 mod slots;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +22,8 @@ use codis_core::write_ack::WriteAck;
 use crate::watchlist::{Fields, Leasing, WRITE_ACK_SYNC, stamps};
 use crate::{Change, Cluster, edit};
 
-pub use slots::{keys_decide, misplaced};
+pub use keys::{disagreement, gaps};
+pub use slots::misplaced;
 
 /// How far [`keep`] raises the version, so that it also passes that of a witness that is down.
 const KEEP_JUMP: u64 = 100_000;

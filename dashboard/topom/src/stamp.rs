@@ -25,18 +25,38 @@ pub fn follow(cluster: &Cluster, new_id: ProductId) -> Option<Change> {
     (digest != old).then_some(Change::PutProduct(ProductRecord { stamp, digest }))
 }
 
-/// Returns the change that marks the keys which await a sweep as unproven, if `is_doubted`. The
-/// mark ends with the last of them.
+/// Returns the change that keeps the marks of doubt current after a commit.
 ///
-/// Later leaders need it: the sentinels will then repeat the version that this one has sent them.
-pub(crate) fn mark_copies(cluster: &Cluster, is_doubted: bool) -> Option<Change> {
-    let was_marked = cluster.maintenance().has_unproven_copies;
+/// Later leaders need them. The sentinels that remain after a removal are a majority again, and
+/// those that have lost their state will repeat the version that this leader sends them.
+pub(crate) fn follow_doubts(before: &Cluster, after: &Cluster, is_waiting: bool) -> Option<Change> {
+    let is_removed = |it| !after.sentinel().servers.contains(it);
+    let drops_witness =
+        is_waiting && after.stamp().version > 0 && before.sentinel().servers.iter().any(is_removed);
+    mark(
+        after,
+        false,
+        after.maintenance().has_dropped_witness || drops_witness,
+    )
+}
+
+/// Returns the change that ends the wait for witnesses. With `is_doubted`, the keys which await a
+/// sweep stay unproven until the last of them is gone.
+pub(crate) fn end_wait(cluster: &Cluster, is_doubted: bool) -> Option<Change> {
+    mark(cluster, is_doubted, false)
+}
+
+fn mark(cluster: &Cluster, is_doubted: bool, has_dropped_witness: bool) -> Option<Change> {
+    let old = cluster.maintenance();
     let has_unproven_copies =
-        (was_marked || is_doubted) && !cluster.slot_actions().copies.is_empty();
-    (has_unproven_copies != was_marked).then(|| {
+        (old.has_unproven_copies || is_doubted) && !cluster.slot_actions().copies.is_empty();
+    let differs = has_unproven_copies != old.has_unproven_copies
+        || has_dropped_witness != old.has_dropped_witness;
+    differs.then(|| {
         Change::PutMaintenance(Maintenance {
             has_unproven_copies,
-            ..cluster.maintenance().clone()
+            has_dropped_witness,
+            ..old.clone()
         })
     })
 }

@@ -255,6 +255,9 @@ pub struct Maintenance {
     /// No majority of the sentinels could confirm that the keys which await a sweep are outdated.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_unproven_copies: bool,
+    /// A sentinel was removed before the records were confirmed, and they still are not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_dropped_witness: bool,
 }
 
 /// The drain of a host.

@@ -17,8 +17,8 @@ pub const NO_ID: &str = "none";
 /// A part of every error of a dashboard whose records a witness contradicts.
 pub const CONTRADICTED: &str = "the running product contradicts the records";
 /// The error of a dashboard that cannot know yet whether its records are current.
-pub const UNWITNESSED: &str = "the dashboard sends no slots until enough sentinels have confirmed \
-    its records; start the missing sentinels, or repair the network to them";
+pub const UNWITNESSED: &str = "the dashboard sends no slots until its records are confirmed; \
+    start the missing sentinels, or see codis-admin status if all are running";
 
 /// The random id of a product: 16 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -123,7 +123,12 @@ impl Batch {
         }
         if self.changes.iter().any(Change::is_stored) {
             self.derive(edit::tidy_placement(&self.cluster));
-            self.derive(stamp::mark_copies(&self.cluster, false));
+            let is_waiting = new_id.is_none() && !self.has_recovery();
+            self.derive(stamp::follow_doubts(
+                &self.before.cluster,
+                &self.cluster,
+                is_waiting,
+            ));
             let new_id = new_id.filter(|_| !self.has_recovery());
             self.derive(new_id.and_then(|id| stamp::follow(&self.cluster, id)));
         }

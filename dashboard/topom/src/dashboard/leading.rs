@@ -274,7 +274,7 @@ impl Leading {
         self.cx.calls.reply(ticket, reply);
     }
 
-    /// Returns why a request must wait until the sentinels have confirmed the records.
+    /// Returns why a request must wait until the records are confirmed.
     fn needs_witnesses(&self, request: &Request) -> Option<String> {
         if self.witnesses.permit_slots() {
             return None;

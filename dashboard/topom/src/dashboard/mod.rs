@@ -76,7 +76,7 @@ pub use jobs::PUSH_MAX;
 pub use proxies::ProxyState;
 pub use sentinels::SentinelsState;
 pub use slots::SlotsState;
-pub use trust::{Testimony, Trust, Witness};
+pub use trust::{Confirmation, Testimony, Trust, Witness};
 
 /// How long a shutdown waits for pending changes to be stored.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
@@ -224,6 +224,7 @@ impl Dashboard {
             Input::Testified(testimony) => {
                 self.in_term(|it| it.witnesses.handle(&it.cx, testimony))
             }
+            Input::KeysAgree => self.in_term(|it| it.witnesses.handle_keys_agree()),
             Input::Resolved(names) => self.in_term(|it| {
                 let view = it.cx.records.view().clone();
                 it.cx.proxies.handle_names(names, &view);
@@ -270,7 +271,12 @@ impl Dashboard {
         self.leading.as_ref().map(|it| it.witnesses.trust())
     }
 
-    /// Returns true if this dashboard leads, and enough sentinels have confirmed its records.
+    /// Returns how far the records are confirmed, if this dashboard is the leader.
+    pub fn confirmation(&self) -> Option<Confirmation> {
+        self.leading.as_ref().map(|it| it.witnesses.confirmation())
+    }
+
+    /// Returns true if this dashboard leads, and its records are confirmed.
     pub fn is_witnessed(&self) -> bool {
         self.leading.iter().any(|it| it.witnesses.permit_slots())
     }

@@ -100,6 +100,18 @@ impl Known {
     }
 }
 
+/// How far the records are confirmed since they were loaded or recovered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Confirmation {
+    /// A silent sentinel may know newer records.
+    AwaitsSentinels,
+    /// No process can confirm them, so the keys or an operator must.
+    AwaitsKeys,
+    /// Slots may be sent.
+    Complete,
+}
+
 /// The testimonies of one term.
 #[derive(Debug)]
 pub struct Witnesses {
@@ -118,11 +130,10 @@ pub struct Witnesses {
     highest: u64,
     /// An operator has repaired or confirmed the records in this term.
     is_confirmed: bool,
-    /// Enough sentinels have agreed with the records since they were loaded or recovered.
-    is_witnessed: bool,
-    /// The sentinels with which this term began.
-    first_sentinels: Vec<String>,
-    /// The wait has ended with sweeps on record, but without a majority of those sentinels.
+    confirmation: Confirmation,
+    /// The keys are where the records expect them.
+    keys_agree: bool,
+    /// The wait has ended with sweeps on record, but without a majority of the sentinels.
     is_doubted: bool,
     /// The stamp record with which the wait began.
     began_with: ProductRecord,
@@ -142,8 +153,8 @@ impl Witnesses {
             newer: None,
             highest: 0,
             is_confirmed: new_id.is_none(),
-            is_witnessed: new_id.is_none(),
-            first_sentinels: cluster.sentinel().servers.clone(),
+            confirmation: new_id.map_or(Confirmation::Complete, |_| Confirmation::AwaitsSentinels),
+            keys_agree: false,
             is_doubted: false,
             began_with: cluster.product(),
             stamp_at: Some(now),
@@ -159,7 +170,16 @@ impl Witnesses {
     /// A floor precedes its flip, so records from before that flip would pass it in a new term.
     /// Only the sentinels that have granted leases since then can reveal such records.
     pub const fn permit_slots(&self) -> bool {
-        self.is_witnessed
+        matches!(self.confirmation, Confirmation::Complete)
+    }
+
+    pub const fn confirmation(&self) -> Confirmation {
+        self.confirmation
+    }
+
+    /// Handles [`Input::KeysAgree`](super::Input::KeysAgree).
+    pub fn handle_keys_agree(&mut self) {
+        self.keys_agree |= self.confirmation == Confirmation::AwaitsKeys;
     }
 
     /// Handles what a witness has shown.
@@ -261,17 +281,14 @@ impl Witnesses {
             // The recovery may have missed a sentinel that knows more.
             self.known.clear();
             self.began_with = cluster.product();
-            (self.is_witnessed, self.stamp_at) = (false, Some(cx.now));
+            self.confirmation = Confirmation::AwaitsSentinels;
+            (self.keys_agree, self.stamp_at) = (false, Some(cx.now));
         }
-        if !self.is_witnessed && self.may_end_wait(&cluster) {
-            self.is_witnessed = true;
-            self.is_doubted = cluster.fence().leases
-                && !cluster.slot_actions().copies.is_empty()
-                && !self.is_confirmed
-                && !self.would_reveal_flip(&cluster, &self.first_sentinels);
+        if !self.permit_slots() {
+            self.confirm(&cluster);
         }
         // Changes to outdated records must not lift their version to that of a silent witness.
-        cx.records.keep_stamp(self.is_witnessed.then_some(new_id));
+        cx.records.keep_stamp(self.permit_slots().then_some(new_id));
         self.known
             .retain(|it, known| is_listed(&cluster, it) || cx.now < known.at + FOREIGN_FOR);
         let is_checking = self.trust == Trust::Checking && cx.now < self.check_until;
@@ -283,7 +300,7 @@ impl Witnesses {
         if trust != self.trust {
             self.set_trust(cx, trust);
         }
-        if self.trust == Trust::Trusted && self.is_witnessed {
+        if self.trust == Trust::Trusted && self.permit_slots() {
             self.store_verdict(cx, new_id);
         }
     }
@@ -296,10 +313,7 @@ impl Witnesses {
         }
         let is_doubted = self.is_doubted;
         let changes = move |it: &Cluster| {
-            let all = [
-                stamp::follow(it, new_id),
-                stamp::mark_copies(it, is_doubted),
-            ];
+            let all = [stamp::follow(it, new_id), stamp::end_wait(it, is_doubted)];
             Vec::from_iter(all.into_iter().flatten())
         };
         if !changes(cx.records.cluster()).is_empty() {
@@ -318,7 +332,7 @@ impl Witnesses {
             cx.records.set_refusal(Some(objection.to_string()));
         } else {
             cx.records.set_refusal(None);
-            if !self.is_witnessed {
+            if !self.permit_slots() {
                 tracing::warn!("{UNWITNESSED}");
             }
         }
@@ -385,18 +399,34 @@ impl Witnesses {
         }
     }
 
-    /// Returns true if no further sentinel is needed, or none is left to ask.
-    fn may_end_wait(&self, cluster: &Cluster) -> bool {
-        let all = &cluster.sentinel().servers;
+    /// Ends the wait if the sentinels confirm the records. If they cannot, and none is left to ask,
+    /// a proxy with the same version, the keys or an operator must do so.
+    fn confirm(&mut self, cluster: &Cluster) {
         let has_answered = |it: &String| self.known.contains_key(&Witness::Sentinel(it.clone()));
-        !cluster.fence().leases
-            || self.would_reveal_flip(cluster, all)
-            || all.iter().all(has_answered)
+        let has_majority = self.would_reveal_flip(cluster);
+        let needs_more = !has_majority && !cluster.sentinel().servers.iter().all(has_answered);
+        let is_proven =
+            self.is_confirmed || (has_majority && !cluster.maintenance().has_dropped_witness);
+        // That proxy serves clients by these records in any case.
+        let are_in_use = self.known.iter().any(|(witness, it)| {
+            matches!(witness, Witness::Proxy(_))
+                && it.stamp.version == cluster.stamp().version
+                && cluster.stamp().conflict(it.stamp).is_none()
+        });
+        let has_leases = cluster.fence().leases;
+        self.is_doubted = has_leases && !is_proven && !cluster.slot_actions().copies.is_empty();
+        self.confirmation = if has_leases && needs_more {
+            Confirmation::AwaitsSentinels
+        } else if !has_leases || is_proven || are_in_use || self.keys_agree {
+            Confirmation::Complete
+        } else {
+            Confirmation::AwaitsKeys
+        };
     }
 
-    /// Returns true if the answers of these sentinels would reveal a flip that the records lack.
-    fn would_reveal_flip(&self, cluster: &Cluster, all: &[String]) -> bool {
-        let own = cluster.stamp();
+    /// Returns true if the answers of the sentinels would reveal a flip that the records lack.
+    fn would_reveal_flip(&self, cluster: &Cluster) -> bool {
+        let (own, all) = (cluster.stamp(), &cluster.sentinel().servers);
         let agreeing = all.iter().filter(|&addr| {
             self.known
                 .get(&Witness::Sentinel(addr.clone()))

@@ -162,31 +162,6 @@ fn by_keys(evidence: &Evidence, slot: u16, known: (u32, u32)) -> Result<(u32, u3
     }
 }
 
-/// Returns true if the keys or the operator correct records that no witness contradicts. If every
-/// witness is lost, the keys are the only trace of a migration.
-pub fn keys_decide(cluster: &Cluster, evidence: &Evidence, has_chosen: bool) -> bool {
-    let has_moved = |slot: &SlotMapping| {
-        let (owner, source) = arrivals::holders(slot);
-        let awaits_sweep = cluster.slot_actions().mark(slot.id).is_some();
-        let mut groups = evidence.keys.keys();
-        owner != 0
-            && !awaits_sweep
-            && ![owner, source]
-                .iter()
-                .any(|it| has_keys(evidence, *it, slot))
-            && groups.any(|it| has_keys(evidence, *it, slot))
-    };
-    let has_begun = |slot: &SlotMapping| {
-        slot.action.state == ActionState::Pending && has_keys(evidence, slot.action.target_id, slot)
-    };
-    let is_doubted = cluster.maintenance().has_unproven_copies
-        || cluster
-            .slots()
-            .iter()
-            .any(|it| has_moved(it) || has_begun(it));
-    evidence.newest_proxy().is_none() && (has_chosen || is_doubted)
-}
-
 /// Describes the keys that are not where the records expect them.
 pub fn misplaced(cluster: &Cluster, evidence: &Evidence) -> Vec<String> {
     let counts = |group, slot: &SlotMapping| {
@@ -198,7 +173,8 @@ pub fn misplaced(cluster: &Cluster, evidence: &Evidence) -> Vec<String> {
     let describe = |(group, range, count)| {
         format!(
             "at least {count} in group {group}, of slots {range}; if those have migrated there, \
-             repeat this command while all proxies are stopped, with --owner if it changes nothing"
+             cancel any queued migration of them, and run codis-admin slots assign {range} --to \
+             {group} --confirm"
         )
     };
     foreign_keys(evidence, cluster.slots(), counts)
@@ -237,7 +213,8 @@ fn foreign_keys(
     let mut all = Vec::new();
     for (group, keys) in &evidence.keys {
         let is_foreign = |it: &SlotMapping| {
-            ![0, *group].contains(&it.group_id) && it.action.state == ActionState::Nothing
+            ![0, *group].contains(&it.group_id)
+                && matches!(it.action.state, ActionState::Nothing | ActionState::Pending)
         };
         for run in slots.split(|it| !is_foreign(it) || !counts(*group, it)) {
             let found = Vec::from_iter(run.iter().filter_map(|it| keys.get_key_value(&it.id)));

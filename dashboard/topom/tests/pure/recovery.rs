@@ -1,13 +1,16 @@
 //! What `records recover` concludes from the running product.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use codis_core::api::Recovery;
-use codis_core::model::ActionState;
+use codis_core::model::{ActionState, SlotMapping};
+use codis_core::pins::Pins;
+use codis_core::slot::SlotId;
 use codis_core::stamp::Stamp;
 use codis_core::write_ack::WriteAck;
 use codis_topom::recover::{self, Evidence, ProxyEvidence};
-use codis_topom::{Cluster, form};
+use codis_topom::{Change, Cluster, form};
 
 use crate::cluster;
 
@@ -123,7 +126,7 @@ fn without_the_sentinels_a_recovery_keeps_the_leases_and_the_version_of_its_witn
 }
 
 #[test]
-fn misplaced_keys_correct_the_records_only_while_no_proxy_has_a_table() {
+fn misplaced_keys_are_listed_and_confirm_no_records() {
     let keys = [
         (1, [(3, 8), (6, 1)].into()),
         (2, [(1, 1), (2, 1), (6, 1)].into()),
@@ -137,14 +140,64 @@ fn misplaced_keys_correct_the_records_only_while_no_proxy_has_a_table() {
         lines[0].contains("slots 1-2;") && lines[1].contains("slots 6-6;"),
         "{lines:?}"
     );
-    assert!(!recover::keys_decide(&cluster(), &evidence, true));
     evidence.proxies.clear();
-    assert!(recover::keys_decide(&cluster(), &evidence, false));
+    let why = recover::disagreement(&cluster(), &evidence);
+    assert_eq!(why.unwrap(), "group 2 has keys of slot 1");
     let report = recovered(&evidence).1;
     assert_eq!((report.questions.len(), report.leftovers.len()), (1, 0));
 
-    // Leftovers beside the owner's keys prove nothing.
-    evidence.keys.insert(2, [(6, 1)].into());
-    assert!(!recover::keys_decide(&cluster(), &evidence, false));
-    assert!(recover::keys_decide(&cluster(), &evidence, true));
+    evidence.keys.remove(&2);
+    assert_eq!(recover::disagreement(&cluster(), &evidence), None);
+}
+
+#[test]
+fn only_slots_that_are_unlikely_to_be_empty_are_a_gap() {
+    let mut cluster = cluster();
+    for id in 0..1024 {
+        cluster.apply(&Change::PutSlot(SlotMapping {
+            id,
+            group_id: 1,
+            ..SlotMapping::default()
+        }));
+    }
+    let evidence = |prefix: &str, count: usize, missing: &Range<u16>| {
+        let mut keys = BTreeMap::new();
+        for n in 0..count {
+            let slot = Pins::default().slot_of(0, format!("{prefix}{n}").as_bytes());
+            *keys.entry(slot.get()).or_default() += 1;
+        }
+        keys.retain(|it, _| !missing.contains(it));
+        Evidence {
+            keys: [(1, keys)].into(),
+            ..Evidence::default()
+        }
+    };
+    for prefix in ["key", "user:", "{tag}"] {
+        for count in [0, 1, 10, 100, 1000, 5000, 30_000] {
+            let why = recover::disagreement(&cluster, &evidence(prefix, count, &(0..0)));
+            assert_eq!(why, None, "{count} of {prefix}");
+        }
+    }
+    for (count, missing) in [(100, 512..1024), (3000, 100..116), (30_000, 7..8)] {
+        let mut evidence = evidence("key", count, &missing);
+        assert!(recover::disagreement(&cluster, &evidence).is_some());
+        let gap = recover::gaps(&cluster, &evidence).remove(0);
+        assert!(missing.into_iter().all(|it| gap.contains(&it)));
+        evidence.owners = gap.map(|it| (it, 1)).collect();
+        assert_eq!(recover::gaps(&cluster, &evidence), []);
+    }
+    let mut scattered = evidence("key", 10_000, &(0..0));
+    scattered
+        .keys
+        .get_mut(&1)
+        .unwrap()
+        .retain(|it, _| it % 8 != 0);
+    assert!(recover::gaps(&cluster, &scattered).len() >= 128);
+
+    // A pinned database of any size has one slot.
+    cluster.apply(&Change::PutPins(Pins::from_iter([(
+        3,
+        SlotId::new(7).unwrap(),
+    )])));
+    assert!(recover::gaps(&cluster, &evidence("key", 1000, &(7..8)))[0].contains(&7));
 }

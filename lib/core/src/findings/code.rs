@@ -108,6 +108,7 @@ codes! {
     ProcessSlow "process-slow",
     OneDashboard "one-dashboard",
     ProxyUnlisted "proxy-unlisted",
+    RecordsUnconfirmed "records-unconfirmed",
     QuotaUnknown "quota-unknown",
 }
 

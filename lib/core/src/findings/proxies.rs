@@ -102,8 +102,13 @@ fn resend(seen: &Observed<'_>, symptom: Symptom, proxy: &Proxy) -> Symptom {
         return reinit(symptom, proxy);
     }
     let addr = &proxy.admin_addr;
+    let symptom = symptom.summary(format!("The dashboard sends no slots to proxy {addr} yet."));
+    if seen.facts.records_doubt.is_some() {
+        return symptom
+            .advice("Confirm the records first.")
+            .caused_by(Code::RecordsUnconfirmed, "");
+    }
     symptom
-        .summary(format!("The dashboard sends no slots to proxy {addr} yet."))
         .advice("Start the sentinels that do not answer. They must confirm the records first.")
         .caused_by(Code::NoQuorum, "")
 }

@@ -32,6 +32,17 @@ pub(super) fn outdated(objection: &Objection, rival: Option<&str>) -> Symptom {
     }
 }
 
+/// Reports records that neither a process nor the keys have confirmed.
+pub(super) fn unconfirmed(why: &str) -> Symptom {
+    Symptom::new(Severity::Critical, Code::RecordsUnconfirmed, "")
+        .summary(format!(
+            "The records may be outdated, and no process can confirm them: {why}."
+        ))
+        .effect("The dashboard sends no slots, so proxies without a slot table stay offline.")
+        .advice("Compare the records with the keys, then repeat that with --confirm.")
+        .admin("records recover")
+}
+
 /// Reports a running proxy that the recovered records lack.
 pub(super) fn unlisted(addr: &str) -> Symptom {
     Symptom::new(Severity::Warning, Code::ProxyUnlisted, addr)

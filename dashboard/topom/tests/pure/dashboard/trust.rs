@@ -8,8 +8,8 @@ use codis_core::records::SlotActions;
 use codis_core::stamp::{Conflict, ProductId, ProductRecord, Stamp};
 use codis_core::table::Revision;
 use codis_topom::dashboard::{
-    Answer, Audit, Call, Input, ProxyAnswer, ProxyCall, ProxyFigures, Reply, Request, Testimony,
-    Trust, Witness,
+    Answer, Audit, Call, Confirmation, Input, ProxyAnswer, ProxyCall, ProxyFigures, Reply, Request,
+    Testimony, Trust, Witness,
 };
 use codis_topom::watchlist::Leasing;
 use codis_topom::{Change, Records, edit};
@@ -223,12 +223,58 @@ fn a_change_before_any_sentinel_has_answered_hides_no_rollback() {
 fn the_version_covers_the_changes_of_the_wait_once_it_has_ended() {
     let mut driver = migrating(true);
     driver.testify(sentinel(1), stamp(1, 5));
+    driver.poll_shows(Some(stamp(1, 5)));
     driver.work();
     for (lost, expected) in [("s:3", (false, 5)), ("s:2", (true, 6))] {
         driver.edit(move |it| edit::remove_sentinel(it, lost));
         driver.work();
         assert_eq!((driver.machine.is_witnessed(), driver.version()), expected);
     }
+}
+
+#[test]
+fn records_that_no_process_knows_wait_for_the_keys_or_an_operator() {
+    let ends: [fn(&mut Driver); 2] = [|it| it.handle(Input::KeysAgree), |it| it.recover(6)];
+    for end in ends {
+        let mut driver = migrating(true);
+        let answer = |driver: &mut Driver| {
+            (1..=3).for_each(|n| driver.testify(sentinel(n), Stamp::default()));
+            driver.work();
+            driver.machine.confirmation().unwrap()
+        };
+        // Neither an early result nor a proxy with an older table counts.
+        driver.handle(Input::KeysAgree);
+        driver.poll_shows(Some(stamp(1, 4)));
+        assert_eq!(answer(&mut driver), Confirmation::AwaitsKeys);
+        assert_eq!(driver.version(), 5);
+        end(&mut driver);
+        assert_eq!(answer(&mut driver), Confirmation::Complete);
+    }
+}
+
+#[test]
+fn the_last_sentinel_confirms_nothing_to_the_next_leader() {
+    let mut driver = migrating(true);
+    driver.work();
+    for lost in ["s:2", "s:3"] {
+        driver.edit(move |it| edit::remove_sentinel(it, lost));
+        driver.work();
+    }
+    let maintenance = |it: &Driver| it.machine.view().unwrap().cluster.maintenance().clone();
+    let mut stored = migrating_records(true);
+    stored.sentinel.servers.truncate(1);
+    stored.maintenance = maintenance(&driver);
+
+    let mut driver = lead(stored);
+    driver.testify(sentinel(1), stamp(1, 5));
+    driver.work();
+    assert_eq!(
+        driver.machine.confirmation(),
+        Some(Confirmation::AwaitsKeys)
+    );
+    driver.handle(Input::KeysAgree);
+    driver.work();
+    assert!(driver.machine.is_witnessed() && !maintenance(&driver).has_dropped_witness);
 }
 
 #[test]
@@ -280,6 +326,7 @@ fn new_sentinels_that_repeat_the_version_prove_no_sweep_to_the_next_leader() {
     for shown in [Stamp::default(), stamp(1, 5)] {
         let mut driver = lead(stored);
         (1..=3).for_each(|n| driver.testify(sentinel(n), shown));
+        driver.poll_shows(Some(stamp(1, 5)));
         driver.work();
         driver.work();
         assert!(

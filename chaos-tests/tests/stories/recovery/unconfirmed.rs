@@ -1,0 +1,192 @@
+//! Records that no proxy or sentinel can confirm, because all have lost their state.
+
+use codis_bed::operator::{attempt, follow_finding, refused, run, shown, until_writes};
+use codis_bed::plain::Client;
+use codis_bed::process::Signal;
+use codis_bed::product::{Dashboard, PRODUCT, Product, Redis, call, free_port, until};
+use codis_bed::state::{empty_sentinels, registered};
+use codis_core::paths;
+use codis_core::resp::Value;
+
+use super::{assert_keys, revert, save, until_covered, until_migrated, write_keys};
+
+const RECOVER: &str = "codis-admin records recover --confirm";
+
+/// Stops the dashboard and the proxy, and returns sentinels without state.
+async fn lose_witnesses(product: &mut Product) -> Vec<Redis> {
+    product.board.process.kill();
+    product.proxies[0].process.kill();
+    for sentinel in &mut product.sentinels {
+        sentinel.process.kill();
+    }
+    empty_sentinels(product).await
+}
+
+async fn until_doubted(board: &Dashboard, why: &str) {
+    until(why, async || {
+        let findings = board.status().await.findings;
+        findings
+            .iter()
+            .any(|it| it.code == "records-unconfirmed" && it.summary.contains(why))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn current_records_need_no_operator_and_then_outrank_the_keys() {
+    let mut product = Product::groups(&[0, 0]).proxies(1).start().await;
+    until_covered(&product).await;
+    until_writes(product.data(), "a").await;
+    save(&product);
+    let _sentinels = lose_witnesses(&mut product).await;
+    revert(&mut product).await;
+    let mut proxy = registered(&mut product, false).await;
+    until_writes(&proxy.data, "a").await;
+    proxy.process.kill();
+
+    // The slot of this leftover is 861.
+    product.groups[1][0].call(&["SET", "k", "v"]).await.unwrap();
+    let board = &product.board;
+    let printed = shown(board, RECOVER, &[]);
+    assert!(printed.contains("slots assign 861-861 --to 2"), "{printed}");
+    let assign = "codis-admin slots assign 861 --to 2 --confirm";
+    refused(board, &format!("{RECOVER} --owner 861=2"), assign);
+    assert_eq!(board.stats().await.slots[861].group_id, 1);
+    proxy.process.restart().unwrap();
+    proxy.ready().await;
+    run(board, assign, &[]);
+    assert_eq!(
+        Client::connect(&proxy.data).run(&["GET", "k"]),
+        Value::bulk("v")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_the_records_lack_must_be_added_first() {
+    let mut product = Product::groups(&[0]).proxies(1).start().await;
+    until_covered(&product).await;
+    write_keys(product.data());
+    save(&product);
+    let server = product.bed.redis().await;
+    product
+        .board
+        .fill_group(2, std::slice::from_ref(&server))
+        .await;
+    run(&product.board, "codis-admin slots move 100-199 --to 2", &[]);
+    until_migrated(&product).await;
+    let _sentinels = lose_witnesses(&mut product).await;
+    revert(&mut product).await;
+
+    let board = &product.board;
+    until_doubted(board, "no group has keys of slots").await;
+    refused(board, RECOVER, "add its servers with --force");
+    run(board, "codis-admin group create 2", &[]);
+    run(
+        board,
+        &format!("codis-admin group add-server 2 {} --force", server.addr),
+        &[],
+    );
+    until_doubted(board, "group 2 has keys").await;
+    run(board, RECOVER, &[]);
+    let proxy = registered(&mut product, false).await;
+    until_writes(&proxy.data, "later").await;
+    assert_keys(&mut Client::connect(&proxy.data));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_keys_reveal_a_migration_that_no_process_remembers() {
+    let mut product = Product::groups(&[1, 1]).proxies(1).start().await;
+    write_keys(product.data());
+    let promote = format!("codis-admin group promote 1 {}", product.groups[0][1].addr);
+    for command in [
+        &promote,
+        "codis-admin slots pause",
+        "codis-admin slots move 100-109 --to 2",
+    ] {
+        run(&product.board, command, &[]);
+    }
+    let store = product.bed.path("store");
+    let place = format!("--filesystem={} --product={PRODUCT}", store.display());
+    let dump = shown(
+        &product.board,
+        &format!("codis-admin --config-dump {place}"),
+        &[],
+    );
+    let file = product.bed.path("dump");
+    std::fs::write(&file, dump).unwrap();
+    run(&product.board, "codis-admin server set maxmemory 1gb", &[]);
+    run(&product.board, "codis-admin slots resume", &[]);
+    run(&product.board, "codis-admin slots move 110-115 --to 2", &[]);
+    until_migrated(&product).await;
+
+    let _sentinels = lose_witnesses(&mut product).await;
+    std::fs::remove_dir_all(&store).unwrap();
+    let restore = format!(
+        "codis-admin --config-restore={} {place} --confirm",
+        file.display()
+    );
+    let restored = attempt(&product.board, &restore, &[]);
+    let (note, check) = (
+        String::from_utf8_lossy(&restored.stderr),
+        "codis-admin records recover",
+    );
+    assert!(
+        restored.status.success() && note.contains(check),
+        "{restored:?}"
+    );
+    product.board.process.restart().unwrap();
+    product.board.online().await;
+    let flag = format!("--dashboard={}", product.board.addr);
+    let proxy = product
+        .bed
+        .proxy_at(free_port(), free_port(), &[&flag])
+        .await;
+    until_doubted(&product.board, "group 2 has keys of slot 10").await;
+    let unready = call(&proxy.admin, "GET", "/ready", "").await.unwrap();
+    assert_eq!(unready.status, 503);
+    let printed = follow_finding(&product.board, "records-unconfirmed", &[]).await;
+    assert!(
+        printed.contains("group 1, moving to 2 -> group 2"),
+        "{printed}"
+    );
+    run(&product.board, RECOVER, &[]);
+    proxy.ready().await;
+    assert!(!shown(&product.board, check, &[]).contains("Changes"));
+    until_writes(&proxy.data, "later").await;
+    assert_keys(&mut Client::connect(&proxy.data));
+    let findings = product.board.status().await.findings;
+    assert!(findings.iter().all(|it| !it.code.starts_with("records-")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_sentinels_let_no_restored_migration_delete_newer_keys() {
+    let mut product = Product::groups(&[0, 1]).proxies(1).start().await;
+    until_covered(&product).await;
+    // The slot of this key is 861. Its migration waits for the replica.
+    until_writes(product.data(), "k").await;
+    product.groups[1][1].process.signal(Signal::STOP);
+    run(&product.board, "codis-admin slots move 861 --to 2", &[]);
+    until("the copy has begun", async || {
+        let actions = product.bed.record(&paths::ha_slot_action(PRODUCT));
+        actions.is_some_and(|it| it.contains("copies"))
+    })
+    .await;
+    save(&product);
+    product.groups[1][1].process.signal(Signal::CONT);
+    until_migrated(&product).await;
+    // As if the source had not been swept yet.
+    for (master, value) in product.masters::<2>().into_iter().zip(["old", "new"]) {
+        master.call(&["SET", "k", value]).await.unwrap();
+    }
+    let _sentinels = lose_witnesses(&mut product).await;
+    revert(&mut product).await;
+
+    let board = &product.board;
+    until_doubted(board, "has keys of slot 861").await;
+    assert!(!attempt(board, RECOVER, &[]).status.success());
+    run(board, &format!("{RECOVER} --owner 861=2"), &[]);
+    let proxy = registered(&mut product, false).await;
+    until_writes(&proxy.data, "{k}later").await;
+    let value = Client::connect(&proxy.data).run(&["GET", "k"]);
+    assert_eq!(value, Value::bulk("new"));
+}
