@@ -129,13 +129,10 @@ impl Lease {
             && *self.inner.trust.borrow() == Trust::Trusted
     }
 
-    /// Waits until the records are not confirmed.
-    pub(crate) async fn until_unconfirmed(&self) {
-        let mut confirmation = self.inner.confirmation.subscribe();
+    /// Waits until the confirmation of the records is one that `is_it`.
+    pub(crate) async fn until_confirmation(&self, is_it: fn(&Confirmation) -> bool) {
         // The sender lives as long as this value.
-        let _ = confirmation
-            .wait_for(|it| *it != Confirmation::Complete)
-            .await;
+        let _ = self.inner.confirmation.subscribe().wait_for(is_it).await;
     }
 
     /// Returns the process that contradicts the records, if there is one.

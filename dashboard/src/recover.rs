@@ -12,8 +12,9 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::api::{ProxyStats, Recovery, RecoveryRequest};
 use codis_core::paths::monitored_group;
-use codis_core::stamp::{ProductId, Stamp};
+use codis_core::stamp::{ProductId, Stamp, UNWITNESSED};
 use codis_runtime::{host, peer, sentinels};
+use codis_topom::dashboard::Confirmation;
 use codis_topom::recover::{self, Evidence, ProxyEvidence, SentinelEvidence};
 use codis_topom::watchlist::{self, stamps};
 use codis_topom::{Cluster, Refusal};
@@ -55,6 +56,11 @@ pub async fn recover(
     audit: Audit,
     request: RecoveryRequest,
 ) -> Result<Recovery, Failure> {
+    // A new leader needs a moment to ask the sentinels.
+    if context.lease.objection().is_none() {
+        let has_asked = |it: &Confirmation| *it != Confirmation::AwaitsSentinels;
+        let _ = tokio::time::timeout(ANSWER_MAX, context.lease.until_confirmation(has_asked)).await;
+    }
     let cluster = context.state.cluster();
     let from = request.from.as_deref();
     let gathered = gather_unowned(context, &cluster, from).await?;
@@ -90,11 +96,7 @@ async fn recover_by(
     }
     evidence.names = names(cluster, &evidence).await;
     let masters = recover::masters(cluster, &evidence);
-    let is_filled = |it: &ProxyEvidence| it.stamp.version > 0;
-    let is_known = evidence.newest_proxy().is_some()
-        || evidence.proxies.iter().any(is_filled)
-        || evidence.sentinels.iter().any(|it| !it.monitors.is_empty());
-    if masters.is_empty() || (is_contradicted && !is_known) {
+    if masters.is_empty() || (is_contradicted && !knows_product(&evidence)) {
         return Err(Failure::new(format!(
             "no process that answers knows the product ({}); name one with --from, or keep the \
              records with codis-admin records keep --force",
@@ -121,6 +123,8 @@ async fn recover_by(
         cluster.maintenance().has_unproven_copies && evidence.newest_proxy().is_none();
     let mut report = if is_contradicted || awaits_keys || is_unproven {
         apply(context, request.confirm.then_some(audit), cluster, evidence).await?
+    } else if request.confirm && !context.lease.is_witnessed() {
+        return Err(Failure::new(format!("nothing was changed: {UNWITNESSED}")));
     } else {
         check_owners_kept(cluster, &evidence)?;
         Recovery {
@@ -131,6 +135,12 @@ async fn recover_by(
     report.witnesses = witnesses;
     report.unknown.extend(unknown);
     Ok(report)
+}
+
+fn knows_product(evidence: &Evidence) -> bool {
+    evidence.newest_proxy().is_some()
+        || evidence.proxies.iter().any(|it| it.stamp.version > 0)
+        || evidence.sentinels.iter().any(|it| !it.monitors.is_empty())
 }
 
 /// Fails if slots seem to have migrated to a group that the records lack.

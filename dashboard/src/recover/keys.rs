@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_topom::Cluster;
-use codis_topom::dashboard::Input;
+use codis_topom::dashboard::{Confirmation, Input};
 use codis_topom::recover::{self, Evidence};
 use tokio::time::sleep;
 
@@ -20,7 +20,8 @@ const RETRY: Duration = Duration::from_millis(500);
 /// Runs until the term ends.
 pub(crate) async fn confirm(context: Arc<Context>) {
     loop {
-        context.lease.until_unconfirmed().await;
+        let is_due = |it: &Confirmation| *it == Confirmation::AwaitsKeys;
+        context.lease.until_confirmation(is_due).await;
         if context.lease.awaits_keys()
             && let Err(error) = compare(&context).await
         {
@@ -35,6 +36,13 @@ async fn compare(context: &Context) -> Result<(), Failure> {
     let cluster = context.state.cluster();
     let masters = masters_of(&cluster);
     check_masters(context, &cluster)?;
+    let restored = context.store.restored().await;
+    if restored.map_err(|it| Failure::new(it.to_string()))? == Some(cluster.stamp()) {
+        // The keys do not always reveal such a group.
+        let why = "they were restored from a dump, so first add any group that is newer";
+        show(context, why.to_owned());
+        return Ok(());
+    }
     let peers = masters::open_all(context, &masters).await?;
     show(
         context,

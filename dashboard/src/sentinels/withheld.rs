@@ -130,8 +130,9 @@ fn explain(group: &Group, rival: Rival, servers: &[Option<Standing>]) -> String 
         ),
         Rival::Serves(_) => format!(
             "{addr} may have replaced its master{outdated}; start any proxy that is down, which \
-             may know. Otherwise compare the keys of both servers: {promote} discards those of \
-             {master}, and `codis-admin group replicate {addr} --force` those of {addr}"
+             may know. Otherwise compare the keys of both servers. To keep those of {master}, as \
+             after its promotion, run `codis-admin group replicate {addr} --force`. To keep those \
+             of {addr}, run {promote} and then `codis-admin group replicate {master} --force`"
         ),
         Rival::Silent(_) => format!(
             "{addr} does not answer and may have replaced its \

@@ -434,7 +434,8 @@ async fn a_new_leader_starts_a_proxy_only_after_most_sentinels_have_answered() {
     let proxy = product.bed.proxy().await;
     let add = format!("codis-admin proxy add {}", proxy.admin);
     let remove = format!("codis-admin sentinel remove {}", product.sentinels[2].addr);
-    for command in [&add, &remove, "codis-admin group resync 1"] {
+    let recover = "codis-admin records recover --confirm";
+    for command in [&add, &remove, "codis-admin group resync 1", recover] {
         refused(&product.board, command, "start the missing sentinels");
     }
     let reports = product.board.stats().await.proxy.stats;

@@ -36,6 +36,8 @@ async fn until_doubted(board: &Dashboard, why: &str) {
 async fn current_records_need_no_operator_and_then_outrank_the_keys() {
     let mut product = Product::groups(&[0, 0]).proxies(1).start().await;
     until_covered(&product).await;
+    // An unused database is no sign of a migration.
+    run(&product.board, "codis-admin db pin 3 --group 1", &[]);
     until_writes(product.data(), "a").await;
     save(&product);
     let _sentinels = lose_witnesses(&mut product).await;
@@ -141,7 +143,7 @@ async fn the_keys_reveal_a_migration_that_no_process_remembers() {
         .bed
         .proxy_at(free_port(), free_port(), &[&flag])
         .await;
-    until_doubted(&product.board, "group 2 has keys of slot 10").await;
+    until_doubted(&product.board, "restored from a dump").await;
     let unready = call(&proxy.admin, "GET", "/ready", "").await.unwrap();
     assert_eq!(unready.status, 503);
     let printed = follow_finding(&product.board, "records-unconfirmed", &[]).await;

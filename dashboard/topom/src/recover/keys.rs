@@ -47,11 +47,10 @@ pub fn gaps(cluster: &Cluster, evidence: &Evidence) -> Vec<RangeInclusive<u16>> 
     // Each further key per slot more than halves the share of slots that are empty by chance.
     let empty = cluster.slots().iter().filter(|it| !is_settled(it)).count() as u64;
     let are_too_many = empty > EXPECTED_MIN + ((2 * all) >> median.min(EXPECTED_MIN));
-    let is_pinned = |it: &SlotMapping| cluster.pins().iter().any(|(_, slot)| slot.get() == it.id);
     let is_unlikely = |run: &&[SlotMapping]| {
         let length = run.len() as u64;
         let expected = (length * used / (all - length).max(1)).min(used);
-        are_too_many || expected.max(length * median) >= EXPECTED_MIN || run.iter().any(is_pinned)
+        are_too_many || expected.max(length * median) >= EXPECTED_MIN
     };
     let runs = cluster.slots().split(is_settled).filter(is_unlikely);
     runs.filter_map(|run| Some(run.first()?.id..=run.last()?.id))

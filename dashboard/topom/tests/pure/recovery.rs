@@ -6,7 +6,6 @@ use std::ops::Range;
 use codis_core::api::Recovery;
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::pins::Pins;
-use codis_core::slot::SlotId;
 use codis_core::stamp::Stamp;
 use codis_core::write_ack::WriteAck;
 use codis_topom::recover::{self, Evidence, ProxyEvidence};
@@ -193,11 +192,4 @@ fn only_slots_that_are_unlikely_to_be_empty_are_a_gap() {
         .unwrap()
         .retain(|it, _| it % 8 != 0);
     assert!(recover::gaps(&cluster, &scattered).len() >= 128);
-
-    // A pinned database of any size has one slot.
-    cluster.apply(&Change::PutPins(Pins::from_iter([(
-        3,
-        SlotId::new(7).unwrap(),
-    )])));
-    assert!(recover::gaps(&cluster, &evidence("key", 1000, &(7..8)))[0].contains(&7));
 }
