@@ -19,13 +19,14 @@ UPGRADED ?= $(RELEASED) 8b7686d1 949c9f39 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-quick bench-cluster bench-compare bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
+.PHONY: help setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
 	@echo 'make drill  kill a master under load: timeline, errors, lost writes, PASS or FAIL'
 	@echo 'make bench  measure the cost of a request: the proxy against twemproxy, haproxy and a direct connection'
 	@echo 'make bench-quick  the same in two minutes, less exact'
+	@echo 'make bench-page  measure all figures of docs/reference/benchmarks.md; it continues after an interruption'
 	@echo 'make bench-cluster  measure failovers and CPU time beside Redis Cluster, with 3 and 30 groups'
 	@echo 'make bench-compare  compare CPU time and pauses with the last release and Redis Cluster, in alternating rounds'
 	@echo 'make bench-size  measure 200 groups with 100 simulated proxies'
@@ -115,6 +116,10 @@ bench: build
 bench-quick: build
 	@scripts/setup bench
 	@exec $(DRILL) bench --quick
+
+bench-page: build
+	@scripts/setup figures
+	@old=$$(scripts/build-release $(RELEASED)) && chaos-tests/bench/page/main.py --released "$$old" $(OPTIONS)
 
 bench-cluster: build setup
 	@chaos-tests/bench/cluster/main.py $(OPTIONS)

@@ -1,4 +1,4 @@
-"""Faults under writers, which measure the pause and the acknowledged writes that are lost."""
+"""Faults under writers, which measure the pause, the errors and the acknowledged writes that are lost."""
 
 import dataclasses
 import itertools
@@ -21,6 +21,10 @@ class Result:
     # From the fault until every affected group has acknowledged a later write.
     pause_ms: float
     lost: int
+    # Attempts to write that ended with an error or a timeout.
+    errors: int
+    # When writes were acknowledged, in seconds after the fault.
+    acks: list[float]
 
 
 class Writer(threading.Thread):
@@ -31,6 +35,7 @@ class Writer(threading.Thread):
         self.system, self.group, self.key = system, group, system.key(group, prefix)
         # The number, and when it was sent and acknowledged.
         self.acked: list[tuple[int, float, float]] = []
+        self.errors = 0
         self.is_stopped = False
 
     def run(self) -> None:
@@ -43,6 +48,7 @@ class Writer(threading.Thread):
                 self.acked.append((number, sent, time.monotonic()))
                 time.sleep(WRITE_PAUSE)
             except (OSError, Refusal) as error:
+                self.errors += 1
                 # A proxy keeps the connection, and holds the next request itself.
                 if "outcome of the write is unknown" not in str(error):
                     client = None
@@ -75,29 +81,35 @@ def inject(system: System, fault: str, masters: list[str]) -> None:
         system.processes[addr].kill()
 
 
-def trial(system: System, fault: str, count: int = 1) -> Result:
-    """Injects a fault at the masters of the first `count` groups, and then repairs them."""
+def trial(system: System, fault: str, count: int = 1, span: tuple[float, float] = (0, 0)) -> Result:
+    """Injects a fault at the masters of the first `count` groups, and then repairs them.
+
+    The clients write at least for the `span` of seconds around the fault.
+    """
     prefix = f"trial{next(TRIALS)}"
     masters = [system.master(group) for group in range(count)]
     writers = [Writer(system, group, prefix) for group in range(count)]
     for writer in writers:
         writer.start()
     until("the writers run", lambda: all(len(it.acked) > 100 for it in writers))
+    time.sleep(-span[0])
     inject(system, fault, masters)
     began = time.monotonic()
     # A process takes a moment to die.
     dead = began + 0.002
     until("writes resume", lambda: all(it.first_ack_after(dead) for it in writers))
+    time.sleep(max(0, began + span[1] - time.monotonic()))
     for writer in writers:
         writer.is_stopped = True
         writer.join(WAIT_MAX)
     pause = max(it.first_ack_after(dead) or began for it in writers) - began
-    result = Result(pause * 1e3, sum(it.count_lost() for it in writers))
+    acks = [acked - began for it in writers for _, _, acked in it.acked]
+    result = Result(pause * 1e3, sum(it.count_lost() for it in writers), sum(it.errors for it in writers), acks)
     drop()
     for group, addr in enumerate(masters):
         system.processes[addr].wait()
         system.restart(addr, group)
     until(f"{system.name} is redundant again", system.is_redundant)
-    # Neither system fails a group over again at once.
+    # No system fails a group over again at once.
     time.sleep(2.5)
     return result

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the product beside Redis Cluster with as many servers, and prints a Markdown table.
+"""Measures Codis HA beside Redis Cluster or Redis Sentinel with as many servers, and prints a Markdown table.
 
 It runs in namespaces of its own, so it needs root or unprivileged user namespaces, and nft.
 BIN is the directory of the programs.
@@ -7,7 +7,6 @@ BIN is the directory of the programs.
 
 import argparse
 import collections
-import functools
 import os
 import statistics
 import sys
@@ -16,10 +15,11 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+import plot
 from faults import CUT_OFF, KILL, LOST_HOST, trial
 from holders import Holders
 from resp import Client, until
-from systems import Product, RedisCluster, System, output, unshared
+from systems import Product, RedisCluster, RedisSentinel, System, output, unshared
 
 PARTS = ("idle", "requests", "kills", "hosts")
 IDLE_SECONDS = 10
@@ -78,36 +78,38 @@ def kills(system: System, rows: Rows) -> None:
     for count in (1, AT_ONCE) if len(system.pairs) > 2 * AT_ONCE else (1,):
         result = trial(system, KILL, count)
         rows[f"pause after kill -9 of {count} master{'s' * (count > 1)}, ms"].append(result.pause_ms)
+        if count == 1:
+            rows["client errors after that kill"].append(result.errors)
         rows["acknowledged writes lost by a kill"].append(result.lost)
 
 
-def hosts(system: System, rows: Rows, unreachable_after: str) -> None:
-    if isinstance(system, Product):
-        rows["pause after a lost host, ms: down-after only"].append(trial(system, LOST_HOST).pause_ms)
-        system.start_dashboard(unreachable_after)
+def hosts(system: System, rows: Rows) -> None:
     result = trial(system, LOST_HOST)
     rows["pause after a lost host, ms"].append(result.pause_ms)
+    rows["client errors after a lost host"].append(result.errors)
     rows["acknowledged writes lost with a host"].append(result.lost)
     rows["acknowledged writes lost by a master that only clients reach"].append(trial(system, CUT_OFF).lost)
-    if isinstance(system, Product):
-        system.start_dashboard("off")
 
 
-def measure(system: System, parts: list[str], rounds: int, holders: int, unreachable_after: str) -> Rows:
+def measure(system: System, options: argparse.Namespace, acks: dict[str, list[float]]) -> Rows:
+    """Runs one system. For a plot, it adds the times of the writes around a crash to `acks`."""
     rows: Rows = collections.defaultdict(list)
-    steps: dict[str, Callable[[System, Rows], None]] = {"idle": idle, "requests": requests, "kills": kills}
-    steps["hosts"] = functools.partial(hosts, unreachable_after=unreachable_after)
+    steps = {"idle": idle, "requests": requests, "kills": kills, "hosts": hosts}
     try:
         system.start()
         until(f"{system.name} is redundant", system.is_redundant)
-        with Holders(system, holders):
+        with Holders(system, options.holders):
             time.sleep(3)
-            for part in parts:
+            for part in options.parts:
                 print(f"{system.name}, {len(system.pairs)} groups: {part}", file=sys.stderr)
-                for _ in range(1 if part == "idle" else rounds):
+                for _ in range(1 if part == "idle" else options.rounds):
                     steps[part](system, rows)
+            if options.plot:
+                acks[system.name] = trial(system, KILL, span=plot.SPAN).acks
     finally:
         system.stop()
+    if isinstance(system, Product) and any(any(rows[it]) for it in rows if "writes lost" in it):
+        raise SystemExit(f"bench: {system.name} has lost acknowledged writes: {dict(rows)}")
     return rows
 
 
@@ -124,7 +126,7 @@ def statistics_of(values: list[float]) -> tuple[float, float, float]:
 
 
 def show(columns: dict[str, Rows]) -> None:
-    names = dict.fromkeys(name for rows in reversed(columns.values()) for name in rows)
+    names = dict.fromkeys(name for rows in columns.values() for name in rows)
     print("| | " + " | ".join(columns) + " |\n|---|" + "---|" * len(columns))
     for name in names:
         print(f"| {name} | " + " | ".join(cell(rows.get(name, [])) for rows in columns.values()) + " |")
@@ -145,22 +147,33 @@ def main() -> None:
     parser.add_argument("--proxies", type=int, choices=range(2, 101), metavar="N", help="default: 2, or 8 from 30 groups")
     parser.add_argument("--holders", type=int, default=0, metavar="N", help="simulated proxies that take leases")
     parser.add_argument("--server-hz", type=int, default=10, metavar="N", help="hz of the product's servers")
-    parser.add_argument("--unreachable-after", default="500ms", metavar="TIME", help="sentinel_unreachable_after")
-    parser.add_argument("--without-cluster", action="store_true", help="measure only the product")
+    parser.add_argument("--unreachable-after", metavar="TIME", help="sentinel_unreachable_after; default: as shipped")
+    parser.add_argument("--without-cluster", action="store_true", help="do not measure Redis Cluster")
+    parser.add_argument("--with-sentinel", action="store_true", help="also measure Redis Sentinel")
+    parser.add_argument("--plot", type=Path, metavar="SVG", help="plot the writes through one more kill")
     parser.add_argument("--state", type=Path, help="keep the logs in this new directory")
     options = parser.parse_args()
     isolate()
     columns = {}
+    acks: dict[str, list[float]] = {}
     with tempfile.TemporaryDirectory() as scratch:
         state = (options.state or Path(scratch)).resolve()
         for groups in options.groups:
             proxies = options.proxies or (8 if groups >= 30 else 2)
-            systems: list[System] = [RedisCluster(state / f"cluster-{groups}", groups)] * (not options.without_cluster)
-            systems.append(Product(state / f"product-{groups}", groups, proxies, f"hz {options.server_hz}\n"))
+            product = Product(state / f"product-{groups}", groups, proxies, f"hz {options.server_hz}\n")
+            if options.unreachable_after:
+                product.dashboard_settings["sentinel_unreachable_after"] = options.unreachable_after
+            systems: list[System] = [product]
+            if not options.without_cluster:
+                systems.append(RedisCluster(state / f"cluster-{groups}", groups))
+            if options.with_sentinel:
+                systems.append(RedisSentinel(state / f"sentinel-{groups}", groups))
             for system in systems:
-                rows = measure(system, options.parts, options.rounds, options.holders, options.unreachable_after)
-                columns[f"{system.name}, {groups} groups"] = rows
+                title = f"{system.name}, {groups} groups" if len(options.groups) > 1 else system.name
+                columns[title] = measure(system, options, acks)
     show(columns)
+    if options.plot:
+        plot.draw(options.plot, acks)
 
 
 if __name__ == "__main__":

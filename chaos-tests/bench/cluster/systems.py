@@ -1,10 +1,11 @@
-"""The product and Redis Cluster, each with a master and a replica for every group."""
+"""Codis HA, Redis Cluster and Redis Sentinel, each with a master and a replica for every group."""
 
 import abc
 import binascii
 import itertools
 import json
 import os
+import re
 import subprocess
 import sys
 import time
@@ -14,14 +15,9 @@ from typing import Any
 
 from resp import call, until
 
-BIN = Path(os.environ.get("BIN", Path(__file__).resolve().parents[3] / "target" / "release")).resolve()
-SERVER = """bind {host}
-bind-source-addr {host}
-protected-mode no
-save ""
-repl-diskless-sync-delay 0
-repl-diskless-load swapdb
-"""
+ROOT = Path(__file__).resolve().parents[3]
+BIN = Path(os.environ.get("BIN", ROOT / "target" / "release")).resolve()
+SENTINELS = [f"127.2.0.{number + 1}:26379" for number in range(3)]
 DASHBOARD = "127.0.0.1:18080"
 PRODUCT = "bench"
 
@@ -49,6 +45,24 @@ def host_of(addr: str) -> str:
     return addr.partition(":")[0]
 
 
+def shipped(name: str, **settings: object) -> str:
+    """Returns a TOML file of conf/ with other values."""
+    text = (ROOT / "conf" / name).read_text()
+    for key, value in settings.items():
+        text = re.sub(rf"(?m)^{key} = .*\n", "", text) + f'{key} = "{value}"\n'
+    return text
+
+
+def bound_to(addr: str, text: str) -> str:
+    host, port = addr.split(":")
+    return re.sub(r"(?m)^(bind|port) .*\n", "", text) + f"\nbind {host}\nport {port}\n"
+
+
+def records(addr: str, *words: str) -> list[dict[str, str]]:
+    """Returns the masters, replicas or peers that a sentinel lists."""
+    return [dict(zip(it[::2], it[1::2], strict=True)) for it in call(addr, "SENTINEL", *words)]
+
+
 class System(abc.ABC):
     """Servers on addresses of their own, so that a packet filter can cut off each one."""
 
@@ -72,8 +86,10 @@ class System(abc.ABC):
         return self.state / name / "conf"
 
     def start_servers(self, more: str) -> None:
+        text = (ROOT / "conf/server.conf").read_text()
         for addr in itertools.chain(*self.pairs):
-            self.spawn(addr, "redis-server", self.write(addr, (SERVER + more).format(host=host_of(addr))))
+            own = ("bind-source-addr {host}\n" + more).format(host=host_of(addr))
+            self.spawn(addr, "redis-server", self.write(addr, bound_to(addr, text) + own))
         until("the servers run", lambda: all(call(it, "PING") for it in itertools.chain(*self.pairs)))
 
     def stop(self) -> None:
@@ -105,9 +121,10 @@ class System(abc.ABC):
     def is_redundant(self) -> bool:
         """Returns true if every group can fail over."""
 
-    @abc.abstractmethod
     def restart(self, addr: str, group: int) -> None:
         """Starts a former master that was killed."""
+        other = next(it for it in self.pairs[group] if it != addr)
+        self.spawn(addr, "redis-server", self.state / addr / "conf", "--replicaof", *other.split(":"))
 
     @abc.abstractmethod
     def key(self, group: int, prefix: str) -> str:
@@ -128,9 +145,10 @@ class Product(System):
 
     def __init__(self, state: Path, groups: int, proxies: int, server_settings: str = "") -> None:
         super().__init__(state, groups)
-        self.sentinels = [f"127.2.0.{number + 1}:26379" for number in range(3)]
+        self.sentinels = SENTINELS
         self.proxies = [f"127.3.0.{number + 1}:19000" for number in range(proxies)]
         self.server_settings = server_settings
+        self.dashboard_settings = {"product_name": PRODUCT, "admin_addr": DASHBOARD}
         self.owners: dict[int, int] = {}
         # The proxy for measurements; only the second one has two workers.
         self.proxy = self.proxies[0]
@@ -145,13 +163,13 @@ class Product(System):
 
     def start(self) -> None:
         self.start_servers("replica-announce-ip {host}\n" + self.server_settings)
-        for addr in self.sentinels:
-            conf = self.write(f"sentinel-{addr}", f"bind {host_of(addr)}\nprotected-mode no\n")
-            self.spawn(f"sentinel-{addr}", BIN / "codis-sentinel", conf)
-        self.write("dashboard", "")
-        self.start_dashboard("off")
+        self.start_sentinels()
+        store = self.state / "dashboard" / "store"
+        settings = shipped("dashboard.toml", coordinator_addr=store, **self.dashboard_settings)
+        self.spawn("dashboard", BIN / "codis-dashboard", "-c", self.write("dashboard", settings))
+        until("the dashboard runs", self.status)
         for addr in self.proxies:
-            settings = f'product_name = "{PRODUCT}"\nproxy_addr = "{addr}"\nadmin_addr = "{host_of(addr)}:11080"\n'
+            settings = shipped("proxy.toml", product_name=PRODUCT, proxy_addr=addr, admin_addr=f"{host_of(addr)}:11080")
             workers = 2 if addr == self.proxies[1] else 1
             flags = [f"--dashboard={DASHBOARD}", f"--ncpu={workers}", f"--max-ncpu={workers}"]
             self.spawn(f"proxy-{addr}", BIN / "codis-proxy", "-c", self.write(f"proxy-{addr}", settings), *flags)
@@ -161,30 +179,15 @@ class Product(System):
         for it in self.status()["slots"]:
             self.owners |= dict.fromkeys(range(it["begin"], it["end"] + 1), it["group_id"] - 1)
 
-    def start_dashboard(self, unreachable_after: str) -> None:
-        """Starts or restarts the dashboard, and waits until the sentinels have the setting."""
-        if running := self.processes.get("dashboard"):
-            running.terminate()
-            running.wait()
-        (self.state / "dashboard" / "conf").write_text(
-            f'product_name = "{PRODUCT}"\nadmin_addr = "{DASHBOARD}"\ncoordinator_name = "filesystem"\n'
-            f'coordinator_addr = "{self.state}/dashboard/store"\nsentinel_down_after = "5s"\n'
-            f'sentinel_unreachable_after = "{unreachable_after}"\n'
-        )
-        self.spawn("dashboard", BIN / "codis-dashboard", "-c", "conf")
-        until("the dashboard runs", self.status)
-        if running:
-            until("the sentinels have the setting", lambda: self.admin("sentinel", "resync") is not None)
+    def start_sentinels(self) -> None:
+        for addr in self.sentinels:
+            conf = self.write(f"sentinel-{addr}", bound_to(addr, (ROOT / "conf/sentinel.conf").read_text()))
+            self.spawn(f"sentinel-{addr}", BIN / "codis-sentinel", conf)
 
     def is_redundant(self) -> bool:
-        records = (it for addr in self.sentinels for it in call(addr, "SENTINEL", "MASTERS"))
-        masters = [dict(zip(it[::2], it[1::2], strict=True)) for it in records]
+        masters = [it for addr in self.sentinels for it in records(addr, "MASTERS")]
         has_members = all("@" in it.get("in-sync-set", "") and it["flags"] == "master" for it in masters)
         return has_members and self.are_replicas_connected() and len(self.status()["proxies"]) == len(self.proxies)
-
-    def restart(self, addr: str, group: int) -> None:
-        other = next(it for it in self.pairs[group] if it != addr)
-        self.spawn(addr, "redis-server", self.state / addr / "conf", "--replicaof", *other.split(":"))
 
     def key(self, group: int, prefix: str) -> str:
         keys = (f"{prefix}:{number}" for number in itertools.count())
@@ -241,3 +244,38 @@ class RedisCluster(System):
 
     def benchmark_flags(self) -> list[str]:
         return ["--cluster", "-h", host_of(self.pairs[-1][0])]
+
+
+class RedisSentinel(System):
+    """Independent groups, whose clients ask a sentinel for the master."""
+
+    name = "Redis Sentinel"
+    patience = 0.1
+
+    def start(self) -> None:
+        self.start_servers("replica-announce-ip {host}\n")
+        monitors = ""
+        for group, (master, replica) in enumerate(self.pairs):
+            call(replica, "REPLICAOF", *master.split(":"))
+            monitors += f"sentinel monitor {group} {master.replace(':', ' ')} 2\n"
+            monitors += f"sentinel down-after-milliseconds {group} 1000\nsentinel failover-timeout {group} 5000\n"
+        until("the replicas follow", self.are_replicas_connected)
+        for addr in SENTINELS:
+            text = bound_to(addr, f"protected-mode no\nbind-source-addr {host_of(addr)}\n{monitors}")
+            self.spawn(f"sentinel-{addr}", "redis-server", self.write(f"sentinel-{addr}", text), "--sentinel")
+
+    def is_redundant(self) -> bool:
+        def is_ready(addr: str, master: dict[str, str]) -> bool:
+            replicas = [(it["flags"], it["master-link-status"]) for it in records(addr, "REPLICAS", master["name"])]
+            return (master["flags"], master["num-other-sentinels"], replicas) == ("master", "2", [("slave", "ok")])
+
+        return all(is_ready(addr, it) for addr in SENTINELS for it in records(addr, "MASTERS"))
+
+    def key(self, group: int, prefix: str) -> str:
+        return prefix
+
+    def entry(self, group: int) -> str:
+        return ":".join(call(SENTINELS[0], "SENTINEL", "GET-MASTER-ADDR-BY-NAME", group))
+
+    def benchmark_flags(self) -> list[str]:
+        return ["-h", host_of(self.entry(0))]

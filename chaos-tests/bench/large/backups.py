@@ -23,7 +23,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "cluster"))
 import backup_day
 import options
 from resp import Client, call, until
-from seed import BASE, Seed
+from seed import Seed
 from systems import BIN, DASHBOARD, Product, cpu_clock, host_of, output, unshared
 
 WAIT_MAX = 900
@@ -42,7 +42,7 @@ class Filled(Product):
     def write(self, name: str, text: str) -> Path:
         path = super().write(name, text)
         if name == self.pairs[0][0]:
-            path.with_name("dump.rdb").hardlink_to(self.seed.directory / BASE)
+            self.seed.install(path.parent)
         return path
 
     def replica(self) -> str:
@@ -161,7 +161,7 @@ def main() -> int:
                 backup_day.generate(Path(state))
             return subprocess.run(unshared(), env=os.environ | {"TMPDIR": state}, check=False).returncode
     output("ip", "link", "set", "lo", "up")
-    print("| | Backup | Baseline | | Ratio |\n|---|---|---|---|---|")
+    print("| | Figure | Baseline | Its figure | Ratio |\n|---|---|---|---|---|")
     folder, released = Path(os.environ["TMPDIR"]), given.released.resolve()
     if "day" in given.rows:
         for what, ours, theirs in backup_day.measure(folder, released):

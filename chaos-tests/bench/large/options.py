@@ -6,9 +6,8 @@ import re
 import shutil
 from pathlib import Path
 
-from systems import output
+from systems import ROOT, output
 
-ROOT = Path(__file__).resolve().parents[3]
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 MEMORY = "memory"
 ROWS = ("kill", "restart-replica", "restart-master", "outage", "kill-both", MEMORY)

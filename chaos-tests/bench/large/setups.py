@@ -4,7 +4,6 @@ import argparse
 import contextlib
 import json
 import os
-import re
 import shutil
 import signal
 import urllib.request
@@ -12,26 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import cgroup
-from options import ROOT
 from probes import info, is_loaded
 from resp import call, until
 from seed import Seed
-from systems import BIN, DASHBOARD, Product, host_of
+from systems import BIN, DASHBOARD, Product, bound_to, host_of, shipped
 
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-
-
-def shipped(name: str, **settings: object) -> str:
-    """Returns a TOML file of conf/ with other values."""
-    text = (ROOT / "conf" / name).read_text()
-    for key, value in settings.items():
-        text = re.sub(rf"(?m)^{key} = .*\n", "", text) + f'{key} = "{value}"\n'
-    return text
-
-
-def bound_to(addr: str, text: str) -> str:
-    host, port = addr.split(":")
-    return re.sub(r"(?m)^(bind|port) .*\n", "", text) + f"\nbind {host}\nport {port}\n"
 
 
 class Setup(Product):
@@ -89,9 +74,7 @@ class Group(Setup):
         self.spawn(addr, "setsid", *prefix, *self.server_start(addr))
 
     def start_from(self, seed: Seed) -> None:
-        for addr in self.sentinels:
-            conf = self.write(f"sentinel-{addr}", bound_to(addr, (ROOT / "conf/sentinel.conf").read_text()))
-            self.spawn(f"sentinel-{addr}", BIN / "codis-sentinel", conf)
+        self.start_sentinels()
         self.write("dashboard", shipped("dashboard.toml", admin_addr=DASHBOARD, coordinator_addr=self.data / "store"))
         self.spawn("dashboard", BIN / "codis-dashboard", "-c", "conf")
         seed.install(self.data / self.servers[0])
