@@ -83,7 +83,7 @@ async fn recover_by(
     let is_contradicted = is_empty || conflicts || context.lease.objection().is_some();
     let awaits_keys = !is_contradicted && context.lease.awaits_keys();
     if awaits_keys {
-        keys::check_masters(context, cluster)?;
+        keys::until_masters_confirmed(context, cluster).await?;
         // Any table of theirs is older than the records.
         evidence.proxies.clear();
     }

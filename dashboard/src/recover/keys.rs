@@ -7,9 +7,9 @@ use std::time::Duration;
 use codis_topom::Cluster;
 use codis_topom::dashboard::{Confirmation, Input};
 use codis_topom::recover::{self, Evidence};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::{KEEP_ADVICE, masters};
+use super::{ANSWER_MAX, KEEP_ADVICE, masters};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::sentinels::withheld;
@@ -68,8 +68,22 @@ async fn compare(context: &Context) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Like [`check_masters`], but waits for the polls to show a resync that has just ended.
+pub(super) async fn until_masters_confirmed(
+    context: &Context,
+    cluster: &Cluster,
+) -> Result<(), Failure> {
+    let deadline = Instant::now() + ANSWER_MAX;
+    loop {
+        match check_masters(context, cluster) {
+            Err(_) if Instant::now() < deadline => sleep(RETRY).await,
+            checked => return checked,
+        }
+    }
+}
+
 /// Fails if a master on record may have been replaced, because its keys would be outdated too.
-pub(super) fn check_masters(context: &Context, cluster: &Cluster) -> Result<(), Failure> {
+fn check_masters(context: &Context, cluster: &Cluster) -> Result<(), Failure> {
     let unconfirmed = witnesses::unconfirmed(context, cluster);
     // Even a group without slots on record needs its monitors.
     let is_doubted = |it: &u32| {

@@ -88,7 +88,7 @@ async fn a_group_that_the_records_lack_must_be_added_first() {
         &format!("codis-admin group add-server 2 {} --force", server.addr),
         &[],
     );
-    until_doubted(board, "group 2 has keys").await;
+    run(board, "codis-admin sentinel resync", &[]);
     run(board, RECOVER, &[]);
     let proxy = registered(&mut product, false).await;
     until_writes(&proxy.data, "later").await;
