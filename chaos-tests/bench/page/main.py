@@ -55,7 +55,7 @@ def measure(run: runs.Run, folder: Path) -> Path:
 def describe(results: Iterable[Path]) -> str:
     """Says when, with which programs and on which machine the results were measured."""
     days = sorted({time.strftime("%Y-%m-%d", time.gmtime(it.stat().st_mtime)) for it in results})
-    build = output(BIN / "codis-proxy", "--version").splitlines()[0].removeprefix("version = ")
+    build = output(BIN / "codis-proxy", "--version").splitlines()[0].removeprefix("version: ")
     redis = re.findall(r"v=(\S+)", output("redis-server", "--version"))[0]
     models = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()) or [os.uname().machine]
     return f"Measured on {' and '.join(days)} with `{build}` and Redis {redis}, on {os.cpu_count()} cores ({models[0]})."
