@@ -53,27 +53,28 @@ fn large_waits_count_against_the_limit_of_buffers() {
     for (keys, clients) in [(&long[..], 800), (&Vec::from_iter(short), 300)] {
         let keys = keys.iter().map(String::as_str);
         let words = Vec::from_iter(["BLPOP"].into_iter().chain(keys).chain(["0"]));
-        let mut waiting = Vec::new();
-        while proxy.metric("blocked_clients") < 2 || waiting.len() < 2 {
-            let count = proxy.metric("blocked_clients");
-            let mut client = proxy.login("admin");
-            client.send(&words);
-            waiting.push(client);
-            codis_bed::plain::wait_for("it waits", || proxy.metric("blocked_clients") > count);
-        }
-        let mut more = Vec::from_iter((0..4).map(|_| proxy.login("admin")));
-        more.iter_mut().for_each(|it| it.send(&words));
-        let mut client = proxy.login("admin");
         let mut timed = words.clone();
         *timed.last_mut().unwrap() = "0.01";
-        codis_bed::plain::wait_for("the limit is reached", || {
-            client.text(&timed).contains("exceed session_max_buffered")
-        });
+        let until_blocked = |count: usize| {
+            codis_bed::plain::wait_for("they wait", || {
+                proxy.metric("blocked_clients") as usize == count
+            });
+        };
+        // The timed request counts too while it waits, so it must not overlap with another one.
+        let (mut client, mut waiting) = (proxy.login("admin"), Vec::new());
+        while !client.text(&timed).contains("exceed session_max_buffered") {
+            assert!(waiting.len() < 6, "the limit is not reached");
+            until_blocked(waiting.len());
+            client.send(&words);
+            waiting.push(std::mem::replace(&mut client, proxy.login("admin")));
+            until_blocked(waiting.len());
+        }
+        assert!(waiting.len() >= 2, "the limit is too low");
         for _ in 0..clients {
             assert!(client.text(&words).contains("exceed session_max_buffered"));
         }
         expect(&mut client, &[("BLPOP small 0.01", "(nil array)")]);
-        drop((waiting, more));
+        drop(waiting);
         codis_bed::plain::wait_for("all have gone", || proxy.metric("blocked_clients") == 0);
     }
     assert!(resident_mib() < before + 256, "{} MiB", resident_mib());
