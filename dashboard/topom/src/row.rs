@@ -83,7 +83,7 @@ pub struct Status {
     pub progress: u64,
     /// The total number of failed calls.
     pub failures: u64,
-    /// The error of the last call, if it failed.
+    /// The error of the last call, if it failed. A look does not clear the error of a fill.
     pub failing: Option<String>,
 }
 
@@ -202,7 +202,7 @@ impl Row {
         if !self.land_look(id) {
             return;
         }
-        self.succeed(now);
+        self.look_succeeded(now);
         let first = !std::mem::replace(&mut self.known, true);
         let shows = |slot: &Slot| slot.backend_addr_epoch != Epoch::ZERO;
         self.epochs |= slots.iter().any(shows);
@@ -229,7 +229,7 @@ impl Row {
     pub fn handle_unchanged(&mut self, now: Time, id: u64) {
         self.epochs = true;
         if self.land_look(id) {
-            self.succeed(now);
+            self.look_succeeded(now);
             self.settle();
         }
     }
@@ -374,6 +374,16 @@ impl Row {
 
     fn land_look(&mut self, id: u64) -> bool {
         self.looking.take_if(|look| *look == id).is_some()
+    }
+
+    /// A proxy that shows its slots may still refuse new ones, so the error of a fill stays.
+    fn look_succeeded(&mut self, now: Time) {
+        let has_failed = |id: &u16| self.states[usize::from(*id)].has_failed_fill();
+        if self.lacking.iter().any(has_failed) {
+            self.look_at = now + LOOK_EVERY;
+        } else {
+            self.succeed(now);
+        }
     }
 
     fn succeed(&mut self, now: Time) {

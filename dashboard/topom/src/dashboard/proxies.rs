@@ -321,7 +321,7 @@ impl Proxies {
                 return known.row.handle_failure(now, of.id, failure.text);
             }
         }
-        if was_failing {
+        if was_failing && known.row.status().failing.is_none() {
             tracing::info!(proxy = of.token, "the proxy accepts slots again");
         }
     }

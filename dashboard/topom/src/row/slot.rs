@@ -128,6 +128,11 @@ impl SlotState {
         self.seen = (!self.loose).then_some(seen);
     }
 
+    /// Returns true if no fill with this slot has succeeded since one failed.
+    pub const fn has_failed_fill(&self) -> bool {
+        self.loose
+    }
+
     /// Forgets what the proxy holds, so that the slot is sent again.
     pub fn distrust(&mut self) {
         self.seen = None;

@@ -94,6 +94,23 @@ fn a_failure_is_tried_again_after_a_pause_and_a_nudge_ends_the_pause() {
 }
 
 #[test]
+fn a_look_does_not_hide_that_fills_fail() {
+    let mut row = settled();
+    want(&mut row, 2, all("b:1", 1));
+    let (id, _) = fill(&mut row, T0);
+    row.handle_failure(T0, id, "refused".to_owned());
+    let later = T0 + LOOK_EVERY;
+    let Some(Effect::Look { id }) = row.poll_effect(later) else {
+        panic!("a look is due")
+    };
+    row.handle_seen(later, id, all("a:1", 0));
+    assert_eq!(row.status().failing.as_deref(), Some("refused"));
+    let (id, _) = fill(&mut row, later);
+    row.handle_filled(later, id);
+    assert_eq!(row.status().failing, None);
+}
+
+#[test]
 fn a_closed_row_sends_nothing_until_it_is_opened_or_refilled_by_hand() {
     let mut row = Row::new(T0, false, 1);
     want(&mut row, 1, all("a:1", 0));
