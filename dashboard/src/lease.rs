@@ -124,15 +124,16 @@ impl Lease {
     }
 
     /// Returns true if no process confirms or contradicts the records, and none is left to ask.
-    pub(crate) fn awaits_keys(&self) -> bool {
-        *self.inner.confirmation.borrow() == Confirmation::AwaitsKeys
+    pub(crate) fn awaits_operator(&self) -> bool {
+        *self.inner.confirmation.borrow() == Confirmation::AwaitsOperator
             && *self.inner.trust.borrow() == Trust::Trusted
     }
 
-    /// Waits until the confirmation of the records is one that `is_it`.
-    pub(crate) async fn until_confirmation(&self, is_it: fn(&Confirmation) -> bool) {
+    /// Waits until no silent sentinel may know newer records.
+    pub(crate) async fn until_sentinels_answer(&self) {
+        let is_over = |it: &Confirmation| *it != Confirmation::AwaitsSentinels;
         // The sender lives as long as this value.
-        let _ = self.inner.confirmation.subscribe().wait_for(is_it).await;
+        let _ = self.inner.confirmation.subscribe().wait_for(is_over).await;
     }
 
     /// Returns the process that contradicts the records, if there is one.

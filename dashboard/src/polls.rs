@@ -75,8 +75,6 @@ pub(crate) struct Notes {
     pub(crate) non_voters: BTreeSet<String>,
     /// Another dashboard that manages the proxies.
     pub(crate) rival: Option<String>,
-    /// Why the keys have not confirmed the records.
-    pub(crate) records_doubt: Option<String>,
     /// The running proxies that a recovery has left out of the records.
     pub(crate) unlisted_proxies: Vec<String>,
 }

@@ -2,8 +2,8 @@
 //! [`codis_topom::recover`] decides what follows from it.
 
 pub(crate) mod holds;
-pub(crate) mod keys;
 mod masters;
+mod unconfirmed;
 pub(crate) mod unlisted;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,6 @@ use codis_core::api::{ProxyStats, Recovery, RecoveryRequest};
 use codis_core::paths::monitored_group;
 use codis_core::stamp::{ProductId, Stamp, UNWITNESSED};
 use codis_runtime::{host, peer, sentinels};
-use codis_topom::dashboard::Confirmation;
 use codis_topom::recover::{self, Evidence, ProxyEvidence, SentinelEvidence};
 use codis_topom::watchlist::{self, stamps};
 use codis_topom::{Cluster, Refusal};
@@ -33,9 +32,6 @@ const ANSWER_MAX: Duration = Duration::from_secs(3);
 const STOPPED_AFTER: Duration = Duration::from_millis(3200);
 /// The most processes that are asked.
 const WITNESSES_MAX: usize = 1000;
-/// The way out if the keys cannot confirm the records.
-const KEEP_ADVICE: &str = "If the records were never restored or reverted, codis-admin records \
-    keep --force confirms them";
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
@@ -58,8 +54,7 @@ pub async fn recover(
 ) -> Result<Recovery, Failure> {
     // A new leader needs a moment to ask the sentinels.
     if context.lease.objection().is_none() {
-        let has_asked = |it: &Confirmation| *it != Confirmation::AwaitsSentinels;
-        let _ = tokio::time::timeout(ANSWER_MAX, context.lease.until_confirmation(has_asked)).await;
+        let _ = tokio::time::timeout(ANSWER_MAX, context.lease.until_sentinels_answer()).await;
     }
     let cluster = context.state.cluster();
     let from = request.from.as_deref();
@@ -81,11 +76,15 @@ async fn recover_by(
         .stamps()
         .any(|it| cluster.stamp().conflict(it).is_some());
     let is_contradicted = is_empty || conflicts || context.lease.objection().is_some();
-    let awaits_keys = !is_contradicted && context.lease.awaits_keys();
-    if awaits_keys {
-        keys::until_masters_confirmed(context, cluster).await?;
+    let awaits_operator = !is_contradicted && context.lease.awaits_operator();
+    let is_unproven =
+        cluster.maintenance().has_unproven_copies && evidence.newest_proxy().is_none();
+    if awaits_operator {
+        unconfirmed::until_masters_confirmed(context, cluster).await?;
         // Any table of theirs is older than the records.
         evidence.proxies.clear();
+    } else if is_unproven && !is_contradicted {
+        unconfirmed::check_proxies_answer(cluster, &evidence)?;
     }
     if !is_contradicted {
         // They only repeat the records, and a new one may not have all groups yet.
@@ -103,25 +102,20 @@ async fn recover_by(
             witnesses.join("; ")
         )));
     }
-    if let Some((slot, group)) = request.owners.iter().find(|it| !masters.contains_key(it.1)) {
-        return Err(Failure::new(format!(
-            "slot {slot}: group {group} has no servers"
-        )));
-    }
+    check_owners_exist(&request, &masters)?;
     evidence.owners = request.owners;
-    let unknown = match masters::read(context, cluster, &masters, &mut evidence).await {
+    let mut unknown = match masters::read(context, cluster, &masters, &mut evidence).await {
         // The keys would only be listed.
         Err(failure) if !is_contradicted && evidence.newest_proxy().is_some() => {
             vec![failure.to_string()]
         }
         read => read?,
     };
-    if awaits_keys {
-        check_no_gap(cluster, &evidence)?;
+    if awaits_operator {
+        unconfirmed::check_no_gap(cluster, &evidence)?;
+        unknown.push(unconfirmed::missing_groups(cluster));
     }
-    let is_unproven =
-        cluster.maintenance().has_unproven_copies && evidence.newest_proxy().is_none();
-    let mut report = if is_contradicted || awaits_keys || is_unproven {
+    let mut report = if is_contradicted || awaits_operator || is_unproven {
         apply(context, request.confirm.then_some(audit), cluster, evidence).await?
     } else if request.confirm && !context.lease.is_witnessed() {
         return Err(Failure::new(format!("nothing was changed: {UNWITNESSED}")));
@@ -143,19 +137,16 @@ fn knows_product(evidence: &Evidence) -> bool {
         || evidence.sentinels.iter().any(|it| !it.monitors.is_empty())
 }
 
-/// Fails if slots seem to have migrated to a group that the records lack.
-fn check_no_gap(cluster: &Cluster, evidence: &Evidence) -> Result<(), Failure> {
-    let gaps = recover::gaps(cluster, evidence);
-    if gaps.is_empty() {
-        return Ok(());
+fn check_owners_exist(
+    request: &RecoveryRequest,
+    masters: &BTreeMap<u32, String>,
+) -> Result<(), Failure> {
+    match request.owners.iter().find(|it| !masters.contains_key(it.1)) {
+        Some((slot, group)) => Err(Failure::new(format!(
+            "slot {slot}: group {group} has no servers"
+        ))),
+        None => Ok(()),
     }
-    let ranges = Vec::from_iter(gaps.iter().map(|it| format!("{}-{}", it.start(), it.end())));
-    Err(Failure::new(format!(
-        "no group has keys of slots {}. If they have migrated to a group that the records lack, \
-         create it and add its servers with --force, the master first. If they are empty, add \
-         --owner SLOTS=GROUP for each range. {KEEP_ADVICE}",
-        ranges.join(", ")
-    )))
 }
 
 /// Fails if the operator has chosen another owner, although there is nothing to recover.

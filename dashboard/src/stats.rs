@@ -114,10 +114,7 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
         is_quota_unknown: store.is_usage_hidden() && context.settings.coordinator_name == "etcd",
         dashboards: &hosts::dashboards(context),
         rival: notes.rival.as_deref(),
-        records_doubt: notes
-            .records_doubt
-            .as_deref()
-            .filter(|_| context.lease.awaits_keys()),
+        are_records_unconfirmed: context.lease.awaits_operator(),
         unlisted_proxies: &notes.unlisted_proxies,
         slow: &Vec::from_iter(notes.slow),
         store_error: store.error.as_deref(),

@@ -15,7 +15,7 @@ use codis_coordinator::{Expected, Guard, Write};
 use codis_core::json;
 use codis_core::paths;
 use codis_core::records::{GroupTopology, PinRecord};
-use codis_core::stamp::{ProductRecord, Stamp};
+use codis_core::stamp::ProductRecord;
 use codis_topom::{Change, Records};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -100,13 +100,6 @@ impl Store {
         let path = paths::ha_product(&self.product);
         let record: Option<ProductRecord> = self.read(&path, "ha product").await?;
         Ok(record.map_or(0, |it| it.stamp.version))
-    }
-
-    /// Returns the stamp of the last dump that was restored.
-    pub(crate) async fn restored(&self) -> Result<Option<Stamp>, Error> {
-        let path = paths::ha_restored(&self.product);
-        let record: Option<ProductRecord> = self.read(&path, "ha restored").await?;
-        Ok(record.map(|it| it.stamp))
     }
 
     /// Reads all records. A leader first finishes an edit that its predecessor left incomplete.

@@ -174,7 +174,7 @@ export const FINDINGS = {
   "Send it the slots again.": "请向它重新下发 slot。",
   "The dashboard sends no slots to proxy {addr} yet.": "Dashboard 暂不向 proxy {addr} 下发 slot。",
   "Start the sentinels that do not answer. They must confirm the records first.": "请启动无响应的 sentinel。它们必须先确认记录。",
-  "The records may be outdated, and no process can confirm them: {why}.": "记录可能已过时，且没有进程能确认它们：{why}。",
+  "The records may be outdated, and no process can confirm them.": "记录可能已过时，且没有进程能确认它们。",
   "The dashboard sends no slots, so proxies without a slot table stay offline.": "Dashboard 不下发 slot，因此没有 slot 表的 proxy 保持离线。",
   "Compare the records with the keys, then repeat that with --confirm.": "请将记录与 key 比对，然后加上 --confirm 再执行一次。",
   "Confirm the records first.": "请先确认记录。",

@@ -98,14 +98,10 @@ pub async fn read(records: &Records, product: &str) -> anyhow::Result<Dump> {
 /// The records below `ha/` by name, without the mark of a restore.
 pub async fn ha(records: &Records, product: &str) -> anyhow::Result<BTreeMap<String, Value>> {
     let found: Vec<(String, Value)> = records.read_dir(&paths::ha_groups(product)).await?;
-    let restored = paths::ha_restored(product);
-    let named = found
-        .into_iter()
-        .filter(|it| it.0 != restored)
-        .map(|(path, value)| {
-            let name = path.rsplit('/').next().unwrap_or_default().to_owned();
-            (name, value)
-        });
+    let named = found.into_iter().map(|(path, value)| {
+        let name = path.rsplit('/').next().unwrap_or_default().to_owned();
+        (name, value)
+    });
     Ok(named
         .filter(|(name, _)| name != super::restore::MARK)
         .collect())

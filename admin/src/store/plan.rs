@@ -69,11 +69,6 @@ pub fn changes(
     for (name, value) in dump.ha.iter().filter(|(name, _)| *name != LEADER) {
         put(ha_path(product, name), false, json::encode(value));
     }
-    // Without a witness, the dashboard then lets only an operator confirm these records.
-    let has_leases = dump.ha.get("fence").is_some_and(|it| it["leases"] == true);
-    if let Some(stamp) = dump.ha.get("product").filter(|_| has_leases) {
-        put(paths::ha_restored(product), false, json::encode(stamp));
-    }
     if let Some(leader) = leader(dump.ha.get(LEADER), existing.leader.as_ref()) {
         put(ha_path(product, LEADER), false, json::encode(&leader));
     }

@@ -37,7 +37,8 @@ async fn del(call: Call) -> Reply {
     warnings.extend(sentinels::withheld::check_removal(&call.context).await?);
     if !call.context.lease.is_witnessed() {
         let text = "the sentinels have not confirmed the records; if those were restored from a \
-                    copy, check them with codis-admin records recover";
+                    copy, or the status shows records-unconfirmed, check them with codis-admin \
+                    records recover";
         warnings.push(text.to_owned());
     }
     sentinels::remove(&call.context, call.audit(), addr, force).await?;

@@ -328,7 +328,6 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     tasks.spawn(context.store.clone().watch_health());
     tasks.spawn(sentinels::listen_all(context.clone()));
     tasks.spawn(crate::recover::holds::release(context.clone()));
-    tasks.spawn(crate::recover::keys::confirm(context.clone()));
     tasks.spawn(crate::recover::unlisted::watch(context.clone()));
     let changing: [BoxFuture<'static, ()>; 12] = [
         Box::pin(crate::backups::keep_cutting(context.clone())),

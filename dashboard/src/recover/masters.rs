@@ -7,7 +7,7 @@ use codis_core::server_settings::{NOTE_SETTING, read_note};
 use codis_runtime::peer::{Error, Peer};
 use codis_topom::Cluster;
 use codis_topom::recover::{self, Evidence};
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::join_all;
 
 use super::ANSWER_MAX;
 use crate::context::Context;
@@ -86,41 +86,9 @@ pub(super) async fn read(
         evidence.pin(&unsharded);
     }
     if let Some((group, error)) = errors.first().filter(|_| needs_keys) {
-        return Err(uncounted(*group, error));
+        let text = format!("cannot count the keys of group {group} ({error}): start its master");
+        return Err(Failure::new(text));
     }
     let describe = |(group, error)| format!("the settings and keys of group {group} ({error})");
     Ok(errors.into_iter().map(describe).collect())
-}
-
-/// Connects to the master of each group.
-pub(super) async fn open_all(
-    context: &Context,
-    masters: &BTreeMap<u32, String>,
-) -> Result<Vec<(u32, Peer)>, Failure> {
-    let opened = join_all(masters.values().map(|it| open(context, it))).await;
-    let all = masters.keys().zip(opened);
-    all.map(|(&group, it)| Ok((group, it.map_err(|it| uncounted(group, &it))?.peer)))
-        .collect()
-}
-
-/// Returns the number of keys by group and slot.
-pub(super) async fn count_all(
-    peers: Vec<(u32, Peer)>,
-    pins: &Pins,
-) -> Result<BTreeMap<u32, BTreeMap<u16, u64>>, Failure> {
-    let count = async |(group, mut peer): (u32, Peer)| {
-        let counted = keyspace::count_by_slot(&mut peer, pins, &[], u64::MAX).await;
-        counted
-            .map(|it| (group, it))
-            .map_err(|it| uncounted(group, &it))
-    };
-    try_join_all(peers.into_iter().map(count))
-        .await
-        .map(BTreeMap::from_iter)
-}
-
-fn uncounted(group: u32, error: &Error) -> Failure {
-    Failure::new(format!(
-        "cannot count the keys of group {group} ({error}): start its master"
-    ))
 }

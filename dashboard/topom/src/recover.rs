@@ -22,7 +22,7 @@ use codis_core::write_ack::WriteAck;
 use crate::watchlist::{Fields, Leasing, WRITE_ACK_SYNC, stamps};
 use crate::{Change, Cluster, edit};
 
-pub use keys::{disagreement, gaps};
+pub use keys::gaps;
 pub use slots::misplaced;
 
 /// How far [`keep`] raises the version, so that it also passes that of a witness that is down.

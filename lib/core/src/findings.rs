@@ -127,8 +127,8 @@ pub struct Facts<'a> {
     pub dashboards: &'a [String],
     /// Another dashboard that manages the proxies by other records.
     pub rival: Option<&'a str>,
-    /// Why the keys do not confirm records that no process can confirm either.
-    pub records_doubt: Option<&'a str>,
+    /// No process can confirm the records, so an operator must.
+    pub are_records_unconfirmed: bool,
     /// The admin addresses of running proxies that a recovery has left out of the records.
     pub unlisted_proxies: &'a [String],
     /// The processes whose replies are often late, by address.
@@ -273,7 +273,11 @@ impl Judge {
         symptoms.extend(causes::dead_hosts(seen));
         symptoms.extend(causes::tls_failures(seen));
         records::check_store(seen, &mut symptoms);
-        symptoms.extend(seen.facts.records_doubt.map(records::unconfirmed));
+        symptoms.extend(
+            seen.facts
+                .are_records_unconfirmed
+                .then(records::unconfirmed),
+        );
         if let Some(objection) = seen.facts.objection {
             records::keep_reliable(&mut symptoms);
             symptoms.push(records::outdated(objection, seen.facts.rival));

@@ -157,11 +157,6 @@ pub fn ha_restore(product: &str) -> String {
     format!("{ROOT}/{product}/ha/restore")
 }
 
-/// The stamp of the last dump that was restored.
-pub fn ha_restored(product: &str) -> String {
-    format!("{ROOT}/{product}/ha/restored")
-}
-
 /// Where clients find a proxy.
 pub fn jodis(product: &str, token: &str) -> String {
     format!("/jodis/{product}/proxy-{token}")

@@ -6,7 +6,6 @@
 //! - `sentinel-leaving`: removed sentinels that still monitor the product
 //! - `proxy-leaving`: proxies that are being removed
 //! - `product`: the [stamp](crate::stamp) of all records
-//! - `restored`: the stamp of the last dump that was restored
 //! - `fence`: the slot fence and the acknowledgement mode
 //! - `maintenance`: pauses, drained hosts, followed backups and acknowledged findings
 //! - `group-pins`: the pinned databases

@@ -127,6 +127,8 @@ async fn a_stale_sentinel_does_not_undo_a_failover_that_only_the_new_master_show
     );
     run(board, promote, &[]);
     let _added = replace_lost_sentinels(&product).await;
+    board.finding("records-unconfirmed").await;
+    run(board, "codis-admin records keep --force", &[]);
     proxy.process.restart().unwrap();
     proxy.ready().await;
     until_writes(&proxy.data, "later").await;
@@ -368,6 +370,9 @@ async fn the_operator_decides_about_a_failover_that_only_the_new_master_shows() 
         commands(&message, "codis-admin group promote")[0],
         &[],
     );
+    // No process knows the records either.
+    run(board, RESYNC, &[]);
+    run(board, "codis-admin records recover --confirm", &[]);
     check_failover_is_kept(&product, &proxy).await;
 }
 

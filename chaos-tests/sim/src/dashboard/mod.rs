@@ -25,6 +25,7 @@ use codis_topom::dashboard::{self, Audit, Decide, Effect, Request, Said, Task};
 use codis_topom::inquiry::Silent;
 use codis_topom::leader;
 use codis_topom::mover::Limits;
+use codis_topom::recover::{self, Evidence};
 use codis_topom::spares::Policy;
 use codis_topom::watchlist::{Fields, Leasing, Options};
 
@@ -59,6 +60,8 @@ pub enum Input {
     Register(usize),
     /// An operator's call to remove the sentinel at an address, by force if true.
     RemoveSentinel(String, bool),
+    /// An operator's call to confirm the records.
+    KeepRecords,
     /// A message of a sentinel.
     Said(Said),
     /// What the monitors of the sentinel at an address show of leases and records.
@@ -78,6 +81,7 @@ impl std::fmt::Debug for Input {
                 let (leasing, floor) = Leasing::of(seen);
                 write!(f, "{sentinel} is {leasing:?} at {floor}")
             }
+            Self::KeepRecords => f.write_str("an operator: keep the records"),
             Self::Operate(_) => f.write_str("an operator"),
             Self::Promote(server) => write!(f, "an operator: promote {}", server.addr()),
             Self::Remove(proxy) => write!(f, "an operator: remove proxy {proxy}"),
@@ -231,10 +235,10 @@ impl Process {
                 self.removal = self.term().map(|term| (self.tickets, term));
             }
             Input::Promote(server) => self.ask(now, self.promotion(server)),
-        }
-        // The keys can only hold the slots back, so the worst case is that they reveal nothing.
-        if self.machine.confirmation() == Some(dashboard::Confirmation::AwaitsKeys) {
-            self.machine.handle(now, dashboard::Input::KeysAgree);
+            Input::KeepRecords => {
+                let keep = |it: &_| Ok(vec![recover::keep(it, &Evidence::default())]);
+                self.ask(now, Request::Recover(operator(), Box::new(keep)));
+            }
         }
         while let Some(effect) = self.machine.poll_effect() {
             self.carry_out(now, effect);

@@ -93,6 +93,7 @@ impl World {
                 Stage::Whole
             });
         }
+        self.confirm_records();
         let elapsed = self.now.since(self.phase.since);
         if self.phase.stage != Stage::Degraded {
             self.look_at_whole();

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use codis_core::paths::monitored_group;
 use codis_core::write_ack::WriteAck;
+use codis_topom::dashboard::{Confirmation, Trust};
 use codis_topom::recover::{self, Evidence, ProxyEvidence, SentinelEvidence};
 use codis_topom::watchlist::stamps;
 use codis_topom::{Change, Cluster};
 
 use super::{World, log};
-use crate::dashboard::record_of;
+use crate::dashboard::{Input, record_of};
 use crate::node::Life;
 use crate::plan::{PRODUCT, SLOTS};
 use crate::wire::{Answer, SentinelCommand, sentinel_addr};
@@ -51,6 +52,23 @@ impl World {
         } else if self.store.restore() {
             log!(self, "an operator restores the present records");
             self.restart_boards();
+        }
+    }
+
+    /// Runs `records keep --force` if the present records wait for an operator. Only the loss of a
+    /// sentinel's state may require that, so any other wait fails the run.
+    pub(super) fn confirm_records(&mut self) {
+        let leader = self
+            .leader()
+            .and_then(|it| self.boards[it].process.as_ref());
+        let is_waiting = leader.is_some_and(|it| {
+            it.machine().confirmation() == Some(Confirmation::AwaitsOperator)
+                && it.machine().trust() == Some(&Trust::Trusted)
+        });
+        let has_loss = self.sentinels.iter().any(|it| it.was_wiped || it.is_lost);
+        if is_waiting && has_loss && self.store.older().is_none() {
+            log!(self, "an operator confirms the records");
+            self.call_leader(Input::KeepRecords);
         }
     }
 

@@ -22,26 +22,46 @@ async fn lose_witnesses(product: &mut Product) -> Vec<Redis> {
     empty_sentinels(product).await
 }
 
-async fn until_doubted(board: &Dashboard, why: &str) {
-    until(why, async || {
-        let findings = board.status().await.findings;
-        findings
-            .iter()
-            .any(|it| it.code == "records-unconfirmed" && it.summary.contains(why))
+async fn until_doubted(board: &Dashboard) {
+    board.finding("records-unconfirmed").await;
+    run(board, "codis-admin sentinel resync", &[]);
+}
+
+/// Starts a migration of the key `k`, which waits for the replica of its target.
+async fn begin_migration() -> Product {
+    let product = Product::groups(&[0, 1]).proxies(1).start().await;
+    until_covered(&product).await;
+    until_writes(product.data(), "k").await;
+    product.groups[1][1].process.signal(Signal::STOP);
+    run(&product.board, "codis-admin slots move 861 --to 2", &[]);
+    until("the copy has begun", async || {
+        let actions = product.bed.record(&paths::ha_slot_action(PRODUCT));
+        actions.is_some_and(|it| it.contains("copies"))
     })
     .await;
+    product
+}
+
+/// Checks that a recovery asks for the owner of `k`, and that the answer keeps its newer value.
+async fn choose_newer_key(product: &mut Product) {
+    assert!(!attempt(&product.board, RECOVER, &[]).status.success());
+    run(&product.board, &format!("{RECOVER} --owner 861=2"), &[]);
+    let proxy = registered(product, false).await;
+    until_writes(&proxy.data, "{k}later").await;
+    let value = Client::connect(&proxy.data).run(&["GET", "k"]);
+    assert_eq!(value, Value::bulk("new"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn current_records_need_no_operator_and_then_outrank_the_keys() {
+async fn kept_records_outrank_the_keys() {
     let mut product = Product::groups(&[0, 0]).proxies(1).start().await;
     until_covered(&product).await;
-    // An unused database is no sign of a migration.
-    run(&product.board, "codis-admin db pin 3 --group 1", &[]);
     until_writes(product.data(), "a").await;
     save(&product);
     let _sentinels = lose_witnesses(&mut product).await;
     revert(&mut product).await;
+    until_doubted(&product.board).await;
+    run(&product.board, "codis-admin records keep --force", &[]);
     let mut proxy = registered(&mut product, false).await;
     until_writes(&proxy.data, "a").await;
     proxy.process.kill();
@@ -80,7 +100,7 @@ async fn a_group_that_the_records_lack_must_be_added_first() {
     revert(&mut product).await;
 
     let board = &product.board;
-    until_doubted(board, "no group has keys of slots").await;
+    until_doubted(board).await;
     refused(board, RECOVER, "add its servers with --force");
     run(board, "codis-admin group create 2", &[]);
     run(
@@ -143,12 +163,13 @@ async fn the_keys_reveal_a_migration_that_no_process_remembers() {
         .bed
         .proxy_at(free_port(), free_port(), &[&flag])
         .await;
-    until_doubted(&product.board, "restored from a dump").await;
+    until_doubted(&product.board).await;
     let unready = call(&proxy.admin, "GET", "/ready", "").await.unwrap();
     assert_eq!(unready.status, 503);
     let printed = follow_finding(&product.board, "records-unconfirmed", &[]).await;
     assert!(
-        printed.contains("group 1, moving to 2 -> group 2"),
+        printed.contains("group 1, moving to 2 -> group 2")
+            && printed.contains("any group other than 1, 2"),
         "{printed}"
     );
     run(&product.board, RECOVER, &[]);
@@ -162,17 +183,7 @@ async fn the_keys_reveal_a_migration_that_no_process_remembers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_sentinels_let_no_restored_migration_delete_newer_keys() {
-    let mut product = Product::groups(&[0, 1]).proxies(1).start().await;
-    until_covered(&product).await;
-    // The slot of this key is 861. Its migration waits for the replica.
-    until_writes(product.data(), "k").await;
-    product.groups[1][1].process.signal(Signal::STOP);
-    run(&product.board, "codis-admin slots move 861 --to 2", &[]);
-    until("the copy has begun", async || {
-        let actions = product.bed.record(&paths::ha_slot_action(PRODUCT));
-        actions.is_some_and(|it| it.contains("copies"))
-    })
-    .await;
+    let mut product = begin_migration().await;
     save(&product);
     product.groups[1][1].process.signal(Signal::CONT);
     until_migrated(&product).await;
@@ -183,12 +194,37 @@ async fn new_sentinels_let_no_restored_migration_delete_newer_keys() {
     let _sentinels = lose_witnesses(&mut product).await;
     revert(&mut product).await;
 
-    let board = &product.board;
-    until_doubted(board, "has keys of slot 861").await;
-    assert!(!attempt(board, RECOVER, &[]).status.success());
-    run(board, &format!("{RECOVER} --owner 861=2"), &[]);
-    let proxy = registered(&mut product, false).await;
-    until_writes(&proxy.data, "{k}later").await;
-    let value = Client::connect(&proxy.data).run(&["GET", "k"]);
-    assert_eq!(value, Value::bulk("new"));
+    until_doubted(&product.board).await;
+    choose_newer_key(&mut product).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_confirms_the_records_but_no_sweep() {
+    let mut product = begin_migration().await;
+    product.board.process.kill();
+    for sentinel in &mut product.sentinels {
+        sentinel.process.kill();
+    }
+    let _sentinels = empty_sentinels(&product).await;
+    product.groups[1][1].process.signal(Signal::CONT);
+    product.groups[1][0]
+        .call(&["SET", "k", "new"])
+        .await
+        .unwrap();
+    product.board.process.restart().unwrap();
+    product.board.online().await;
+    until("the migration has stopped", async || {
+        let listed = attempt(&product.board, "codis-admin slots list", &[]).stdout;
+        String::from_utf8_lossy(&listed).contains("run `codis-admin records recover`")
+    })
+    .await;
+
+    product.proxies[0].process.kill();
+    let remove = format!(
+        "codis-admin proxy remove {} --force",
+        product.proxies[0].admin
+    );
+    refused(&product.board, RECOVER, &remove);
+    run(&product.board, &remove, &[]);
+    choose_newer_key(&mut product).await;
 }

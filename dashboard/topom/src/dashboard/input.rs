@@ -102,8 +102,6 @@ pub enum Input {
     Testified(Testimony),
     /// The addresses that host names stand for.
     Resolved(BTreeMap<String, IpAddr>),
-    /// The masters' keys show no [disagreement](crate::recover::disagreement) with the records.
-    KeysAgree,
 }
 
 /// Whether a peer holds what the records say.

@@ -224,7 +224,6 @@ impl Dashboard {
             Input::Testified(testimony) => {
                 self.in_term(|it| it.witnesses.handle(&it.cx, testimony))
             }
-            Input::KeysAgree => self.in_term(|it| it.witnesses.handle_keys_agree()),
             Input::Resolved(names) => self.in_term(|it| {
                 let view = it.cx.records.view().clone();
                 it.cx.proxies.handle_names(names, &view);

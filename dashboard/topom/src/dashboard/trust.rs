@@ -106,8 +106,8 @@ impl Known {
 pub enum Confirmation {
     /// A silent sentinel may know newer records.
     AwaitsSentinels,
-    /// No process can confirm them, so the keys or an operator must.
-    AwaitsKeys,
+    /// No process can confirm them, so an operator must.
+    AwaitsOperator,
     /// Slots may be sent.
     Complete,
 }
@@ -131,8 +131,6 @@ pub struct Witnesses {
     /// An operator has repaired or confirmed the records in this term.
     is_confirmed: bool,
     confirmation: Confirmation,
-    /// The keys are where the records expect them.
-    keys_agree: bool,
     /// The wait has ended with sweeps on record, but without a majority of the sentinels.
     is_doubted: bool,
     /// The stamp record with which the wait began.
@@ -154,7 +152,6 @@ impl Witnesses {
             highest: 0,
             is_confirmed: new_id.is_none(),
             confirmation: new_id.map_or(Confirmation::Complete, |_| Confirmation::AwaitsSentinels),
-            keys_agree: false,
             is_doubted: false,
             began_with: cluster.product(),
             stamp_at: Some(now),
@@ -175,11 +172,6 @@ impl Witnesses {
 
     pub const fn confirmation(&self) -> Confirmation {
         self.confirmation
-    }
-
-    /// Handles [`Input::KeysAgree`](super::Input::KeysAgree).
-    pub fn handle_keys_agree(&mut self) {
-        self.keys_agree |= self.confirmation == Confirmation::AwaitsKeys;
     }
 
     /// Handles what a witness has shown.
@@ -282,7 +274,7 @@ impl Witnesses {
             self.known.clear();
             self.began_with = cluster.product();
             self.confirmation = Confirmation::AwaitsSentinels;
-            (self.keys_agree, self.stamp_at) = (false, Some(cx.now));
+            self.stamp_at = Some(cx.now);
         }
         if !self.permit_slots() {
             self.confirm(&cluster);
@@ -400,7 +392,7 @@ impl Witnesses {
     }
 
     /// Ends the wait if the sentinels confirm the records. If they cannot, and none is left to ask,
-    /// a proxy with the same version, the keys or an operator must do so.
+    /// a proxy with the same version or an operator must do so.
     fn confirm(&mut self, cluster: &Cluster) {
         let has_answered = |it: &String| self.known.contains_key(&Witness::Sentinel(it.clone()));
         let has_majority = self.would_reveal_flip(cluster);
@@ -417,10 +409,10 @@ impl Witnesses {
         self.is_doubted = has_leases && !is_proven && !cluster.slot_actions().copies.is_empty();
         self.confirmation = if has_leases && needs_more {
             Confirmation::AwaitsSentinels
-        } else if !has_leases || is_proven || are_in_use || self.keys_agree {
+        } else if !has_leases || is_proven || are_in_use {
             Confirmation::Complete
         } else {
-            Confirmation::AwaitsKeys
+            Confirmation::AwaitsOperator
         };
     }
 

@@ -1,30 +1,17 @@
 //! Compares the keys with records that no process can confirm.
 //!
-//! The keys are then the only trace of a migration that the records lack.
+//! The keys are then the only trace of a migration that the records lack. They can reveal one, but
+//! cannot rule it out.
 
 use std::ops::RangeInclusive;
 
 use codis_core::model::SlotMapping;
 
 use super::Evidence;
-use crate::{Cluster, arrivals};
+use crate::Cluster;
 
 /// Slots that should have this many keys are empty by chance with a probability of e^-20.
 const EXPECTED_MIN: u64 = 20;
-
-/// Returns why the keys do not confirm the records. The evidence must count all keys.
-pub fn disagreement(cluster: &Cluster, evidence: &Evidence) -> Option<String> {
-    for (&group, counts) in &evidence.keys {
-        let is_foreign = |slot: &&SlotMapping| {
-            counts.contains_key(&slot.id) && arrivals::holders(slot) != (group, 0)
-        };
-        if let Some(SlotMapping { id, .. }) = cluster.slots().iter().find(is_foreign) {
-            return Some(format!("group {group} has keys of slot {id}"));
-        }
-    }
-    let (first, last) = gaps(cluster, evidence).into_iter().next()?.into_inner();
-    Some(format!("no group has keys of slots {first}-{last}"))
-}
 
 /// Returns the ranges of slots that are unlikely to be empty by chance. They may have migrated to a
 /// group that the records lack. Slots whose owner the operator has chosen do not count.

@@ -125,7 +125,7 @@ fn without_the_sentinels_a_recovery_keeps_the_leases_and_the_version_of_its_witn
 }
 
 #[test]
-fn misplaced_keys_are_listed_and_confirm_no_records() {
+fn misplaced_keys_are_listed_and_raise_a_question_without_a_proxy() {
     let keys = [
         (1, [(3, 8), (6, 1)].into()),
         (2, [(1, 1), (2, 1), (6, 1)].into()),
@@ -140,13 +140,8 @@ fn misplaced_keys_are_listed_and_confirm_no_records() {
         "{lines:?}"
     );
     evidence.proxies.clear();
-    let why = recover::disagreement(&cluster(), &evidence);
-    assert_eq!(why.unwrap(), "group 2 has keys of slot 1");
     let report = recovered(&evidence).1;
     assert_eq!((report.questions.len(), report.leftovers.len()), (1, 0));
-
-    evidence.keys.remove(&2);
-    assert_eq!(recover::disagreement(&cluster(), &evidence), None);
 }
 
 #[test]
@@ -173,13 +168,12 @@ fn only_slots_that_are_unlikely_to_be_empty_are_a_gap() {
     };
     for prefix in ["key", "user:", "{tag}"] {
         for count in [0, 1, 10, 100, 1000, 5000, 30_000] {
-            let why = recover::disagreement(&cluster, &evidence(prefix, count, &(0..0)));
-            assert_eq!(why, None, "{count} of {prefix}");
+            let gaps = recover::gaps(&cluster, &evidence(prefix, count, &(0..0)));
+            assert_eq!(gaps, [], "{count} of {prefix}");
         }
     }
     for (count, missing) in [(100, 512..1024), (3000, 100..116), (30_000, 7..8)] {
         let mut evidence = evidence("key", count, &missing);
-        assert!(recover::disagreement(&cluster, &evidence).is_some());
         let gap = recover::gaps(&cluster, &evidence).remove(0);
         assert!(missing.into_iter().all(|it| gap.contains(&it)));
         evidence.owners = gap.map(|it| (it, 1)).collect();

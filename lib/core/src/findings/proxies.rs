@@ -103,7 +103,7 @@ fn resend(seen: &Observed<'_>, symptom: Symptom, proxy: &Proxy) -> Symptom {
     }
     let addr = &proxy.admin_addr;
     let symptom = symptom.summary(format!("The dashboard sends no slots to proxy {addr} yet."));
-    if seen.facts.records_doubt.is_some() {
+    if seen.facts.are_records_unconfirmed {
         return symptom
             .advice("Confirm the records first.")
             .caused_by(Code::RecordsUnconfirmed, "");

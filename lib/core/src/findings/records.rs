@@ -32,12 +32,10 @@ pub(super) fn outdated(objection: &Objection, rival: Option<&str>) -> Symptom {
     }
 }
 
-/// Reports records that neither a process nor the keys have confirmed.
-pub(super) fn unconfirmed(why: &str) -> Symptom {
+/// Reports records that no process can confirm.
+pub(super) fn unconfirmed() -> Symptom {
     Symptom::new(Severity::Critical, Code::RecordsUnconfirmed, "")
-        .summary(format!(
-            "The records may be outdated, and no process can confirm them: {why}."
-        ))
+        .summary("The records may be outdated, and no process can confirm them.")
         .effect("The dashboard sends no slots, so proxies without a slot table stay offline.")
         .advice("Compare the records with the keys, then repeat that with --confirm.")
         .admin("records recover")

@@ -233,23 +233,19 @@ fn the_version_covers_the_changes_of_the_wait_once_it_has_ended() {
 }
 
 #[test]
-fn records_that_no_process_knows_wait_for_the_keys_or_an_operator() {
-    let ends: [fn(&mut Driver); 2] = [|it| it.handle(Input::KeysAgree), |it| it.recover(6)];
-    for end in ends {
-        let mut driver = migrating(true);
-        let answer = |driver: &mut Driver| {
-            (1..=3).for_each(|n| driver.testify(sentinel(n), Stamp::default()));
-            driver.work();
-            driver.machine.confirmation().unwrap()
-        };
-        // Neither an early result nor a proxy with an older table counts.
-        driver.handle(Input::KeysAgree);
-        driver.poll_shows(Some(stamp(1, 4)));
-        assert_eq!(answer(&mut driver), Confirmation::AwaitsKeys);
-        assert_eq!(driver.version(), 5);
-        end(&mut driver);
-        assert_eq!(answer(&mut driver), Confirmation::Complete);
-    }
+fn records_that_no_process_knows_wait_for_an_operator() {
+    let mut driver = migrating(true);
+    let answer = |driver: &mut Driver| {
+        (1..=3).for_each(|n| driver.testify(sentinel(n), Stamp::default()));
+        driver.work();
+        driver.machine.confirmation().unwrap()
+    };
+    // A proxy with an older table does not count.
+    driver.poll_shows(Some(stamp(1, 4)));
+    assert_eq!(answer(&mut driver), Confirmation::AwaitsOperator);
+    assert_eq!(driver.version(), 5);
+    driver.recover(6);
+    assert_eq!(answer(&mut driver), Confirmation::Complete);
 }
 
 #[test]
@@ -270,9 +266,10 @@ fn the_last_sentinel_confirms_nothing_to_the_next_leader() {
     driver.work();
     assert_eq!(
         driver.machine.confirmation(),
-        Some(Confirmation::AwaitsKeys)
+        Some(Confirmation::AwaitsOperator)
     );
-    driver.handle(Input::KeysAgree);
+    driver.recover(6);
+    driver.testify(sentinel(1), stamp(1, 5));
     driver.work();
     assert!(driver.machine.is_witnessed() && !maintenance(&driver).has_dropped_witness);
 }
