@@ -81,7 +81,7 @@ async fn recover_by(
         cluster.maintenance().has_unproven_copies && evidence.newest_proxy().is_none();
     if awaits_operator {
         unconfirmed::until_masters_confirmed(context, cluster).await?;
-        // Any table of theirs is older than the records.
+        // Any table of theirs is older than the records, or only comes from a cache.
         evidence.proxies.clear();
     } else if is_unproven && !is_contradicted {
         unconfirmed::check_proxies_answer(cluster, &evidence)?;
@@ -104,7 +104,7 @@ async fn recover_by(
     }
     check_owners_exist(&request, &masters)?;
     evidence.owners = request.owners;
-    let mut unknown = match masters::read(context, cluster, &masters, &mut evidence).await {
+    let unknown = match masters::read(context, cluster, &masters, &mut evidence).await {
         // The keys would only be listed.
         Err(failure) if !is_contradicted && evidence.newest_proxy().is_some() => {
             vec![failure.to_string()]
@@ -113,7 +113,6 @@ async fn recover_by(
     };
     if awaits_operator {
         unconfirmed::check_no_gap(cluster, &evidence)?;
-        unknown.push(unconfirmed::missing_groups(cluster));
     }
     let mut report = if is_contradicted || awaits_operator || is_unproven {
         apply(context, request.confirm.then_some(audit), cluster, evidence).await?
@@ -128,6 +127,9 @@ async fn recover_by(
     };
     report.witnesses = witnesses;
     report.unknown.extend(unknown);
+    if awaits_operator {
+        report.unknown.splice(..0, unconfirmed::doubts(cluster));
+    }
     Ok(report)
 }
 

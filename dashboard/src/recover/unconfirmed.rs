@@ -81,13 +81,16 @@ pub(super) fn check_proxies_answer(cluster: &Cluster, evidence: &Evidence) -> Re
     }
 }
 
-/// Returns the line of the report that asks the operator to check the list of groups.
-pub(super) fn missing_groups(cluster: &Cluster) -> String {
+/// Returns the lines of the report about what the keys cannot show, and the operator must check.
+pub(super) fn doubts(cluster: &Cluster) -> [String; 2] {
     let groups = cluster.groups().filter(|it| !it.servers.is_empty());
     let ids = Vec::from_iter(groups.map(|it| it.id.to_string()));
-    format!(
+    let missing = format!(
         "any group other than {}: the keys do not always reveal one. Before you confirm, create \
          it and add its servers with --force, the master first",
         ids.join(", ")
-    )
+    );
+    let deleted = "deletions after a migration whose source still has its keys: those keys return, \
+                   unless --owner SLOTS=GROUP names all migrated slots";
+    [missing, deleted.to_owned()]
 }

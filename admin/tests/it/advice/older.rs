@@ -340,6 +340,13 @@ async fn wiped_sentinels_wait_for_the_proxy_that_knows_of_a_failover() {
     let (product, mut proxy, _sentinels) = forgotten_failover(true).await;
     refused(&product.board, RESYNC, "start any proxy");
     proxy.process.restart().unwrap();
+    // Its cache shows the failover, but cannot prove that the records are current.
+    until("the failover is on record", async || {
+        product.board.order(1).await[0] == product.groups[0][1].addr
+    })
+    .await;
+    product.board.finding("records-unconfirmed").await;
+    run(&product.board, "codis-admin records keep --force", &[]);
     proxy.ready().await;
     check_failover_is_kept(&product, &proxy).await;
 }

@@ -385,6 +385,8 @@ pub struct ProxyFigures {
     pub is_fenced: bool,
     /// The newest records that it has seen; `None` for a proxy of an earlier version.
     pub stamp: Option<Stamp>,
+    /// It has held a lease since its start.
+    pub has_leased: bool,
 }
 
 /// Why a call to a proxy failed.

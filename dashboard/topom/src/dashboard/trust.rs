@@ -131,6 +131,8 @@ pub struct Witnesses {
     /// An operator has repaired or confirmed the records in this term.
     is_confirmed: bool,
     confirmation: Confirmation,
+    /// The stamps of the proxies that have held a lease since their start, by token.
+    in_use: BTreeMap<String, Stamp>,
     /// The wait has ended with sweeps on record, but without a majority of the sentinels.
     is_doubted: bool,
     /// The stamp record with which the wait began.
@@ -152,6 +154,7 @@ impl Witnesses {
             highest: 0,
             is_confirmed: new_id.is_none(),
             confirmation: new_id.map_or(Confirmation::Complete, |_| Confirmation::AwaitsSentinels),
+            in_use: BTreeMap::new(),
             is_doubted: false,
             began_with: cluster.product(),
             stamp_at: Some(now),
@@ -210,6 +213,9 @@ impl Witnesses {
             let is_first = !self.known.contains_key(&witness);
             let version = figures.table.map_or(0, |it| it.version());
             let stamp = figures.stamp.unwrap_or(Stamp { id: None, version });
+            if figures.has_leased {
+                self.in_use.insert(token.to_owned(), stamp);
+            }
             let stored = None;
             let testimony = Testimony {
                 witness,
@@ -272,6 +278,7 @@ impl Witnesses {
         if self.are_recovered(&cluster) {
             // The recovery may have missed a sentinel that knows more.
             self.known.clear();
+            self.in_use.clear();
             self.began_with = cluster.product();
             self.confirmation = Confirmation::AwaitsSentinels;
             self.stamp_at = Some(cx.now);
@@ -392,19 +399,17 @@ impl Witnesses {
     }
 
     /// Ends the wait if the sentinels confirm the records. If they cannot, and none is left to ask,
-    /// a proxy with the same version or an operator must do so.
+    /// a proxy that has served by them or an operator must do so.
     fn confirm(&mut self, cluster: &Cluster) {
         let has_answered = |it: &String| self.known.contains_key(&Witness::Sentinel(it.clone()));
         let has_majority = self.would_reveal_flip(cluster);
         let needs_more = !has_majority && !cluster.sentinel().servers.iter().all(has_answered);
         let is_proven =
             self.is_confirmed || (has_majority && !cluster.maintenance().has_dropped_witness);
-        // That proxy serves clients by these records in any case.
-        let are_in_use = self.known.iter().any(|(witness, it)| {
-            matches!(witness, Witness::Proxy(_))
-                && it.stamp.version == cluster.stamp().version
-                && cluster.stamp().conflict(it.stamp).is_none()
-        });
+        // A table that no lease has covered may come from a disk that went back with the records.
+        let own = cluster.stamp();
+        let is_same = |it: &Stamp| it.version == own.version && own.conflict(*it).is_none();
+        let are_in_use = self.in_use.values().any(is_same);
         let has_leases = cluster.fence().leases;
         self.is_doubted = has_leases && !is_proven && !cluster.slot_actions().copies.is_empty();
         self.confirmation = if has_leases && needs_more {

@@ -62,9 +62,14 @@ impl Driver {
     }
 
     fn poll_shows(&mut self, stamp: Option<Stamp>) {
+        self.poll_shows_leased(stamp, true);
+    }
+
+    fn poll_shows_leased(&mut self, stamp: Option<Stamp>, has_leased: bool) {
         let (id, _) = self.call(is_stats).unwrap();
         let figures = ProxyFigures {
             stamp,
+            has_leased,
             ..ProxyFigures::default()
         };
         self.answer(id, of_proxy(ProxyAnswer::Stats(figures)));
@@ -234,18 +239,20 @@ fn the_version_covers_the_changes_of_the_wait_once_it_has_ended() {
 
 #[test]
 fn records_that_no_process_knows_wait_for_an_operator() {
-    let mut driver = migrating(true);
     let answer = |driver: &mut Driver| {
         (1..=3).for_each(|n| driver.testify(sentinel(n), Stamp::default()));
         driver.work();
         driver.machine.confirmation().unwrap()
     };
-    // A proxy with an older table does not count.
-    driver.poll_shows(Some(stamp(1, 4)));
-    assert_eq!(answer(&mut driver), Confirmation::AwaitsOperator);
-    assert_eq!(driver.version(), 5);
-    driver.recover(6);
-    assert_eq!(answer(&mut driver), Confirmation::Complete);
+    // Neither an older table counts, nor one that a proxy has only read from its cache.
+    for (version, has_leased) in [(4, true), (5, false)] {
+        let mut driver = migrating(true);
+        driver.poll_shows_leased(Some(stamp(1, version)), has_leased);
+        assert_eq!(answer(&mut driver), Confirmation::AwaitsOperator);
+        assert_eq!(driver.version(), 5);
+        driver.recover(6);
+        assert_eq!(answer(&mut driver), Confirmation::Complete);
+    }
 }
 
 #[test]
