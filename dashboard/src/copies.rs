@@ -87,8 +87,7 @@ impl Copies {
         ))
     }
 
-    /// Fails if a server has keys of a slot, and the master of its owner has none or may have
-    /// older ones.
+    /// Fails if a server has keys of a slot, and the master of its owner has none.
     pub(crate) async fn check_sweep(&self, slot: u16, server: &str) -> Result<(), String> {
         let (id, cluster) = (
             SlotId::new(slot).ok_or(NO_SUCH_SLOT)?,
@@ -100,14 +99,6 @@ impl Copies {
             counted.map_err(|error| error.to_string())
         };
         let (found, master) = (count(server).await?, cluster.master(owner));
-        if found > 0 && cluster.maintenance().has_unproven_copies {
-            return Err(format!(
-                "{STOPPED}: server-[{server}] has {found} keys of slot-[{slot}], and too few \
-                 sentinels remain to confirm that they are outdated. If the records were restored, \
-                 stop all proxies and run `codis-admin records recover`; otherwise \
-                 `codis-admin records keep --force` deletes these keys"
-            ));
-        }
         if found == 0 || !master.is_empty() && count(master).await? > 0 {
             return Ok(());
         }

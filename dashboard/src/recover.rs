@@ -77,14 +77,10 @@ async fn recover_by(
         .any(|it| cluster.stamp().conflict(it).is_some());
     let is_contradicted = is_empty || conflicts || context.lease.objection().is_some();
     let awaits_operator = !is_contradicted && context.lease.awaits_operator();
-    let is_unproven =
-        cluster.maintenance().has_unproven_copies && evidence.newest_proxy().is_none();
     if awaits_operator {
         unconfirmed::until_masters_confirmed(context, cluster).await?;
-        // Any table of theirs is older than the records, or only comes from a cache.
+        // Their tables may be as outdated as the records.
         evidence.proxies.clear();
-    } else if is_unproven && !is_contradicted {
-        unconfirmed::check_proxies_answer(cluster, &evidence)?;
     }
     if !is_contradicted {
         // They only repeat the records, and a new one may not have all groups yet.
@@ -103,6 +99,9 @@ async fn recover_by(
         )));
     }
     check_owners_exist(&request, &masters)?;
+    if !request.groups.is_empty() || (awaits_operator && request.confirm) {
+        unconfirmed::check_groups(&request.groups, &masters)?;
+    }
     evidence.owners = request.owners;
     let unknown = match masters::read(context, cluster, &masters, &mut evidence).await {
         // The keys would only be listed.
@@ -114,8 +113,9 @@ async fn recover_by(
     if awaits_operator {
         unconfirmed::check_no_gap(cluster, &evidence)?;
     }
-    let mut report = if is_contradicted || awaits_operator || is_unproven {
-        apply(context, request.confirm.then_some(audit), cluster, evidence).await?
+    let mut report = if is_contradicted || awaits_operator {
+        let audit = request.confirm.then_some(audit);
+        apply(context, audit, cluster, evidence, awaits_operator).await?
     } else if request.confirm && !context.lease.is_witnessed() {
         return Err(Failure::new(format!("nothing was changed: {UNWITNESSED}")));
     } else {
@@ -127,8 +127,10 @@ async fn recover_by(
     };
     report.witnesses = witnesses;
     report.unknown.extend(unknown);
-    if awaits_operator {
-        report.unknown.splice(..0, unconfirmed::doubts(cluster));
+    if awaits_operator && request.groups.is_empty() {
+        report
+            .unknown
+            .insert(0, unconfirmed::GROUPS_DOUBT.to_owned());
     }
     Ok(report)
 }
@@ -181,12 +183,13 @@ fn check_records_unused(cluster: &Cluster, evidence: &Evidence) -> Result<(), Fa
 }
 
 /// Describes the changes that follow from the evidence. With `audit` it also stores them, unless
-/// the operator must answer a question.
+/// the operator must answer a question. With `confirms`, the result needs no sentinel as a witness.
 async fn apply(
     context: &Context,
     audit: Option<Audit>,
     cluster: &Cluster,
     evidence: Evidence,
+    confirms: bool,
 ) -> Result<Recovery, Failure> {
     let facts = (context.settings.write_ack(), host::now_rfc3339());
     let (_, mut report) = recover::plan(cluster, &evidence, (facts.0, &facts.1));
@@ -196,7 +199,10 @@ async fn apply(
             true => Ok(recover::plan(it, &evidence, (facts.0, &facts.1)).0),
             false => Err(Refusal::RecordsChanged),
         };
-        context.state.recover(audit, decide).await?;
+        match confirms {
+            true => context.state.confirm(audit, decide).await?,
+            false => context.state.recover(audit, decide).await?,
+        };
         report.is_stored = true;
     }
     if report.changes.is_empty() {
@@ -217,7 +223,7 @@ pub async fn keep(
     let (evidence, witnesses) = gather_unowned(context, &cluster, request.from.as_deref()).await?;
     if request.confirm {
         let decide = move |it: &Cluster| Ok(vec![recover::keep(it, &evidence)]);
-        context.state.recover(audit, decide).await?;
+        context.state.confirm(audit, decide).await?;
     }
     Ok(Recovery {
         witnesses,

@@ -103,6 +103,18 @@ impl State {
         self.shown.borrow().clone()
     }
 
+    /// Waits until a proxy has all slots as of `revision`. The caller must limit the time.
+    pub(crate) async fn until_filled(&self, token: &str, revision: u64) {
+        let is_filled = |shown: &Arc<Shown>| {
+            let proxy = shown.proxies.get(token);
+            proxy.is_some_and(|it| it.status.acked >= revision)
+        };
+        let has_ended = self.shown.clone().wait_for(is_filled).await.is_err();
+        if has_ended {
+            std::future::pending().await
+        }
+    }
+
     /// Makes a change, which may be empty, and returns the snapshot that contains it.
     ///
     /// # Errors
@@ -122,6 +134,15 @@ impl State {
         decide: impl FnOnce(&Cluster) -> Edit + Send + 'static,
     ) -> Result<View, Error> {
         self.edited(Request::Recover(audit, Box::new(decide))).await
+    }
+
+    /// Like [`Self::recover`], for a result that an operator declares current.
+    pub(crate) async fn confirm(
+        &self,
+        audit: Audit,
+        decide: impl FnOnce(&Cluster) -> Edit + Send + 'static,
+    ) -> Result<View, Error> {
+        self.edited(Request::Confirm(audit, Box::new(decide))).await
     }
 
     /// Reloads all records.

@@ -243,6 +243,9 @@ pub enum RecordsCommand {
         /// The owner of slots whose keys are in several groups, as in 0-99=2
         #[arg(long, value_name = "SLOTS=GROUP", value_parser = parse_owner)]
         owner: Vec<(super::Slots, u32)>,
+        /// All groups that last had servers, as in 1,2,3; refuse a result with other groups
+        #[arg(long, value_name = "IDS", value_delimiter = ',')]
+        groups: Vec<u32>,
         /// Store the result
         #[arg(long)]
         confirm: bool,

@@ -18,6 +18,7 @@ pub async fn run(dashboard: &Dashboard, command: &RecordsCommand) -> anyhow::Res
         RecordsCommand::Recover {
             from,
             owner,
+            groups,
             confirm,
         } => {
             let owners = owner.iter().flat_map(|(slots, group)| {
@@ -27,6 +28,7 @@ pub async fn run(dashboard: &Dashboard, command: &RecordsCommand) -> anyhow::Res
             let request = RecoveryRequest {
                 from: from.clone(),
                 owners: owners.collect(),
+                groups: groups.iter().copied().collect(),
                 confirm: *confirm,
             };
             let report = call(dashboard, "records/recover", &request).await?;

@@ -216,7 +216,6 @@ impl Proxy {
                 table: (!self.original).then(|| self.keeper.table.announced()),
                 is_fenced: self.keeper.is_fenced(now),
                 stamp: None,
-                has_leased: self.keeper.has_leased,
             }),
             ProxyCall::Connect | ProxyCall::Probe => ProxyAnswer::Done,
             ProxyCall::Digest if self.original => ProxyAnswer::Unknown,

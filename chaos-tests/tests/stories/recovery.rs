@@ -251,7 +251,14 @@ async fn without_a_proxy_the_keys_decide_and_a_split_slot_is_a_question() {
         !asked.status.success() && text.contains("slot 861: 1 keys in group 1"),
         "{asked:?}"
     );
-    let printed = shown(board, &format!("{recover} --owner 861=2"), &[]);
+    let recover = format!("{recover} --owner 861=2");
+    let asked = attempt(board, &recover, &[]);
+    let text = String::from_utf8_lossy(&asked.stdout);
+    assert!(
+        !asked.status.success() && text.contains("only group 1 has keys"),
+        "{asked:?}"
+    );
+    let printed = shown(board, &format!("{recover} --owner 0-511=1"), &[]);
     assert!(
         printed.contains("database 3: pinned to group 2"),
         "{printed}"

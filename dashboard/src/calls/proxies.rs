@@ -146,7 +146,6 @@ async fn stats(context: &Context, kept: &Kept, proxy: &Proxy) -> Result<ProxyAns
                 table: stats.table_revision,
                 is_fenced: stats.fenced,
                 stamp: stats.stamp,
-                has_leased: !stats.sentinels.leased.is_empty(),
             };
             context.polls.handle_proxy(&proxy.token, Ok(stats));
             Ok(ProxyAnswer::Stats(figures))

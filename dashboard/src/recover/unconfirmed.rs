@@ -1,5 +1,6 @@
 //! The checks before a recovery in which only the keys decide.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use codis_topom::Cluster;
@@ -16,6 +17,9 @@ const RETRY: Duration = Duration::from_millis(500);
 /// The way out if the keys cannot confirm the records.
 const KEEP_ADVICE: &str = "If the records were never restored or reverted, codis-admin records \
     keep --force confirms them";
+/// The line of the report about what the keys cannot show.
+pub(super) const GROUPS_DOUBT: &str = "groups that the records lack: --confirm needs --groups with \
+    all groups that the cluster last had";
 
 /// Like [`check_masters`], but waits for the polls to show a resync that has just ended.
 pub(super) async fn until_masters_confirmed(
@@ -64,33 +68,29 @@ pub(super) fn check_no_gap(cluster: &Cluster, evidence: &Evidence) -> Result<(),
     )))
 }
 
-/// Fails if a proxy on record is silent. It may be the one that has confirmed the records.
-pub(super) fn check_proxies_answer(cluster: &Cluster, evidence: &Evidence) -> Result<(), Failure> {
-    let is_silent = |addr: &&String| {
-        evidence
-            .proxies
-            .iter()
-            .all(|it| it.record.admin_addr != **addr)
+/// Fails unless the operator has named exactly the groups that have a master. Neither the records
+/// nor the keys can show that no group is missing.
+pub(super) fn check_groups(
+    named: &BTreeSet<u32>,
+    masters: &BTreeMap<u32, String>,
+) -> Result<(), Failure> {
+    let text = if named.is_empty() {
+        format!(
+            "the records may lack a group, whose keys would be hidden. Look up in your inventory \
+             which groups last had servers, and name all of them with --groups ID,ID. {KEEP_ADVICE}"
+        )
+    } else if let Some(group) = named.iter().find(|it| !masters.contains_key(it)) {
+        format!(
+            "the records have no server of group {group}; create it if it is missing, and add its \
+             servers with --force, the master first"
+        )
+    } else if let Some((group, master)) = masters.iter().find(|it| !named.contains(it.0)) {
+        format!(
+            "--groups lacks group {group}, whose master is {master}; name it too, and remove it \
+             after the recovery if it is no longer used"
+        )
+    } else {
+        return Ok(());
     };
-    match cluster.proxies().map(|it| &it.admin_addr).find(is_silent) {
-        Some(addr) => Err(Failure::new(format!(
-            "proxy {addr} does not answer, and may still have a slot table. Make sure that it has \
-             stopped, and run codis-admin proxy remove {addr} --force"
-        ))),
-        None => Ok(()),
-    }
-}
-
-/// Returns the lines of the report about what the keys cannot show, and the operator must check.
-pub(super) fn doubts(cluster: &Cluster) -> [String; 2] {
-    let groups = cluster.groups().filter(|it| !it.servers.is_empty());
-    let ids = Vec::from_iter(groups.map(|it| it.id.to_string()));
-    let missing = format!(
-        "any group other than {}: the keys do not always reveal one. Before you confirm, create \
-         it and add its servers with --force, the master first",
-        ids.join(", ")
-    );
-    let deleted = "deletions after a migration whose source still has its keys: those keys return, \
-                   unless --owner SLOTS=GROUP names all migrated slots";
-    [missing, deleted.to_owned()]
+    Err(Failure::new(text))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use codis_core::findings::SENTINEL_ID;
 use codis_core::model::Proxy;
 use codis_core::time::Time;
-use codis_topom::dashboard::{PUSH_MAX, Task};
+use codis_topom::dashboard::{PUSH_MAX, Task, View};
 use codis_topom::{Cluster, edit, watchlist};
 use futures_util::future::join_all;
 
@@ -180,12 +180,12 @@ pub async fn resync_all(context: &Arc<Context>, audit: Audit) -> Result<(), Fail
     let flagged = context
         .state
         .edit(audit.clone(), |cluster| edit::mark_sentinels(cluster, true));
-    let cluster = flagged.await?.cluster;
+    let view = flagged.await?;
+    let cluster = view.cluster.clone();
     let servers = cluster.sentinel().servers.clone();
     let sentinels = servers.iter();
     let told = first_error(sentinels.map(|addr| resync_sentinel(context, &audit, addr, &cluster)));
-    let proxies = cluster.proxies();
-    let pushed = first_error(proxies.map(|proxy| resync_proxy(context, &audit, proxy, &cluster)));
+    let pushed = resync_proxies(context, &audit, &view);
     let (told, pushed) = tokio::join!(told, pushed);
     told.and(pushed)?;
     let synced = move |cluster: &Cluster| {
@@ -212,13 +212,31 @@ async fn resync_sentinel(
     }
 }
 
+/// With leases, a proxy gets the list only after the slots of confirmed records, as in the machine.
+async fn resync_proxies(context: &Context, audit: &Audit, view: &View) -> Result<(), Failure> {
+    if view.cluster.fence().leases && !context.lease.is_witnessed() {
+        return Ok(());
+    }
+    let proxies = view.cluster.proxies();
+    first_error(proxies.map(|proxy| resync_proxy(context, audit, proxy, view))).await
+}
+
 async fn resync_proxy(
     context: &Context,
     audit: &Audit,
     proxy: &Proxy,
-    cluster: &Cluster,
+    view: &View,
 ) -> Result<(), String> {
-    let told = context.proxies.sentinels(audit, proxy, cluster.sentinel());
+    let told = async {
+        if view.cluster.fence().leases {
+            context
+                .state
+                .until_filled(&proxy.token, view.revision)
+                .await;
+        }
+        let sentinels = view.cluster.sentinel();
+        context.proxies.sentinels(audit, proxy, sentinels).await
+    };
     let cause = match tokio::time::timeout(PUSH_MAX, told).await {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(cause)) => cause.to_string(),

@@ -271,14 +271,9 @@ pub fn plan(
     changes.iter().for_each(|it| after.apply(it));
     let step = if slots::abandons_copy(evidence) {
         RELEASE_JUMP
-    } else if after.fence().leases && !evidence.has_stored_majority(&after) {
-        let text = "changes that only the silent sentinels know: no slots are sent until a \
-                    majority has confirmed these records";
-        let is_silent = |addr: &String| evidence.sentinels.iter().all(|it| it.addr != *addr);
-        if after.sentinel().servers.iter().any(is_silent) {
-            report.unknown.push(text.to_owned());
-        }
-        // A higher version could hide that one of them is ahead.
+    } else if let Some(doubt) = doubt(cluster.stamp(), &after, evidence) {
+        report.unknown.push(doubt.to_owned());
+        // A higher version could hide that a witness is ahead.
         0
     } else {
         1
@@ -290,6 +285,25 @@ pub fn plan(
                 findings: they stay as the records have them";
     report.unknown.push(text.to_owned());
     (changes, report)
+}
+
+/// Returns why the records `after` a recovery from the stamp `own` will still need a confirmation.
+fn doubt(own: Stamp, after: &Cluster, evidence: &Evidence) -> Option<&'static str> {
+    let is_silent = |addr: &String| evidence.sentinels.iter().all(|it| it.addr != *addr);
+    if !after.fence().leases || evidence.has_stored_majority(after) {
+        None
+    } else if after.sentinel().servers.iter().any(is_silent) {
+        Some(
+            "changes that only the silent sentinels know: no slots are sent until a majority has \
+             confirmed these records",
+        )
+    } else {
+        let is_contradicted = evidence.stamps().any(|it| own.conflict(it).is_some());
+        is_contradicted.then_some(
+            "changes that the sentinels have forgotten: if the status then shows \
+             records-unconfirmed, no slots are sent until you follow its advice",
+        )
+    }
 }
 
 /// Returns the change after which the witnesses accept the records as they are.

@@ -25,39 +25,26 @@ pub fn follow(cluster: &Cluster, new_id: ProductId) -> Option<Change> {
     (digest != old).then_some(Change::PutProduct(ProductRecord { stamp, digest }))
 }
 
-/// Returns the change that keeps the marks of doubt current after a commit.
+/// Returns the change that keeps the list of sentinels if one leaves unconfirmed records.
 ///
-/// Later leaders need them. The sentinels that remain after a removal are a majority again, and
-/// those that have lost their state will repeat the version that this leader sends them.
+/// Later leaders need that list, because the remaining sentinels are a majority again.
 pub(crate) fn follow_doubts(before: &Cluster, after: &Cluster, is_waiting: bool) -> Option<Change> {
     let is_removed = |it| !after.sentinel().servers.contains(it);
     let drops_witness =
         is_waiting && after.stamp().version > 0 && before.sentinel().servers.iter().any(is_removed);
-    mark(
-        after,
-        false,
-        after.maintenance().has_dropped_witness || drops_witness,
-    )
+    (drops_witness && after.maintenance().witnesses.is_empty())
+        .then(|| put_witnesses(after, before.sentinel().servers.clone()))
 }
 
-/// Returns the change that ends the wait for witnesses. With `is_doubted`, the keys which await a
-/// sweep stay unproven until the last of them is gone.
-pub(crate) fn end_wait(cluster: &Cluster, is_doubted: bool) -> Option<Change> {
-    mark(cluster, is_doubted, false)
+/// Returns the change that ends the wait for witnesses.
+pub(crate) fn end_wait(cluster: &Cluster) -> Option<Change> {
+    (!cluster.maintenance().witnesses.is_empty()).then(|| put_witnesses(cluster, Vec::new()))
 }
 
-fn mark(cluster: &Cluster, is_doubted: bool, has_dropped_witness: bool) -> Option<Change> {
-    let old = cluster.maintenance();
-    let has_unproven_copies =
-        (old.has_unproven_copies || is_doubted) && !cluster.slot_actions().copies.is_empty();
-    let differs = has_unproven_copies != old.has_unproven_copies
-        || has_dropped_witness != old.has_dropped_witness;
-    differs.then(|| {
-        Change::PutMaintenance(Maintenance {
-            has_unproven_copies,
-            has_dropped_witness,
-            ..old.clone()
-        })
+fn put_witnesses(cluster: &Cluster, witnesses: Vec<String>) -> Change {
+    Change::PutMaintenance(Maintenance {
+        witnesses,
+        ..cluster.maintenance().clone()
     })
 }
 

@@ -252,12 +252,9 @@ pub struct Maintenance {
     /// The products whose backups were restored into this one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restored: Vec<crate::api::Restored>,
-    /// No majority of the sentinels could confirm that the keys which await a sweep are outdated.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub has_unproven_copies: bool,
-    /// A sentinel was removed before the records were confirmed, and they still are not.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub has_dropped_witness: bool,
+    /// The sentinels before the first removal from records that are still unconfirmed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub witnesses: Vec<String>,
 }
 
 /// The drain of a host.

@@ -379,7 +379,11 @@ async fn the_operator_decides_about_a_failover_that_only_the_new_master_shows() 
     );
     // No process knows the records either.
     run(board, RESYNC, &[]);
-    run(board, "codis-admin records recover --confirm", &[]);
+    run(
+        board,
+        "codis-admin records recover --groups 1 --confirm",
+        &[],
+    );
     check_failover_is_kept(&product, &proxy).await;
 }
 

@@ -237,7 +237,7 @@ impl Process {
             Input::Promote(server) => self.ask(now, self.promotion(server)),
             Input::KeepRecords => {
                 let keep = |it: &_| Ok(vec![recover::keep(it, &Evidence::default())]);
-                self.ask(now, Request::Recover(operator(), Box::new(keep)));
+                self.ask(now, Request::Confirm(operator(), Box::new(keep)));
             }
         }
         while let Some(effect) = self.machine.poll_effect() {

@@ -53,8 +53,6 @@ pub(super) struct Keeper {
     /// The pause after a refusal.
     retry: Duration,
     last_ticket: u64,
-    /// It has held a lease since its start.
-    pub has_leased: bool,
     /// By group: since when requests in flight have delayed the release of its leases.
     draining: BTreeMap<u32, Time>,
 }
@@ -276,8 +274,6 @@ impl Proxy {
 
     /// Uses the cache, releases leases because of votes, and renews the others.
     pub(super) fn keep_leases(&mut self, now: Time) {
-        let is_leased = |it: &Slot| self.leased_epoch(now, it.backend_addr_group_id).is_some();
-        self.keeper.has_leased = self.keeper.has_leased || self.table.iter().any(is_leased);
         self.use_cache(now);
         let keeper = &mut self.keeper;
         let is_hidden = self.sabotage == Sabotage::UnannouncedLeases

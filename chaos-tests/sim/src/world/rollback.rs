@@ -104,6 +104,9 @@ impl World {
         };
         let asked = (0..SLOTS).filter(is_asked);
         evidence.owners = asked.map(|it| (it, self.store.owner(it))).collect();
+        if !plan(&evidence).1.questions.is_empty() {
+            evidence.owners = (0..SLOTS).map(|it| (it, self.store.owner(it))).collect();
+        }
         let (changes, report) = plan(&evidence);
         log!(
             self,

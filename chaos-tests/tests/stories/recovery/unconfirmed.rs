@@ -1,4 +1,4 @@
-//! Records that no proxy or sentinel can confirm, because all have lost their state.
+//! Records that the sentinels cannot confirm, because most have lost their state.
 
 use codis_bed::operator::{attempt, follow_finding, refused, run, shown, until_writes};
 use codis_bed::plain::Client;
@@ -10,7 +10,7 @@ use codis_core::resp::Value;
 
 use super::{assert_keys, revert, save, until_covered, until_migrated, write_keys};
 
-const RECOVER: &str = "codis-admin records recover --confirm";
+const RECOVER: &str = "codis-admin records recover --groups 1,2 --confirm";
 
 /// Stops the dashboard and the proxy, and returns sentinels without state.
 async fn lose_witnesses(product: &mut Product) -> Vec<Redis> {
@@ -101,7 +101,11 @@ async fn a_group_that_the_records_lack_must_be_added_first() {
 
     let board = &product.board;
     until_doubted(board).await;
-    refused(board, RECOVER, "add its servers with --force");
+    let unnamed = "codis-admin records recover --confirm";
+    refused(board, unnamed, "name all of them with --groups");
+    let incomplete = format!("{unnamed} --groups 1");
+    refused(board, &incomplete, "no group has keys of slots");
+    refused(board, RECOVER, "no server of group 2");
     run(board, "codis-admin group create 2", &[]);
     run(
         board,
@@ -109,6 +113,7 @@ async fn a_group_that_the_records_lack_must_be_added_first() {
         &[],
     );
     run(board, "codis-admin sentinel resync", &[]);
+    refused(board, &incomplete, "--groups lacks group 2");
     run(board, RECOVER, &[]);
     let proxy = registered(&mut product, false).await;
     until_writes(&proxy.data, "later").await;
@@ -169,7 +174,7 @@ async fn the_keys_reveal_a_migration_that_no_process_remembers() {
     let printed = follow_finding(&product.board, "records-unconfirmed", &[]).await;
     assert!(
         printed.contains("group 1, moving to 2 -> group 2")
-            && printed.contains("any group other than 1, 2"),
+            && printed.contains("--confirm needs --groups"),
         "{printed}"
     );
     run(&product.board, RECOVER, &[]);
@@ -199,32 +204,36 @@ async fn new_sentinels_let_no_restored_migration_delete_newer_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proxy_confirms_the_records_but_no_sweep() {
-    let mut product = begin_migration().await;
+async fn a_proxy_and_the_last_sentinel_serve_no_outdated_table() {
+    let mut product = Product::groups(&[0, 0]).proxies(1).start().await;
+    until_covered(&product).await;
+    until_writes(product.data(), "k").await;
     product.board.process.kill();
-    for sentinel in &mut product.sentinels {
+    for sentinel in &mut product.sentinels[1..] {
         sentinel.process.kill();
     }
-    let _sentinels = empty_sentinels(&product).await;
-    product.groups[1][1].process.signal(Signal::CONT);
-    product.groups[1][0]
-        .call(&["SET", "k", "new"])
-        .await
-        .unwrap();
+    // As if the slot had migrated, and the rest of the cluster came from an earlier snapshot.
+    let [source, target] = product.masters::<2>();
+    source.call(&["DEL", "k"]).await.unwrap();
+    target.call(&["SET", "k", "new"]).await.unwrap();
     product.board.process.restart().unwrap();
-    product.board.online().await;
-    until("the migration has stopped", async || {
-        let listed = attempt(&product.board, "codis-admin slots list", &[]).stdout;
-        String::from_utf8_lossy(&listed).contains("run `codis-admin records recover`")
+    let board = &product.board;
+    board.online().await;
+    for lost in &product.sentinels[1..] {
+        let remove = format!("codis-admin sentinel remove {} --force", lost.addr);
+        run(board, &remove, &[]);
+    }
+    until_doubted(board).await;
+    until("the proxy has no lease", async || {
+        let ready = call(&product.proxies[0].admin, "GET", "/ready", "").await;
+        ready.unwrap().status == 503
     })
     .await;
+    let reply = Client::connect(product.data()).run(&["SET", "k", "misplaced"]);
+    assert_ne!(reply, Value::ok());
 
-    product.proxies[0].process.kill();
-    let remove = format!(
-        "codis-admin proxy remove {} --force",
-        product.proxies[0].admin
-    );
-    refused(&product.board, RECOVER, &remove);
-    run(&product.board, &remove, &[]);
-    choose_newer_key(&mut product).await;
+    run(board, RECOVER, &[]);
+    until_writes(product.data(), "{k}later").await;
+    let found = Client::connect(product.data()).run(&["EXISTS", "k", "{k}later"]);
+    assert_eq!(found, Value::Integer(2));
 }

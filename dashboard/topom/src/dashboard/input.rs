@@ -159,6 +159,8 @@ pub enum Request {
     Edit(Audit, Decide),
     /// A change that repairs outdated records: [`Reply::Edited`].
     Recover(Audit, Decide),
+    /// Like [`Request::Recover`], and an operator declares the result current.
+    Confirm(Audit, Decide),
     /// Reload all records: [`Reply::Edited`].
     Reload,
     /// To wait until proxies hold slots: [`Reply::Pushed`].
@@ -260,7 +262,9 @@ pub struct Push {
 impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Edit(audit, _) | Self::Recover(audit, _) => write!(f, "edit {}", audit.what),
+            Self::Edit(audit, _) | Self::Recover(audit, _) | Self::Confirm(audit, _) => {
+                write!(f, "edit {}", audit.what)
+            }
             Self::Reload => f.write_str("reload"),
             Self::Push(push) => write!(f, "{push:?}"),
             Self::Refill(slots) => write!(f, "refill {} slots", slots.len()),
@@ -385,8 +389,6 @@ pub struct ProxyFigures {
     pub is_fenced: bool,
     /// The newest records that it has seen; `None` for a proxy of an earlier version.
     pub stamp: Option<Stamp>,
-    /// It has held a lease since its start.
-    pub has_leased: bool,
 }
 
 /// Why a call to a proxy failed.

@@ -25,7 +25,7 @@ use super::sentinels::Sentinels;
 use super::slots::Slots;
 use super::starts::{Starts, Wisher};
 use super::syncs::Syncs;
-use super::trust::{Trust, Witnesses};
+use super::trust::{Repair, Trust, Witnesses};
 use super::watchers::Watchers;
 use crate::Records;
 use crate::spares::Policy;
@@ -196,7 +196,7 @@ impl Leading {
         for token in self.starts.take_interrupted() {
             self.watchers.resend(&token);
         }
-        self.watchers.run(cx);
+        self.watchers.run(cx, permit_slots);
         self.marks.run(cx, &self.sentinels);
         has_moved
     }
@@ -259,7 +259,9 @@ impl Leading {
             Trust::Outdated(objection) => objection.to_string(),
         };
         let reply = match request {
-            Request::Recover(..) | Request::Reload => return self.begin(ticket, request),
+            Request::Recover(..) | Request::Confirm(..) | Request::Reload => {
+                return self.begin(ticket, request);
+            }
             Request::Edit(..) => Reply::Edited(Err(EditError::Store(why))),
             Request::Push(_) => Reply::Pushed(self.cx.proxies.all_behind()),
             Request::Refill(_)
@@ -296,7 +298,12 @@ impl Leading {
                 cx.records.ask(Caller::Ticket(ticket), audit, decide);
             }
             Request::Recover(audit, decide) => {
-                cx.records.ask(Caller::Recovery(ticket), audit, decide);
+                let caller = Caller::Recovery(ticket, Repair::ByWitness);
+                cx.records.ask(caller, audit, decide);
+            }
+            Request::Confirm(audit, decide) => {
+                let caller = Caller::Recovery(ticket, Repair::ByOperator);
+                cx.records.ask(caller, audit, decide);
             }
             Request::Reload => cx.records.reload(Caller::Ticket(ticket)),
             Request::Push(Push {
@@ -409,9 +416,9 @@ impl Leading {
         let cx = &mut self.cx;
         match caller {
             Caller::Ticket(ticket) => cx.calls.reply(ticket, Reply::Edited(outcome)),
-            Caller::Recovery(ticket) => {
+            Caller::Recovery(ticket, repair) => {
                 if outcome.is_ok() {
-                    self.witnesses.handle_recovered();
+                    self.witnesses.handle_recovered(repair);
                 }
                 cx.calls.reply(ticket, Reply::Edited(outcome));
             }

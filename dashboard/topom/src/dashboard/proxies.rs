@@ -204,6 +204,11 @@ impl Proxies {
         }
     }
 
+    /// Returns how up to date a proxy is.
+    pub fn status(&self, token: &str) -> Option<&Status> {
+        self.known.get(token).map(|known| known.row.status())
+    }
+
     /// How far each proxy is.
     pub fn states(&self, now: Time) -> BTreeMap<String, ProxyState> {
         let state = |(token, known): (&String, &Known)| {

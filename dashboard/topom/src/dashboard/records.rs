@@ -21,6 +21,7 @@ use super::calls::{Calls, Purpose};
 use super::effect::{Call, Effect};
 use super::fences::Held;
 use super::input::{Answer, Audit, Decide, EditError, StoreFailure, Ticket, View};
+use super::trust::Repair;
 use crate::edit::Edit;
 use crate::{Change, Cluster, Records};
 
@@ -39,7 +40,7 @@ pub enum Caller {
     /// A request.
     Ticket(Ticket),
     /// A request that repairs the records.
-    Recovery(Ticket),
+    Recovery(Ticket, Repair),
     /// The step of a slot.
     Slot(u16),
     /// The promotion of a group.
@@ -306,7 +307,7 @@ impl Owner {
         {
             match waiting {
                 Waiting::Edit(asked) => self.ended.extend(match &self.refusal {
-                    Some(why) if !matches!(asked.caller, Caller::Recovery(_)) => Some(Ended {
+                    Some(why) if !matches!(asked.caller, Caller::Recovery(..)) => Some(Ended {
                         caller: asked.caller,
                         outcome: Err(EditError::Store(why.clone())),
                     }),

@@ -112,6 +112,15 @@ pub enum Confirmation {
     Complete,
 }
 
+/// What a repair of the records relies on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Repair {
+    /// The newest witness that has answered. It may be outdated too.
+    ByWitness,
+    /// An operator's decision that the result is current.
+    ByOperator,
+}
+
 /// The testimonies of one term.
 #[derive(Debug)]
 pub struct Witnesses {
@@ -128,13 +137,9 @@ pub struct Witnesses {
     newer: Option<String>,
     /// The highest version that this term has had.
     highest: u64,
-    /// An operator has repaired or confirmed the records in this term.
-    is_confirmed: bool,
+    /// The last repair of the records in this term.
+    repair: Option<Repair>,
     confirmation: Confirmation,
-    /// The stamps of the proxies that have held a lease since their start, by token.
-    in_use: BTreeMap<String, Stamp>,
-    /// The wait has ended with sweeps on record, but without a majority of the sentinels.
-    is_doubted: bool,
     /// The stamp record with which the wait began.
     began_with: ProductRecord,
     /// When to check next that the version covers the contents of the records.
@@ -152,10 +157,8 @@ impl Witnesses {
             asked: BTreeSet::new(),
             newer: None,
             highest: 0,
-            is_confirmed: new_id.is_none(),
+            repair: None,
             confirmation: new_id.map_or(Confirmation::Complete, |_| Confirmation::AwaitsSentinels),
-            in_use: BTreeMap::new(),
-            is_doubted: false,
             began_with: cluster.product(),
             stamp_at: Some(now),
         }
@@ -213,9 +216,6 @@ impl Witnesses {
             let is_first = !self.known.contains_key(&witness);
             let version = figures.table.map_or(0, |it| it.version());
             let stamp = figures.stamp.unwrap_or(Stamp { id: None, version });
-            if figures.has_leased {
-                self.in_use.insert(token.to_owned(), stamp);
-            }
             let stored = None;
             let testimony = Testimony {
                 witness,
@@ -247,10 +247,10 @@ impl Witnesses {
         self.asked.insert(token);
     }
 
-    /// Forgets all objections, after an operator has repaired or confirmed the records.
-    pub fn handle_recovered(&mut self) {
+    /// Forgets all objections, after a repair of the records.
+    pub fn handle_recovered(&mut self, repair: Repair) {
         self.known.clear();
-        (self.newer, self.highest, self.is_confirmed) = (None, 0, true);
+        (self.newer, self.highest, self.repair) = (None, 0, Some(repair));
     }
 
     /// Returns true if the records have gone back or were recovered since the last verdict.
@@ -278,7 +278,6 @@ impl Witnesses {
         if self.are_recovered(&cluster) {
             // The recovery may have missed a sentinel that knows more.
             self.known.clear();
-            self.in_use.clear();
             self.began_with = cluster.product();
             self.confirmation = Confirmation::AwaitsSentinels;
             self.stamp_at = Some(cx.now);
@@ -305,14 +304,13 @@ impl Witnesses {
     }
 
     /// Raises the version if the records have changed without it: during the wait for witnesses, or
-    /// by a dashboard without stamps. Also stores any doubt for the next leader.
+    /// by a dashboard without stamps. Also ends the wait for the next leader.
     fn store_verdict(&mut self, cx: &mut Context, new_id: ProductId) {
         if self.stamp_at.is_none_or(|at| at > cx.now) {
             return;
         }
-        let is_doubted = self.is_doubted;
         let changes = move |it: &Cluster| {
-            let all = [stamp::follow(it, new_id), stamp::end_wait(it, is_doubted)];
+            let all = [stamp::follow(it, new_id), stamp::end_wait(it)];
             Vec::from_iter(all.into_iter().flatten())
         };
         if !changes(cx.records.cluster()).is_empty() {
@@ -353,10 +351,8 @@ impl Witnesses {
     /// Returns what permits a sweep that relies on the records of `version`.
     pub fn proof(&self, cluster: &Cluster, version: u64) -> Proof {
         let has_stored = |it: &Known| it.stored.is_none_or(|stored| stored >= version);
-        let is_marked = cluster.maintenance().has_unproven_copies;
-        let awaits_mark = self.is_doubted && self.stamp_at.is_some() && !is_marked;
         let is_witnessed = if cluster.fence().leases && self.new_id.is_some() {
-            if awaits_mark || !self.is_majority(cluster, has_stored) {
+            if !self.is_majority(cluster, has_stored) {
                 return Proof::Pending;
             }
             self.is_majority(cluster, |it| it.had_version)
@@ -364,7 +360,7 @@ impl Witnesses {
             let mut all = self.known.iter();
             all.any(|(witness, it)| matches!(witness, Witness::Proxy(_)) && it.had_version)
         };
-        match (is_witnessed && !is_marked) || self.is_confirmed {
+        match is_witnessed || self.repair.is_some() || self.new_id.is_none() {
             true => Proof::Witnessed,
             false => Proof::Unavailable,
         }
@@ -399,31 +395,26 @@ impl Witnesses {
     }
 
     /// Ends the wait if the sentinels confirm the records. If they cannot, and none is left to ask,
-    /// a proxy that has served by them or an operator must do so.
+    /// an operator must do so. No proxy can, because a flip does not wait for every proxy.
     fn confirm(&mut self, cluster: &Cluster) {
         let has_answered = |it: &String| self.known.contains_key(&Witness::Sentinel(it.clone()));
-        let has_majority = self.would_reveal_flip(cluster);
+        let has_majority = self.would_reveal_flip(cluster.stamp(), &cluster.sentinel().servers);
         let needs_more = !has_majority && !cluster.sentinel().servers.iter().all(has_answered);
-        let is_proven =
-            self.is_confirmed || (has_majority && !cluster.maintenance().has_dropped_witness);
-        // A table that no lease has covered may come from a disk that went back with the records.
-        let own = cluster.stamp();
-        let is_same = |it: &Stamp| it.version == own.version && own.conflict(*it).is_none();
-        let are_in_use = self.in_use.values().any(is_same);
+        let former = &cluster.maintenance().witnesses;
+        let has_former = former.is_empty() || self.would_reveal_flip(cluster.stamp(), former);
+        let is_proven = self.repair == Some(Repair::ByOperator) || (has_majority && has_former);
         let has_leases = cluster.fence().leases;
-        self.is_doubted = has_leases && !is_proven && !cluster.slot_actions().copies.is_empty();
         self.confirmation = if has_leases && needs_more {
             Confirmation::AwaitsSentinels
-        } else if !has_leases || is_proven || are_in_use {
+        } else if !has_leases || is_proven {
             Confirmation::Complete
         } else {
             Confirmation::AwaitsOperator
         };
     }
 
-    /// Returns true if the answers of the sentinels would reveal a flip that the records lack.
-    fn would_reveal_flip(&self, cluster: &Cluster) -> bool {
-        let (own, all) = (cluster.stamp(), &cluster.sentinel().servers);
+    /// Returns true if the answers of these sentinels would reveal a flip that the records lack.
+    fn would_reveal_flip(&self, own: Stamp, all: &[String]) -> bool {
         let agreeing = all.iter().filter(|&addr| {
             self.known
                 .get(&Witness::Sentinel(addr.clone()))

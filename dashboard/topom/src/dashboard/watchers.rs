@@ -5,6 +5,9 @@
 //! in sync, and so is a majority of the sentinels. An unreachable peer is corrected when it
 //! returns. The monitors of a removed sentinel are deleted even if the dashboard that removed it
 //! died midway.
+//!
+//! With leases, a proxy gets the list only after the slots of confirmed records. A sentinel that
+//! remains after a forced removal may have missed a floor, and would lease an outdated table.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,6 +30,8 @@ const FORGET_MAX: Duration = Duration::from_secs(60);
 const RETRY_MIN: Duration = Duration::from_secs(1);
 /// The longest of them.
 const RETRY_MAX: Duration = Duration::from_secs(15);
+/// How often to check whether a proxy has received its slots.
+const SLOTS_POLL: Duration = Duration::from_millis(100);
 
 /// A proxy or a sentinel that is called until it accepts.
 #[derive(Debug)]
@@ -54,12 +59,15 @@ pub struct Watchers {
     cleared: u64,
     /// The revision of the records that was last checked; 0 after any other change.
     seen: u64,
+    /// The revision since which the records are confirmed.
+    confirmed: Option<u64>,
 }
 
 impl Watchers {
     /// Makes the calls that are due, and clears the mark when it can go.
-    pub fn run(&mut self, cx: &mut Context) {
+    pub fn run(&mut self, cx: &mut Context, is_confirmed: bool) {
         let view = cx.records.view().clone();
+        self.confirmed = is_confirmed.then(|| self.confirmed.unwrap_or(view.revision));
         let is_due = self.poll_timeout(&view.cluster);
         if view.revision == self.seen && is_due.is_none_or(|at| at > cx.now) {
             return;
@@ -67,19 +75,7 @@ impl Watchers {
         self.seen = view.revision;
         self.retain(&view.cluster);
         let sentinel = view.cluster.sentinel();
-        for proxy in view.cluster.proxies() {
-            let key = (proxy.token.clone(), proxy.admin_addr.clone());
-            let peer = self.proxies.entry(key).or_insert_with(|| Peer::new(cx.now));
-            if peer.taken.as_ref() != Some(&sentinel.servers) && peer.is_due(cx.now) {
-                peer.is_asked = true;
-                let purpose = Purpose::Watcher(proxy.token.clone(), sentinel.servers.clone());
-                let audit = Audit::own("sentinels/tell");
-                let call = ProxyCall::Sentinels(audit, sentinel.clone());
-                let proxy = proxy.clone().into();
-                let call = Call::Proxy { proxy, call };
-                cx.calls.call(purpose, PROXY_MAX, call);
-            }
-        }
+        self.send_list(cx, &view.cluster);
         for addr in &view.cluster.leaving().servers {
             let soon = cx.now + RETRY_MIN;
             let peer = self.leaving.entry(addr.clone());
@@ -102,6 +98,33 @@ impl Watchers {
             let audit = "sentinels/in-sync".to_owned();
             let what = "sentinels not marked as in sync";
             cx.records.note(what, audit, clear);
+        }
+    }
+
+    /// Sends the list to each proxy that lacks it and may have it.
+    fn send_list(&mut self, cx: &mut Context, cluster: &Cluster) {
+        let sentinel = cluster.sentinel();
+        for proxy in cluster.proxies() {
+            let key = (proxy.token.clone(), proxy.admin_addr.clone());
+            let peer = self.proxies.entry(key).or_insert_with(|| Peer::new(cx.now));
+            if peer.taken.as_ref() == Some(&sentinel.servers) || !peer.is_due(cx.now) {
+                continue;
+            }
+            let slots = cx.proxies.status(&proxy.token).zip(self.confirmed);
+            if cluster.fence().leases && slots.is_none_or(|(it, since)| it.acked < since) {
+                peer.ask_at = cx.now + SLOTS_POLL;
+                // The mark waits only for a proxy whose slots are on their way.
+                if slots.is_none_or(|(it, _)| it.failing.is_some()) {
+                    peer.last = Some((SyncStatus::Unreachable, sentinel.servers.clone()));
+                }
+                continue;
+            }
+            peer.is_asked = true;
+            let purpose = Purpose::Watcher(proxy.token.clone(), sentinel.servers.clone());
+            let call = ProxyCall::Sentinels(Audit::own("sentinels/tell"), sentinel.clone());
+            let proxy = proxy.clone().into();
+            let call = Call::Proxy { proxy, call };
+            cx.calls.call(purpose, PROXY_MAX, call);
         }
     }
 

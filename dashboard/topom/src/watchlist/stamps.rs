@@ -42,11 +42,15 @@ pub fn of_monitors<'a>(
     (Stamp { id, version }, stored)
 }
 
-/// Returns the stamp that sentinels may store. It has no version until the records are witnessed:
-/// a sentinel that has lost its state would otherwise confirm them to the next leader.
+/// Returns the stamp that sentinels may store. It is empty until the records are witnessed: a
+/// sentinel that has lost its state would otherwise confirm them, and lease tables of later terms.
 pub const fn to_store(stamp: Stamp, is_witnessed: bool) -> Stamp {
-    let version = if is_witnessed { stamp.version } else { 0 };
-    Stamp { version, ..stamp }
+    let (id, version) = (None, 0);
+    if is_witnessed {
+        stamp
+    } else {
+        Stamp { id, version }
+    }
 }
 
 /// Returns the orders that store the stamp: the id with each monitor, and the version with one.

@@ -145,6 +145,25 @@ fn misplaced_keys_are_listed_and_raise_a_question_without_a_proxy() {
 }
 
 #[test]
+fn a_group_with_outdated_keys_gets_no_slot_without_a_choice() {
+    let old = [(1, 1), (2, 1), (3, 1), (4, 1), (5, 1)];
+    let mut evidence = Evidence {
+        keys: [(1, old.into()), (2, [(3, 1), (4, 1), (6, 1)].into())].into(),
+        owners: [(3, 2)].into(),
+        ..Evidence::default()
+    };
+    let questions = recovered(&evidence).1.questions;
+    let asked = Vec::from_iter(questions.iter().filter_map(|it| it.split(':').next()));
+    assert_eq!(asked, ["slot 4", "slots 1-2", "slots 5-5"]);
+
+    evidence.owners.extend([(1, 1), (2, 2), (4, 2), (5, 1)]);
+    let (cluster, report) = recovered(&evidence);
+    assert!(report.questions.is_empty());
+    let owners = Vec::from_iter(cluster.slots()[1..=6].iter().map(|it| it.group_id));
+    assert_eq!(owners, [1, 2, 2, 2, 1, 2]);
+}
+
+#[test]
 fn only_slots_that_are_unlikely_to_be_empty_are_a_gap() {
     let mut cluster = cluster();
     for id in 0..1024 {

@@ -1,6 +1,6 @@
 //! What `records recover` and `records keep` exchange.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +31,9 @@ pub struct RecoveryRequest {
     pub from: Option<String>,
     /// The owners that the operator has chosen, by slot.
     pub owners: BTreeMap<u16, u32>,
+    /// All groups that have servers, according to the operator. Unconfirmed records need them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub groups: BTreeSet<u32>,
     /// Store the result.
     pub confirm: bool,
 }

@@ -36,8 +36,8 @@ pub(super) fn outdated(objection: &Objection, rival: Option<&str>) -> Symptom {
 pub(super) fn unconfirmed() -> Symptom {
     Symptom::new(Severity::Critical, Code::RecordsUnconfirmed, "")
         .summary("The records may be outdated, and no process can confirm them.")
-        .effect("The dashboard sends no slots, so proxies without a slot table stay offline.")
-        .advice("Compare the records with the keys, then repeat that with --confirm.")
+        .effect("The dashboard sends no slots, so the proxies stay offline or get no leases.")
+        .advice("Compare the records with the keys, then repeat that with --groups and --confirm.")
         .admin("records recover")
 }
 

@@ -121,11 +121,17 @@ impl Master {
         let lasts = self.settings.lease;
         let lease = Lease::new(core.now, holder, lasts, epoch, revision);
         let drains = self.drains(core, holder) && epoch == self.config.epoch();
+        // A floor without an id comes from unconfirmed records, whose term may have gone back.
+        let has_id = self.settings.product_id.is_some();
+        let is_unordered = |table: Revision, floor: Revision| {
+            !has_id && floor.version() > 0 && table.term > floor.term
+        };
         match (revision, self.settings.lease_floor) {
             _ if lasts.is_zero() => Verdict::Off,
             (Some(_), Floor::Unknown) => Verdict::Refused,
             (Some(revision), Floor::At(floor)) if revision < floor => Verdict::Stale,
             (Some(revision), floor) if floor.outdates(revision) => Verdict::Stale,
+            (Some(revision), Floor::At(floor)) if is_unordered(revision, floor) => Verdict::Refused,
             // Our vote is neither sent nor counted while this lease lasts.
             _ if drains && self.leases.renew(core.now, holder.id, lease) => Verdict::Drain,
             _ if self.try_grant(core, holder, epoch, lease) => Verdict::Granted,

@@ -3,6 +3,7 @@
 use codis_core::epoch::Epoch;
 use codis_core::lease::{Claim, Verdict};
 use codis_core::records::Term;
+use codis_core::stamp::ProductId;
 use codis_core::table::Revision;
 
 use crate::world::{NAME, World, ms, server};
@@ -96,6 +97,7 @@ fn a_later_term_with_older_records_gets_no_lease() {
     let mut world = World::with(3, 2, 5, |settings| {
         settings.lease = ms(500);
         settings.lease_floor.raise(Revision::of(Term(1), 5, 9));
+        settings.product_id = Some(ProductId(1));
     });
     world.settle();
     let epoch = world.config_epoch(0);
@@ -110,6 +112,24 @@ fn a_later_term_with_older_records_gets_no_lease() {
             expected,
             "{version}"
         );
+    }
+}
+
+#[test]
+fn a_floor_of_unconfirmed_records_admits_no_later_term() {
+    let mut world = World::with(3, 2, 5, |settings| {
+        settings.lease = ms(500);
+        settings.lease_floor.raise(Revision::of(Term(2), 5, 9));
+    });
+    world.settle();
+    let epoch = world.config_epoch(0);
+    for (term, expected) in [
+        (1, Verdict::Stale),
+        (3, Verdict::Refused),
+        (2, Verdict::Granted),
+    ] {
+        let claim = Claim::Table(epoch, Revision::of(Term(term), 5, 9), 3);
+        assert_eq!(world.lease(0, "proxy", claim).verdict, expected, "{term}");
     }
 }
 

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use codis_core::api::Slot;
 use codis_core::model::{ActionState, SlotAction, SlotMapping};
-use codis_core::records::SlotActions;
 use codis_core::stamp::{Conflict, ProductId, ProductRecord, Stamp};
 use codis_core::table::Revision;
 use codis_topom::dashboard::{
-    Answer, Audit, Call, Confirmation, Input, ProxyAnswer, ProxyCall, ProxyFigures, Reply, Request,
-    Testimony, Trust, Witness,
+    Answer, Audit, Call, Confirmation, Decide, Input, ProxyAnswer, ProxyCall, ProxyFigures, Reply,
+    Request, Testimony, Trust, Witness,
 };
 use codis_topom::watchlist::Leasing;
 use codis_topom::{Change, Records, edit};
@@ -62,14 +61,9 @@ impl Driver {
     }
 
     fn poll_shows(&mut self, stamp: Option<Stamp>) {
-        self.poll_shows_leased(stamp, true);
-    }
-
-    fn poll_shows_leased(&mut self, stamp: Option<Stamp>, has_leased: bool) {
         let (id, _) = self.call(is_stats).unwrap();
         let figures = ProxyFigures {
             stamp,
-            has_leased,
             ..ProxyFigures::default()
         };
         self.answer(id, of_proxy(ProxyAnswer::Stats(figures)));
@@ -102,12 +96,16 @@ impl Driver {
     }
 
     fn recover(&mut self, version: u64) {
+        self.repair(Request::Recover, version);
+    }
+
+    fn repair(&mut self, request: fn(Audit, Decide) -> Request, version: u64) {
         let product = ProductRecord {
             stamp: stamp(1, version),
             digest: 0,
         };
         let decide = Box::new(move |_: &_| Ok(vec![Change::PutProduct(product)]));
-        self.ask(Request::Recover(Audit::own("a test"), decide));
+        self.ask(request(Audit::own("a test"), decide));
         self.work();
     }
 
@@ -228,10 +226,11 @@ fn a_change_before_any_sentinel_has_answered_hides_no_rollback() {
 fn the_version_covers_the_changes_of_the_wait_once_it_has_ended() {
     let mut driver = migrating(true);
     driver.testify(sentinel(1), stamp(1, 5));
-    driver.poll_shows(Some(stamp(1, 5)));
     driver.work();
-    for (lost, expected) in [("s:3", (false, 5)), ("s:2", (true, 6))] {
-        driver.edit(move |it| edit::remove_sentinel(it, lost));
+    driver.edit(|it| edit::remove_sentinel(it, "s:3"));
+    for (n, expected) in [(1, (false, 5)), (2, (true, 6))] {
+        driver.work();
+        driver.testify(sentinel(n), stamp(1, 5));
         driver.work();
         assert_eq!((driver.machine.is_witnessed(), driver.version()), expected);
     }
@@ -244,14 +243,37 @@ fn records_that_no_process_knows_wait_for_an_operator() {
         driver.work();
         driver.machine.confirmation().unwrap()
     };
-    // Neither an older table counts, nor one that a proxy has only read from its cache.
-    for (version, has_leased) in [(4, true), (5, false)] {
+    // A proxy may have missed a flip, even if its table is newer than the records.
+    for version in [4, 5, 6] {
         let mut driver = migrating(true);
-        driver.poll_shows_leased(Some(stamp(1, version)), has_leased);
+        driver.poll_shows(Some(stamp(1, version)));
+        if version > 5 {
+            driver.recover(version);
+        }
         assert_eq!(answer(&mut driver), Confirmation::AwaitsOperator);
-        assert_eq!(driver.version(), 5);
-        driver.recover(6);
+        assert_eq!((driver.version(), driver.sweeps()), (version.max(5), false));
+        driver.repair(Request::Confirm, version.max(5));
         assert_eq!(answer(&mut driver), Confirmation::Complete);
+    }
+}
+
+#[test]
+fn a_proxy_gets_no_list_of_sentinels_before_the_slots_of_confirmed_records() {
+    let is_list = |it: &Call| {
+        matches!(
+            it,
+            Call::Proxy {
+                call: ProxyCall::Sentinels(..),
+                ..
+            }
+        )
+    };
+    let mut driver = migrating(true);
+    for n in [1, 2] {
+        driver.testify(sentinel(n), stamp(1, 5));
+        driver.pass(Duration::from_secs(2));
+        assert_eq!(driver.machine.is_witnessed(), n == 2);
+        assert!(driver.call(is_list).is_none());
     }
 }
 
@@ -275,10 +297,10 @@ fn the_last_sentinel_confirms_nothing_to_the_next_leader() {
         driver.machine.confirmation(),
         Some(Confirmation::AwaitsOperator)
     );
-    driver.recover(6);
+    driver.repair(Request::Confirm, 6);
     driver.testify(sentinel(1), stamp(1, 5));
     driver.work();
-    assert!(driver.machine.is_witnessed() && !maintenance(&driver).has_dropped_witness);
+    assert!(driver.machine.is_witnessed() && maintenance(&driver).witnesses.is_empty());
 }
 
 #[test]
@@ -322,40 +344,6 @@ fn a_sentinel_without_leases_does_not_end_the_wait() {
     driver.testify(sentinel(3), stamp(1, 5));
     driver.work();
     assert!(!has_leases(&driver));
-}
-
-#[test]
-fn new_sentinels_that_repeat_the_version_prove_no_sweep_to_the_next_leader() {
-    let mut stored = migrating_records(true);
-    for shown in [Stamp::default(), stamp(1, 5)] {
-        let mut driver = lead(stored);
-        (1..=3).for_each(|n| driver.testify(sentinel(n), shown));
-        driver.poll_shows(Some(stamp(1, 5)));
-        driver.work();
-        driver.work();
-        assert!(
-            driver
-                .call(|it| matches!(it, Call::CheckSweep { .. }))
-                .is_some()
-                && !driver.sweeps()
-        );
-        stored = migrating_records(true);
-        stored
-            .maintenance
-            .clone_from(driver.machine.view().unwrap().cluster.maintenance());
-
-        driver.edit(|_| Ok(vec![Change::PutSlotActions(SlotActions::default())]));
-        driver.work();
-        assert!(
-            !driver
-                .machine
-                .view()
-                .unwrap()
-                .cluster
-                .maintenance()
-                .has_unproven_copies
-        );
-    }
 }
 
 #[test]
