@@ -37,6 +37,8 @@ use crate::plan::{PRODUCT, SLOTS};
 use crate::sabotage::Sabotage;
 use crate::wire::{Answer, Ask, Body, Server, TermRecord};
 
+/// The id that the records get.
+pub const PRODUCT_ID: ProductId = ProductId(1);
 /// How long the client of the store waits.
 const STORE_MAX: Duration = Duration::from_secs(5);
 /// After so long without an answer a proxy that has a fence counts as stopped.
@@ -148,7 +150,7 @@ impl Process {
             commit_max: COMMIT_WRITES_MAX,
         };
         let (after, parallel) = (settings.replace_after, 1);
-        let machine = Dashboard::new(now, machine).with_stamps(ProductId(1));
+        let machine = Dashboard::new(now, machine).with_stamps(PRODUCT_ID);
         let prefix = (number as u64) << 48 | life << 24;
         Self {
             number,

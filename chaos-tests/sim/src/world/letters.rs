@@ -22,7 +22,7 @@ use super::monitors::show_witness;
 use super::proxies::Arrival;
 use super::{Happening, Message, Sabotage, Tenant, World, log};
 use crate::brain::Brain;
-use crate::dashboard::Input;
+use crate::dashboard::{Input, PRODUCT_ID};
 use crate::moment::Moment;
 use crate::net::Host;
 use crate::plan::PRODUCT;
@@ -258,7 +258,11 @@ impl World {
                     .filter_map(|group| machine.topology(local, &group.name));
                 Letter::Listed(records.collect())
             }
-            Letter::Monitors(table) => monitors(machine, local, table),
+            Letter::Monitors(table) => {
+                // Otherwise the dashboard's own orders set the id.
+                let sets_id = !self.plan.configures_sentinels();
+                monitors(machine, local, table, sets_id)
+            }
             Letter::Fence(
                 call,
                 Fence {
@@ -287,8 +291,8 @@ pub(super) fn listed(records: &[Topology]) -> Vec<Listed> {
     masters.map(Listed::from).collect()
 }
 
-/// Sets the floor of each monitor that has none, and reports all as `SENTINEL MASTERS` does.
-fn monitors(machine: &mut Machine, now: Time, table: Option<Revision>) -> Letter {
+/// Sets any missing floor and id of the monitors, and reports them as `SENTINEL MASTERS` does.
+fn monitors(machine: &mut Machine, now: Time, table: Option<Revision>, sets_id: bool) -> Letter {
     let mut seen = BTreeMap::new();
     for name in machine.master_names() {
         let Some((settings, quorum)) = machine.settings_of(&name) else {
@@ -297,8 +301,13 @@ fn monitors(machine: &mut Machine, now: Time, table: Option<Revision>) -> Letter
         let (mut floor, lease) = (settings.lease_floor, settings.lease.as_millis());
         if let (None, Some(table)) = (floor.revision(), table) {
             floor.raise(table);
+        }
+        let needs_id = sets_id && floor.revision().is_some_and(|it| it.version() > 0);
+        let product_id = settings.product_id.or(needs_id.then_some(PRODUCT_ID));
+        if (floor, product_id) != (settings.lease_floor, settings.product_id) {
             let settings = MasterSettings {
                 lease_floor: floor,
+                product_id,
                 ..settings.clone()
             };
             machine
