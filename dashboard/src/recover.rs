@@ -128,9 +128,8 @@ async fn recover_by(
     report.witnesses = witnesses;
     report.unknown.extend(unknown);
     if awaits_operator && request.groups.is_empty() {
-        report
-            .unknown
-            .insert(0, unconfirmed::GROUPS_DOUBT.to_owned());
+        let doubt = unconfirmed::GROUPS_DOUBT.to_owned();
+        report.unknown.insert(0, doubt);
     }
     Ok(report)
 }

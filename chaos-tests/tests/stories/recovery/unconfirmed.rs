@@ -5,6 +5,7 @@ use codis_bed::plain::Client;
 use codis_bed::process::Signal;
 use codis_bed::product::{Dashboard, PRODUCT, Product, Redis, call, free_port, until};
 use codis_bed::state::{empty_sentinels, registered};
+use codis_core::copy::RECEIPT_LIBRARY;
 use codis_core::paths;
 use codis_core::resp::Value;
 
@@ -114,7 +115,11 @@ async fn a_group_that_the_records_lack_must_be_added_first() {
     );
     run(board, "codis-admin sentinel resync", &[]);
     refused(board, &incomplete, "--groups lacks group 2");
-    run(board, RECOVER, &[]);
+    run(
+        board,
+        &format!("{RECOVER} --owner 0-1023=1 --owner 100-199=2"),
+        &[],
+    );
     let proxy = registered(&mut product, false).await;
     until_writes(&proxy.data, "later").await;
     assert_keys(&mut Client::connect(&proxy.data));
@@ -172,12 +177,18 @@ async fn the_keys_reveal_a_migration_that_no_process_remembers() {
     let unready = call(&proxy.admin, "GET", "/ready", "").await.unwrap();
     assert_eq!(unready.status, 503);
     let printed = follow_finding(&product.board, "records-unconfirmed", &[]).await;
-    assert!(
-        printed.contains("group 1, moving to 2 -> group 2")
-            && printed.contains("--confirm needs --groups"),
-        "{printed}"
+    for text in [
+        "group 1, moving to 2 -> group 2",
+        "--confirm needs --groups",
+        "the last known owner is group 1",
+    ] {
+        assert!(printed.contains(text), "{printed}");
+    }
+    run(
+        &product.board,
+        &format!("{RECOVER} --owner 0-1023=1 --owner 100-115=2"),
+        &[],
     );
-    run(&product.board, RECOVER, &[]);
     proxy.ready().await;
     assert!(!shown(&product.board, check, &[]).contains("Changes"));
     until_writes(&proxy.data, "later").await;
@@ -232,8 +243,36 @@ async fn a_proxy_and_the_last_sentinel_serve_no_outdated_table() {
     let reply = Client::connect(product.data()).run(&["SET", "k", "misplaced"]);
     assert_ne!(reply, Value::ok());
 
-    run(board, RECOVER, &[]);
+    run(board, &format!("{RECOVER} --owner 861=2"), &[]);
     until_writes(product.data(), "{k}later").await;
     let found = Client::connect(product.data()).run(&["EXISTS", "k", "{k}later"]);
     assert_eq!(found, Value::Integer(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_receipt_reveals_a_migration_whose_keys_were_all_deleted() {
+    let mut product = Product::groups(&[0, 0]).proxies(1).start().await;
+    until_covered(&product).await;
+    until_writes(product.data(), "k").await;
+    save(&product);
+    let _sentinels = lose_witnesses(&mut product).await;
+    // As if slot 861 had migrated without its sweep, and a client had deleted the key.
+    let receipt =
+        format!("#!lua name={RECEIPT_LIBRARY}\nredis.register_function('f', function() end)");
+    let target = &product.groups[1][0];
+    target.call(&["FUNCTION", "LOAD", &receipt]).await.unwrap();
+    revert(&mut product).await;
+
+    until_doubted(&product.board).await;
+    let asked = attempt(&product.board, RECOVER, &[]);
+    let text = String::from_utf8_lossy(&asked.stdout);
+    assert!(
+        !asked.status.success() && text.contains("to group 2 has not finished"),
+        "{asked:?}"
+    );
+    run(&product.board, &format!("{RECOVER} --owner 861=2"), &[]);
+    let proxy = registered(&mut product, false).await;
+    until_writes(&proxy.data, "{k}later").await;
+    let found = Client::connect(&proxy.data).run(&["EXISTS", "k"]);
+    assert_eq!(found, Value::Integer(0));
 }

@@ -9,11 +9,11 @@ use codis_core::records::{Arrivals, SlotActions};
 use codis_core::slot::SlotId;
 
 use super::groups::Found;
-use super::{Evidence, ProxyEvidence};
+use super::{Evidence, ProxyEvidence, questions};
 use crate::{Change, Cluster, arrivals};
 
 /// Returns the group that receives the requests of a slot, and the one that keys still come from.
-const fn holders(slot: &Slot) -> (u32, u32) {
+pub(super) const fn holders(slot: &Slot) -> (u32, u32) {
     (slot.backend_addr_group_id, slot.migrate_from_group_id)
 }
 
@@ -94,7 +94,7 @@ pub(super) fn changes(
             if has_servers { (owner, source) } else { (0, 0) },
         ));
     }
-    questions.extend(suspects(evidence, &unsettled, &slots));
+    questions.extend(questions::about_guesses(cluster, evidence, &slots));
     report.questions = questions;
     if table.is_none() {
         fill_gaps(&mut slots, report);
@@ -161,41 +161,6 @@ fn by_keys(evidence: &Evidence, slot: u16, known: (u32, u32)) -> Result<(u32, u3
             })
         }
     }
-}
-
-/// Returns a question for each range of slots that a group would get only because it has their
-/// keys, although the operator has declared other keys of it outdated. Those slots may have
-/// migrated too, and clients may have deleted all their keys since.
-fn suspects(evidence: &Evidence, unsettled: &BTreeSet<u16>, slots: &[SlotMapping]) -> Vec<String> {
-    let mut questions = Vec::new();
-    for (&group, keys) in &evidence.keys {
-        let mut chosen = evidence.owners.iter();
-        let Some((outdated, _)) = chosen.find(|it| *it.1 != group && keys.contains_key(it.0))
-        else {
-            continue;
-        };
-        let is_guessed = |it: &SlotMapping| {
-            [0, group].contains(&it.group_id)
-                && unsettled.contains(&it.id)
-                && !evidence.owners.contains_key(&it.id)
-                && by_keys(evidence, it.id, (group, 0)).is_ok()
-        };
-        for run in slots.split(|it| !is_guessed(it)) {
-            let mut used = run
-                .iter()
-                .map(|it| it.id)
-                .filter(|it| keys.contains_key(it));
-            if let Some(first) = used.next() {
-                let last = used.next_back().unwrap_or(first);
-                questions.push(format!(
-                    "slots {first}-{last}: only group {group} has keys, but its keys of slot \
-                     {outdated} are outdated; choose group {group} only for slots that have not \
-                     left it, or deleted keys return"
-                ));
-            }
-        }
-    }
-    questions
 }
 
 /// Describes the keys that are not where the records expect them.

@@ -6,6 +6,7 @@ use std::ops::Range;
 use codis_core::api::Recovery;
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::pins::Pins;
+use codis_core::records::{Fence, SlotActions};
 use codis_core::stamp::Stamp;
 use codis_core::write_ack::WriteAck;
 use codis_topom::recover::{self, Evidence, ProxyEvidence};
@@ -161,6 +162,33 @@ fn a_group_with_outdated_keys_gets_no_slot_without_a_choice() {
     assert!(report.questions.is_empty());
     let owners = Vec::from_iter(cluster.slots()[1..=6].iter().map(|it| it.group_id));
     assert_eq!(owners, [1, 2, 2, 2, 1, 2]);
+}
+
+#[test]
+fn keys_that_may_await_a_sweep_change_no_owner() {
+    let mut actions = SlotActions::default();
+    actions.note_copy(2, 3);
+    let leases = Fence {
+        leases: true,
+        ..Fence::default()
+    };
+    // The sweep is on record, or no sentinel confirms the records.
+    for change in [Change::PutSlotActions(actions), Change::PutFence(leases)] {
+        let mut cluster = cluster();
+        cluster.apply(&change);
+        let mut evidence = Evidence {
+            keys: [(2, [(3, 9)].into())].into(),
+            ..Evidence::default()
+        };
+        let ask = |it: &Evidence| {
+            recover::plan(&cluster, it, (WriteAck::Sync, ""))
+                .1
+                .questions
+        };
+        assert!(ask(&evidence)[0].contains("the last known owner is group 1"));
+        evidence.owners.insert(3, 1);
+        assert!(ask(&evidence).is_empty());
+    }
 }
 
 #[test]
