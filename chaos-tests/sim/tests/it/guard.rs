@@ -17,16 +17,16 @@ const SEARCH: u64 = 2_000;
 /// Each safeguard, the rule that breaks without it, and a seed that shows it. The ignored test
 /// prints the seeds.
 const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 13] = [
-    (Sabotage::PopsAtServer, Rule::LostJob, Profile::Apps, 36),
-    (Sabotage::ClaimsAsPops, Rule::DoubleClaim, Profile::Apps, 5),
-    (Sabotage::NoProbes, Rule::SilentGap, Profile::Apps, 38),
+    (Sabotage::PopsAtServer, Rule::LostJob, Profile::Apps, 20),
+    (Sabotage::ClaimsAsPops, Rule::DoubleClaim, Profile::Apps, 4),
+    (Sabotage::NoProbes, Rule::SilentGap, Profile::Apps, 54),
     (Sabotage::AnyMarker, Rule::SilentGap, Profile::Apps, 15148),
-    (Sabotage::SilentSwitch, Rule::SilentGap, Profile::Apps, 207),
+    (Sabotage::SilentSwitch, Rule::SilentGap, Profile::Apps, 28),
     (
         Sabotage::UnleasedSubscribers,
         Rule::SilentGap,
         Profile::Apps,
-        43,
+        53,
     ),
     (
         Sabotage::UncheckedCalls,
@@ -38,10 +38,15 @@ const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 13] = [
         Sabotage::UnboundCalls,
         Rule::HalfTransaction,
         Profile::Apps,
-        9,
+        14,
     ),
-    (Sabotage::PlainCursors, Rule::ShortScan, Profile::Apps, 2),
-    (Sabotage::UnleasedCaches, Rule::StaleCache, Profile::Apps, 4),
+    (Sabotage::PlainCursors, Rule::ShortScan, Profile::Apps, 0),
+    (
+        Sabotage::UnleasedCaches,
+        Rule::StaleCache,
+        Profile::Apps,
+        11,
+    ),
     (Sabotage::UnleasedReads, Rule::StaleRead, Profile::Apps, 7),
     (
         Sabotage::UnconfirmedReads,
@@ -53,7 +58,7 @@ const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 13] = [
         Sabotage::NeverOvertaken,
         Rule::Reordered,
         Profile::Confirmed,
-        8,
+        12,
     ),
 ];
 

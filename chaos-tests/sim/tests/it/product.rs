@@ -23,11 +23,11 @@ const PROFILES: [Profile; 4] = [
 /// Each safeguard, the rule that breaks without it, and a seed that shows it. After a change of the
 /// plans or the machines, the ignored test prints new seeds.
 const SAFEGUARDS: [(Sabotage, Rule, u64); 8] = [
-    (Sabotage::AnyRevision, Rule::OneWriter, 9),
+    (Sabotage::AnyRevision, Rule::OneWriter, 17),
     (Sabotage::ListedReplicas, Rule::LastCopy, 6),
-    (Sabotage::UnprovenSweep, Rule::LastCopy, 291),
+    (Sabotage::UnprovenSweep, Rule::LastCopy, 151),
     (Sabotage::NeverEmpty, Rule::LastCopy, 2),
-    (Sabotage::UnannouncedLeases, Rule::OneWriter, 124),
+    (Sabotage::UnannouncedLeases, Rule::OneWriter, 21),
     (Sabotage::NoPatience, Rule::EarlyPromotion, 18),
     (Sabotage::AnySourceEpoch, Rule::LostWrite, 21),
     (Sabotage::HideLosses, Rule::SilentLoss, 1),
