@@ -14,6 +14,8 @@ use crate::moment::Moment;
 
 /// A sender aborts a connection on which nothing has passed for this long.
 pub const GIVE_UP: Duration = Duration::from_secs(12);
+/// The same while a role change of codis-sentinel is in flight.
+pub const GIVE_UP_ORDER: Duration = Duration::from_secs(1);
 /// The first wait before a lost packet is sent again; it doubles up to [`RETRANSMIT_MAX`].
 pub const RETRANSMIT: Duration = Duration::from_millis(200);
 /// See [`RETRANSMIT`].

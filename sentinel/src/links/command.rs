@@ -59,6 +59,11 @@ pub enum Expect {
 }
 
 impl Expect {
+    /// Returns true for the replies to `SLAVEOF`.
+    pub(super) const fn changes_role(self) -> bool {
+        matches!(self, Self::Reconfigured | Self::ReconfiguredSingly)
+    }
+
     /// Returns the number of replies.
     pub const fn count(self) -> usize {
         match self {

@@ -9,6 +9,7 @@ use bytes::{Buf, BytesMut};
 use codis_core::resp::{Limits, Value, encode_command};
 use codis_sentinel_proto::DisconnectReason;
 use codis_sentinel_proto::ids::CommandId;
+use rustix::net::sockopt::set_tcp_user_timeout;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 
@@ -22,6 +23,10 @@ const BATCH_LEN: usize = 256;
 
 /// No more commands are dequeued while this many bytes are unsent.
 const UNSENT_BYTES_MAX: usize = 256 * 1024;
+
+/// How long the kernel may retransmit a role change, even after the socket is closed. A server
+/// obeys it whenever it arrives, and after a partition that server may be the master again.
+const ROLE_CHANGE_TIMEOUT_MILLIS: u32 = 1000;
 
 /// Limits of replies on any link.
 pub(super) const LIMITS: Limits = Limits {
@@ -77,6 +82,8 @@ struct Wire {
     unsent: BytesMut,
     unread: BytesMut,
     unanswered: VecDeque<Awaited>,
+    /// How many of those change the role of the server.
+    role_changes: usize,
     /// True once any reply has arrived.
     is_answered: bool,
     /// True if host names are accepted.
@@ -91,12 +98,33 @@ impl Wire {
         orders: &mut mpsc::Receiver<Outgoing>,
         reporter: &Reporter,
     ) -> io::Error {
+        loop {
+            if let Err(error) = self.exchange(stream, orders, reporter).await {
+                return error;
+            }
+        }
+    }
+
+    /// Runs until the socket needs another timeout, because a role change is queued or answered.
+    async fn exchange(
+        &mut self,
+        stream: &mut Stream,
+        orders: &mut mpsc::Receiver<Outgoing>,
+        reporter: &Reporter,
+    ) -> io::Result<()> {
+        let is_limited = self.role_changes > 0;
+        let millis = if is_limited {
+            ROLE_CHANGE_TIMEOUT_MILLIS
+        } else {
+            0
+        };
+        set_tcp_user_timeout(stream.tcp(), millis)?;
         let socket = stream.tcp().as_raw_fd();
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut batch = Vec::new();
         // A TLS stream buffers written data until it is flushed.
-        let mut has_unflushed = false;
-        loop {
+        let mut has_unflushed = true;
+        while is_limited == (self.role_changes > 0) {
             let has_unsent = !self.unsent.is_empty();
             has_unflushed |= has_unsent;
             let has_room = self.unsent.len() < UNSENT_BYTES_MAX;
@@ -108,7 +136,7 @@ impl Wire {
                 },
                 taken = orders.recv_many(&mut batch, BATCH_LEN), if has_room => {
                     if taken == 0 {
-                        return io::ErrorKind::Other.into();
+                        return Err(io::ErrorKind::Other.into());
                     }
                     self.take(&mut batch);
                     Ok(())
@@ -123,10 +151,9 @@ impl Wire {
                     pushed
                 }
             };
-            if let Err(error) = done {
-                return error;
-            }
+            done?;
         }
+        Ok(())
     }
 
     async fn write(&mut self, stream: &mut Stream) -> io::Result<()> {
@@ -137,6 +164,7 @@ impl Wire {
     fn take(&mut self, batch: &mut Vec<Outgoing>) {
         for Outgoing { id, bytes, expect } in batch.drain(..) {
             self.unsent.extend_from_slice(&bytes);
+            self.role_changes += usize::from(expect.changes_role());
             let values = Vec::new();
             self.unanswered
                 .push_back(Awaited::Command { id, expect, values });
@@ -155,6 +183,7 @@ impl Wire {
                 if values.len() < expect.count() {
                     continue;
                 }
+                self.role_changes -= usize::from(expect.changes_role());
                 let news = News::Reply(*id, expect.reply(values, self.names));
                 reporter.send(news).await;
             }
@@ -184,5 +213,63 @@ pub(super) fn next_value(buffer: &mut BytesMut) -> io::Result<Option<Value>> {
         }
         Ok(None) => Ok(None),
         Err(error) => Err(io::Error::other(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::time::Duration;
+
+    use codis_sentinel_proto::ids::LinkId;
+    use codis_sentinel_proto::{Channel, Command};
+    use socket2::{SockFilter, SockRef};
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio::task::JoinHandle;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::links::command::{encode, marked_promotion};
+
+    /// The BPF instruction that returns a constant number of bytes to keep.
+    const RETURN: u16 = 0x06;
+    const PATIENCE: Duration = Duration::from_secs(30);
+
+    /// Sends a command to a server whose kernel drops all packets of the connection.
+    async fn send_into_partition(command: Outgoing) -> (JoinHandle<io::Error>, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await;
+        let (server, _) = listener.accept().await.unwrap();
+        let drop_all = [SockFilter::new(RETURN, 0, 0, 0)];
+        SockRef::from(&server).attach_filter(&drop_all).unwrap();
+        let task = tokio::spawn(async move {
+            let reporter = Reporter {
+                key: (LinkId(1), Channel::Command),
+                connection: 1,
+                reports: mpsc::channel(1).0,
+                probes: Default::default(),
+            };
+            let (outbox, mut orders) = mpsc::channel(1);
+            assert!(outbox.try_send(command).is_ok());
+            let (mut wire, mut stream) = (Wire::default(), Stream::Plain(client.unwrap()));
+            wire.serve(&mut stream, &mut orders, &reporter).await
+        });
+        (task, server)
+    }
+
+    #[tokio::test]
+    async fn only_a_role_change_does_not_outlast_a_partition() {
+        let (id, names) = (CommandId(1), BTreeMap::new());
+        let (_ping, mut pinged) = send_into_partition(encode(id, &Command::Ping, &names)).await;
+        let follow = Some("127.0.0.1:1".parse().unwrap());
+        let demotion = encode(id, &Command::Reconfigure { follow }, &names);
+        for order in [demotion, marked_promotion(id, &names, "")] {
+            let (task, _server) = send_into_partition(order).await;
+            let error = timeout(PATIENCE, task).await.unwrap().unwrap();
+            assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+        }
+        SockRef::from(&pinged).detach_filter().unwrap();
+        let first = timeout(PATIENCE, pinged.read_u8()).await.unwrap();
+        assert_eq!(first.unwrap(), b'*');
     }
 }

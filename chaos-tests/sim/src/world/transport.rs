@@ -2,9 +2,10 @@
 
 use codis_core::addr::Addr;
 use codis_sentinel_proto::ids::LinkId;
-use codis_sentinel_proto::{Channel, DisconnectReason, TcpAcks};
+use codis_sentinel_proto::{Channel, Command, DisconnectReason, TcpAcks};
 
 use super::{Happening, Message, Socket, World, log};
+use crate::brain::Brain;
 use crate::check::Rule;
 use crate::net::{self, ClientEnd, Conn, ConnId, Dir, Host, Packet, Pipe};
 use crate::node::Life;
@@ -145,6 +146,7 @@ impl World {
         };
         let (from, to) = conn.ends(dir);
         let is_rejected = self.net.rejects(from, to) && conn.client_end != ClientEnd::Gone;
+        let is_stock = matches!(self.sentinels[conn.client].brain, Some(Brain::Stock(_)));
         let pipe = conn.pipe(dir);
         pipe.scheduled = false;
         if pipe.packets.is_empty() {
@@ -152,6 +154,14 @@ impl World {
         }
         if is_rejected {
             return self.break_conn(id);
+        }
+        let is_order = |it: &Packet| matches!(it, Packet::Command(_, Command::Reconfigure { .. }));
+        let is_overdue = pipe
+            .stalled
+            .is_some_and(|it| self.now.since(it) >= net::GIVE_UP_ORDER);
+        if is_overdue && !is_stock && pipe.packets.iter().any(|it| is_order(&it.1)) {
+            log!(self, "connection {} gives up a role change", id.0);
+            return self.give_up(id, dir);
         }
         if !passes || lost {
             let since = *pipe.stalled.get_or_insert(self.now);
