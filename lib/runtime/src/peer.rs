@@ -20,6 +20,7 @@ use redis::aio::MultiplexedConnection;
 use redis::{
     AsyncConnectionConfig, Cmd, ErrorKind, FromRedisValue, RedisConnectionInfo, RedisError,
 };
+use rustix::net::sockopt::set_tcp_user_timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{identity, tls};
@@ -265,8 +266,15 @@ impl Peer {
         limit: Duration,
     ) -> Result<Self, Error> {
         let config = AsyncConnectionConfig::new().set_response_timeout(Some(limit));
-        let settings = settings(login);
-        let setup = |stream| MultiplexedConnection::new_with_config(&settings, stream, config);
+        let settings = &settings(login);
+        let setup = |stream: tls::Stream| async move {
+            // The kernel would otherwise deliver an abandoned order when a partition heals.
+            let millis = i32::try_from(limit.as_millis())
+                .unwrap_or(i32::MAX)
+                .unsigned_abs();
+            set_tcp_user_timeout(stream.tcp(), millis).map_err(std::io::Error::from)?;
+            MultiplexedConnection::new_with_config(settings, stream, config).await
+        };
         let (connection, driver) = open(addr, limit.min(CONNECT_MAX), setup).await?;
         Ok(Self {
             addr: addr.to_owned(),

@@ -13,6 +13,7 @@ mod http_guard;
 mod http_post;
 mod http_server;
 mod peer_first_login;
+mod peer_partition;
 mod processes;
 mod support;
 mod tls;
