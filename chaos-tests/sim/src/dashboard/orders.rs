@@ -21,6 +21,8 @@ use crate::wire::{self, Body, Server, ServerCall};
 
 /// How long a server may take for one answer, where a call as a whole may take longer.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
+/// How long a server may take to obey an order.
+const ORDER_MAX: Duration = Duration::from_secs(2);
 /// How long a server may be silent while it is searched or copied.
 const COPY_MAX: Duration = Duration::from_secs(10);
 
@@ -113,17 +115,20 @@ impl Process {
         call: &dashboard::ServerCall,
     ) -> Option<Input> {
         let (to, has_spares) = (Server::of(server)?, self.polls.is_some());
-        let ask = |kind, call| (kind, limit, Body::Server { to, call });
+        // The real shell times out long before the limit of the whole call.
+        let ask = |kind, limit, call| (kind, limit, Body::Server { to, call });
         let (kind, limit, body) = match call {
-            dashboard::ServerCall::LastInfo => ask(Kind::Report, ServerCall::Info),
+            dashboard::ServerCall::LastInfo => ask(Kind::Report, limit, ServerCall::Info),
             dashboard::ServerCall::Position => (Kind::Report, ANSWER_MAX, Body::Position(to)),
             dashboard::ServerCall::Identify if has_spares => {
-                ask(Kind::Report, ServerCall::Describe)
+                ask(Kind::Report, ANSWER_MAX, ServerCall::Describe)
             }
-            dashboard::ServerCall::Demote(master, _) if has_spares => {
-                ask(Kind::Order, ServerCall::Replicate(master.parse().ok()?))
-            }
-            dashboard::ServerCall::Empty => ask(Kind::Order, ServerCall::Empty),
+            dashboard::ServerCall::Demote(master, limit) if has_spares => ask(
+                Kind::Order,
+                *limit,
+                ServerCall::Replicate(master.parse().ok()?),
+            ),
+            dashboard::ServerCall::Empty => ask(Kind::Order, ORDER_MAX, ServerCall::Empty),
             // The simulated network does not retransmit requests.
             dashboard::ServerCall::Disconnect(_) => {
                 return answer(id, dashboard::Answer::Done(Ok(())));
