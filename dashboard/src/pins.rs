@@ -134,7 +134,7 @@ pub(crate) async fn is_codis_server(peer: &mut Peer) -> Result<bool, Error> {
 }
 
 /// Turns an error reply into `None`, unless it reports a missing right or a passing state.
-pub(crate) fn unless_refused<T>(reply: Result<T, Error>) -> Result<Option<T>, Error> {
+fn unless_refused<T>(reply: Result<T, Error>) -> Result<Option<T>, Error> {
     match reply {
         Err(error) if error.is_refusal() && !error.is_denial() && !error.is_state() => Ok(None),
         reply => reply.map(Some),

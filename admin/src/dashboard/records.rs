@@ -73,7 +73,7 @@ fn describe(report: &Recovery) -> String {
         ("Changes", &report.changes),
         ("Not recovered", &report.unknown),
         ("Keys that no client can reach", &report.leftovers),
-        ("Keys in several groups", &report.questions),
+        ("Slots that need an owner", &report.questions),
     ] {
         if !lines.is_empty() {
             let _ = writeln!(text, "{title}:");

@@ -217,7 +217,7 @@ async fn lost_records_are_rebuilt_from_one_proxy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_proxy_the_keys_decide_and_a_split_slot_is_a_question() {
+async fn without_a_proxy_the_keys_propose_the_owners_and_a_split_slot_is_a_question() {
     let builder = Product::groups(&[0, 0])
         .proxies(1)
         .slots(&[(0..=511, 1), (512..=1023, 2)]);
@@ -258,7 +258,9 @@ async fn without_a_proxy_the_keys_decide_and_a_split_slot_is_a_question() {
         !asked.status.success() && text.contains("only group 1 has keys"),
         "{asked:?}"
     );
-    let printed = shown(board, &format!("{recover} --owner 0-511=1"), &[]);
+    let proposed = text.split("add ").skip(1);
+    let proposed = Vec::from_iter(proposed.filter_map(|it| Some(it.split_once(" only if")?.0)));
+    let printed = shown(board, &format!("{recover} {}", proposed.join(" ")), &[]);
     assert!(
         printed.contains("database 3: pinned to group 2"),
         "{printed}"

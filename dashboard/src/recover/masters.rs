@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use codis_core::copy::RECEIPT_LIBRARY;
 use codis_core::pins::Pins;
 use codis_core::server_settings::{NOTE_SETTING, read_note};
 use codis_runtime::peer::{Error, Peer};
@@ -25,7 +24,6 @@ struct Master {
     /// The number of keys by database.
     databases: BTreeMap<u32, u64>,
     is_codis_server: bool,
-    has_receipt: bool,
 }
 
 async fn open(context: &Context, addr: &str) -> Result<Master, Error> {
@@ -36,17 +34,8 @@ async fn open(context: &Context, addr: &str) -> Result<Master, Error> {
         note: identities::setting(&mut peer, NOTE_SETTING).await?,
         databases: keyspace::read(&mut peer).await?,
         is_codis_server: pins::is_codis_server(&mut peer).await?,
-        has_receipt: has_receipt(&mut peer).await?,
         peer,
     })
-}
-
-async fn has_receipt(peer: &mut Peer) -> Result<bool, Error> {
-    let mut list = redis::cmd("FUNCTION");
-    list.arg(&["LIST", "LIBRARYNAME", RECEIPT_LIBRARY]);
-    // A server without functions stores no receipt.
-    let listed: Option<Vec<redis::Value>> = pins::unless_refused(peer.call(&list).await)?;
-    Ok(listed.is_some_and(|it| !it.is_empty()))
 }
 
 /// Adds the masters' settings and keys to the evidence. Unless an owner depends on the keys, they
@@ -67,9 +56,6 @@ pub(super) async fn read(
                 evidence
                     .copying
                     .extend((!master.is_codis_server).then_some(group));
-                evidence
-                    .receiving
-                    .extend(master.has_receipt.then_some(group));
                 databases.insert(group, master.databases);
                 peers.insert(group, master.peer);
             }

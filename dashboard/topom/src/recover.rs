@@ -96,8 +96,6 @@ pub struct Evidence {
     pub owners: BTreeMap<u16, u32>,
     /// The groups whose master is not codis-server 3.2, so that their slots migrate as copies.
     pub copying: BTreeSet<u32>,
-    /// The groups whose master has the receipt of a copy, so that its source may not be swept.
-    pub receiving: BTreeSet<u32>,
     /// The pins that follow from where the keys are.
     pub pins: Pins,
 }

@@ -5,7 +5,6 @@ use codis_bed::plain::Client;
 use codis_bed::process::Signal;
 use codis_bed::product::{Dashboard, PRODUCT, Product, Redis, call, free_port, until};
 use codis_bed::state::{empty_sentinels, registered};
-use codis_core::copy::RECEIPT_LIBRARY;
 use codis_core::paths;
 use codis_core::resp::Value;
 
@@ -250,24 +249,20 @@ async fn a_proxy_and_the_last_sentinel_serve_no_outdated_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_receipt_reveals_a_migration_whose_keys_were_all_deleted() {
+async fn keys_that_a_migration_may_have_left_decide_no_owner() {
     let mut product = Product::groups(&[0, 0]).proxies(1).start().await;
     until_covered(&product).await;
     until_writes(product.data(), "k").await;
     save(&product);
     let _sentinels = lose_witnesses(&mut product).await;
-    // As if slot 861 had migrated without its sweep, and a client had deleted the key.
-    let receipt =
-        format!("#!lua name={RECEIPT_LIBRARY}\nredis.register_function('f', function() end)");
-    let target = &product.groups[1][0];
-    target.call(&["FUNCTION", "LOAD", &receipt]).await.unwrap();
+    // The servers look as if slot 861 had migrated without its sweep, and `k` was deleted since.
     revert(&mut product).await;
 
     until_doubted(&product.board).await;
     let asked = attempt(&product.board, RECOVER, &[]);
     let text = String::from_utf8_lossy(&asked.stdout);
     assert!(
-        !asked.status.success() && text.contains("to group 2 has not finished"),
+        !asked.status.success() && text.contains("--owner 861-861=1 only if"),
         "{asked:?}"
     );
     run(&product.board, &format!("{RECOVER} --owner 861=2"), &[]);

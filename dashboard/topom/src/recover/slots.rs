@@ -100,8 +100,7 @@ pub(super) fn changes(
         fill_gaps(&mut slots, report);
     }
     if unsettled.len() == slots.len() {
-        let text = "the newest slot table: each slot gets the only group that has keys of it, even \
-                    if a migration has left them there";
+        let text = "the newest slot table: the owners follow from the keys and from --owner";
         report.unknown.push(text.to_owned());
     }
     if report.questions.is_empty() {

@@ -6,7 +6,6 @@ use std::ops::Range;
 use codis_core::api::Recovery;
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::pins::Pins;
-use codis_core::records::{Fence, SlotActions};
 use codis_core::stamp::Stamp;
 use codis_core::write_ack::WriteAck;
 use codis_topom::recover::{self, Evidence, ProxyEvidence};
@@ -142,22 +141,25 @@ fn misplaced_keys_are_listed_and_raise_a_question_without_a_proxy() {
     );
     evidence.proxies.clear();
     let report = recovered(&evidence).1;
-    assert_eq!((report.questions.len(), report.leftovers.len()), (1, 0));
+    assert_eq!((report.questions.len(), report.leftovers.len()), (3, 0));
 }
 
 #[test]
-fn a_group_with_outdated_keys_gets_no_slot_without_a_choice() {
+fn keys_that_may_be_a_copy_decide_no_owner() {
     let old = [(1, 1), (2, 1), (3, 1), (4, 1), (5, 1)];
     let mut evidence = Evidence {
         keys: [(1, old.into()), (2, [(3, 1), (4, 1), (6, 1)].into())].into(),
         owners: [(3, 2)].into(),
+        copying: [2].into(),
         ..Evidence::default()
     };
     let questions = recovered(&evidence).1.questions;
     let asked = Vec::from_iter(questions.iter().filter_map(|it| it.split(':').next()));
-    assert_eq!(asked, ["slot 4", "slots 1-2", "slots 5-5"]);
+    assert_eq!(asked, ["slot 4", "slots 1-2", "slots 5-5", "slots 6-6"]);
 
-    evidence.owners.extend([(1, 1), (2, 2), (4, 2), (5, 1)]);
+    evidence
+        .owners
+        .extend([(1, 1), (2, 2), (4, 2), (5, 1), (6, 2)]);
     let (cluster, report) = recovered(&evidence);
     assert!(report.questions.is_empty());
     let owners = Vec::from_iter(cluster.slots()[1..=6].iter().map(|it| it.group_id));
@@ -165,30 +167,20 @@ fn a_group_with_outdated_keys_gets_no_slot_without_a_choice() {
 }
 
 #[test]
-fn keys_that_may_await_a_sweep_change_no_owner() {
-    let mut actions = SlotActions::default();
-    actions.note_copy(2, 3);
-    let leases = Fence {
-        leases: true,
-        ..Fence::default()
-    };
-    // The sweep is on record, or no sentinel confirms the records.
-    for change in [Change::PutSlotActions(actions), Change::PutFence(leases)] {
-        let mut cluster = cluster();
-        cluster.apply(&change);
-        let mut evidence = Evidence {
-            keys: [(2, [(3, 9)].into())].into(),
+fn keys_that_cannot_be_a_copy_confirm_an_owner_but_change_none() {
+    let ask = |keys: &[(u32, &[(u16, u64)])], copying: &[u32]| {
+        let keys = keys.iter().map(|it| (it.0, it.1.iter().copied().collect()));
+        let evidence = Evidence {
+            keys: keys.collect(),
+            copying: copying.iter().copied().collect(),
             ..Evidence::default()
         };
-        let ask = |it: &Evidence| {
-            recover::plan(&cluster, it, (WriteAck::Sync, ""))
-                .1
-                .questions
-        };
-        assert!(ask(&evidence)[0].contains("the last known owner is group 1"));
-        evidence.owners.insert(3, 1);
-        assert!(ask(&evidence).is_empty());
-    }
+        recovered(&evidence).1.questions
+    };
+    assert!(ask(&[(1, &[(3, 9)])], &[1]).is_empty());
+    assert!(ask(&[(1, &[(3, 9)]), (2, &[])], &[]).is_empty());
+    let moved = ask(&[(1, &[]), (2, &[(3, 9)])], &[]);
+    assert!(moved[0].contains("the last known owner is group 1"));
 }
 
 #[test]
