@@ -23,6 +23,9 @@ use crate::schedule::{Key, Who, sooner};
 /// How long a candidate waits for the master to refuse one more connection. A host that refused the
 /// last one answers in a round trip, so this costs time only when the master is back.
 const PROBE_MAX: Duration = Duration::from_millis(100);
+/// How much later a sentinel starts if it reaches no replica. It could promote none, and its voters
+/// would wait for it.
+const CUT_OFF_DELAY: Duration = Duration::from_millis(250);
 /// How often a sentinel checks whether a pause has ended while the master is down.
 const PAUSE_CHECK: Duration = Duration::from_millis(250);
 /// How often a candidate checks whether votes are still being written.
@@ -87,7 +90,7 @@ impl Master {
         if self.candidacy.passive_until() > core.now {
             return Some(self.candidacy.passive_until());
         }
-        let at = core.now + self.peers.candidacy_delay(core, &self.name);
+        let at = core.now + self.peers.candidacy_delay(core, &self.name) + self.cut_off_delay();
         let link = self.server.node.link;
         let is_probing = core.links.get_mut(&link).is_some_and(Link::probe_again);
         if is_probing {
@@ -100,6 +103,14 @@ impl Master {
         };
         self.course = Course::Candidate { at, probes_until };
         None
+    }
+
+    fn cut_off_delay(&self) -> Duration {
+        let mut replicas = self.replicas.values();
+        match self.replicas.is_empty() || replicas.any(|it| it.server.node.s_down.is_none()) {
+            true => Duration::ZERO,
+            false => CUT_OFF_DELAY,
+        }
     }
 
     /// Returns true while an operator has paused failovers. A master that has lost data, or may

@@ -220,6 +220,22 @@ fn nothing_happens_when_only_one_sentinel_loses_sight() {
 }
 
 #[test]
+fn a_sentinel_that_reaches_no_server_leaves_the_failover_to_the_others() {
+    for (who, seed) in (0..3).flat_map(|who| (0..5).map(move |seed| (who, seed))) {
+        let mut world = World::new(3, 2, seed);
+        world.settle();
+        let cut_off = crate::world::sentinel(who);
+        world
+            .cut
+            .extend([1, 2].map(|it| (cut_off.clone(), server(it))));
+        world.run(ms(5000));
+        world.kill(1);
+        world.until(ms(3000), "a switch", |it| it.count("+switch-master") > 0);
+        assert_eq!(world.count("-failover-abort-no-good-slave"), 0);
+    }
+}
+
+#[test]
 fn a_minority_of_sentinels_promotes_no_replica() {
     let mut world = World::new(3, 2, 7);
     world.settle();
