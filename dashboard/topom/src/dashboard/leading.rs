@@ -240,10 +240,13 @@ impl Leading {
     /// Returns the state of each proxy, by token.
     pub fn proxy_states(&self, now: Time) -> BTreeMap<String, ProxyState> {
         let mut states = self.cx.proxies.states(now);
-        if *self.witnesses.trust() == Trust::Trusted && !self.witnesses.permit_slots() {
-            for state in states.values_mut() {
-                state.status.failing = Some(UNWITNESSED.to_owned());
-            }
+        let why = match self.witnesses.trust() {
+            Trust::Outdated(objection) => objection.to_string(),
+            Trust::Trusted if !self.witnesses.permit_slots() => UNWITNESSED.to_owned(),
+            Trust::Trusted | Trust::Checking => return states,
+        };
+        for state in states.values_mut() {
+            state.status.failing = Some(why.clone());
         }
         states
     }
