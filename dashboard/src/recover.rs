@@ -371,6 +371,7 @@ async fn ask_proxy(context: &Context, addr: &str) -> Result<Answer, String> {
         revision: stats.table_revision,
         slots,
         behind: known.behind,
+        opened: known.opened,
         sentinels: stats.sentinels.servers,
         peers: is_current.then_some(known.peers),
         write_ack: stats.write_ack.unwrap_or(0),

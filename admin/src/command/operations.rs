@@ -240,7 +240,7 @@ pub enum RecordsCommand {
         /// A proxy's admin address or a sentinel, if the records name none
         #[arg(long, value_name = "ADDR")]
         from: Option<String>,
-        /// The owner of slots whose keys are in several groups, as in 0-99=2
+        /// The owner of slots that the command asks about, as in 0-99=2
         #[arg(long, value_name = "SLOTS=GROUP", value_parser = parse_owner)]
         owner: Vec<(super::Slots, u32)>,
         /// All groups that last had servers, as in 1,2,3; refuse a result with other groups

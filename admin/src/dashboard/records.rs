@@ -68,9 +68,13 @@ async fn call(
 
 fn describe(report: &Recovery) -> String {
     let mut text = String::new();
+    let changes = match report.questions.is_empty() {
+        true => "Changes",
+        false => "Changes, with guesses for the slots that need an owner",
+    };
     for (title, lines) in [
         ("Asked", &report.witnesses),
-        ("Changes", &report.changes),
+        (changes, &report.changes),
         ("Not recovered", &report.unknown),
         ("Keys that no client can reach", &report.leftovers),
         ("Slots that need an owner", &report.questions),

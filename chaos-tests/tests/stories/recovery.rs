@@ -5,12 +5,15 @@ mod unconfirmed;
 use codis_bed::operator::{attempt, follow_finding, refused, run, shown, until_writes};
 use codis_bed::plain::Client;
 use codis_bed::process::Signal;
-use codis_bed::product::{Bed, Dashboard, PRODUCT, Product, call, until};
+use codis_bed::product::{Bed, Dashboard, PRODUCT, Product, call, call_with, until};
 use codis_bed::repeat::Load;
 use codis_bed::state::{copy_dir, registered};
-use codis_core::model::ActionState;
-use codis_core::paths;
+use codis_core::api::ProxyStats;
+use codis_core::model::{ActionState, Proxy};
+use codis_core::records::TERM_HEADER;
 use codis_core::resp::Value;
+use codis_core::table::{LAYOUT_HEADER, Revision};
+use codis_core::{paths, xauth};
 
 const KEYS: usize = 400;
 
@@ -119,6 +122,11 @@ async fn records_from_the_middle_of_a_migration_delete_no_key() {
     let board = &product.board;
     board.finding("records-outdated").await;
     refused(board, "codis-admin slots move 7 --to 2", "records recover");
+    until("the listing of Codis 3.2 shows it too", async || {
+        let listed = attempt(board, "codis-admin --proxy-status", &[]);
+        String::from_utf8_lossy(&listed.stderr).contains("records recover")
+    })
+    .await;
     cached.process.kill();
     plain.process.kill();
     cached.process.restart().unwrap();
@@ -141,8 +149,8 @@ async fn records_from_the_middle_of_a_migration_delete_no_key() {
     drop(load);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_slot_that_is_held_when_the_records_go_back_is_released() {
+/// Saves the records, and kills the dashboard while it holds the slot of `k` on its way to group 2.
+async fn abandon_hold() -> Product {
     // The fence waits for the lease of the stopped proxy, which keeps the slot held.
     let builder = Product::groups(&[0, 0]).settings("ha_lease = \"5s\"");
     let mut product = builder.asynchronous().proxies(2).start().await;
@@ -161,6 +169,41 @@ async fn a_slot_that_is_held_when_the_records_go_back_is_released() {
     .await;
     product.board.process.kill();
     product.proxies[1].process.signal(Signal::CONT);
+    product
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_held_slot_whose_flip_was_announced_goes_to_its_target() {
+    let mut product = abandon_hold().await;
+    // As if a fill of other slots had overtaken that of the flip.
+    let admin = &product.proxies[0].admin;
+    let read = async |path| call(admin, "GET", path, "").await.unwrap().body;
+    let model: Proxy = serde_json::from_str(&read("/proxy/model").await).unwrap();
+    let stats: ProxyStats = serde_json::from_str(&read("/proxy/stats").await).unwrap();
+    let held = stats.table_revision.unwrap();
+    let flip = Revision::of(held.term, held.version() + 1, 0);
+    let headers = format!(
+        "{TERM_HEADER}: {}\r\n{LAYOUT_HEADER}: {flip} leases 861:1 1:2 162:1\r\n",
+        held.term.0
+    );
+    let secret = xauth::proxy(PRODUCT, "", &model.token);
+    let path = format!("/api/proxy/fillslots/{secret}");
+    let filled = call_with(admin, "PUT", &path, &headers, "[]")
+        .await
+        .unwrap();
+    assert_eq!(filled.status, 200, "{}", filled.body);
+
+    revert(&mut product).await;
+    product.board.finding("records-recovered").await;
+    for proxy in &product.proxies {
+        until_writes(&proxy.data, "{k}later").await;
+    }
+    assert!(product.groups[1][0].has("{k}later").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slot_that_is_held_when_the_records_go_back_is_released() {
+    let mut product = abandon_hold().await;
     copy_dir(&product.bed.path("store"), &product.bed.path("lost"));
     revert(&mut product).await;
     product.board.finding("records-recovered").await;

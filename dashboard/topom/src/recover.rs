@@ -48,6 +48,8 @@ pub struct ProxyEvidence {
     pub slots: Vec<Slot>,
     /// Those that differ from its newest layout.
     pub behind: Vec<u16>,
+    /// Those of them that it still holds, each with its owner in that layout.
+    pub opened: BTreeMap<u16, u32>,
     /// The sentinels that it follows.
     pub sentinels: Vec<String>,
     /// The admin addresses of the other proxies, if it keeps them.
@@ -122,6 +124,7 @@ impl Evidence {
     }
 
     /// Pins each of these databases to a slot of its group, of which no other group has keys.
+    /// The group then has keys of that slot.
     pub fn pin(&mut self, databases: &BTreeMap<u16, u32>) {
         let mut pins = Vec::new();
         for (&db, &group) in databases {
@@ -138,7 +141,8 @@ impl Evidence {
             };
             let free = SlotId::all().filter(is_free);
             if let Some(slot) = free.min_by_key(|it| !has_keys(&group, it)) {
-                self.owners.insert(slot.get(), group);
+                let keys = self.keys.entry(group).or_default();
+                keys.entry(slot.get()).or_insert(1);
                 pins.push((db, slot));
             }
         }
@@ -169,15 +173,16 @@ impl Evidence {
         })
     }
 
-    /// Returns the revisions of the proxies if a migration holds slots there, and every proxy shows
-    /// that it has not been committed. A recovery then needs no decision by an operator.
+    /// Returns the revisions of the proxies if a migration holds slots there, and the proxies show
+    /// whether it has been committed. A recovery then needs no decision by an operator.
     pub fn abandoned_hold(&self) -> Option<BTreeMap<String, Option<Revision>>> {
         let newest = self.newest_proxy()?;
         // One without a table may have served clients by a newer one.
-        let is_known = |it: &ProxyEvidence| it.stamp.version > 0 && it.behind.is_empty();
-        let answers = |addr: &String| self.proxies.iter().any(|it| it.record.admin_addr == *addr);
+        let is_known = |it: &ProxyEvidence| {
+            it.stamp.version > 0 && it.behind.iter().all(|slot| it.opened.contains_key(slot))
+        };
         let mut slots = self.proxies.iter().flat_map(|it| &it.slots);
-        let is_certain = newest.peers.as_ref()?.iter().all(answers)
+        let is_certain = self.has_all_peers(newest)
             && newest.stamp.version == self.newest().version
             && self.proxies.iter().all(is_known)
             && slots.any(slots::is_held);
@@ -185,19 +190,11 @@ impl Evidence {
         is_certain.then(|| self.proxies.iter().map(revision).collect())
     }
 
-    /// Returns true if no other proxy can have served clients by a newer table than this one. It
-    /// would have answered, or needed leases from one of the sentinels that have.
-    fn excludes_newer_table(&self, proxy: &ProxyEvidence) -> bool {
+    /// Returns true if all proxies that this one knows have answered.
+    fn has_all_peers(&self, proxy: &ProxyEvidence) -> bool {
         let answers = |addr: &String| self.proxies.iter().any(|it| it.record.admin_addr == *addr);
-        let leasing = self.sentinels.iter().filter(|it| {
-            let mut monitors = it.monitors.values();
-            proxy.sentinels.contains(&it.addr) && monitors.any(|it| it.contains_key(LEASED_TIME))
-        });
-        proxy
-            .peers
-            .as_ref()
-            .is_some_and(|it| it.iter().all(answers))
-            || leasing.count() > proxy.sentinels.len() / 2
+        let peers = proxy.peers.as_ref();
+        peers.is_some_and(|it| it.iter().all(answers))
     }
 
     /// Returns true if most sentinels of `cluster` have answered with a version from their disks.
@@ -270,7 +267,7 @@ pub fn plan(
     changes.extend(settings(cluster, evidence, &mut report));
     let mut after = cluster.clone();
     changes.iter().for_each(|it| after.apply(it));
-    let step = if slots::abandons_copy(evidence) {
+    let step = if slots::ends_hold(evidence) {
         RELEASE_JUMP
     } else if let Some(doubt) = doubt(cluster.stamp(), &after, evidence) {
         report.unknown.push(doubt.to_owned());

@@ -274,6 +274,16 @@ impl TableState {
         pairs.filter(differs).map(|it| it.0.id).collect()
     }
 
+    /// Returns the owner of each of these `slots` that is still held, although the announced layout
+    /// has opened it.
+    pub fn opened(&self, slots: &[Slot]) -> BTreeMap<u16, u32> {
+        let is_opened = |(slot, route): &(&Slot, &Route)| {
+            slot.is_fully_locked() && route.group != 0 && route.source == 0
+        };
+        let pairs = slots.iter().zip(self.announced_routes()).filter(is_opened);
+        pairs.map(|(slot, route)| (slot.id, route.group)).collect()
+    }
+
     /// Returns the routes of the newest layout; none without a layout.
     pub fn announced_routes(&self) -> &[Route] {
         &self.layout.routes

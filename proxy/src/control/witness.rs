@@ -101,12 +101,13 @@ impl Control {
     /// Returns the reply to `GET /proxy/witness`.
     pub(super) fn testimony(&self) -> ProxyWitness {
         let slots = self.shared.table.load().wire();
-        let behind = self.route_state().fence().behind(&slots);
+        let fence = self.route_state().fence().clone();
         let (stamp, is_led) = ({ self.witness().stamp }, self.is_led());
         let dashboards = self.witness().recent_callers().keys().cloned().collect();
         ProxyWitness {
             stamp,
-            behind,
+            behind: fence.behind(&slots),
+            opened: fence.opened(&slots),
             peers: self.membership.borrow().peers.values().cloned().collect(),
             is_led,
             dashboards,

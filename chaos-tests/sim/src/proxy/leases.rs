@@ -158,6 +158,7 @@ impl Proxy {
         ProxyEvidence {
             slots: self.table.clone(),
             behind: table.behind(&self.table),
+            opened: table.opened(&self.table),
             sentinels: self.keeper.sentinels.clone(),
             ..evidence
         }

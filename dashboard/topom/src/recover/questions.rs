@@ -8,12 +8,15 @@ use codis_core::model::SlotMapping;
 use super::{Evidence, slots};
 use crate::{Cluster, arrivals};
 
-/// An owner that follows only from where the keys are.
+/// Why the only group with keys of a slot may not be its owner.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Guess {
-    group: u32,
-    /// The last known owner, if that is another group.
-    replaces: Option<u32>,
+enum Doubt {
+    /// This other group is the last known owner.
+    Owner(u32),
+    /// A migration to this group was known.
+    Target(u32),
+    /// There may have been a migration that no process remembers.
+    Unknown,
 }
 
 /// Returns a question for each range of the `planned` slots whose owner is a guess.
@@ -38,28 +41,38 @@ pub(super) fn about_guesses(
         };
         let routed = table.get(usize::from(slot));
         let (owner, source) = routed.map_or(arrivals::holders(old), slots::holders);
-        let replaces = (owner != 0 && ![owner, source].contains(&group)).then_some(owner);
-        let is_asked = is_guess && (may_have_copies || replaces.is_some());
-        guesses.push((slot, is_asked.then_some(Guess { group, replaces })));
+        let target = if source == 0 {
+            old.action.target_id
+        } else {
+            owner
+        };
+        let doubt = if owner != 0 && ![owner, source].contains(&group) {
+            Some(Doubt::Owner(owner))
+        } else if ![0, group].contains(&target) {
+            may_have_copies.then_some(Doubt::Target(target))
+        } else {
+            may_have_copies.then_some(Doubt::Unknown)
+        };
+        guesses.push((slot, doubt.filter(|_| is_guess).map(|it| (group, it))));
     }
     let runs = guesses.chunk_by(|one, next| one.1 == next.1);
     runs.filter_map(|run| Some(describe((run[0].0, run.last()?.0), run[0].1?)))
         .collect()
 }
 
-fn describe((first, last): (u16, u16), Guess { group, replaces }: Guess) -> String {
-    let (doubt, condition) = match replaces {
-        Some(owner) => (
-            format!("the last known owner is group {owner}"),
-            "they last migrated there",
+fn describe((first, last): (u16, u16), (group, doubt): (u32, Doubt)) -> String {
+    let option = format!("add --owner {first}-{last}={group} only if");
+    let why = match doubt {
+        Doubt::Owner(owner) => {
+            format!("the last known owner is group {owner}; {option} they last migrated there")
+        }
+        Doubt::Target(target) => format!(
+            "they were migrating to group {target}; choose that group for each slot that has \
+             arrived there"
         ),
-        None => (
-            "a migration may have left them there".to_owned(),
-            "none of these slots has left that group",
+        Doubt::Unknown => format!(
+            "a migration may have left them there; {option} none of these slots has left that group"
         ),
     };
-    format!(
-        "slots {first}-{last}: only group {group} has keys, but {doubt}; add --owner \
-         {first}-{last}={group} only if {condition}, or deleted keys return"
-    )
+    format!("slots {first}-{last}: only group {group} has keys, but {why}, or deleted keys return")
 }

@@ -22,28 +22,37 @@ pub(super) const fn is_held(slot: &Slot) -> bool {
     slot.locked && holders(slot).1 != 0
 }
 
-/// Returns true if a slot is held for the end of a copy, and no client can have used that copy.
-fn is_unused_copy(evidence: &Evidence, slot: &Slot) -> bool {
+/// Returns the owner of a slot that is held for the end of a copy, if the proxies prove it. That is
+/// the source, unless the newest layout has the flip.
+fn owner_after_hold(evidence: &Evidence, slot: &Slot) -> Option<u32> {
     let (target, source) = holders(slot);
-    let is_unused =
-        |it: &ProxyEvidence| !it.behind.contains(&slot.id) && evidence.excludes_newer_table(it);
-    is_held(slot)
-        && (evidence.copying.contains(&source) || evidence.copying.contains(&target))
-        && evidence.newest_proxy().is_some_and(is_unused)
-}
-
-/// Returns true if some slot returns to its source.
-pub(super) fn abandons_copy(evidence: &Evidence) -> bool {
-    let mut slots = evidence.proxies.iter().flat_map(|it| &it.slots);
-    slots.any(|it| is_unused_copy(evidence, it))
-}
-
-/// Returns the [`holders`] of a slot after an unused copy is abandoned.
-fn settled(evidence: &Evidence, slot: &Slot) -> (u32, u32) {
-    match holders(slot) {
-        (_, source) if is_unused_copy(evidence, slot) => (source, 0),
-        holders => holders,
+    let is_copy = evidence.copying.contains(&source) || evidence.copying.contains(&target);
+    if !is_held(slot) || !is_copy {
+        return None;
     }
+    let newest = evidence.newest_proxy();
+    let newest = newest.filter(|it| evidence.has_all_peers(it))?;
+    if newest.behind.contains(&slot.id) {
+        let owner = newest.opened.get(&slot.id).copied();
+        return owner.filter(|it| [source, target].contains(it));
+    }
+    // The layout may close the slot for a later migration, after a flip that this proxy has missed.
+    let agrees = |proxy: &ProxyEvidence| {
+        let routed = proxy.slots.get(usize::from(slot.id)).map(holders);
+        routed.is_none_or(|it| [(0, 0), (source, 0), (target, source)].contains(&it))
+    };
+    evidence.proxies.iter().all(agrees).then_some(source)
+}
+
+/// Returns true if the recovery ends the hold of some slot.
+pub(super) fn ends_hold(evidence: &Evidence) -> bool {
+    let mut slots = evidence.proxies.iter().flat_map(|it| &it.slots);
+    slots.any(|it| owner_after_hold(evidence, it).is_some())
+}
+
+/// Returns the [`holders`] of a slot after its hold has ended, if it can end.
+fn settled(evidence: &Evidence, slot: &Slot) -> (u32, u32) {
+    owner_after_hold(evidence, slot).map_or(holders(slot), |owner| (owner, 0))
 }
 
 /// Returns the slots whose owner no proxy is certain to know.
@@ -52,15 +61,18 @@ pub(super) fn unsettled(evidence: &Evidence) -> BTreeSet<u16> {
     let Some(newest) = newest.filter(|it| it.stamp.version >= evidence.newest().version) else {
         return SlotId::all().map(SlotId::get).collect();
     };
-    let mut unsettled = BTreeSet::from_iter(newest.behind.iter().copied());
-    let is_open = |it: &&Slot| is_held(it) && !is_unused_copy(evidence, it);
-    unsettled.extend(newest.slots.iter().filter(is_open).map(|it| it.id));
+    let is_open = |it: &&Slot| {
+        (is_held(it) || newest.behind.contains(&it.id)) && owner_after_hold(evidence, it).is_none()
+    };
+    let mut unsettled = BTreeSet::from_iter(newest.slots.iter().filter(is_open).map(|it| it.id));
     let equals = evidence.proxies.iter();
-    for other in equals.filter(|it| it.stamp.version == newest.stamp.version) {
+    for proxy in equals.filter(|it| it.stamp.version == newest.stamp.version) {
         let differs = |(one, other): &(&Slot, &Slot)| {
-            holders(other).0 != 0 && settled(evidence, one) != settled(evidence, other)
+            let opened = proxy.opened.get(&other.id).map(|owner| (*owner, 0));
+            let known = opened.unwrap_or_else(|| settled(evidence, other));
+            holders(other).0 != 0 && settled(evidence, one) != known
         };
-        let pairs = newest.slots.iter().zip(&other.slots);
+        let pairs = newest.slots.iter().zip(&proxy.slots);
         unsettled.extend(pairs.filter(differs).map(|it| it.0.id));
     }
     unsettled
@@ -107,8 +119,8 @@ pub(super) fn changes(
         report.leftovers = leftovers(evidence, &slots);
     }
     describe(cluster, &slots, report);
-    let differs = |it: &SlotMapping| cluster.slot(it.id).is_ok_and(|old| old != it);
-    let mut changes = Vec::from_iter(slots.into_iter().filter(differs).map(Change::PutSlot));
+    let differs = |it: &&SlotMapping| cluster.slot(it.id).is_ok_and(|old| old != *it);
+    let mut changes = Vec::from_iter(slots.iter().filter(differs).cloned().map(Change::PutSlot));
     changes.push(Change::PutSlotActions(SlotActions {
         interval: cluster.slot_actions().interval,
         disabled: cluster.slot_actions().disabled,
@@ -121,10 +133,11 @@ pub(super) fn changes(
             report.changes.push(text.to_owned());
             changes.push(Change::PutPins(pins));
         }
-        changes.extend(arrivals_of(&table.slots).filter(|_| unsettled.is_empty()));
+        let is_current = unsettled.is_empty() && table.behind.is_empty();
+        changes.extend(arrivals_of(&table.slots).filter(|_| is_current));
     } else if cluster.pins().is_empty() {
         for (db, slot) in evidence.pins.iter() {
-            let group = evidence.owners.get(&slot.get()).unwrap_or(&0);
+            let group = slots[usize::from(slot.get())].group_id;
             let text = format!("database {db}: pinned to group {group}, which has all its keys");
             report.changes.push(text);
         }
@@ -154,7 +167,7 @@ fn by_keys(evidence: &Evidence, slot: u16, known: (u32, u32)) -> Result<(u32, u3
                 0 => format!("slot {slot}: {places}"),
                 source => format!(
                     "slot {slot}: {places}; it was leaving group {source}, which has all its keys \
-                     unless a silent proxy has served it since, or the servers are \
+                     unless the log of a dashboard shows its Flip, or the servers are \
                      codis-server 3.2"
                 ),
             })

@@ -7,6 +7,7 @@ use codis_core::api::Recovery;
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::pins::Pins;
 use codis_core::stamp::Stamp;
+use codis_core::table::{Layout, Route, TableState};
 use codis_core::write_ack::WriteAck;
 use codis_topom::recover::{self, Evidence, ProxyEvidence};
 use codis_topom::{Change, Cluster, form};
@@ -86,6 +87,69 @@ fn a_held_slot_is_a_question_if_a_proxy_is_silent_or_its_keys_may_be_split() {
             "{questions:?}"
         );
     }
+}
+
+#[test]
+fn a_held_slot_gets_the_owner_that_the_newest_layout_has() {
+    for owner in [1, 2] {
+        let mut evidence = held(&[]);
+        let mut table = TableState::default();
+        let mut layout = Layout {
+            routes: evidence.proxies[0].slots.iter().map(Route::of).collect(),
+            ..Layout::default()
+        };
+        (layout.revision.count, layout.routes[3].group) = (1, owner);
+        table.announce(Some(&layout));
+        let mut newer = evidence.proxies[0].clone();
+        (newer.behind, newer.opened) = (table.behind(&newer.slots), table.opened(&newer.slots));
+        newer.stamp.version += 1;
+        evidence.proxies.push(newer);
+
+        assert!(evidence.abandoned_hold().is_some() && !recover::needs_keys(&evidence));
+        let (cluster, report) = recovered(&evidence);
+        assert!(report.questions.is_empty());
+        assert_eq!(cluster.slot(3).unwrap().group_id, owner);
+
+        evidence.proxies[1].peers = Some(vec!["silent:1".to_owned()]);
+        assert!(!recovered(&evidence).1.questions.is_empty());
+    }
+}
+
+#[test]
+fn a_hold_proves_nothing_if_another_proxy_uses_the_target() {
+    let mut evidence = held(&[]);
+    let mut other = evidence.proxies[0].clone();
+    other.stamp.version -= 1;
+    (other.slots[3].locked, other.slots[3].migrate_from_group_id) = (false, 0);
+    evidence.proxies.push(other);
+    assert!(recovered(&evidence).1.questions[0].starts_with("slot 3:"));
+}
+
+#[test]
+fn an_inferred_pin_answers_no_question() {
+    let mut evidence = Evidence {
+        keys: [(1, [(3, 1)].into()), (2, [].into())].into(),
+        copying: [1, 2].into(),
+        ..Evidence::default()
+    };
+    evidence.pin(&[(5, 1)].into());
+    assert!(recovered(&evidence).1.questions[0].starts_with("slots 3-3:"));
+}
+
+#[test]
+fn a_slot_that_was_migrating_has_its_own_question() {
+    let mut cluster = cluster();
+    let mut slot = cluster.slot(3).unwrap().clone();
+    (slot.action.state, slot.action.target_id) = (ActionState::Preparing, 2);
+    cluster.apply(&Change::PutSlot(slot));
+    let evidence = Evidence {
+        keys: [(1, [(2, 1), (3, 1)].into()), (2, [].into())].into(),
+        copying: [1, 2].into(),
+        ..Evidence::default()
+    };
+    let (_, report) = recover::plan(&cluster, &evidence, (WriteAck::Sync, ""));
+    assert!(report.questions[0].contains("--owner 2-2=1"));
+    assert!(report.questions[1].contains("were migrating to group 2"));
 }
 
 #[test]

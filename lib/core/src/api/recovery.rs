@@ -14,6 +14,9 @@ pub struct ProxyWitness {
     pub stamp: Stamp,
     /// The slots whose routes differ from its newest layout.
     pub behind: Vec<u16>,
+    /// Those of them that it still holds, each with its owner in that layout.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub opened: BTreeMap<u16, u32>,
     /// The admin addresses of the other proxies.
     pub peers: Vec<String>,
     /// A leading dashboard has called it in the last seconds.
