@@ -145,6 +145,8 @@ async fn follow(control: Arc<Control>, servers: Vec<String>) {
                         control.record_vote(&record);
                         if let Some(it) = mastership {
                             foreign.retain(|_, master| *master != it.master);
+                            // A record can precede the first answer of any sentinel.
+                            control.route_state().note_monitored(it.group);
                             control.adopt(it);
                         }
                     }

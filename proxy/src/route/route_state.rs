@@ -2,8 +2,8 @@
 //!
 //! Epochs order the masters of a group. A fill or topology with a lower or equal epoch never
 //! replaces a master; a higher one replaces it in every slot of the group at once. A fill without
-//! epochs comes from a Codis 3.2 dashboard: its address is accepted, unless sentinels currently
-//! monitor the group.
+//! epochs comes from Codis 3.2, or precedes the first adoption. Its address is accepted, unless
+//! sentinels currently monitor the group, or it would get the leases of an elected master.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -240,7 +240,8 @@ impl RouteState {
             return None;
         }
         let stands = if named.epoch == Epoch::ZERO {
-            self.monitored.contains(&named.group)
+            let is_leased = held.epoch > Epoch::ZERO && self.fence.layout().is_some();
+            is_leased || self.monitored.contains(&named.group)
         } else {
             named.epoch <= held.epoch
         };
@@ -306,6 +307,11 @@ impl RouteState {
     /// Sets the groups that sentinels currently monitor.
     pub fn set_monitored(&mut self, groups: BTreeSet<u32>) {
         self.monitored = groups;
+    }
+
+    /// Adds one group to those.
+    pub(crate) fn note_monitored(&mut self, group: u32) {
+        self.monitored.insert(group);
     }
 
     /// Returns the current master of each group.

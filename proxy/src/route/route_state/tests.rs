@@ -110,6 +110,16 @@ fn an_original_body_yields_to_sentinels_only_while_they_monitor() {
 }
 
 #[test]
+fn with_leases_a_fill_without_epochs_replaces_no_elected_master() {
+    let mut routes = RouteState::new(true);
+    routes.announce(Some(&"1.1 leases 1024:7".parse().unwrap()));
+    routes.fill(&[slot(1, 7, "a:1", 0)]);
+    routes.adopt(&elected(7, 1, "b:1"));
+    routes.fill(&[slot(1, 7, "a:1", 0)]);
+    assert_eq!(address(&mut routes, 1), "b:1");
+}
+
+#[test]
 fn a_planned_move_and_a_lock_need_a_barrier() {
     let mut routes = RouteState::new(true);
     routes.fill(&[slot(1, 7, "a:1", 0), slot(2, 7, "a:1", 0)]);
