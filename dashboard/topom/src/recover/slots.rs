@@ -37,9 +37,10 @@ fn owner_after_hold(evidence: &Evidence, slot: &Slot) -> Option<u32> {
         return owner.filter(|it| [source, target].contains(it));
     }
     // The layout may close the slot for a later migration, after a flip that this proxy has missed.
+    // A proxy without the slot may have served the flip before it restarted.
     let agrees = |proxy: &ProxyEvidence| {
         let routed = proxy.slots.get(usize::from(slot.id)).map(holders);
-        routed.is_none_or(|it| [(0, 0), (source, 0), (target, source)].contains(&it))
+        routed.is_some_and(|it| [(source, 0), (target, source)].contains(&it))
     };
     evidence.proxies.iter().all(agrees).then_some(source)
 }
@@ -167,8 +168,8 @@ fn by_keys(evidence: &Evidence, slot: u16, known: (u32, u32)) -> Result<(u32, u3
                 0 => format!("slot {slot}: {places}"),
                 source => format!(
                     "slot {slot}: {places}; it was leaving group {source}, which has all its keys \
-                     unless the log of a dashboard shows its Flip, or the servers are \
-                     codis-server 3.2"
+                     only if the complete logs of all dashboards show no Flip of it, and the \
+                     servers are not codis-server 3.2"
                 ),
             })
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use codis_core::api::Recovery;
+use codis_core::api::{Recovery, Slot};
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::pins::Pins;
 use codis_core::stamp::Stamp;
@@ -86,6 +86,24 @@ fn a_held_slot_is_a_question_if_a_proxy_is_silent_or_its_keys_may_be_split() {
             questions[0].contains("it was leaving group 1"),
             "{questions:?}"
         );
+    }
+}
+
+#[test]
+fn a_held_slot_is_a_question_if_a_proxy_has_restarted_without_its_table() {
+    for slots in [Vec::new(), vec![Slot::default(); 1024]] {
+        let mut evidence = held(&[]);
+        evidence.proxies.push(ProxyEvidence {
+            slots,
+            ..ProxyEvidence::default()
+        });
+        let questions = recovered(&evidence).1.questions;
+        assert!(questions[0].starts_with("slot 3: "), "{questions:?}");
+
+        evidence.owners.insert(3, 2);
+        let (cluster, report) = recovered(&evidence);
+        assert!(report.questions.is_empty());
+        assert_eq!(cluster.slot(3).unwrap().group_id, 2);
     }
 }
 
