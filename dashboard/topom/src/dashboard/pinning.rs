@@ -27,6 +27,8 @@ const CHECK_MAX: Duration = Duration::from_secs(2);
 const PUSH_MAX: Duration = Duration::from_secs(2);
 /// How long the answer waits until they have the new pins. Before that they refuse some requests.
 const OPEN_MAX: Duration = Duration::from_millis(1500);
+/// How often that wait is repeated for a slow proxy. Two of its fills can then use their timeout.
+const OPEN_REPEATS: u8 = 3;
 /// The pause before the end of the hold is retried after the store has failed.
 const RETRY: Duration = Duration::from_millis(200);
 /// A change of more databases holds all of them, because each slot carries the list.
@@ -57,7 +59,9 @@ enum State {
         pins: Option<Pins>,
         retry_at: Option<Time>,
     },
-    Opening,
+    Opening {
+        repeats: u8,
+    },
 }
 
 impl Pinning {
@@ -113,7 +117,7 @@ impl Pinning {
             (State::Ending { pins: None, .. }, Ok(_)) => None,
             (State::Ending { .. }, Ok(view)) => {
                 push(cx, &view, (Waiter::PinsOpen, OPEN_MAX));
-                Some(State::Opening)
+                Some(State::Opening { repeats: 0 })
             }
             (State::Ending { .. }, Err(_)) if !cx.records.cluster().is_all_held() => {
                 let why = "the coordinator did not respond in time; try again";
@@ -151,6 +155,13 @@ impl Pinning {
             (State::Pushing(_), Some(behind)) => {
                 let refusal = Refusal::ProxyNotHeld(behind.token.clone());
                 attempt.release(cx, &refusal.to_string())
+            }
+            (&State::Opening { repeats }, _) if repeats < OPEN_REPEATS && is_slow(cx, over) => {
+                let view = cx.records.view().clone();
+                push(cx, &view, (Waiter::PinsOpen, OPEN_MAX));
+                Some(State::Opening {
+                    repeats: repeats + 1,
+                })
             }
             // A proxy that lacks the new pins serves nothing, and is updated when it answers.
             (_, _) => attempt.finish(cx, Ok(())),
@@ -242,6 +253,13 @@ fn push(cx: &mut Context, view: &View, (who, max): (Waiter, Duration)) {
     cx.proxies.update(cx.now, cx.records.view());
     let slots = cx.proxies.all_slots();
     cx.proxies.wait(cx.now, who, slots, view.revision, max);
+}
+
+/// Returns true if a proxy that may serve clients is behind, although its last call has not failed.
+fn is_slow(cx: &Context, over: &Over) -> bool {
+    let blocking = over.blocking();
+    let mut states = blocking.iter().filter_map(|token| cx.proxies.status(token));
+    states.any(|it| it.failing.is_none())
 }
 
 fn unchanged(why: &str) -> String {

@@ -15,6 +15,8 @@ struct Product {
     /// What a store has.
     stored: Records,
     fails: &'static str,
+    /// A step whose calls stay in flight.
+    stalls: &'static str,
     steps: Vec<&'static str>,
 }
 
@@ -38,6 +40,7 @@ impl Product {
             driver: Driver::leading_with(stored.clone()),
             stored,
             fails: "",
+            stalls: "",
             steps: Vec::new(),
         };
         product.run(15_000);
@@ -45,14 +48,18 @@ impl Product {
         product
     }
 
-    /// Pins database 5 while the step `fails` fails, and returns the response.
-    fn pin(&mut self, fails: &'static str) -> Result<(), String> {
-        self.fails = fails;
+    fn begin_pin(&mut self) {
         let change = PinChange {
             databases: [5].into(),
             place: Place::Slot(2),
         };
         self.driver.ask(Request::Pins(Audit::own("a test"), change));
+    }
+
+    /// Pins database 5 while the step `fails` fails, and returns the response.
+    fn pin(&mut self, fails: &'static str) -> Result<(), String> {
+        self.fails = fails;
+        self.begin_pin();
         self.run(4000);
         self.steps.dedup();
         match self.driver.replies.pop() {
@@ -64,7 +71,11 @@ impl Product {
     fn run(&mut self, millis: u64) {
         for _ in 0..millis / 50 {
             for (id, call) in std::mem::take(&mut self.driver.calls) {
-                let (step, answer) = self.answer(call);
+                let (step, answer) = self.answer(call.clone());
+                if step == Some(self.stalls) {
+                    self.driver.calls.extend([(id, call)]);
+                    continue;
+                }
                 self.steps.extend(step);
                 let fails = step.is_some_and(|step| self.fails.contains(step));
                 self.driver
@@ -173,6 +184,18 @@ fn the_fence_replaces_the_confirmation_of_a_proxy_that_it_covers() {
     assert_eq!(product.pin("hold open"), Ok(()));
     product.steps.retain(|step| *step != "hold");
     assert_eq!(product.steps, ["check", "fence", "verify", "store", "open"]);
+}
+
+#[test]
+fn the_response_waits_until_a_slow_proxy_has_the_pins() {
+    let mut product = Product::new(true);
+    product.stalls = "open";
+    product.begin_pin();
+    product.run(2800);
+    assert!(product.steps.contains(&"store") && product.driver.replies.is_empty());
+    product.stalls = "";
+    product.run(100);
+    assert!(matches!(product.driver.replies[..], [Reply::Done(Ok(()))]));
 }
 
 #[test]
