@@ -186,9 +186,10 @@ pub fn misplaced(cluster: &Cluster, evidence: &Evidence) -> Vec<String> {
     };
     let describe = |(group, range, count)| {
         format!(
-            "at least {count} in group {group}, of slots {range}; if those have migrated there, \
-             cancel any queued migration of them, and run codis-admin slots assign {range} --to \
-             {group} --confirm"
+            "at least {count} in group {group}, of slots {range}; they may be an outdated copy, \
+             and serving that would hide newer writes. Only if the last Flip of these slots in \
+             the dashboards' logs names that group, cancel any queued migration of them, and run \
+             codis-admin slots assign {range} --to {group} --confirm"
         )
     };
     foreign_keys(evidence, cluster.slots(), counts)
