@@ -249,6 +249,10 @@ fn scripts_can_read_a_record_of_what_happened() {
     }
     let roles = find("type", "client-reconfig");
     assert_eq!(roles.iter().filter(|it| it["role"] == "leader").count(), 1);
+    // Scripts run concurrently, so that of an earlier event may finish later.
+    wait_for("a script has reported +sdown", || {
+        !find("event", "+sdown").is_empty()
+    });
     let down = &find("event", "+sdown")[0];
     assert_eq!(down["instance"]["type"], "master");
     assert_eq!(place(&down["instance"]), old);
