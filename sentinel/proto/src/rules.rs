@@ -69,8 +69,8 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// All rules.
-    pub const ALL: [Self; 26] = [
+    /// The rules without those of seals. Its length is part of the API, so prefer [`Rule::all`].
+    pub const ALL: [Self; 24] = [
         Self::OneVote,
         Self::Abstain,
         Self::Rejoin,
@@ -95,9 +95,13 @@ impl Rule {
         Self::StillMember,
         Self::Testify,
         Self::Demote,
-        Self::SealedRun,
-        Self::SealedData,
     ];
+
+    /// Returns all rules.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let of_seals = [Self::SealedRun, Self::SealedData];
+        Self::ALL.into_iter().chain(of_seals)
+    }
 
     const fn bit(self) -> u32 {
         1 << self as u32
@@ -139,7 +143,7 @@ mod tests {
 
     #[test]
     fn the_list_has_each_rule_once() {
-        let indexes = Rule::ALL.map(|rule| rule as usize);
-        assert!(indexes.into_iter().eq(0..=Rule::SealedData as usize));
+        let indexes = Rule::all().map(|rule| rule as usize);
+        assert!(indexes.eq(0..=Rule::SealedData as usize));
     }
 }

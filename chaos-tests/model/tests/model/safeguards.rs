@@ -47,7 +47,7 @@ const fn bound_for(rule: Rule) -> Bound {
 
 #[test]
 fn each_rule_of_the_sentinel_is_needed() {
-    for rule in Rule::ALL {
+    for rule in Rule::all() {
         counterexample(without(Safeguard::Rule(rule), bound_for(rule)));
     }
 }
@@ -86,7 +86,7 @@ fn a_counterexample_is_printed_as_its_page_shows() {
 #[test]
 fn the_protocol_page_has_each_rule() {
     let page = include_str!("../../../../docs/internals/protocol.md");
-    for rule in Rule::ALL {
+    for rule in Rule::all() {
         assert!(page.contains(&format!("| `{rule:?}` |")), "{rule:?}");
     }
 }

@@ -10,10 +10,10 @@ mod sets;
 use codis_sentinel_proto::rules::epochs::{CastVote, may_release};
 use codis_sentinel_proto::rules::{Objections, Rule};
 
-/// Asserts that exactly these rules object, in the order of [`Rule::ALL`].
+/// Asserts that exactly these rules object, in the order of [`Rule::all`].
 #[track_caller]
 fn check(objections: Objections, expected: &[Rule]) {
-    let found = Rule::ALL.into_iter().filter(|it| objections.contains(*it));
+    let found = Rule::all().filter(|it| objections.contains(*it));
     assert_eq!(Vec::from_iter(found), expected);
     assert_eq!(objections.is_empty(), expected.is_empty());
 }
