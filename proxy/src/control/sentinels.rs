@@ -67,7 +67,11 @@ impl Control {
         watching.seen.restart(&watching.servers);
         self.follow_pace(watching);
         self.judge().follow(watching.servers.len());
-        self.set_monitored(Default::default());
+        if watching.servers.is_empty() {
+            self.set_monitored(Default::default());
+        } else {
+            self.route_state().lose_sentinels(Default::default());
+        }
         self.leases.follow(&watching.servers);
         self.confirmed.send_replace(Default::default());
         self.changed.notify_one();
@@ -161,13 +165,14 @@ async fn follow(control: Arc<Control>, servers: Vec<String>) {
                     .retain(|it| foreign.get(&it.mastership.group) != Some(&it.mastership.master));
                 control.mark(&sentinel, Ok(()));
                 answers.set(&sentinel, groups);
+                control.set_monitored(answers.monitored());
             }
             Said::Lost { sentinel, why } => {
                 control.mark(&sentinel, Err(why));
                 answers.remove(&sentinel);
+                control.route_state().lose_sentinels(answers.monitored());
             }
         }
-        control.set_monitored(answers.monitored());
         let masters = answers.by_majority(servers.len());
         let named = masters.keys().copied().collect();
         for mastership in masters.into_values() {

@@ -3,7 +3,10 @@
 //! Epochs order the masters of a group. A fill or topology with a lower or equal epoch never
 //! replaces a master; a higher one replaces it in every slot of the group at once. A fill without
 //! epochs comes from Codis 3.2, or precedes the first adoption. Its address is accepted, unless
-//! sentinels currently monitor the group, or it would get the leases of an elected master.
+//! sentinels monitor the group, or it would get the leases of an elected master. Sentinels that are
+//! unreachable still count, except against Codis 3.2, which has no other way to promote a replica.
+
+mod named;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,6 +19,7 @@ use codis_core::mastership::Mastership;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_core::table::{Layout, Revision, TableState};
 
+use self::named::{Named, master_of, source_of};
 use super::table::{BackendId, Hold, Method, Migration, Route, Table};
 use super::write_lease::WriteLease;
 
@@ -49,6 +53,8 @@ pub struct RouteState {
     holds: BTreeMap<u16, Hold>,
     groups: BTreeMap<u32, Mastership>,
     monitored: BTreeSet<u32>,
+    /// The same as of the last answer, so with the groups of sentinels that were lost since.
+    last_monitored: BTreeSet<u32>,
     switched: BTreeSet<u16>,
     /// The lease of each group at the epoch of its master.
     leases: BTreeMap<u32, (Epoch, Arc<WriteLease>)>,
@@ -75,6 +81,7 @@ impl RouteState {
             holds: BTreeMap::new(),
             groups: BTreeMap::new(),
             monitored: BTreeSet::new(),
+            last_monitored: BTreeSet::new(),
             switched: BTreeSet::new(),
             leases: BTreeMap::new(),
             stopped: BTreeMap::new(),
@@ -240,8 +247,9 @@ impl RouteState {
             return None;
         }
         let stands = if named.epoch == Epoch::ZERO {
-            let is_leased = held.epoch > Epoch::ZERO && self.fence.layout().is_some();
-            is_leased || self.monitored.contains(&named.group)
+            let was_monitored = named.has_epochs && self.last_monitored.contains(&named.group);
+            let is_protected = was_monitored || self.fence.layout().is_some();
+            (is_protected && held.epoch > Epoch::ZERO) || self.monitored.contains(&named.group)
         } else {
             named.epoch <= held.epoch
         };
@@ -306,12 +314,19 @@ impl RouteState {
 
     /// Sets the groups that sentinels currently monitor.
     pub fn set_monitored(&mut self, groups: BTreeSet<u32>) {
+        self.last_monitored.clone_from(&groups);
         self.monitored = groups;
     }
 
     /// Adds one group to those.
     pub(crate) fn note_monitored(&mut self, group: u32) {
         self.monitored.insert(group);
+        self.last_monitored.insert(group);
+    }
+
+    /// Records a lost connection to sentinels. The remaining ones monitor `groups`.
+    pub(crate) fn lose_sentinels(&mut self, groups: BTreeSet<u32>) {
+        self.monitored = groups;
     }
 
     /// Returns the current master of each group.
@@ -441,38 +456,6 @@ impl RouteState {
         if !fresh.is_empty() {
             self.addresses = self.addresses.iter().cloned().chain(fresh).collect();
         }
-    }
-}
-
-/// A master as a slot names it.
-#[derive(Debug)]
-struct Named<'a> {
-    group: u32,
-    epoch: Epoch,
-    address: &'a str,
-}
-
-impl Named<'_> {
-    /// Returns true if this replaces `old` without an election.
-    fn moves_by_plan(&self, old: &Named<'_>) -> bool {
-        let elected = self.group == old.group && self.epoch > old.epoch;
-        self.address != old.address && !elected
-    }
-}
-
-fn master_of(slot: &api::Slot) -> Named<'_> {
-    Named {
-        group: slot.backend_addr_group_id,
-        epoch: slot.backend_addr_epoch,
-        address: &slot.backend_addr,
-    }
-}
-
-fn source_of(slot: &api::Slot) -> Named<'_> {
-    Named {
-        group: slot.migrate_from_group_id,
-        epoch: slot.migrate_from_epoch,
-        address: &slot.migrate_from,
     }
 }
 

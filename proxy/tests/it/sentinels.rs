@@ -105,6 +105,16 @@ fn stock_sentinels_are_followed_by_majority() {
             .all(|s| s.backend_addr == replica.addr())
     );
     assert_eq!(client.text(&["GET", "k"]), "after");
+
+    // A dashboard of ours does not either, even if no sentinel answers.
+    drop(sentinels);
+    wait_for("the proxy has lost all sentinels", || {
+        fixture.stats().sentinels.unfollowed.len() == 3
+    });
+    let mut stale = stale;
+    stale.iter_mut().for_each(|slot| slot.group_index = 1);
+    fixture.fill(&stale).unwrap();
+    assert_eq!(client.text(&["GET", "k"]), "after");
 }
 
 /// A sentinel whose topology is always this one record.

@@ -120,6 +120,34 @@ fn with_leases_a_fill_without_epochs_replaces_no_elected_master() {
 }
 
 #[test]
+fn unreachable_sentinels_still_protect_the_first_elected_master() {
+    let indexed = |epoch| api::Slot {
+        group_index: 7,
+        ..slot(1, 7, "a:1", epoch)
+    };
+    let master_after = |fill, is_removed| {
+        let mut routes = RouteState::new(true);
+        routes.fill(&[indexed(0)]);
+        routes.note_monitored(7);
+        routes.adopt(&elected(7, 1, "b:1"));
+        routes.lose_sentinels(BTreeSet::new());
+        if is_removed {
+            routes.set_monitored(BTreeSet::new());
+        }
+        routes.fill(&[fill]);
+        address(&mut routes, 1)
+    };
+    assert_eq!(master_after(indexed(0), false), "b:1", "outdated");
+    assert_eq!(master_after(indexed(2), false), "a:1", "a later promotion");
+    assert_eq!(master_after(indexed(0), true), "a:1", "no sentinels");
+    assert_eq!(
+        master_after(slot(1, 7, "a:1", 0), false),
+        "a:1",
+        "Codis 3.2"
+    );
+}
+
+#[test]
 fn a_planned_move_and_a_lock_need_a_barrier() {
     let mut routes = RouteState::new(true);
     routes.fill(&[slot(1, 7, "a:1", 0), slot(2, 7, "a:1", 0)]);
