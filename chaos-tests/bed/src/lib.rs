@@ -3,7 +3,6 @@
 //!
 //! Only tests depend on it, so it stops where they would: at the first thing that does not work.
 
-#![forbid(unsafe_code)]
 #![allow(
     clippy::unwrap_used,
     clippy::new_without_default,
@@ -34,6 +33,7 @@ pub mod shared;
 pub mod state;
 pub mod stores;
 pub mod tool;
+pub mod unsafe_partition;
 pub mod wait;
 
 pub use codis_bed_macros::test;

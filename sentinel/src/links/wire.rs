@@ -221,9 +221,9 @@ mod tests {
     use std::collections::BTreeMap;
     use std::time::Duration;
 
+    use codis_bed::unsafe_partition::{cut, heal};
     use codis_sentinel_proto::ids::LinkId;
     use codis_sentinel_proto::{Channel, Command};
-    use socket2::{SockFilter, SockRef};
     use tokio::net::{TcpListener, TcpStream};
     use tokio::task::JoinHandle;
     use tokio::time::timeout;
@@ -231,8 +231,6 @@ mod tests {
     use super::*;
     use crate::links::command::{encode, marked_promotion};
 
-    /// The BPF instruction that returns a constant number of bytes to keep.
-    const RETURN: u16 = 0x06;
     const PATIENCE: Duration = Duration::from_secs(30);
 
     /// Sends a command to a server whose kernel drops all packets of the connection.
@@ -240,8 +238,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).await;
         let (server, _) = listener.accept().await.unwrap();
-        let drop_all = [SockFilter::new(RETURN, 0, 0, 0)];
-        SockRef::from(&server).attach_filter(&drop_all).unwrap();
+        cut(&server);
         let task = tokio::spawn(async move {
             let reporter = Reporter {
                 key: (LinkId(1), Channel::Command),
@@ -268,7 +265,7 @@ mod tests {
             let error = timeout(PATIENCE, task).await.unwrap().unwrap();
             assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         }
-        SockRef::from(&pinged).detach_filter().unwrap();
+        heal(&pinged);
         let first = timeout(PATIENCE, pinged.read_u8()).await.unwrap();
         assert_eq!(first.unwrap(), b'*');
     }
