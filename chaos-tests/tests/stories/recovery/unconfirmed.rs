@@ -72,6 +72,7 @@ async fn kept_records_outrank_the_keys() {
     let printed = shown(board, RECOVER, &[]);
     assert!(printed.contains("slots assign 861-861 --to 2"), "{printed}");
     assert!(printed.contains("Only if the last Flip"), "{printed}");
+    assert!(printed.contains("and each Flip starts at"), "{printed}");
     let assign = "codis-admin slots assign 861 --to 2 --confirm";
     refused(board, &format!("{RECOVER} --owner 861=2"), assign);
     assert_eq!(board.stats().await.slots[861].group_id, 1);

@@ -187,8 +187,10 @@ pub fn misplaced(cluster: &Cluster, evidence: &Evidence) -> Vec<String> {
     let describe = |(group, range, count)| {
         format!(
             "at least {count} in group {group}, of slots {range}; they may be an outdated copy, \
-             and serving that would hide newer writes. Only if the last Flip of these slots in \
-             the dashboards' logs names that group, cancel any queued migration of them, and run \
+             and serving that would hide newer writes. First read \"Misplaced keys\" in the \
+             manual. Only if the last Flip of these slots in the dashboards' logs names that \
+             group, and each Flip starts at the target of the one before, cancel any queued \
+             migration of them, and run \
              codis-admin slots assign {range} --to {group} --confirm"
         )
     };
