@@ -96,6 +96,21 @@ pub(crate) fn awaits_member<'a>(facts: &Facts<'a>) -> Option<&'a str> {
     groups.find(awaits).map(|group| group.name.as_str())
 }
 
+/// Returns true if a server that may start as master is parked until a leader opens it
+/// (`docs/design/0045-parked-masters.md`).
+///
+/// `is_noted` is true if its disk has the dashboard's note, and no operator has overridden that.
+/// `all_can_open` is false if a sentinel has answered that opens only sealed masters.
+pub fn starts_parked(facts: &Facts<'_>, is_noted: bool, all_can_open: bool) -> bool {
+    // No leader would open it. A majority does not show that, since it may have lost its state.
+    let is_unlisted = facts.answers.len() >= facts.sentinels
+        && matches!(
+            decide(facts.sentinels, facts.answers, facts.own, facts.before),
+            Decision::Start { group: None, .. }
+        );
+    is_noted && all_can_open && !is_unlisted
+}
+
 /// A sentinel would open a parked master that has the seal of this run.
 #[derive(Clone, Debug)]
 pub(crate) struct Offer {
@@ -353,6 +368,40 @@ mod tests {
         assert!(!opens(&[held.clone(), newer.clone()]), "it lacks the set");
         newer[0].member_has_acks = Some(false);
         assert!(opens(&[held, newer]));
+    }
+
+    #[test]
+    fn a_noted_master_is_parked_unless_the_answers_show_that_no_leader_would_open_it() {
+        let parks = |answers: &[Vec<Group>], is_noted, all_can_open| {
+            let facts = Facts {
+                sentinels: 3,
+                answers,
+                own: &BTreeSet::from([addr(1)]),
+                before: &was(Role::Master),
+                has_data: true,
+                servers: &BTreeMap::new(),
+                waited: LONG,
+                wait: Duration::ZERO,
+            };
+            starts_parked(&facts, is_noted, all_can_open)
+        };
+        let ([listed], [mut failing]) = (cold(3, &[]), cold(3, &[]));
+        failing[0].failing_over = true;
+        for answers in [
+            vec![],
+            vec![vec![], vec![]],
+            vec![listed.clone()],
+            vec![listed.clone(), vec![]],
+            vec![listed.clone(), failing],
+            vec![listed; 3],
+        ] {
+            assert!(parks(&answers, true, true), "{answers:?}");
+            assert!(!parks(&answers, false, true) && !parks(&answers, true, false));
+        }
+        assert!(
+            !parks(&[vec![], vec![], vec![]], true, true),
+            "it is in no group"
+        );
     }
 
     #[test]

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::admit::{
     Facts, Offer, SetKnowledge, admit, awaits_member, is_set_unknown, is_unconfirmed, is_unwatched,
-    must_park, resumed_group, sets_aside, to_probe,
+    must_park, resumed_group, sets_aside, starts_parked, to_probe,
 };
 use crate::decide::{Before, Decision, Group, Role, is_majority};
 use crate::endpoint::{Endpoint, resolve};
@@ -71,8 +71,22 @@ pub(crate) struct Settlement {
     pub(crate) binding: Option<Binding>,
     /// The server whose lost disk it replaces.
     pub(crate) replaces: Option<ServerId>,
-    /// It is a parked master, which a leader opens.
-    pub(crate) resumes: bool,
+    /// It is a master that follows [`parking`] until a leader opens it.
+    pub(crate) is_parked: bool,
+}
+
+/// What the previous run has left on the disk.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Previous<'a> {
+    /// The host had other addresses. It may now have that of the server's successor, so a master
+    /// does not start without the sentinels.
+    pub(crate) has_moved: bool,
+    /// The time since the last write to the data files.
+    pub(crate) data_age: Duration,
+    /// The seals of the data files.
+    pub(crate) seals: &'a [Seal],
+    /// The dashboard has noted that a master starts parked.
+    pub(crate) parks: bool,
 }
 
 impl Settlement {
@@ -83,7 +97,7 @@ impl Settlement {
             group: before.master_of,
             binding: disk.binding,
             replaces: None,
-            resumes: false,
+            is_parked: false,
         }
     }
 }
@@ -96,17 +110,22 @@ pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
         is_blank: false,
         hostname: String::new(),
     };
-    let settled = settle_as(question, server, &disk, (false, Duration::MAX, &[])).await;
+    let previous = Previous {
+        has_moved: false,
+        data_age: Duration::MAX,
+        seals: &[],
+        parks: false,
+    };
+    let settled = settle_as(question, server, &disk, previous).await;
     (settled.role, settled.group)
 }
 
-/// Queries the sentinels until the role is decided. A server that `has_moved` may have the address
-/// of its successor, so it does not start without them.
+/// Queries the sentinels until the role is decided.
 pub(crate) async fn settle_as(
     question: &Question,
     server: &Starting<'_>,
     disk: &Disk,
-    (has_moved, data_age, seals): (bool, Duration, &[Seal]),
+    previous: Previous<'_>,
 ) -> Settlement {
     let begun = Instant::now();
     sign_of_life("asking the sentinels for the master");
@@ -118,6 +137,7 @@ pub(crate) async fn settle_as(
             compared,
             sets,
             offers,
+            all_can_open,
         } = ask_all(question).await;
         let failures = match failures.is_empty() {
             true => String::new(),
@@ -131,12 +151,12 @@ pub(crate) async fn settle_as(
             compared: &compared,
             sets: &sets,
             offers: &offers,
-            seals,
+            all_can_open,
+            previous,
             failures: &failures,
             waited: begun.elapsed(),
-            data_age: data_age.saturating_add(begun.elapsed()),
         };
-        let outcome = if has_moved && !is_confirmed && server.before.master_of.is_some() {
+        let outcome = if previous.has_moved && !is_confirmed && server.before.master_of.is_some() {
             Err(format!(
                 "this host has a new address, and too few sentinels answer{failures}; waiting \
                  indefinitely"
@@ -170,13 +190,12 @@ struct Round<'a> {
     /// See [`Listing::sets`].
     sets: &'a [SetKnowledge],
     offers: &'a [Offer],
-    /// Those of the data files.
-    seals: &'a [Seal],
+    /// See [`Listing::all_can_open`].
+    all_can_open: bool,
+    previous: Previous<'a>,
     /// The errors of the other sentinels, for messages.
     failures: &'a str,
     waited: Duration,
-    /// The time since the last write to the data files.
-    data_age: Duration,
 }
 
 impl Round<'_> {
@@ -193,24 +212,42 @@ impl Round<'_> {
             waited: self.waited,
             wait: self.question.wait,
         };
-        let resumed = resumed_group(&facts, self.offers, self.seals);
+        let resumed = resumed_group(&facts, self.offers, self.previous.seals);
         let resumes = resumed.is_some();
         let (role, group) = match resumed {
             Some(name) => {
                 tracing::info!(
                     "starts as master of {name} from a clean stop: the sentinels open it"
                 );
-                (Role::ReplicaOf(parking()), Some(name))
+                (Role::Master, Some(name))
             }
             None => self.choose(facts, &place, disk).await?,
         };
+        let role = place.role(role);
+        let is_noted = self.previous.parks && !server.permit.exists() && !self.has_left(&place);
+        let is_parked =
+            role == Role::Master && (resumes || starts_parked(&facts, is_noted, self.all_can_open));
+        if is_parked && !resumes {
+            tracing::info!(
+                "it is parked, and serves nothing until a majority of the sentinels opens it. If \
+                 they are gone permanently, restart it without CODIS_SENTINELS, which can erase \
+                 newer writes at its replicas"
+            );
+        }
         Ok(Settlement {
-            role: place.role(role),
+            role,
             group: group.or_else(|| server.before.master_of.clone()),
             binding: place.binding,
             replaces: place.replaces,
-            resumes,
+            is_parked,
         })
+    }
+
+    /// Returns true if a majority has groups, and their rosters exclude this server.
+    fn has_left(&self, place: &Place) -> bool {
+        let informed = self.answers.iter().filter(|groups| !groups.is_empty());
+        informed.count() > self.question.sentinels.len() / 2
+            && place.answers.iter().all(Vec::is_empty)
     }
 
     /// Returns the role of a server that does not resume, or what it waits for.
@@ -312,7 +349,7 @@ impl Round<'_> {
     /// Returns the role to write into the server's settings.
     async fn to_follow(&self, role: Role, group: Option<&str>, disk: &Disk) -> Role {
         let server = self.server;
-        let is_sealed = !self.seals.is_empty();
+        let is_sealed = !self.previous.seals.is_empty();
         let may_be_member = is_sealed || server.before.role != Role::Master;
         if (server.has_data || is_sealed)
             && (must_park(may_be_member, &role, group, self.compared)
@@ -337,7 +374,8 @@ impl Round<'_> {
             return false;
         }
         let probed = probe(master, self.server.login).await;
-        sets_aside(self.server.before, role, probed.as_ref(), self.data_age)
+        let data_age = self.previous.data_age.saturating_add(self.waited);
+        sets_aside(self.server.before, role, probed.as_ref(), data_age)
     }
 
     /// Replaces the name of a master that the sentinels follow. A replica would block while it

@@ -12,14 +12,12 @@ use anyhow::{Context as _, ensure};
 use codis_core::buffers::{MIB, Memory, Report};
 use codis_core::server_settings::NOTE_SETTING;
 use codis_core::sickness::Sickness;
-use codis_core::topology::parking;
 use codis_runtime::peer::Peer;
 use codis_runtime::{telemetry, tls, usage};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::time::sleep;
 
 use crate::data::DataFiles;
-use crate::decide::Role;
 use crate::identity::Identity;
 use crate::local::Local;
 use crate::memory;
@@ -181,8 +179,7 @@ impl Settings {
 
     /// Returns true if the role that the server has saved is that of a parked one.
     fn is_parked(&self) -> bool {
-        let saved = State::open(&self.state_dir).and_then(|it| it.before(&self.in_force));
-        saved.is_ok_and(|it| it.role == Role::ReplicaOf(parking()))
+        State::open(&self.state_dir).is_ok_and(|it| it.is_parked())
     }
 
     /// Returns true if the append-only files are gone, or the next start will have `appendonly no`:

@@ -6,7 +6,7 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::identity::Roster;
-use codis_core::topology::{COMPARES_MEMBERS, RESUMES_PREFIX, SET_UNKNOWN, Topology};
+use codis_core::topology::{COMPARES_MEMBERS, OPENS_PARKED, RESUMES_PREFIX, SET_UNKNOWN, Topology};
 use codis_runtime::peer::{Error, Fields, Login, Peer, diagnose};
 use codis_runtime::sentinels::connect;
 use tokio::task::JoinSet;
@@ -32,6 +32,8 @@ pub(crate) struct Listing {
     pub(crate) sets: Vec<SetKnowledge>,
     /// The offers of all sentinels.
     pub(crate) offers: Vec<Offer>,
+    /// No answer is from a sentinel that would leave an unsealed master parked.
+    pub(crate) all_can_open: bool,
 }
 
 /// The reply of one sentinel.
@@ -42,6 +44,7 @@ struct Listed {
     compared: Vec<String>,
     sets: Vec<SetKnowledge>,
     offers: Vec<Offer>,
+    can_open: bool,
 }
 
 /// Asks all sentinels concurrently.
@@ -55,6 +58,7 @@ pub(crate) async fn ask_all(question: &Question) -> Listing {
     }
     let (mut answers, mut failures, mut compared) = (Vec::new(), Vec::new(), Vec::new());
     let (mut sets, mut offers, mut counted) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut all_can_open = true;
     let mut deadline = Instant::now() + ANSWER_MAX;
     while let Ok(Some(ended)) = timeout_at(deadline, asked.join_next_with_id()).await {
         let Ok((id, outcome)) = ended else { continue };
@@ -67,6 +71,7 @@ pub(crate) async fn ask_all(question: &Question) -> Listing {
                 compared.extend(listed.compared);
                 sets.extend(listed.sets);
                 offers.extend(listed.offers);
+                all_can_open &= listed.can_open;
             }
             (Err(error @ Error::Refused(_)), Some(sentinel)) => {
                 failures.push(format!("{sentinel}: {error}"));
@@ -85,6 +90,7 @@ pub(crate) async fn ask_all(question: &Question) -> Listing {
         compared,
         sets,
         offers,
+        all_can_open,
     }
 }
 
@@ -100,10 +106,13 @@ async fn list(sentinel: &str, login: &Login) -> Result<Listed, Error> {
                 compared: compared.map(|it| it.name.clone()).collect(),
                 sets: records.iter().filter_map(knowledge).collect(),
                 offers: records.iter().filter_map(offer).collect(),
+                can_open: !records.iter().any(is_of_older_sentinel),
                 groups: records.into_iter().map(Group::from).collect(),
             })
         }
         Err(error) if error.is_refusal() => Ok(Listed {
+            // Missing rights say nothing about its version.
+            can_open: error.to_string().contains("NOPERM"),
             groups: list_stock(&mut peer).await?,
             ..Listed::default()
         }),
@@ -113,6 +122,11 @@ async fn list(sentinel: &str, login: &Login) -> Result<Listed, Error> {
 
 fn has_flag(record: &Topology, flag: &str) -> bool {
     record.flags.iter().any(|it| it == flag)
+}
+
+/// A healthy master has no flag that shows the version, but one that starts is disconnected.
+fn is_of_older_sentinel(record: &Topology) -> bool {
+    has_flag(record, "disconnected") && !has_flag(record, OPENS_PARKED)
 }
 
 fn offer(record: &Topology) -> Option<Offer> {

@@ -7,11 +7,13 @@ use std::process::Command;
 use codis_core::buffers::{LIMIT_SETTING, Limit, Memory, usable};
 use codis_core::lex::quote;
 use codis_core::server_settings::{
-    FILE_PREFIX, FILE_SETTINGS, NOTE_SETTING, OWNER_PREFIX, REPLICA_LIMIT, Setting, Values,
-    argument, parameter, parse, write_note, write_pairs,
+    FILE_PREFIX, FILE_SETTINGS, NOTE_SETTING, OWNER_PREFIX, PARKS_WORD, REPLICA_LIMIT,
+    STALE_SETTING, STALE_WORD, Setting, Values, argument, parameter, parse, replace_word,
+    write_note, write_pairs,
 };
 
 use crate::operator::Operator;
+use crate::state::State;
 
 /// The oldest version that can be started.
 const VERSION_MIN: (u32, u32) = (6, 2);
@@ -19,24 +21,36 @@ const MAXMEMORY: &str = "maxmemory";
 
 /// Returns the lines that put these settings in force, and keep them for the next start.
 pub(crate) fn lines(
-    noted: Values,
-    owner: &Values,
+    state: &State,
     operator: &Operator,
     program: &Path,
     memory: Option<Memory>,
+    is_parked: bool,
 ) -> String {
+    let noted = state.product_settings();
     let own = operator.value(&[NOTE_SETTING]).unwrap_or_default();
     let note = memory.map_or_else(|| own.to_owned(), |it| it.write(own));
     let of_file = |(name, _): (&str, _)| parse(name, operator.value(&[name])?).ok();
     let file = FILE_SETTINGS.into_iter().filter_map(of_file).flatten();
     let note = write_pairs(&note, FILE_PREFIX, &file.collect());
-    let note = write_pairs(&note, OWNER_PREFIX, owner);
+    let note = write_pairs(&note, OWNER_PREFIX, &state.owner());
+    let note = replace_word(&note, PARKS_WORD, state.parks().then_some(PARKS_WORD));
+    // Only a dashboard that writes the note restores the setting.
+    let stops_reads = is_parked && state.parks() && serves_stale_data(operator);
+    let note = replace_word(&note, STALE_WORD, stops_reads.then_some(STALE_WORD));
+    let reads = stops_reads.then(|| line(STALE_SETTING, "no"));
     let limit = memory.and_then(|it| first_limit(&noted, operator, it));
     let limit = limit.map(|it| line(REPLICA_LIMIT, &it.to_string()));
     let ask = || Command::new(program).arg("--version").output().ok();
     let output = (!noted.is_empty()).then(ask).flatten();
     let version = output.and_then(|it| version(&String::from_utf8_lossy(&it.stdout)));
-    limit.unwrap_or_default() + &render(noted, &note, version.unwrap_or(VERSION_MIN))
+    let settings = render(noted, &note, version.unwrap_or(VERSION_MIN));
+    limit.into_iter().chain(reads).chain([settings]).collect()
+}
+
+fn serves_stale_data(operator: &Operator) -> bool {
+    let value = operator.value(&[STALE_SETTING, "slave-serve-stale-data"]);
+    value.is_none_or(|it| it.eq_ignore_ascii_case("yes"))
 }
 
 /// Returns the limit of replicas, unless the operator has chosen one.

@@ -15,7 +15,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::ask::Question;
-use crate::decide::Role;
 use crate::endpoint::Endpoint;
 use crate::local::{Local, Log, REWRITE_PREFIX};
 
@@ -42,8 +41,8 @@ const FOLLOW: Duration = Duration::from_secs(1);
 pub(crate) struct Running {
     pub(crate) endpoint: Endpoint,
     pub(crate) id: Option<ServerId>,
-    /// The role in its file.
-    pub(crate) role: Role,
+    /// Its file shows a master that is not parked.
+    pub(crate) is_open_master: bool,
     pub(crate) question: Option<Question>,
     pub(crate) local: Local,
     /// Its login at the other servers of its group.
@@ -237,7 +236,7 @@ impl Running {
     async fn check_role(&self) -> anyhow::Result<()> {
         let found = match self.find().await {
             // Clients reach a master while the sentinels are down.
-            Err(_) if self.role == Role::Master => None,
+            Err(_) if self.is_open_master => None,
             found => found?,
         };
         let Some(Found { group, own, .. }) = found else {

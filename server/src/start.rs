@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_core::addr::Addr;
+use codis_core::topology::PARKED_MASTER;
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
 use codis_runtime::{build, host, signals, telemetry, tls};
@@ -23,7 +24,7 @@ use tokio::runtime::Builder;
 
 use self::files::{evidence, keep_files, last_run, repair, replace_damaged};
 use crate::args::{Arguments, HELP, Invocation, parse};
-use crate::ask::{Question, Settlement, Starting, settle_as};
+use crate::ask::{Previous, Question, Settlement, Starting, settle_as};
 use crate::data::DataFiles;
 use crate::decide::Role;
 use crate::identity::{Identity, binding_lines};
@@ -32,7 +33,7 @@ use crate::locate::Disk;
 use crate::operator::{Operator, WILDCARDS};
 use crate::running::Running;
 use crate::seal::SealFile;
-use crate::state::State;
+use crate::state::{State, parking_lines};
 use crate::tls::Directives;
 use crate::{companion, followers, owner, product, stopper};
 
@@ -103,7 +104,7 @@ fn of_running<T>(
     let running = Running {
         endpoint: operator.endpoint()?,
         id: Identity::find(&dir)?.map(|it| it.id),
-        role: state.before(&operator)?.role,
+        is_open_master: state.before(&operator)?.role == Role::Master && !state.is_parked(),
         question: question()?,
         local: Local::new(&dir, &operator, &operator)?,
         login: state.login(&operator),
@@ -139,12 +140,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let is_outdated = repair(arguments, &operator, &dir, &files)?;
     let before = state.before(&operator)?;
     let (identity, login) = (Identity::open(&dir)?, state.login(&operator));
-    let disk = Disk {
-        id: identity.id,
-        binding: state.binding(),
-        is_blank: !files.has_data() || !before.is_saved,
-        hostname: host::hostname(),
-    };
+    let disk = disk(&identity, &state, files.has_data() && before.is_saved);
     let settled = match question {
         Some(question) => {
             let starting = Starting {
@@ -156,9 +152,13 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
                 tls: &install_tls(&Directives::new(&operator, &dir))?,
             };
             block_on(async {
-                let seals = SealFile::new(&dir).read(&files);
-                let last_run = (identity.has_moved(), files.age(), &seals[..]);
-                let settled = settle_as(&question, &starting, &disk, last_run).await;
+                let previous = Previous {
+                    has_moved: identity.has_moved(),
+                    data_age: files.age(),
+                    seals: &SealFile::new(&dir).read(&files),
+                    parks: state.parks(),
+                };
+                let settled = settle_as(&question, &starting, &disk, previous).await;
                 followers::announce_full_disk(operator.data_dir(&dir), &starting).await;
                 // After the role is decided: a snapshot may be old, so a replica with data must be
                 // preferred to it.
@@ -179,13 +179,24 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     }
     check_start(&operator, &files, &settled.role, &permit)?;
     let is_deposed = before.role == Role::Master && settled.role != Role::Master;
-    let evidence = evidence(&dir, &files, is_outdated || is_deposed);
+    let mut evidence = evidence(&dir, &files, is_outdated || is_deposed);
+    evidence.extend(settled.is_parked.then(|| PARKED_MASTER.to_owned()));
     let file = identity.record(&state.file(), settled.replaces, last, &evidence)?;
-    let product = product_lines(&state, &operator, &program, budget);
+    let memory = crate::memory::measure(std::process::id(), budget).map(|it| it.0);
+    let product = product::lines(&state, &operator, &program, memory, settled.is_parked);
     state.write(&(settings(&state, &operator, &dir, &settled) + &product))?;
     log.flush();
     start_companion(&operator, &identity, &dir, (lock, data_lock))?;
     execute(&program, &file)
+}
+
+fn disk(identity: &Identity, state: &State, has_own_data: bool) -> Disk {
+    Disk {
+        id: identity.id,
+        binding: state.binding(),
+        is_blank: !has_own_data,
+        hostname: host::hostname(),
+    }
 }
 
 /// Starts the companion, and sets what it and the server inherit.
@@ -201,22 +212,6 @@ fn start_companion(
     // Otherwise no process would record the stop.
     identity.set_running(stopper::is_deferred());
     companion::spawn(dir, lock, data_lock)
-}
-
-fn product_lines(
-    state: &State,
-    operator: &Operator,
-    program: &Path,
-    budget: Option<u64>,
-) -> String {
-    let memory = crate::memory::measure(std::process::id(), budget).map(|it| it.0);
-    product::lines(
-        state.product_settings(),
-        &state.owner(),
-        operator,
-        program,
-        memory,
-    )
 }
 
 fn warn_of_settings(state: &State, operator: &Operator, dir: &Path) {
@@ -238,6 +233,9 @@ fn settings(state: &State, operator: &Operator, dir: &Path, settled: &Settlement
         settled.group.as_deref(),
         is_notified,
     );
+    if settled.is_parked {
+        text += &parking_lines();
+    }
     // The group's user at the other servers may not have a new password yet. The dashboard binds
     // this server again when it has.
     let has_new_password = state.has_new_password(operator);

@@ -13,7 +13,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use codis_core::identity::{Binding, NO_PASSWORD};
 use codis_core::lex::{quote, split_text};
-use codis_core::server_settings::{NOTE_SETTING, OWNER_PREFIX, Values, read_note, read_pairs};
+use codis_core::server_settings::{
+    NOTE_SETTING, OWNER_PREFIX, PARKS_WORD, Values, has_word, read_note, read_pairs,
+};
+use codis_core::topology::{PARKED_MASTER, parking};
 use codis_runtime::config::read_text;
 use codis_runtime::peer::Login;
 
@@ -140,7 +143,7 @@ impl State {
         })
     }
 
-    /// Returns the state of the server when it last stopped.
+    /// Returns the state of the server when it last stopped. A parked master counts as a master.
     ///
     /// # Errors
     /// The role in the operator's file has no valid address.
@@ -152,13 +155,28 @@ impl State {
                 master_of: None,
             });
         }
-        let saved = self.last_values(&["slaveof", "replicaof"]);
+        let is_parked_master = self.is_parked() && self.last_values(&[PARKED_MASTER]).is_some();
+        let saved = self.saved_role().filter(|_| !is_parked_master);
         let master_of = self.last_values(&[MASTER_OF]).and_then(<[String]>::first);
         Ok(Before {
-            role: saved.and_then(Role::of_values).unwrap_or(Role::Master),
+            role: saved.unwrap_or(Role::Master),
             is_saved: true,
             master_of: master_of.cloned(),
         })
+    }
+
+    fn saved_role(&self) -> Option<Role> {
+        Role::of_values(self.last_values(&["slaveof", "replicaof"])?)
+    }
+
+    /// Returns true if the role that the server has saved is that of a parked one.
+    pub(crate) fn is_parked(&self) -> bool {
+        self.saved_role() == Some(Role::ReplicaOf(parking()))
+    }
+
+    /// Returns true if the dashboard has noted that a master starts parked.
+    pub(crate) fn parks(&self) -> bool {
+        has_word(self.last_note(), PARKS_WORD)
     }
 
     /// Returns the operator's value of a carried-over setting at the last start.
@@ -308,6 +326,13 @@ impl State {
             format!("write {file}: its directory needs free space and the server's user as owner")
         })
     }
+}
+
+/// Returns the lines that park a master.
+pub(crate) fn parking_lines() -> String {
+    let nowhere = parking();
+    let (host, port) = (nowhere.host(), nowhere.port());
+    format!("{NOTE}{PARKED_MASTER}\nslaveof {host} {port}\n")
 }
 
 /// Creates a state directory, unless it exists.

@@ -22,6 +22,12 @@ const NOTE_PREFIX: &str = "codis-settings:";
 pub const FILE_PREFIX: &str = "codis-file:";
 /// The start of the word in the note of a spare with the name and the id of its product.
 pub const OWNER_PREFIX: &str = "codis-owner:";
+/// The word in the note of a server that starts parked if it is a master.
+pub const PARKS_WORD: &str = "codis-parks";
+/// The setting by which a parked master refuses reads.
+pub const STALE_SETTING: &str = "replica-serve-stale-data";
+/// The word in the note of a server whose start has turned [`STALE_SETTING`] off.
+pub const STALE_WORD: &str = "codis-stale";
 /// The settings behind [`FILE_PREFIX`], with the defaults of Redis.
 pub const FILE_SETTINGS: [(&str, &str); 2] =
     [("maxmemory", "0"), ("maxmemory-policy", "noeviction")];
@@ -308,6 +314,11 @@ pub fn write_pairs(text: &str, prefix: &str, values: &Values) -> String {
     let pairs = values.iter().map(|(name, value)| format!("{name}={value}"));
     let word = prefix.to_owned() + &Vec::from_iter(pairs).join(",").replace(' ', SPACE);
     replace_word(text, prefix, (!values.is_empty()).then_some(&word))
+}
+
+/// Returns true if a note has this word.
+pub fn has_word(text: &str, word: &str) -> bool {
+    text.split_whitespace().any(|it| it == word)
 }
 
 /// Returns a note with `word` in place of the one that starts with `prefix`.

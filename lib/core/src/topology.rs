@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::addr::Addr;
 use crate::api::Blocked;
 use crate::epoch::Epoch;
-use crate::identity::Roster;
+use crate::identity::{INFO_FIELD, Roster};
 
 /// The channel that carries records on every change.
 pub const CHANNEL: &str = "+topology";
@@ -26,10 +26,28 @@ pub const SET_UNKNOWN: &str = "set_unknown";
 /// The start of the flag of a group without a running master or member. The master's last run id
 /// follows. A master that has the seal of this run follows [`parking`], and a leader opens it.
 pub const RESUMES_PREFIX: &str = "resumes:";
+/// The flag of a disconnected master, at a sentinel that can open a parked one without a seal.
+pub const OPENS_PARKED: &str = "opens_parked";
+/// The field in the `INFO` of such a sentinel.
+pub const OPENS_PARKED_FIELD: &str = "codis_opens_parked";
+/// The directory in the path of a server that has started as a parked master.
+pub const PARKED_MASTER: &str = "parked-master";
 
 /// Returns the master of a replica that must not sync yet. The address refuses connections.
 pub fn parking() -> Addr {
     Addr::new("127.0.0.1", 1)
+}
+
+/// Returns true if the fields of an `INFO` show a master that waits for a leader to open it.
+pub fn is_parked_master<'a>(field: impl Fn(&str) -> Option<&'a str>) -> bool {
+    let followed = || {
+        Some(Addr::new(
+            field("master_host")?,
+            field("master_port")?.parse().ok()?,
+        ))
+    };
+    let mut path = field(INFO_FIELD).unwrap_or_default().split('/');
+    path.any(|name| name == PARKED_MASTER) && followed() == Some(parking())
 }
 
 /// A monitored master as one sentinel knows it.

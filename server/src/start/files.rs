@@ -65,7 +65,7 @@ pub(super) async fn keep_files(
     dir: &Path,
 ) -> anyhow::Result<()> {
     let role = &settled.role;
-    let (Role::ReplicaOf(master), true) = (role, files.has_data() && !settled.resumes) else {
+    let (Role::ReplicaOf(master), true) = (role, files.has_data()) else {
         return Ok(());
     };
     let probed = match server.before.role == *role {

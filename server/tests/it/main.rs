@@ -7,6 +7,7 @@ mod failovers;
 mod files;
 mod init;
 mod last_copy;
+mod parked;
 mod settings;
 mod sharing;
 mod stops;
