@@ -46,6 +46,7 @@ pub mod names;
 mod options;
 pub mod orders;
 pub mod owner;
+mod parking;
 mod pins;
 pub mod pollers;
 pub mod polls;

@@ -5,6 +5,7 @@ use codis_bed::operator::{
 };
 use codis_bed::product::{Bed, Product, Redis, redis_call, until};
 use codis_core::api::Finding;
+use codis_core::server_settings::{PARKS_WORD, STALE_SETTING};
 
 /// Returns a product whose sentinels are down, and whose last writes have deleted 30 of 40 keys.
 async fn after_deletions() -> Product {
@@ -41,6 +42,24 @@ async fn restart(product: &mut Product, servers: &[usize]) {
     until_writes(product.data(), "later").await;
 }
 
+/// Returns an empty text if a change of its role has closed the connection.
+async fn setting(server: &Redis, name: &str) -> String {
+    let reply = server.call(&["CONFIG", "GET", name]).await;
+    let pair = reply.map(|it| redis::from_redis_value(it).unwrap());
+    let (_, value): (String, String) = pair.unwrap_or_default();
+    value
+}
+
+fn lose_last_deletions(dir: &str) {
+    for entry in std::fs::read_dir(format!("{dir}/appendonlydir")).unwrap() {
+        let path = entry.unwrap().path();
+        let text = std::fs::read_to_string(&path).unwrap_or_default();
+        if let Some((kept, _)) = text.split_once("*2\r\n$3\r\nDEL\r\n$5\r\njob10") {
+            std::fs::write(path, kept).unwrap();
+        }
+    }
+}
+
 async fn assert_whole(server: &Redis) {
     assert!(server.has("job39").await && server.has("later").await && !server.has("job29").await);
 }
@@ -69,26 +88,67 @@ async fn after_a_clean_stop_either_server_serves_alone() {
 async fn after_a_power_cut_the_later_copy_wins_although_it_has_fewer_keys() {
     for later in [0, 1] {
         let mut product = after_deletions().await;
-        let reply = product.groups[0][1 - later]
-            .call(&["CONFIG", "GET", "dir"])
-            .await;
-        let (_, dir): (String, String) = redis::from_redis_value(reply.unwrap()).unwrap();
+        let dir = setting(&product.groups[0][1 - later], "dir").await;
         product.groups[0]
             .iter_mut()
             .for_each(|it| it.process.kill());
-        for entry in std::fs::read_dir(format!("{dir}/appendonlydir")).unwrap() {
-            let path = entry.unwrap().path();
-            let text = std::fs::read_to_string(&path).unwrap_or_default();
-            if let Some((kept, _)) = text.split_once("*2\r\n$3\r\nDEL\r\n$5\r\njob10") {
-                std::fs::write(path, kept).unwrap();
-            }
-        }
+        lose_last_deletions(&dir);
         restart(&mut product, &[0, 1]).await;
         assert_whole(&product.groups[0][later]).await;
         assert_eq!(
             product.groups[0][later].info("role").await.unwrap(),
             "master"
         );
+    }
+}
+
+async fn until_noted(server: &Redis, parks: bool) {
+    let file = server.info("config_file").await.unwrap();
+    until("its note is saved", async || {
+        std::fs::read_to_string(&file).unwrap().contains(PARKS_WORD) == parks
+    })
+    .await;
+}
+
+/// The master's host has lost the end of its file, and is back before the network.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_master_that_boots_alone_is_not_copied_by_its_intact_replica() {
+    let mut product = after_deletions().await;
+    let [master, replica] = &mut product.groups[0][..] else {
+        panic!("the group has two servers");
+    };
+    until_noted(master, true).await;
+    let dir = setting(master, "dir").await;
+    replica.process.freeze();
+    master.process.kill();
+    lose_last_deletions(&dir);
+    let spec = product
+        .bed
+        .identified_spec_at(&master.addr.parse().unwrap(), &product.sentinels);
+    *master = Redis::up(&spec.env("CODIS_SENTINEL_WAIT", "0")).await;
+    until("it has loaded its file", async || {
+        master.info("loading").await.is_some_and(|it| it == "0")
+    })
+    .await;
+    assert!(master.call(&["GET", "job29"]).await.is_err());
+
+    replica.process.thaw();
+    until("the replica has tried to sync", async || {
+        let log = replica.process.log();
+        log.contains("MASTERDOWN") || log.contains("NOMASTERLINK")
+    })
+    .await;
+    restart(&mut product, &[]).await;
+    assert_whole(&product.groups[0][1]).await;
+    let former = &product.groups[0][0];
+    until("it serves reads without a link again", async || {
+        setting(former, STALE_SETTING).await == "yes"
+    })
+    .await;
+
+    admin(&product.board, "write-ack 0");
+    for server in &product.groups[0] {
+        until_noted(server, false).await;
     }
 }
 

@@ -329,7 +329,7 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     tasks.spawn(sentinels::listen_all(context.clone()));
     tasks.spawn(crate::recover::holds::release(context.clone()));
     tasks.spawn(crate::recover::unlisted::watch(context.clone()));
-    let changing: [BoxFuture<'static, ()>; 12] = [
+    let changing: [BoxFuture<'static, ()>; 13] = [
         Box::pin(crate::backups::keep_cutting(context.clone())),
         Box::pin(crate::resync::manage(context.clone())),
         Box::pin(crate::identities::manage(context.clone())),
@@ -337,6 +337,7 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
         Box::pin(crate::hosts::rank_replicas(context.clone())),
         Box::pin(crate::membership::manage(context.clone())),
         Box::pin(crate::server_settings::manage(context.clone())),
+        Box::pin(crate::parking::manage(context.clone())),
         Box::pin(crate::replication::manage(context.clone())),
         Box::pin(crate::replaced::remove_proxies(context.clone())),
         Box::pin(crate::witnesses::adopt_from_proxies(context.clone())),

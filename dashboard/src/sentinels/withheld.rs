@@ -8,6 +8,7 @@ use codis_core::api::ProxySentinels;
 use codis_core::identity::MISMATCH;
 use codis_core::model::Group;
 use codis_core::paths::monitor_name;
+use codis_core::topology::is_parked_master;
 use codis_runtime::peer::{Error, Fields, Peer};
 use codis_topom::confirm::{Monitors, Rival, Standing, has_succeeded, proxies_remember, rival};
 use futures_util::future::join_all;
@@ -154,8 +155,9 @@ pub(crate) async fn standing(context: &Context, addr: &str) -> Option<Standing> 
         let login = context.settings.server_login();
         let mut peer = Peer::connect_as(addr, &login, ANSWER_MAX).await?;
         let mut info = peer.info().await?;
+        let is_parked = is_parked_master(|name| info.get(name).map(String::as_str));
         let mut take = |name: &str| info.remove(name).unwrap_or_default();
-        let is_master = take("role") == "master";
+        let is_master = take("role") == "master" || is_parked;
         let is_loading = take("loading") == "1";
         Ok::<_, Error>(Standing {
             history: take("master_replid"),
