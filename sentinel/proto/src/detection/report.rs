@@ -150,7 +150,7 @@ impl Master {
     ) {
         self.mark_detached(core, who, &mut info);
         core.touch(Key::Node(self.id, who.clone()));
-        if self.failover().is_some() || self.restarts.open().is_some() {
+        if self.failover().is_some() || self.restarts.open().is_some() || self.awaits_opening() {
             core.touch(Key::Master(self.id));
         }
         if self.policy().uses_set() {

@@ -21,6 +21,7 @@ use crate::schedule::{Key, Who};
 mod aof;
 mod compare;
 mod loaded;
+mod parked;
 
 pub(crate) use aof::Aof;
 use compare::{continues, follows_present_run, missing};
@@ -195,13 +196,14 @@ impl Master {
     pub(crate) fn may_have_surplus(&self, replica: &Replica) -> bool {
         let both = self.restarts.open().zip(self.server.info.as_ref());
         both.is_some_and(|(restart, (_, master))| {
-            self.is_loading_member(replica)
-                || self.surplus(restart, &master.data, replica).is_some()
+            let master = master.data_once_open();
+            self.is_loading_member(replica) || self.surplus(restart, &master, replica).is_some()
         })
     }
 
     /// Compares a restarted master with its replicas, and updates the verdict.
     pub(crate) fn check_restart(&mut self, core: &mut Core) {
+        self.note_parked_load();
         if self.restarts.open().is_none() || core.stall.is_tilt() {
             return;
         }
@@ -216,6 +218,10 @@ impl Master {
 
         match self.find(core) {
             Finding::Open => {}
+            Finding::Lacks(what) if self.would_stay_parked(core) => {
+                self.accept_loss(core, format!("{what}, but cannot be promoted"));
+                return self.restarts.close();
+            }
             Finding::Lacks(what) => self.report_lost_data(core, &what),
             Finding::Gone(what) => self.accept_loss(core, what),
             Finding::Whole => {
@@ -223,7 +229,7 @@ impl Master {
                 self.accept(core, text);
             }
         }
-        if !self.awaits_load() && !self.must_yield(core) {
+        if !(self.awaits_load() || self.must_yield(core) || self.awaits_opening()) {
             self.restarts.close_if_accepted(core.now);
         }
     }
@@ -288,7 +294,7 @@ impl Master {
             return Finding::Open;
         };
         let mut open = Vec::new();
-        let (master, mut lacks, mut gone) = (restart.fullest(&info.data), None, None);
+        let (master, mut lacks, mut gone) = (restart.fullest(&info.data_once_open()), None, None);
         let is_emptied = restart.has_emptied(&master);
         let replicas = self.replicas.iter();
         for (addr, replica) in replicas.filter(|(addr, _)| !restart.outdates(addr, &master)) {
@@ -386,9 +392,10 @@ impl Master {
     pub(crate) fn has_acks_on_disk(&self, replica: &Replica) -> bool {
         let restart = self.restarts.open();
         let restart = restart.filter(|_| self.restarts.lost_data().is_some());
+        let master = self.server.info.as_ref().map(|(_, it)| it.data_once_open());
         let has_more = restart
-            .zip(self.server.info.as_ref())
-            .is_some_and(|(restart, (_, it))| self.surplus(restart, &it.data, replica).is_some());
+            .zip(master)
+            .is_some_and(|(restart, master)| self.surplus(restart, &master, replica).is_some());
         self.settings.fsync_always
             && self.in_sync.set().is_some()
             && !self.in_sync.excludes(replica)
@@ -435,14 +442,15 @@ impl Master {
     pub(crate) fn refusal_by_data(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
         self.restarts.lost_data()?;
         let restart = self.restarts.open()?;
-        let (master, info) = (&self.server.info.as_ref()?.1, replica.info()?);
-        let has_more = |it: &Replica| self.surplus(restart, &master.data, it).is_some();
+        let ((_, master), info) = (self.server.info.as_ref()?, replica.info()?);
+        let master = master.data_once_open();
+        let has_more = |it: &Replica| self.surplus(restart, &master, it).is_some();
         let mut others = self.replicas.values();
         let silent = self.silence_deadline(core, &self.server.node) <= core.now;
         if silent && !others.any(|it| has_more(it) && self.is_usable(core, it)) {
             return None;
         }
-        let text = if follows_present_run(&master.data, &info.data) {
+        let text = if follows_present_run(&master, &info.data) {
             "it has already synced with the restarted master"
         } else {
             "it has no more data than the restarted master"

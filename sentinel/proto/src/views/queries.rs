@@ -259,6 +259,9 @@ impl Master {
         if is_away && (self.votes.is_abstaining() || lacks_set) {
             flags.push(codis_core::topology::SET_UNKNOWN);
         }
+        if !whole(core, node) {
+            flags.push(codis_core::topology::OPENS_PARKED);
+        }
         flags
     }
 

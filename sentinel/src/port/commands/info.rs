@@ -86,6 +86,7 @@ fn clients(context: &Context<'_>) -> String {
     let usage = codis_runtime::usage::last();
     let usage = Vec::from_iter(usage.iter().map(ToString::to_string));
     fields.add(codis_core::api::USAGE_FIELD, usage.join(","));
+    fields.add(codis_core::topology::OPENS_PARKED_FIELD, 1);
     fields.0
 }
 

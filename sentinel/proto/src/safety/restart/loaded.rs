@@ -2,9 +2,9 @@
 
 use codis_core::identity::{INFO_FIELD, Seal, Tail};
 use codis_core::in_sync::InSyncSet;
-use codis_core::topology::parking;
+use codis_core::topology::{PARKED_MASTER, parking};
 
-use crate::info::Info;
+use crate::info::{Data, Info};
 use crate::rules::seals::{self, Sealed};
 
 /// The files from which one run has started.
@@ -13,6 +13,7 @@ pub(crate) struct Loaded {
     run_id: String,
     seals: Vec<Seal>,
     pub(crate) tail: Tail,
+    is_of_parked_master: bool,
     /// Its replication id in the last report from before any sync.
     history: Option<String>,
     /// Whether it then had any keys, and keys without an expiry.
@@ -25,6 +26,17 @@ impl Info {
         self.master_link_down_ms < 0
             && self.data.history_before.is_empty()
             && self.master == Some(parking())
+    }
+
+    /// Returns a master's data for a comparison. A parked one still has the replication id of its
+    /// snapshot, so a replica that is ahead would seem to have synced with it.
+    pub(super) fn data_once_open(&self) -> Data {
+        let mut data = self.data.clone();
+        if self.is_parked_since_start() {
+            data.history_before = std::mem::take(&mut data.history);
+            data.offset_before = data.offset;
+        }
+        data
     }
 }
 
@@ -41,6 +53,7 @@ impl Loaded {
                 run_id: info.run_id.clone(),
                 seals: Seal::all_in(path),
                 tail: Tail::of_path(path),
+                is_of_parked_master: path.split('/').any(|name| name == PARKED_MASTER),
                 ..Self::default()
             };
         }
@@ -49,6 +62,11 @@ impl Loaded {
             self.history = Some(info.data.history.clone());
             self.had_keys = (info.loading || keys > 0, keys > info.data.expires);
         }
+    }
+
+    /// Returns true if its start has parked it as a master.
+    pub(crate) const fn is_of_parked_master(&self) -> bool {
+        self.is_of_parked_master
     }
 
     pub(crate) const fn is_sealed(&self) -> bool {
