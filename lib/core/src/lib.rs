@@ -29,6 +29,7 @@ pub mod lex;
 pub mod link;
 pub mod mastership;
 pub mod model;
+pub mod orders;
 pub mod paths;
 pub mod pins;
 pub mod placement;

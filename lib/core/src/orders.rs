@@ -1,0 +1,120 @@
+//! What sentinels and dashboards share of the order fence (`docs/design/0044-the-order-fence.md`).
+//!
+//! A server obeys every `REPLICAOF`, however late it arrives. So an order is sent only on a
+//! *marked* connection, and each leader closes the marked connections of the servers that it names.
+
+use crate::epoch::Epoch;
+
+/// The end of the client name of a connection that may carry an order.
+pub const MARK: &str = "+codis-order";
+
+/// The field of `SENTINEL MASTER` that lists the servers and sentinels that do not support the
+/// fence, separated by commas. It is absent without an in-sync set, and before version 0.5.
+pub const UNFENCED_FIELD: &str = "unfenced";
+
+/// A sentinel's answer to `SENTINEL PROMISE`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Promise {
+    /// It has no configuration and no binding vote above this epoch.
+    Epoch(Epoch),
+    /// It abstains, does not monitor the group, or has not answered.
+    Unknown,
+    /// It lacks the command, or denies it. Only timers protect a group with such a sentinel.
+    Unsupported,
+}
+
+impl Promise {
+    /// Interprets an error reply.
+    pub fn of_error(error: &str) -> Self {
+        match is_unsupported(error) {
+            true => Self::Unsupported,
+            false => Self::Unknown,
+        }
+    }
+
+    /// Returns true if this answer counts for an order that was decided under `epoch`.
+    pub fn allows(self, epoch: Epoch) -> bool {
+        match self {
+            Self::Epoch(promised) => promised <= epoch,
+            Self::Unknown => false,
+            Self::Unsupported => true,
+        }
+    }
+}
+
+/// Returns true if a majority of `voters` allows an order that was decided under `epoch`. Each
+/// question must have been sent after the server confirmed the mark.
+pub fn is_cleared(epoch: Epoch, answers: impl IntoIterator<Item = Promise>, voters: usize) -> bool {
+    answers.into_iter().filter(|it| it.allows(epoch)).count() > voters / 2
+}
+
+/// Returns true if an error reply to a command of the fence shows a missing command or right.
+/// Any other error, such as `BUSY` or `NOAUTH`, is no reason to proceed without the fence.
+pub fn is_unsupported(error: &str) -> bool {
+    let error = error.to_ascii_lowercase();
+    // Before Redis 6, a replica that refuses stale reads refuses `CLIENT` too.
+    let causes = ["noperm", "masterdown", "err unknown", "err syntax"];
+    causes.iter().any(|cause| error.starts_with(cause))
+}
+
+/// Returns the ids of the marked connections in a reply to `CLIENT LIST`; `None` if one has no id.
+pub fn marked_ids(list: &str) -> Option<Vec<u64>> {
+    fn field<'a>(line: &'a str, key: &str) -> Option<&'a str> {
+        line.split(' ').find_map(|word| word.strip_prefix(key))
+    }
+    list.lines()
+        .filter(|line| field(line, "name=").is_some_and(|name| name.ends_with(MARK)))
+        .map(|line| field(line, "id=")?.parse().ok())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rng::SplitMix64;
+
+    #[test]
+    fn an_order_needs_a_majority_without_a_later_promise() {
+        let at = |epoch| Promise::Epoch(Epoch(epoch));
+        assert!(is_cleared(Epoch(5), [at(5), at(4), at(6)], 3));
+        assert!(is_cleared(Epoch(5), [at(5), Promise::Unsupported], 3));
+        assert!(!is_cleared(Epoch(5), [at(5), at(6), Promise::Unknown], 3));
+        assert!(!is_cleared(Epoch(5), [at(5), at(5)], 4));
+    }
+
+    #[test]
+    fn the_state_of_a_server_is_no_missing_command() {
+        let states = [
+            "BUSY Redis is busy running a script",
+            "LOADING Redis is loading the dataset in memory",
+            "NOAUTH Authentication required.",
+            "ERR max number of clients reached",
+            "ERR No such master with that name",
+        ];
+        assert!(!states.into_iter().any(is_unsupported));
+        let missing = [
+            "NOPERM this user has no permissions to run the 'client|list' command",
+            "ERR unknown command 'CLIENT'",
+            "ERR Unknown sentinel subcommand 'promise'",
+        ];
+        assert!(missing.into_iter().all(is_unsupported));
+    }
+
+    #[test]
+    fn exactly_the_marked_connections_of_random_lists_are_found() {
+        let names = ["", "id=1", "+codis-orders", "é", "a+codis-order", MARK];
+        let mut rng = SplitMix64::new(44);
+        for _ in 0..500 {
+            let (mut list, mut marked) = (String::new(), Vec::new());
+            for _ in 0..rng.next_u64() % 8 {
+                let (id, index) = (rng.next_u64(), (rng.next_u64() % 6) as usize);
+                let name = names[index];
+                list += &format!("id={id} addr=[::1]:9 name={name} db=0 lib-name={MARK}\n");
+                marked.extend((index >= 4).then_some(id));
+            }
+            assert_eq!(marked_ids(&list), Some(marked));
+        }
+        assert_eq!(marked_ids("addr=[::1]:9 name=+codis-order\n"), None);
+    }
+}
