@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use codis_core::addr::Addr;
 use codis_core::guard::gaps::Tenure;
+use codis_sentinel_proto::fence::{Request, Response};
 use codis_sentinel_proto::ids::{CommandId, LinkId};
 use codis_sentinel_proto::{Channel, Command, DisconnectReason, Input, Reply, TcpAcks};
 use tokio::sync::{Notify, mpsc};
@@ -17,12 +18,13 @@ use tokio::task::AbortHandle;
 
 pub mod command;
 pub mod connect;
+mod fence;
 pub mod pubsub;
 pub mod tls_log;
 mod wire;
 
-use command::Outgoing;
 use connect::Target;
+use wire::Queued;
 
 /// The capacity of each connection's command queue.
 const OUTBOX_LEN: usize = 1024;
@@ -47,6 +49,17 @@ pub struct Report {
     news: News,
 }
 
+impl Report {
+    /// Returns the result of a [`Links::request`], if this is one. The machine ignores that of a
+    /// closed connection, because the request is no longer in flight.
+    pub(crate) fn response(&self) -> Option<(LinkId, CommandId, Response)> {
+        let ((link, _), News::Response(id, response)) = (self.key, &self.news) else {
+            return None;
+        };
+        Some((link, *id, response.clone()))
+    }
+}
+
 /// The contents of a [`Report`].
 #[derive(Debug)]
 enum News {
@@ -60,6 +73,7 @@ enum News {
     },
     Gone(DisconnectReason),
     Reply(CommandId, Reply),
+    Response(CommandId, Response),
     Activity,
     HostProbed(TcpAcks),
     Hello(codis_sentinel_proto::hello::Hello),
@@ -116,7 +130,8 @@ pub struct Links {
 struct Open {
     connection: u64,
     addr: Addr,
-    outbox: mpsc::Sender<Outgoing>,
+    client_name: String,
+    outbox: mpsc::Sender<Queued>,
     renames: BTreeMap<String, String>,
     probes: Arc<Notify>,
     task: AbortHandle,
@@ -154,6 +169,7 @@ impl Links {
         };
         let (outbox, orders) = mpsc::channel(OUTBOX_LEN);
         let (addr, renames) = (target.addr.clone(), target.renames.clone());
+        let client_name = target.client_name.clone();
         let task = match channel {
             Channel::Command | Channel::Probe => tokio::spawn(wire::run(target, orders, reporter)),
             Channel::PubSub => tokio::spawn(pubsub::run(target, reporter)),
@@ -161,6 +177,7 @@ impl Links {
         let open = Open {
             connection: self.last_connection,
             addr,
+            client_name,
             outbox,
             renames,
             probes,
@@ -211,15 +228,32 @@ impl Links {
         })
     }
 
-    fn queue(
+    /// Like [`Self::send`], for a request of the order fence.
+    pub(crate) fn request(
+        &mut self,
+        link: LinkId,
+        id: CommandId,
+        request: Request,
+    ) -> Option<Input> {
+        let name = self
+            .open
+            .get(&(link, Channel::Command))?
+            .client_name
+            .clone();
+        self.queue(link, Channel::Command, |renames| {
+            fence::encode(id, request, &name, renames)
+        })
+    }
+
+    fn queue<T: Into<Queued>>(
         &mut self,
         link: LinkId,
         channel: Channel,
-        encode: impl FnOnce(&BTreeMap<String, String>) -> Outgoing,
+        encode: impl FnOnce(&BTreeMap<String, String>) -> T,
     ) -> Option<Input> {
         let key = (link, channel);
         let open = self.open.get(&key)?;
-        if open.outbox.try_send(encode(&open.renames)).is_ok() {
+        if open.outbox.try_send(encode(&open.renames).into()).is_ok() {
             return None;
         }
         self.open.remove(&key);
@@ -284,6 +318,7 @@ impl Links {
                 command,
                 reply,
             },
+            News::Response(..) => return None,
             News::Activity => Input::PubSubActivity { link },
             News::HostProbed(acks) => Input::HostProbed {
                 link,

@@ -289,6 +289,9 @@ impl Node {
         if let Some(text) = self.links.refused_subscription(&report) {
             self.log.warning(&text);
         }
+        if let Some((link, id, response)) = report.response() {
+            return self.machine.handle_response(self.now(), link, id, response);
+        }
         let Some(input) = self.links.input(report) else {
             return;
         };

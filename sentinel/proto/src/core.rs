@@ -42,6 +42,8 @@ pub(crate) struct Core {
     pub(crate) rejoining: bool,
     /// A step that would break an invariant is only refused ([`crate::safety::invariants`]).
     pub(crate) survives_breaches: bool,
+    /// The shell executes the requests of [`crate::fence`].
+    pub(crate) has_fence: bool,
     /// The highest known config epoch of each name that was ever monitored.
     pub(crate) floors: BTreeMap<String, Epoch>,
     /// The last epoch and address of each name that an operator removed, or has on record.
@@ -77,6 +79,7 @@ impl Core {
             epoch_rose: now,
             rejoining: false,
             survives_breaches: false,
+            has_fence: false,
             floors: BTreeMap::new(),
             holders: Holders::default(),
             removed: BTreeMap::new(),

@@ -6,4 +6,5 @@
 pub mod epochs;
 pub(crate) mod leader;
 pub(crate) mod rejoin;
+mod resign;
 pub(crate) mod vote;

@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::epoch::Epoch;
 use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::failover::orders::Orders;
+use crate::failover::redirect::Redirect;
 use crate::ids::{CommandId, LinkId};
 use crate::info::{Data, Info, Role};
 use crate::master::joining::Joining;
@@ -63,6 +65,11 @@ impl Node {
         self.s_down.is_some() || core.link(self.link).is_none_or(|it| it.refusals.is_some())
     }
 
+    /// Returns whether the instance accepts the commands of the order fence, if that is known.
+    pub(crate) fn supports_fence(&self, core: &Core) -> Option<bool> {
+        core.link(self.link)?.fence.is_supported()
+    }
+
     /// Resets failure detection after a switch.
     pub(crate) fn restart_watch(&mut self, core: &Core) {
         self.watched_since = core.awake();
@@ -105,6 +112,8 @@ pub(crate) struct Server {
     pub(crate) script_kill_sent: bool,
     /// Whether it would accept a role change.
     pub(crate) orders: Orders,
+    /// The last order that was sent to it, and the epoch under which that was decided.
+    pub(crate) last_order: Option<(CommandId, Epoch)>,
     /// When it was last a master or had its replication link up, and its data at that time.
     pub(crate) in_sync: Option<(Time, Data)>,
     /// For a master replaced by a failover: until when it was the master, and its last reported
@@ -129,6 +138,7 @@ impl Server {
             rebooted: None,
             script_kill_sent: false,
             orders: Orders::default(),
+            last_order: None,
             in_sync: None,
             deposed: None,
         }
@@ -187,6 +197,8 @@ pub(crate) struct Replica {
     pub(crate) reconf_retried: bool,
     /// `SLAVEOF` was sent recently, and is not repeated before this time.
     pub(crate) ordered_until: Option<Time>,
+    /// The order that waits for the fence.
+    pub(crate) redirect: Option<Redirect>,
     /// Its promotion failed, so it is skipped until this time.
     pub(crate) failed_until: Option<Time>,
     /// The error with which it rejected the promotion.
@@ -207,6 +219,14 @@ impl Replica {
         self.follows == Some(codis_core::topology::parking())
     }
 
+    /// Records that its order was not sent, so that it can be decided again at once.
+    pub(crate) const fn cancel_order(&mut self) {
+        self.ordered_until = None;
+        if let Reconf::Sent(_) = self.reconf {
+            self.reconf = Reconf::Waiting;
+        }
+    }
+
     pub(crate) fn new(server: Server, now: Time) -> Self {
         Self {
             server,
@@ -215,6 +235,7 @@ impl Replica {
             reconf: Reconf::Waiting,
             reconf_retried: false,
             ordered_until: None,
+            redirect: None,
             failed_until: None,
             failed_with: None,
             data_before: None,

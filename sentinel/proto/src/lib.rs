@@ -23,6 +23,7 @@ mod schedule;
 mod views;
 
 pub mod effect;
+pub mod fence;
 pub mod ids;
 pub mod input;
 pub mod machine;

@@ -197,6 +197,15 @@ impl Master {
             .collect()
     }
 
+    /// Returns the nodes of all instances.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Node> {
+        let replicas = self.replicas.values().map(|replica| &replica.server.node);
+        let peers = self.peers.iter().map(|(_, peer)| peer.node());
+        std::iter::once(&self.server.node)
+            .chain(replicas)
+            .chain(peers)
+    }
+
     /// Marks the servers for a sweep, because their INFO may be due earlier than before.
     pub(crate) fn touch_servers(&self, core: &mut Core) {
         core.touch(Key::Node(self.id, Who::Master));
@@ -371,6 +380,7 @@ impl Master {
             next = sooner(next, self.publish_if_due(core, who));
             next = sooner(next, self.info_if_due(core, who));
             next = sooner(next, self.probe_orders_if_due(core, who));
+            self.probe_fence(core, who);
         }
         next
     }
@@ -410,6 +420,7 @@ impl Master {
         next = sooner(next, self.advance(core));
         self.resume_writes(core);
         next = sooner(next, self.ask_peers(core));
+        next = sooner(next, self.sweep_fence(core));
         next = sooner(next, self.forget_gone(core));
         next = sooner(next, self.check_obstacles(core));
         self.publish_topology(core);

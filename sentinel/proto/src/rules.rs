@@ -7,6 +7,7 @@
 //! The module is public only for that checker, and may change in any version.
 
 pub mod epochs;
+pub mod fence;
 pub mod policy;
 pub mod seals;
 pub mod sets;
@@ -97,21 +98,64 @@ impl Rule {
         Self::Demote,
     ];
 
-    /// Returns all rules.
+    /// Returns all variants. [`AnyRule::all`] has the other rules too.
     pub fn all() -> impl Iterator<Item = Self> {
         let of_seals = [Self::SealedRun, Self::SealedData];
         Self::ALL.into_iter().chain(of_seals)
     }
+}
 
-    const fn bit(self) -> u32 {
-        1 << self as u32
+/// A condition that the invariants depend on. Unlike [`Rule`], this type can gain variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AnyRule {
+    /// A rule of elections, leases, sets or seals.
+    Base(Rule),
+    /// An order is sent only on a connection whose mark the server has confirmed.
+    Marked,
+    /// After that confirmation, a majority has promised no epoch above the order's.
+    Promised,
+    /// A leader closes the other marked connections of each server that it names.
+    OrdersClosed,
+    /// It judges that server by a report that it has requested afterwards.
+    LaterReport,
+    /// A member stays only if it follows the master, or is the previous master with that role.
+    InPlace,
+    /// A master is reopened without a loss only with the process and the stream of its set.
+    MasterIntact,
+}
+
+impl AnyRule {
+    /// Returns all rules.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Rule::all().map(Self::Base).chain([
+            Self::Marked,
+            Self::Promised,
+            Self::OrdersClosed,
+            Self::LaterReport,
+            Self::InPlace,
+            Self::MasterIntact,
+        ])
+    }
+
+    const fn bit(self) -> u64 {
+        const LAST_BASE: u32 = Rule::SealedData as u32;
+        1 << match self {
+            Self::Base(rule) => rule as u32,
+            Self::Marked => LAST_BASE + 1,
+            Self::Promised => LAST_BASE + 2,
+            Self::OrdersClosed => LAST_BASE + 3,
+            Self::LaterReport => LAST_BASE + 4,
+            Self::InPlace => LAST_BASE + 5,
+            Self::MasterIntact => LAST_BASE + 6,
+        }
     }
 }
 
 /// The rules that a step would break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
-pub struct Objections(u32);
+pub struct Objections(u64);
 
 impl Objections {
     /// No rule objects.
@@ -124,15 +168,29 @@ impl Objections {
 
     /// Returns true if `rule` objects.
     pub const fn contains(self, rule: Rule) -> bool {
+        self.contains_any(AnyRule::Base(rule))
+    }
+
+    /// Like [`Objections::contains`], for any rule.
+    pub const fn contains_any(self, rule: AnyRule) -> bool {
         self.0 & rule.bit() != 0
     }
 
     /// Returns the objections of the other rules.
     pub const fn without(self, rule: Rule) -> Self {
+        self.without_any(AnyRule::Base(rule))
+    }
+
+    /// Like [`Objections::without`], for any rule.
+    pub const fn without_any(self, rule: AnyRule) -> Self {
         Self(self.0 & !rule.bit())
     }
 
     const fn require(self, rule: Rule, holds: bool) -> Self {
+        self.require_any(AnyRule::Base(rule), holds)
+    }
+
+    const fn require_any(self, rule: AnyRule, holds: bool) -> Self {
         Self(if holds { self.0 } else { self.0 | rule.bit() })
     }
 }
@@ -143,7 +201,7 @@ mod tests {
 
     #[test]
     fn the_list_has_each_rule_once() {
-        let indexes = Rule::all().map(|rule| rule as usize);
-        assert!(indexes.eq(0..=Rule::SealedData as usize));
+        let indexes = AnyRule::all().map(|rule| rule.bit().ilog2());
+        assert!(indexes.eq(0..=AnyRule::MasterIntact.bit().ilog2()));
     }
 }

@@ -3,9 +3,11 @@
 //! `leases` stops proxies from writing to a deposed master, and `in_sync` tracks the replicas that
 //! have every acknowledged write. `restart`, `data_age` and `unreplicated` detect missing data, and
 //! `loss` decides whether a promotion may proceed without it. These modules gather the evidence and
-//! keep the timers; [`crate::rules`] decides, and `invariants` checks the result.
+//! keep the timers; [`crate::rules`] decides, and `invariants` checks the result. `fence` makes
+//! late orders to servers harmless.
 
 pub(crate) mod data_age;
+mod fence;
 pub(crate) mod in_sync;
 pub(crate) mod invariants;
 pub(crate) mod leases;

@@ -8,6 +8,7 @@ use std::os::fd::AsRawFd;
 use bytes::{Buf, BytesMut};
 use codis_core::resp::{Limits, Value, encode_command};
 use codis_sentinel_proto::DisconnectReason;
+use codis_sentinel_proto::fence::Request;
 use codis_sentinel_proto::ids::CommandId;
 use rustix::net::sockopt::set_tcp_user_timeout;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -15,7 +16,7 @@ use tokio::sync::mpsc;
 
 use super::command::{Expect, Outgoing};
 use super::connect::{self, Opened, Target};
-use super::{HOST_PROBE, News, REPLY_BYTES_MAX, Reporter};
+use super::{HOST_PROBE, News, REPLY_BYTES_MAX, Reporter, fence};
 use crate::tls::Stream;
 
 /// The most commands taken from the queue for one write.
@@ -36,7 +37,51 @@ pub(super) const LIMITS: Limits = Limits {
     depth_max: 8,
 };
 
-pub(super) async fn run(target: Target, mut orders: mpsc::Receiver<Outgoing>, reporter: Reporter) {
+/// Limits of a reply to `CLIENT LIST`. It fits half a million clients.
+const LIST_LIMITS: Limits = Limits {
+    bulk_bytes_max: 256 * 1024 * 1024,
+    ..LIMITS
+};
+
+/// An encoded command or request.
+#[derive(Debug)]
+pub(super) struct Queued {
+    pub(super) id: CommandId,
+    pub(super) bytes: Vec<u8>,
+    pub(super) decoder: Decoder,
+}
+
+impl From<Outgoing> for Queued {
+    fn from(Outgoing { id, bytes, expect }: Outgoing) -> Self {
+        let decoder = Decoder::Command(expect);
+        Self { id, bytes, decoder }
+    }
+}
+
+/// How to read the replies to a [`Queued`].
+#[derive(Debug)]
+pub(super) enum Decoder {
+    Command(Expect),
+    Fence { request: Request, replies: usize },
+}
+
+impl Decoder {
+    const fn changes_role(&self) -> bool {
+        matches!(self, Self::Command(expect) if expect.changes_role())
+    }
+
+    /// Returns `None` while replies are outstanding.
+    fn decode(&self, id: CommandId, values: &[Value], names: bool) -> Option<News> {
+        match self {
+            Self::Command(expect) => (values.len() == expect.count())
+                .then(|| News::Reply(id, expect.reply(values, names))),
+            Self::Fence { request, replies } => (values.len() == *replies)
+                .then(|| News::Response(id, fence::decode(request, values))),
+        }
+    }
+}
+
+pub(super) async fn run(target: Target, mut orders: mpsc::Receiver<Queued>, reporter: Reporter) {
     let Opened {
         mut stream,
         local_ip,
@@ -72,7 +117,7 @@ enum Awaited {
     Ignored,
     Command {
         id: CommandId,
-        expect: Expect,
+        decoder: Decoder,
         values: Vec<Value>,
     },
 }
@@ -95,7 +140,7 @@ impl Wire {
     async fn serve(
         &mut self,
         stream: &mut Stream,
-        orders: &mut mpsc::Receiver<Outgoing>,
+        orders: &mut mpsc::Receiver<Queued>,
         reporter: &Reporter,
     ) -> io::Error {
         loop {
@@ -109,7 +154,7 @@ impl Wire {
     async fn exchange(
         &mut self,
         stream: &mut Stream,
-        orders: &mut mpsc::Receiver<Outgoing>,
+        orders: &mut mpsc::Receiver<Queued>,
         reporter: &Reporter,
     ) -> io::Result<()> {
         let is_limited = self.role_changes > 0;
@@ -161,30 +206,48 @@ impl Wire {
         stream.flush().await
     }
 
-    fn take(&mut self, batch: &mut Vec<Outgoing>) {
-        for Outgoing { id, bytes, expect } in batch.drain(..) {
+    fn take(&mut self, batch: &mut Vec<Queued>) {
+        for Queued { id, bytes, decoder } in batch.drain(..) {
             self.unsent.extend_from_slice(&bytes);
-            self.role_changes += usize::from(expect.changes_role());
+            self.role_changes += usize::from(decoder.changes_role());
             let values = Vec::new();
-            self.unanswered
-                .push_back(Awaited::Command { id, expect, values });
+            self.unanswered.push_back(Awaited::Command {
+                id,
+                decoder,
+                values,
+            });
         }
+    }
+
+    fn next_reply(&mut self) -> io::Result<Option<Value>> {
+        let limits = match self.unanswered.front() {
+            Some(Awaited::Command {
+                decoder: Decoder::Fence { request, .. },
+                ..
+            }) if *request == Request::List => &LIST_LIMITS,
+            Some(_) | None => &LIMITS,
+        };
+        next_value_within(&mut self.unread, limits)
     }
 
     /// Reports every complete reply.
     async fn answer(&mut self, reporter: &Reporter) -> io::Result<()> {
-        while let Some(value) = next_value(&mut self.unread)? {
+        while let Some(value) = self.next_reply()? {
             self.is_answered = true;
             let Some(awaited) = self.unanswered.front_mut() else {
                 return Err(io::Error::other("a reply without a command"));
             };
-            if let Awaited::Command { id, expect, values } = awaited {
+            if let Awaited::Command {
+                id,
+                decoder,
+                values,
+            } = awaited
+            {
                 values.push(value);
-                if values.len() < expect.count() {
+                let Some(news) = decoder.decode(*id, values, self.names) else {
                     continue;
-                }
-                self.role_changes -= usize::from(expect.changes_role());
-                let news = News::Reply(*id, expect.reply(values, self.names));
+                };
+                self.role_changes -= usize::from(decoder.changes_role());
                 reporter.send(news).await;
             }
             self.unanswered.pop_front();
@@ -203,12 +266,16 @@ async fn push(writer: &mut (impl AsyncWrite + Unpin), unsent: &mut BytesMut) -> 
 
 /// Removes the next complete value from a buffer.
 pub(super) fn next_value(buffer: &mut BytesMut) -> io::Result<Option<Value>> {
-    match Value::parse(buffer, &LIMITS) {
+    next_value_within(buffer, &LIMITS)
+}
+
+fn next_value_within(buffer: &mut BytesMut, limits: &Limits) -> io::Result<Option<Value>> {
+    match Value::parse(buffer, limits) {
         Ok(Some((value, length))) => {
             buffer.advance(length);
             Ok(Some(value))
         }
-        Ok(None) if buffer.len() > 2 * REPLY_BYTES_MAX => {
+        Ok(None) if buffer.len() > 2 * limits.bulk_bytes_max => {
             Err(io::Error::other("the reply is too long"))
         }
         Ok(None) => Ok(None),
@@ -247,7 +314,7 @@ mod tests {
                 probes: Default::default(),
             };
             let (outbox, mut orders) = mpsc::channel(1);
-            assert!(outbox.try_send(command).is_ok());
+            assert!(outbox.try_send(command.into()).is_ok());
             let (mut wire, mut stream) = (Wire::default(), Stream::Plain(client.unwrap()));
             wire.serve(&mut stream, &mut orders, &reporter).await
         });

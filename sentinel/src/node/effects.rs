@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use codis_core::addr::Addr;
 use codis_core::topology::{self, Topology};
 use codis_sentinel_proto::event::{Event, Level, Notification};
+use codis_sentinel_proto::fence::Output;
 use codis_sentinel_proto::ids::LinkId;
 use codis_sentinel_proto::{Auth, Command, Effect, Input, ReconfigScript};
 use jiff::Timestamp;
@@ -27,10 +28,16 @@ impl Node {
     /// Executes all pending effects, including those that they cause.
     pub(super) fn execute_effects(&mut self) {
         while self.end != Some(End::Simulated) {
-            let Some(effect) = self.machine.poll_effect() else {
-                return;
-            };
-            self.execute_effect(effect);
+            match self.machine.poll_output() {
+                None => return,
+                Some(Output::Effect(effect)) => self.execute_effect(effect),
+                Some(Output::Request { link, id, request }) => {
+                    if let Some(lost) = self.links.request(link, id, request) {
+                        self.machine.handle_input(self.now(), lost);
+                    }
+                }
+                Some(other) => unreachable!("{other:?} is not executed"),
+            }
         }
     }
 

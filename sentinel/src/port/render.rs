@@ -54,6 +54,10 @@ pub fn integer(count: usize) -> Value {
 
 /// Renders an entry of `SENTINEL MASTERS`.
 pub fn master(view: &MasterView) -> Value {
+    master_fields(view).into()
+}
+
+pub(super) fn master_fields(view: &MasterView) -> Map {
     let MasterView {
         instance,
         role,
@@ -117,7 +121,7 @@ pub fn master(view: &MasterView) -> Value {
         map.millis("restart-loss-time", *age);
     }
     add_witness(&mut map, witness);
-    map.into()
+    map
 }
 
 fn add_obstacles(map: &mut Map, view: &MasterView) {

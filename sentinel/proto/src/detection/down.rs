@@ -131,7 +131,7 @@ impl Master {
                     true => settings.down_after,
                     false => settings.down_after + 2 * core.timing.info_period,
                 };
-                let wrong_role = (server.role == Role::Replica && !self.awaits_opening())
+                let wrong_role = (server.role == Role::Replica && !self.awaits_role(core))
                     .then(|| server.role_since + patience);
                 let lost_data = self
                     .restarts
@@ -143,6 +143,12 @@ impl Master {
                 sooner(sooner(lost_data, refuses), sooner(wrong_role, rebooted))
             }
         }
+    }
+
+    /// Returns true if only a leader's order can make the master usable. S_DOWN would prevent the
+    /// election for that.
+    fn awaits_role(&self, core: &Core) -> bool {
+        self.awaits_opening() || (self.needs_reopening(core) && !self.has_member())
     }
 
     /// Returns when a restarted master has been loading for too long while a replica has all its
@@ -304,7 +310,7 @@ impl Master {
     pub(crate) fn write_unfit_at(&self, core: &Core) -> Option<Time> {
         let (link, held_until) = (self.server.node.link, self.writes_held_until());
         let at = self.writes.unfit_at(core, link, &self.settings, held_until);
-        at.filter(|_| !self.awaits_opening() && !self.is_irreplaceable(core))
+        at.filter(|_| !self.awaits_role(core) && !self.is_irreplaceable(core))
     }
 
     /// Returns true if elections would promote no replica. They would only stop the leases, and so
@@ -350,6 +356,10 @@ impl Master {
 
     /// Handles the master's reply to a write probe.
     pub(crate) fn note_probe(&mut self, core: &mut Core, probe: WriteProbe) {
+        if self.awaits_opening() {
+            // Its refusals would make it S_DOWN at the moment that it is opened.
+            return;
+        }
         if let Some(why) = self.writes.note_probe(core.awake(), probe) {
             let payload = format!("{} #{}", self.describe(&Who::Master), why.as_str());
             self.emit(core, "+master-write-check-blind", payload);

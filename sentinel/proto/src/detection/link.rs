@@ -17,6 +17,7 @@ use crate::ids::{CommandId, LinkId};
 use crate::input::{Channel, DisconnectReason};
 use crate::schedule::{MasterId, User, sooner};
 
+mod fence;
 mod identity;
 mod latency;
 mod outbox;
@@ -27,6 +28,7 @@ mod reach;
 mod recheck;
 mod refusals;
 
+pub(crate) use fence::{RETRY_PERIOD, Step};
 pub(crate) use outbox::Outbox;
 pub(crate) use pace::Pace;
 pub(crate) use refusals::Refusals;
@@ -51,6 +53,7 @@ pub(crate) enum Purpose {
     OrderProbe,
     ScriptKill,
     WriteProbe,
+    Fence(Step),
 }
 
 /// The context of an IS-MASTER-DOWN-BY-ADDR request.
@@ -107,6 +110,7 @@ pub(crate) struct Link {
     pub(crate) pending: BTreeMap<CommandId, Purpose>,
     pub(crate) ping: ping::Ping,
     pub(crate) identity: identity::Identity,
+    pub(crate) fence: fence::Fence,
     /// The local address of the command connection.
     pub(crate) local_ip: String,
     /// The number of command connections opened so far.
@@ -143,6 +147,7 @@ impl Link {
             pending: BTreeMap::new(),
             ping: ping::Ping::default(),
             identity: identity::Identity::default(),
+            fence: fence::Fence::default(),
             local_ip: String::new(),
             opened: 0,
             attempts: 0,
@@ -180,6 +185,10 @@ impl Link {
         command.is_some_and(|id| self.pending.contains_key(&id))
     }
 
+    fn has_room(&self) -> bool {
+        self.is_up() && self.pending.len() < PENDING_MAX * self.users.len().max(1)
+    }
+
     /// Sends a command, unless the link is down, full, or not yet trusted with it.
     pub(crate) fn send(
         &mut self,
@@ -187,8 +196,7 @@ impl Link {
         purpose: Purpose,
         command: Command,
     ) -> Option<CommandId> {
-        let is_full = self.pending.len() >= PENDING_MAX * self.users.len().max(1);
-        if !self.is_up() || is_full || !self.identity.allows(&command) {
+        if !self.has_room() || !self.identity.allows(&command) {
             return None;
         }
         out.commands += 1;
@@ -246,6 +254,7 @@ impl Link {
                 self.note_refusal(awake, reason);
                 self.forget_hang();
                 self.identity.reset();
+                self.fence.reset();
                 self.down_since.get_or_insert(awake);
                 self.pending
                     .retain(|_, purpose| *purpose == Purpose::WriteProbe);

@@ -15,7 +15,9 @@ use codis_core::time::Time;
 use crate::core::Core;
 use crate::detection::link::Link;
 use crate::ids::SentinelId;
+use crate::instance::Replica;
 use crate::master::Master;
+use crate::master::candidacy::YIELD_TIME;
 use crate::master::course::{Course, Failover, Stage};
 use crate::rules::epochs;
 use crate::schedule::{Key, Who, sooner};
@@ -23,9 +25,6 @@ use crate::schedule::{Key, Who, sooner};
 /// How long a candidate waits for the master to refuse one more connection. A host that refused the
 /// last one answers in a round trip, so this costs time only when the master is back.
 const PROBE_MAX: Duration = Duration::from_millis(100);
-/// How much later a sentinel starts if it reaches no replica. It could promote none, and its voters
-/// would wait for it.
-const CUT_OFF_DELAY: Duration = Duration::from_millis(250);
 /// How often a sentinel checks whether a pause has ended while the master is down.
 const PAUSE_CHECK: Duration = Duration::from_millis(250);
 /// How often a candidate checks whether votes are still being written.
@@ -90,7 +89,7 @@ impl Master {
         if self.candidacy.passive_until() > core.now {
             return Some(self.candidacy.passive_until());
         }
-        let at = core.now + self.peers.candidacy_delay(core, &self.name) + self.cut_off_delay();
+        let at = core.now + self.peers.candidacy_delay(core, &self.name) + self.cut_off_delay(core);
         let link = self.server.node.link;
         let is_probing = core.links.get_mut(&link).is_some_and(Link::probe_again);
         if is_probing {
@@ -105,11 +104,17 @@ impl Master {
         None
     }
 
-    fn cut_off_delay(&self) -> Duration {
-        let mut replicas = self.replicas.values();
-        match self.replicas.is_empty() || replicas.any(|it| it.server.node.s_down.is_none()) {
+    /// Returns how much later this sentinel starts if it reaches no member, or no replica at all.
+    /// It could promote none, and its voters would wait for it.
+    fn cut_off_delay(&self, core: &Core) -> Duration {
+        let has_member = self.members().next().is_some();
+        let is_promotable = |replica: &Replica| {
+            !replica.server.node.is_lost(core) && (!has_member || self.in_sync.is_member(replica))
+        };
+        let has_path = self.replicas.is_empty() || self.replicas.values().any(is_promotable);
+        match has_path && !self.candidacy.has_yielded_failover() {
             true => Duration::ZERO,
-            false => CUT_OFF_DELAY,
+            false => YIELD_TIME,
         }
     }
 

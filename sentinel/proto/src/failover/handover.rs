@@ -64,7 +64,7 @@ impl Master {
             return self.end_hand_over(core, "-failover-abort-master-timeout");
         }
         let link = self.server.node.link;
-        if core.stall.is_tilt() || !core.link_is_up(link) {
+        if core.stall.is_tilt() || !core.link_is_up(link) || !self.clear_promotion(core, to) {
             return Next::At(Some(until));
         }
         let Some(listed) = self.ready_at_master(core, to) else {
@@ -76,7 +76,9 @@ impl Master {
             to: listed,
             timeout: pause.min(left - left / REST_PART),
         };
-        let Some(sent) = core.send(link, Purpose::HandOver, command) else {
+        let epoch = self.order_epoch();
+        let Some(sent) = self.send_order(core, &Who::Master, epoch, Purpose::HandOver, command)
+        else {
             return Next::At(Some(until));
         };
         let who = Who::Replica(to.clone());
@@ -141,7 +143,7 @@ impl Master {
         let gone = lost || self.server.node.s_down.is_some();
         if is_master && (self.server.role == Role::Replica || gone) && !core.stall.is_tilt() {
             let link = replica.server.node.link;
-            if self.awaits_marker(core, link) && core.now < until {
+            if self.awaits_marker(core, &to, link) && core.now < until {
                 return Next::At(Some(until));
             }
             self.promoted(core, &to, &[]);
@@ -173,16 +175,15 @@ impl Master {
 
     /// With leases, sends the promotion and its marker to the server that has taken over. Returns
     /// true until that is answered: proxies drop the messages that precede the marker.
-    fn awaits_marker(&mut self, core: &mut Core, link: LinkId) -> bool {
-        let Course::Failover(failover) = &mut self.course else {
-            return false;
-        };
-        if failover.marker.is_none() && !self.settings.lease.is_zero() {
-            let command = Command::Reconfigure { follow: None };
-            failover.marker = core.send(link, Purpose::Reconfigure, command);
+    fn awaits_marker(&mut self, core: &mut Core, to: &Addr, link: LinkId) -> bool {
+        let mut marker = self.failover().and_then(|failover| failover.marker);
+        if marker.is_none() && !self.settings.lease.is_zero() {
+            marker = self.send_promotion(core, &Who::Replica(to.clone()));
         }
-        let sent = failover.marker.zip(core.link(link));
-        sent.is_some_and(|(command, link)| link.waits_for(Some(command)))
+        if let Course::Failover(failover) = &mut self.course {
+            failover.marker = marker;
+        }
+        core.link(link).is_some_and(|link| link.waits_for(marker))
     }
 
     /// Records that the master has processed `FAILOVER`, so later INFO replies reflect it.

@@ -6,21 +6,16 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::Purpose;
-use crate::effect::Command;
 use crate::failover::steps::LEAD_TIME_MAX;
-use crate::ids::CommandId;
 use crate::info::Role;
 use crate::instance::{Reconf, Replica};
 use crate::master::Master;
-use crate::master::course::{Course, Failover, Order, Stage};
+use crate::master::course::{Course, Failover, Stage};
 use crate::rules::{epochs, sets};
 use crate::schedule::{Key, Who, sooner};
 
 /// How long a replica may follow an earlier address of its master.
 const MOVED_AFTER: Duration = Duration::from_secs(1);
-/// The minimum time between two `SLAVEOF` commands to one replica.
-const ORDER_PAUSE: Duration = Duration::from_secs(1);
 /// How long a hello counts as a sentinel's current view. Hellos are sent every 2 s.
 const HELLO_FRESH: Duration = Duration::from_secs(5);
 /// An election has led to a promotion within this time, or never will. It is longer than
@@ -99,78 +94,6 @@ impl Master {
         for addr in left.map(|(addr, _)| addr.clone()).collect::<Vec<_>>() {
             self.order_to_follow(core, &addr, Some("+slave-reconf-sent-be"));
         }
-    }
-
-    fn master_to_follow(&self, core: &Core) -> Addr {
-        core.hosts
-            .for_replicas(self.course.promoted().unwrap_or(self.addr()))
-    }
-
-    /// Points a replica at the master, emits `event` and requests INFO. Returns false if the
-    /// command cannot be sent.
-    pub(crate) fn order_to_follow(
-        &mut self,
-        core: &mut Core,
-        addr: &Addr,
-        event: Option<&'static str>,
-    ) -> bool {
-        let follow = Some(self.master_to_follow(core));
-        // The counters of a member may already show a skipped write.
-        let members = self.in_sync.set().map(|it| &it.members);
-        let is_outside = members.is_some_and(|all| all.iter().all(|it| it.addr != *addr));
-        let Some(replica) = self.replicas.get_mut(addr) else {
-            return false;
-        };
-        let command = Command::Reconfigure { follow };
-        let link = replica.server.node.link;
-        if is_outside && replica.info().is_some_and(|it| it.has_expected_errors) {
-            core.send(link, Purpose::ResetStats, Command::ResetStats);
-        }
-        if core.send(link, Purpose::Reconfigure, command).is_none() {
-            return false;
-        }
-        replica.ordered_until = Some(core.now + ORDER_PAUSE);
-        let who = Who::Replica(addr.clone());
-        if let Some(event) = event {
-            self.emit_for(core, event, &who);
-        }
-        self.ask_info_now(core, &who);
-        true
-    }
-
-    /// Handles the reply to a role change. A rejected transaction is retried as single commands.
-    pub(crate) fn reconfigured(
-        &mut self,
-        core: &mut Core,
-        who: &Who,
-        (purpose, command): (Purpose, CommandId),
-        result: Result<(), String>,
-    ) {
-        let refused = purpose == Purpose::Reconfigure && result.is_err();
-        if !(refused && self.reconfigure_singly(core, who, command)) {
-            self.order_answered(core, command, result);
-        }
-        core.touch(Key::Master(self.id));
-    }
-
-    /// Resends a role change without a transaction. Returns false if it cannot be sent.
-    fn reconfigure_singly(&mut self, core: &mut Core, who: &Who, refused: CommandId) -> bool {
-        let Some(server) = self.server_of(who) else {
-            return false;
-        };
-        let link = server.node.link;
-        let chosen = self.course.chosen();
-        let follow = match who {
-            Who::Replica(addr) if chosen != Some(addr) => Some(self.master_to_follow(core)),
-            Who::Replica(_) | Who::Master | Who::Peer(_) => None,
-        };
-        let command = Command::ReconfigureSingly { follow };
-        let Some(sent) = core.send(link, Purpose::ReconfigureSingly, command) else {
-            return false;
-        };
-        self.course.update_order(refused, Order::Sent(sent));
-        self.ask_info_now(core, who);
-        true
     }
 
     /// Updates a replica's reconfiguration state from its latest INFO.

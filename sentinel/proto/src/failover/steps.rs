@@ -19,8 +19,7 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::{Link, Purpose};
-use crate::effect::Command;
+use crate::detection::link::Link;
 use crate::election::leader::Tally;
 use crate::failover::catch_up::Progress;
 use crate::ids::{CommandId, LinkId};
@@ -39,6 +38,10 @@ const FINAL_OFFSETS_MAX: Duration = Duration::from_millis(500);
 /// With leases, the leader of a switchover waits this long after the last promotion. Proxies need
 /// the time to subscribe at the replicas, and cannot delay the votes until they have a lease.
 const TENURE_MIN: Duration = Duration::from_millis(300);
+/// How long the fence may delay a promotion before the leader resigns, besides round trips.
+const CLEARANCE_MAX: Duration = Duration::from_millis(500);
+/// The round trips of the mark, the question, the list and the kills.
+const CLEARANCE_ROUND_TRIPS: u32 = 4;
 /// The most refusals that are listed in the event when no replica can be promoted.
 const REASONS_MAX: usize = 8;
 /// An upper bound on the steps in one sweep.
@@ -151,7 +154,9 @@ impl Master {
                 if self.compares_acks() {
                     fresh_by = core.now + FINAL_OFFSETS_MAX;
                 }
-                if self.compares_acks() || self.in_sync.set().is_some() {
+                // The fence requests its own reports.
+                let needs_reports = self.compares_acks() || self.in_sync.set().is_some();
+                if needs_reports && !self.uses_fence(core) {
                     for addr in self.replicas.addrs() {
                         self.ask_info_now(core, &Who::Replica(addr));
                     }
@@ -196,6 +201,9 @@ impl Master {
             let payload = format!("{inst} #{text}");
             self.abort_with(core, "-failover-abort-no-good-slave", payload);
             self.candidacy.note_no_replica(core.now);
+            if !failover.forced {
+                self.release_voters(core, failover.epoch);
+            }
             return Next::Again;
         };
         if !failover.coordinated {
@@ -224,11 +232,22 @@ impl Master {
     }
 
     fn send_slaveof_noone(&mut self, core: &mut Core, to: &Addr, until: Time, first: bool) -> Next {
-        let Some(link) = self.candidate_link(core, to, until) else {
+        if self.candidate_link(core, to, until).is_none() {
+            let has_answered = self
+                .replicas
+                .get(to)
+                .is_some_and(|it| self.is_fenced(core, &it.server));
+            if first && has_answered && self.uses_fence(core) {
+                // The other sentinels have not cleared the order, which is no fault of the replica.
+                return self.resign(core);
+            }
             return self.fail_candidate(core, to);
-        };
+        }
         if core.stall.is_tilt() {
             return Next::At(Some(until));
+        }
+        if !self.clear_promotion(core, to) {
+            return self.await_clearance(core, to, until);
         }
         if !self.may_still_promote(to) {
             // As a master, it would erase the data of the replicas that already follow it.
@@ -237,12 +256,11 @@ impl Master {
         if let Err(breach) = self.check_promotion(core, to) {
             return self.abort_for_breach(core, breach);
         }
-        let command = Command::Reconfigure { follow: None };
-        let Some(sent) = core.send(link, Purpose::Reconfigure, command) else {
+        let who = Who::Replica(to.clone());
+        let Some(sent) = self.send_promotion(core, &who) else {
             return Next::At(Some(until));
         };
         self.config.add_former(to);
-        let who = Who::Replica(to.clone());
         self.ask_info_now(core, &who);
         if first {
             self.emit_for(core, "+failover-state-wait-promotion", &who);
@@ -250,6 +268,38 @@ impl Master {
         let order = Order::Sent(sent);
         let to = to.clone();
         self.enter(core, Stage::WaitPromotion { to, until, order });
+        Next::At(Some(until))
+    }
+
+    /// Returns true once the fence allows the promotion of `to`. A switchover also waits for the
+    /// old master, whose order must precede the end of its pause.
+    pub(crate) fn clear_promotion(&mut self, core: &mut Core, to: &Addr) -> bool {
+        let is_paused = self.selection.paused_by().is_some() && !self.server.node.is_lost(core);
+        let servers = [
+            Some(Who::Replica(to.clone())),
+            is_paused.then_some(Who::Master),
+        ];
+        servers.iter().flatten().all(|who| {
+            self.clear_order(core, who, self.order_epoch())
+                && self
+                    .server_of(who)
+                    .is_some_and(|it| self.is_fenced(core, it))
+        })
+    }
+
+    /// Waits for the fence, or resigns if another sentinel may have a better path to the replica.
+    fn await_clearance(&mut self, core: &mut Core, to: &Addr, until: Time) -> Next {
+        let (Some(failover), Some(replica)) = (self.failover(), self.replicas.get(to)) else {
+            return Next::At(Some(until));
+        };
+        let is_unsent = matches!(failover.stage, Stage::SendSlaveofNoOne { .. });
+        let patience = CLEARANCE_MAX + replica.server.node.round_trip(core) * CLEARANCE_ROUND_TRIPS;
+        let is_overdue = is_unsent && !failover.forced && core.age(failover.since) >= patience;
+        // If the next leaders fare no better, the replica is slow, and gets the whole time.
+        if is_overdue && !self.candidacy.has_yielded_failover() {
+            self.candidacy.yield_failover();
+            return self.resign(core);
+        }
         Next::At(Some(until))
     }
 

@@ -4,8 +4,7 @@ use codis_core::addr::Addr;
 use codis_core::guard::gaps::{Tenure, process_of};
 
 use crate::core::Core;
-use crate::detection::link::Purpose;
-use crate::effect::{Command, Effect, ReconfigScript};
+use crate::effect::{Effect, ReconfigScript};
 use crate::info::Role;
 use crate::instance::{Node, Reconf, Replica, Server};
 use crate::master::Master;
@@ -63,8 +62,7 @@ impl Master {
         }
         if coordinated && !is_marked {
             // It is already a master, but must still rewrite its config and disconnect its clients.
-            let command = Command::Reconfigure { follow: None };
-            core.send(self.server.node.link, Purpose::Reconfigure, command);
+            self.send_promotion(core, &Who::Master);
         }
         // It may have taken writes while it was away. Those are reported before it is converted.
         let needs_comparison = has_returned && self.may_have_unreplicated(&old);

@@ -28,6 +28,8 @@ const LOST_MAX: u32 = 16;
 /// The range of the backoff after a failover that found no replica to promote.
 const NO_REPLICA_BACKOFF_MIN: Duration = Duration::from_secs(1);
 const NO_REPLICA_BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// The head start that other sentinels get from one that may be unable to finish as a leader.
+pub(crate) const YIELD_TIME: Duration = Duration::from_millis(250);
 
 /// The backoff of this sentinel as a candidate.
 #[derive(Debug)]
@@ -38,6 +40,12 @@ pub(crate) struct Candidacy {
     lost: u32,
     /// Consecutive failovers that found no replica to promote.
     without_replica: u32,
+    /// The end of the backoff after our own last failover, which no peer's resignation shortens.
+    retry_at: Time,
+    /// No re-election of the master starts before this time.
+    yields_until: Time,
+    /// A failover of this outage was left to another sentinel.
+    has_yielded_failover: bool,
 }
 
 impl Candidacy {
@@ -46,6 +54,9 @@ impl Candidacy {
             passive_until: now,
             lost: 0,
             without_replica: 0,
+            retry_at: now,
+            yields_until: now,
+            has_yielded_failover: false,
         }
     }
 
@@ -110,11 +121,34 @@ impl Candidacy {
     pub(crate) fn note_no_replica(&mut self, now: Time) {
         let backoff = NO_REPLICA_BACKOFF_MIN * 2_u32.pow(self.without_replica.min(8));
         self.without_replica += 1;
-        self.passive_until = now + backoff.min(NO_REPLICA_BACKOFF_MAX);
+        self.retry_at = now + backoff.min(NO_REPLICA_BACKOFF_MAX);
+        self.passive_until = self.retry_at;
+    }
+
+    pub(crate) const fn has_yielded_failover(&self) -> bool {
+        self.has_yielded_failover
+    }
+
+    pub(crate) const fn yield_failover(&mut self) {
+        self.has_yielded_failover = true;
+    }
+
+    pub(crate) const fn yields_until(&self) -> Time {
+        self.yields_until
+    }
+
+    pub(crate) fn note_resigned(&mut self, now: Time) {
+        self.yields_until = now + YIELD_TIME;
+    }
+
+    /// Ends the time that [`Self::defer_to_peer`] has left to another sentinel.
+    pub(crate) const fn stop_deferring(&mut self) {
+        self.passive_until = self.retry_at;
     }
 
     /// Resets the failure counts. A backoff in progress continues.
     pub(crate) const fn clear_failures(&mut self) {
         (self.lost, self.without_replica) = (0, 0);
+        self.has_yielded_failover = false;
     }
 }

@@ -120,6 +120,12 @@ impl Course {
             })
     }
 
+    /// Returns our epoch while [`Self::is_leading`].
+    pub(crate) fn leading_epoch(&self) -> Option<Epoch> {
+        let failover = self.failover()?;
+        self.is_leading().then_some(failover.epoch)
+    }
+
     /// Returns true if the master was ordered to hand over, and the result is not known yet.
     pub(crate) fn hands_over(&self) -> bool {
         let failover = self.failover();

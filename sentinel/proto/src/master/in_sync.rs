@@ -15,7 +15,7 @@ use crate::info::{Info, Role};
 use crate::instance::{Replica, Server};
 use crate::master::probe::Probe;
 use crate::master::replicas::Replicas;
-use crate::rules::sets;
+use crate::rules::{fence, sets};
 
 /// The most tickets of proxies that are checked at a time.
 const TICKETS_MAX: usize = 4096;
@@ -53,8 +53,12 @@ pub(crate) struct InSync {
     planned: Option<PlannedChange>,
     /// Elections that this sentinel has opened since the adoption.
     attempts: u32,
-    /// The election in which this sentinel has ordered a parked master to open.
+    /// The election in which this sentinel has ordered the master to take that role.
     opened_at: Option<Epoch>,
+    /// The master's replication id before that order, if it had all acknowledged writes.
+    reopened_from: Option<String>,
+    /// All servers and sentinels support the order fence.
+    is_fenced: bool,
 }
 
 /// An election that is planned to change the set.
@@ -122,26 +126,43 @@ impl InSync {
         let both = self.set().zip(replica.info());
         both.is_some_and(|(set, info)| {
             sets::is_member(set, self.parent.as_ref(), info.report()).is_empty()
-                && !self.awaits_demotion(info)
+                && (self.is_fenced || !self.awaits_demotion(info))
         })
     }
 
-    /// Returns true if a restarted server has all acknowledged writes from its sealed files.
+    /// Returns true if a server has all acknowledged writes, although the set does not name its
+    /// process or stream: it has restarted from sealed files, or is the reopened master.
     pub(crate) fn is_whole(&self, server: &Server) -> bool {
         let both = self.set().zip(server.info.as_ref());
-        both.is_some_and(|(set, (_, info))| server.loaded.is_whole(set, self.parent.as_ref(), info))
+        both.is_some_and(|(set, (_, info))| {
+            let continues = |history| fence::is_reopened(set, history, info.report()).is_empty();
+            server.loaded.is_whole(set, self.parent.as_ref(), info)
+                || self.reopened_from().is_some_and(continues)
+        })
     }
 
     pub(crate) const fn opened_at(&self) -> Option<Epoch> {
         self.opened_at
     }
 
-    pub(crate) const fn note_opening(&mut self, epoch: Epoch) {
-        self.opened_at = Some(epoch);
+    pub(crate) fn reopened_from(&self) -> Option<&str> {
+        self.reopened_from.as_deref()
     }
 
-    /// Returns true if the previous master has not become a replica yet. That command may still
-    /// arrive, and would undo a promotion.
+    pub(crate) fn note_opening(&mut self, epoch: Epoch, reopened_from: Option<String>) {
+        (self.opened_at, self.reopened_from) = (Some(epoch), reopened_from);
+    }
+
+    pub(crate) const fn parent(&self) -> Option<&InSyncSet> {
+        self.parent.as_ref()
+    }
+
+    pub(crate) const fn set_fenced(&mut self, is_fenced: bool) {
+        self.is_fenced = is_fenced;
+    }
+
+    /// Returns true if the previous master has not become a replica yet. Without the fence, that
+    /// command may still arrive, and would undo a promotion.
     fn awaits_demotion(&self, member: &Info) -> bool {
         let parent = self.parent.as_ref();
         member.role == Role::Master && parent.is_some_and(|it| it.history == member.data.history)

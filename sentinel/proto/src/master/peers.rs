@@ -1,6 +1,7 @@
 //! The other sentinels that monitor a master.
 
 mod opinion;
+mod promises;
 mod rank;
 
 use std::collections::BTreeMap;
@@ -38,6 +39,7 @@ pub(crate) struct Peer {
     created: Time,
     last_hello: Option<LastHello>,
     answers: Answers,
+    promises: promises::Questions,
 }
 
 /// The contents of a sentinel's last hello.
@@ -80,6 +82,7 @@ impl Peers {
             created: now,
             last_hello: None,
             answers: Answers::default(),
+            promises: promises::Questions::default(),
         };
         let before = self.known.insert(id, peer);
         assert!(before.is_none(), "a sentinel is added once");

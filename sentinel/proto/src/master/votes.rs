@@ -138,6 +138,11 @@ impl Votes {
         self.skip_to(epoch);
     }
 
+    /// Records that the leader of the last vote no longer acts. The vote stays binding.
+    pub(crate) fn note_resignation(&mut self) {
+        (self.leader, self.cast_at) = (None, None);
+    }
+
     pub(crate) fn forget_leader(&mut self) {
         self.leader = None;
     }

@@ -3,11 +3,12 @@
 //!
 //! [`change`] decides when and how the set changes, [`joiners`] which replicas may join, [`keep`]
 //! which members a failover keeps, and [`vouch`] answers proxies that wait for a member.
-//! [`resume`] continues after a clean stop of all servers.
+//! [`resume`] continues after a clean stop of all servers, and [`open`] gives a master its role.
 
 mod change;
 mod joiners;
 mod keep;
+mod open;
 mod resume;
 mod vouch;
 

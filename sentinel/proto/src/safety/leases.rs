@@ -186,7 +186,7 @@ impl Master {
     }
 
     /// Schedules a re-election if an open vote blocks a request. Its leader may be gone.
-    fn plan_confirmation(&mut self, core: &mut Core) {
+    pub(crate) fn plan_confirmation(&mut self, core: &mut Core) {
         let epoch = self.config.epoch();
         if self.needs_confirmation(core) && self.leases.plan_confirmation(core, &self.votes, epoch)
         {
@@ -267,7 +267,7 @@ impl Master {
 
     /// Starts to re-elect the current master if votes block its leases. Returns when that is due.
     pub(crate) fn confirm_if_due(&mut self, core: &mut Core) -> Option<Time> {
-        let at = self.leases.confirm_at()?;
+        let at = self.leases.confirm_at()?.max(self.candidacy.yields_until());
         let is_there = core.link_is_up(self.server.node.link) && self.server.info.is_some();
         if !self.needs_confirmation(core) || !is_there || self.has_missed_failover() {
             // The next refused lease request schedules it again.

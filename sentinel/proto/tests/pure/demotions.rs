@@ -45,8 +45,9 @@ fn a_returning_master_rejoins_after_an_election_without_a_result() {
     world.revive(1);
     world.until(ms(7500), "a demotion", |it| follows(it, 1, 2));
     assert!(world.now.since(voted_at) > ms(5000));
-    let is_open = |n| world.votes.contains_key(&(n, epoch)) && world.config_epoch(n) < epoch;
-    assert!((0..3).all(is_open));
+    // The open votes have blocked the order, and no proxy has asked for the re-election.
+    let is_settled = |n| world.votes.contains_key(&(n, epoch)) && world.config_epoch(n) > epoch;
+    assert!((0..3).all(is_settled));
     world.until(ms(5000), "it joins", |it| {
         let set = it.sentinels[0].machine.in_sync_set(NAME);
         set.is_some_and(|set| set.addrs() == [server(1)])

@@ -4,16 +4,23 @@
 //! of a report, and accepts a rule that is too strict.
 
 mod epochs;
+mod fence;
 mod policy;
 mod sets;
 
 use codis_sentinel_proto::rules::epochs::{CastVote, may_release};
-use codis_sentinel_proto::rules::{Objections, Rule};
+use codis_sentinel_proto::rules::{AnyRule, Objections, Rule};
 
 /// Asserts that exactly these rules object, in the order of [`Rule::all`].
 #[track_caller]
 fn check(objections: Objections, expected: &[Rule]) {
-    let found = Rule::all().filter(|it| objections.contains(*it));
+    let expected = expected.iter().copied().map(AnyRule::Base);
+    check_any(objections, &Vec::from_iter(expected));
+}
+
+#[track_caller]
+fn check_any(objections: Objections, expected: &[AnyRule]) {
+    let found = AnyRule::all().filter(|it| objections.contains_any(*it));
     assert_eq!(Vec::from_iter(found), expected);
     assert_eq!(objections.is_empty(), expected.is_empty());
 }

@@ -12,6 +12,7 @@ use codis_core::history::Record;
 use codis_core::time::Time;
 use codis_core::topology::Topology;
 use codis_sentinel_proto::effect::Command;
+use codis_sentinel_proto::fence::{Output, Request, Response};
 use codis_sentinel_proto::ids::{CommandId, LinkId, PersistId, RequestId, SentinelId};
 use codis_sentinel_proto::persist::{PersistedMaster, Snapshot};
 use codis_sentinel_proto::settings::{MasterSettings, Settings};
@@ -43,6 +44,7 @@ pub fn sentinel_id(n: usize) -> SentinelId {
 }
 
 mod ask;
+mod fence;
 mod wire;
 
 type Socket = (usize, LinkId, Channel);
@@ -54,6 +56,8 @@ enum Arrival {
     OnSocket(Socket, u64, Input),
     Command(Socket, u64, CommandId, Command),
     Persisted(usize, u64, PersistId, Box<Snapshot>),
+    Request(Socket, u64, CommandId, Request),
+    Response(Socket, u64, CommandId, Response),
     Sync(Addr),
     HandOver(Addr),
     GiveUp(Addr),
@@ -100,6 +104,7 @@ pub struct World {
     pub refused: BTreeSet<(usize, Addr)>,
     /// The most segments that TCP sends without an acknowledgement.
     pub window: u32,
+    pub clients: fence::Clients,
     /// The last acknowledgement on each probed connection, and the probes since.
     probes: BTreeMap<u64, (Time, u32)>,
     sockets: BTreeMap<Socket, (u64, Addr)>,
@@ -136,6 +141,7 @@ impl World {
             cut: BTreeSet::new(),
             refused: BTreeSet::new(),
             window: 10,
+            clients: fence::Clients::default(),
             probes: BTreeMap::new(),
             sockets: BTreeMap::new(),
             asked: BTreeMap::new(),
@@ -182,7 +188,8 @@ impl World {
             announce_ip: None,
             seed: seed.wrapping_mul(31).wrapping_add(n as u64),
         };
-        let machine = Machine::new(self.now, settings, snapshot.clone());
+        let mut machine = Machine::new(self.now, settings, snapshot.clone());
+        machine.enable_fence();
         let life = self.sentinels.get(n).map_or(0, |old| old.life + 1);
         let sentinel = Sentinel {
             machine,
@@ -378,7 +385,8 @@ impl World {
                 let Some((present, to)) = self.sockets.get(&socket).cloned() else {
                     return;
                 };
-                if present == generation && self.reachable(socket.0, &to) {
+                let arrives = present == generation && self.reachable(socket.0, &to);
+                if arrives && !self.clients.holds(generation, &to, &command) {
                     self.execute(socket, generation, &to, id, command);
                 }
             }
@@ -395,6 +403,8 @@ impl World {
                 }
                 self.feed(n, Input::Persisted { id, ok });
             }
+            Arrival::Request(socket, client, id, it) => self.serve(socket, client, id, it),
+            Arrival::Response(socket, client, id, it) => self.deliver(socket, client, id, it),
             Arrival::HandOver(addr) => self.change_places(&addr),
             Arrival::GiveUp(addr) if self.servers[&addr].stuck => {}
             Arrival::GiveUp(addr) => self.servers.get_mut(&addr).unwrap().hands_over = None,

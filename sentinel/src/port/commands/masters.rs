@@ -1,5 +1,6 @@
 //! Queries about masters, replicas and sentinels.
 
+use codis_core::orders::UNFENCED_FIELD;
 use codis_core::resp::Value;
 use codis_sentinel_proto::machine::OrderError;
 
@@ -9,17 +10,20 @@ use crate::glob;
 
 pub(super) fn masters(context: &Context<'_>) -> Outcome {
     let names = context.machine.master_names();
-    let views = names
-        .iter()
-        .filter_map(|n| context.machine.master(context.now, n));
-    Value::array(views.map(|view| render::master(&view))).into()
+    Value::array(names.iter().filter_map(|name| entry(context, name))).into()
 }
 
 pub(super) fn master(context: &Context<'_>, name: &str) -> Outcome {
-    match context.machine.master(context.now, name) {
-        Some(view) => render::master(&view).into(),
-        None => no_such_master(),
+    entry(context, name).map_or_else(no_such_master, Outcome::from)
+}
+
+fn entry(context: &Context<'_>, name: &str) -> Option<Value> {
+    let mut fields = render::master_fields(&context.machine.master(context.now, name)?);
+    if let Some(unfenced) = context.machine.unfenced(name) {
+        let addrs = Vec::from_iter(unfenced.iter().map(ToString::to_string));
+        fields.text(UNFENCED_FIELD, addrs.join(","));
     }
+    Some(fields.into())
 }
 
 /// Lists the replicas, except those with `replica-announced no`.

@@ -31,6 +31,24 @@ pub(super) fn is_master_down(context: &Context<'_>, words: &[String]) -> Outcome
     }
 }
 
+pub(super) fn promise(context: &mut Context<'_>, name: &str) -> Outcome {
+    match context.machine.promise(context.now, name) {
+        Ok(Epoch(epoch)) => Value::Integer(i64::try_from(epoch).unwrap_or(i64::MAX)).into(),
+        Err(error) => Outcome::error(error.to_string()),
+    }
+}
+
+pub(super) fn resign(context: &mut Context<'_>, words: &[String]) -> Outcome {
+    let [name, epoch] = words else {
+        return not_an_integer();
+    };
+    let Ok(epoch) = epoch.parse().map(Epoch) else {
+        return not_an_integer();
+    };
+    context.machine.note_resignation(context.now, name, epoch);
+    Value::ok().into()
+}
+
 fn not_an_integer() -> Outcome {
     Outcome::error("ERR value is not an integer or out of range")
 }

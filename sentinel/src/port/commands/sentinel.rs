@@ -29,6 +29,8 @@ pub(super) fn run(context: &mut Context<'_>, request: &Request) -> Outcome {
         "history" => history::history(context, &words),
         "topology" => masters::topology(context, &words),
         "is-master-down-by-addr" => queries::is_master_down(context, &words),
+        "promise" => queries::promise(context, first),
+        "resign" => queries::resign(context, &words),
         "candidates" => candidates::candidates(context, first),
         "ckquorum" => queries::ckquorum(context, first),
         "info-cache" => queries::info_cache(context, &words),
@@ -99,12 +101,16 @@ MYID
     Return the id of this sentinel.
 PENDING-SCRIPTS
     List the running and queued scripts.
+PROMISE <name>
+    For senders of role changes: return the higher of the config epoch and the last binding vote.
 REMOVE <name>
     Stop monitoring a master.
 REPLICAS <name>
     Show the state of a master's replicas.
 RESET <pattern>
     Forget replicas and sentinels of the masters with matching names.
+RESIGN <name> <epoch>
+    For sentinels: report that the leader of this epoch has stopped without a result.
 SENTINELS <name>
     Show the state of a master's other sentinels.
 SET <name> <option> <value> [<option> <value> ...]

@@ -18,6 +18,8 @@ const QUICK: &[&str] = &[
     "ping",
     "publish",
     "sentinel|is-master-down-by-addr",
+    "sentinel|promise",
+    "sentinel|resign",
     "sentinel|slaves",
 ];
 

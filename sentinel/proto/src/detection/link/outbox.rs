@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 
 use crate::effect::Effect;
-use crate::ids::CommandId;
+use crate::fence::{Output, Request};
+use crate::ids::{CommandId, LinkId};
 
 /// The queue of effects that the shell drains.
 #[derive(Default, Debug)]
 pub(crate) struct Outbox {
-    effects: VecDeque<Effect>,
+    outputs: VecDeque<Output>,
     pub(super) commands: u64,
 }
 
@@ -19,10 +20,26 @@ impl Outbox {
     }
 
     pub(crate) fn push(&mut self, effect: Effect) {
-        self.effects.push_back(effect);
+        self.outputs.push_back(Output::Effect(effect));
     }
 
+    pub(super) fn push_request(&mut self, link: LinkId, request: Request) -> CommandId {
+        self.commands += 1;
+        let id = self.last_command();
+        self.outputs
+            .push_back(Output::Request { link, id, request });
+        id
+    }
+
+    pub(crate) fn pop_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// Returns the next effect, for a shell without the fence.
     pub(crate) fn pop(&mut self) -> Option<Effect> {
-        self.effects.pop_front()
+        match self.pop_output()? {
+            Output::Effect(effect) => Some(effect),
+            Output::Request { .. } => panic!("a shell with the fence must call poll_output"),
+        }
     }
 }

@@ -1,7 +1,8 @@
 //! Changes of the in-sync set. Each is an election that confirms the master at a new epoch.
 //!
 //! The leader decides on the new set only when it has its votes: no lease is valid then, so the
-//! acknowledged writes are final. Whatever it cannot verify in time is left unchanged.
+//! acknowledged writes are final. It names only servers that it has fenced, and resigns if it
+//! cannot verify the master. Without the fence, it then leaves the set unchanged.
 
 use std::time::Duration;
 
@@ -9,19 +10,21 @@ use codis_core::addr::Addr;
 use codis_core::in_sync::{InSyncSet, MEMBERS_MAX, Member, is_id};
 use codis_core::time::Time;
 
+use super::open::REPLACED;
 use crate::core::Core;
-use crate::failover::steps::Next;
+use crate::failover::steps::{LEAD_TIME_MAX, Next};
 use crate::info::Info;
-use crate::instance::Server;
+use crate::instance::{Replica, Server};
 use crate::master::Master;
+use crate::master::candidacy::YIELD_TIME;
 use crate::master::course::{Failover, Stage};
 use crate::master::lag::SAMPLE_PERIOD;
 use crate::master::peers::LastHello;
 use crate::master::probe::Probe;
-use crate::rules::sets;
+use crate::rules::{fence, sets};
 use crate::schedule::Who;
 
-/// How long the leader waits for the master's report, besides a round trip.
+/// How long a leader without the fence waits for the master's report, besides a round trip.
 const MASTER_MAX: Duration = Duration::from_millis(250);
 /// The time between two checks of a probe while writes wait.
 pub(super) const ASK_PERIOD: Duration = Duration::from_millis(2);
@@ -96,7 +99,8 @@ impl Master {
             empty_set(set.min, master).is_some_and(|it| it.master != set.master)
         });
         self.next_min() != self.in_sync.set().map(|set| set.min)
-            || (is_unnamed && self.restarts.lost_data().is_none())
+            || ((is_unnamed || self.awaits_opening()) && self.restarts.lost_data().is_none())
+            || self.needs_reopening(core)
             || members.iter().any(|it| self.is_leaving(core, it))
             || (has_room && self.replicas.values().any(|it| it.joining.is_due()))
     }
@@ -110,16 +114,17 @@ impl Master {
             return None;
         }
         let planned = self.in_sync.planned_change().unwrap_or_else(|| {
-            let delay = self.peers.candidacy_delay(core, &self.name);
+            let delay = self.peers.candidacy_delay(core, &self.name) + self.change_delay(core);
             let planned = self.in_sync.plan_change(core, delay);
             self.ask_info_now(core, &Who::Master);
             planned
         });
         // An election while the master is dead would only delay its failover.
-        if !self.may_open(core, planned.probe) {
+        if !self.is_ready_to_open(core, planned.probe) {
             planned.probe.report(&self.server)?;
         }
         let at = planned.at.max(self.candidacy.passive_until());
+        let at = at.max(self.candidacy.yields_until());
         if at > core.now {
             return Some(at);
         }
@@ -128,19 +133,75 @@ impl Master {
         None
     }
 
+    /// Returns how much later than usual this sentinel opens that election. As the leader, it would
+    /// drop a member that it does not reach. And the hello that explains a demoted master may be in
+    /// flight.
+    fn change_delay(&self, core: &Core) -> Duration {
+        let is_cut_off = self
+            .staying(core)
+            .any(|(_, it)| it.server.node.is_lost(core));
+        match self.uses_fence(core) && (is_cut_off || self.demoted_master().is_some()) {
+            true => YIELD_TIME,
+            false => Duration::ZERO,
+        }
+    }
+
+    /// Returns the members that have no reason to leave.
+    fn staying<'a>(&'a self, core: &'a Core) -> impl Iterator<Item = (&'a Member, &'a Replica)> {
+        let members = self.in_sync.set().into_iter().flat_map(|set| &set.members);
+        members
+            .filter(|member| !self.is_leaving(core, member))
+            .filter_map(|member| Some((member, self.replica_of(core, member)?)))
+    }
+
     /// Starts to verify the set, after this sentinel was elected to confirm the master.
     pub(crate) fn begin_check(&mut self, core: &mut Core, failover: &Failover) -> Next {
         if self.next_min().is_none() && !self.awaits_opening() {
             return self.confirm(core, failover, None);
         }
         let probe = Probe::begin(core);
-        self.ask_info_now(core, &Who::Master);
+        // The fence requests its own reports.
+        if !self.uses_fence(core) {
+            self.ask_info_now(core, &Who::Master);
+        }
         self.enter(core, Stage::CheckSet(probe))
     }
 
-    pub(super) fn has_passed(&self, probe: Probe, master: &Server, replica: &Addr) -> bool {
+    pub(super) fn has_passed(
+        &self,
+        core: &Core,
+        probe: Probe,
+        master: &Server,
+        replica: &Addr,
+    ) -> bool {
         let replica = self.replicas.get(replica);
-        replica.is_some_and(|it| probe.is_passed(master, &it.server))
+        replica.is_some_and(|it| {
+            probe.is_passed(master, &it.server) && self.is_in_place(core, master, it)
+        })
+    }
+
+    /// Returns true if no earlier order can replace a replica's data: it is fenced, and follows no
+    /// other server than `master`.
+    fn is_in_place(&self, core: &Core, master: &Server, replica: &Replica) -> bool {
+        if !self.uses_fence(core) {
+            return true;
+        }
+        let Some(info) = replica
+            .info()
+            .filter(|_| self.is_fenced(core, &replica.server))
+        else {
+            return false;
+        };
+        // The replica may know its master by an address that we do not.
+        let is_alias = |addr: &Addr| {
+            let mut reports = master.info.iter();
+            !self.replicas.contains(addr)
+                && addr != self.addr()
+                && reports.any(|(_, master)| sets::replicates(info.report(), master.report()))
+        };
+        let followed = replica.follows.as_ref();
+        let follows = followed.is_some_and(|addr| *addr == master.node.addr || is_alias(addr));
+        fence::is_in_place(self.in_sync.parent(), info.report(), follows).is_empty()
     }
 
     /// Confirms the master once the evidence for its next set is complete, or its time is over.
@@ -150,6 +211,9 @@ impl Master {
         failover: &Failover,
         mut probe: Probe,
     ) -> Next {
+        if self.uses_fence(core) && self.has_lost_master(core) {
+            return self.resign(core);
+        }
         if let Some(next) = self.open_master(core, failover, probe) {
             return next;
         }
@@ -158,18 +222,36 @@ impl Master {
             Err(missing) => {
                 return match self.wait_for(core, probe, missing) {
                     Some(again) => Next::At(Some(again)),
+                    None if self.uses_fence(core) => self.resign(core),
                     None => self.confirm(core, failover, self.in_sync.set().cloned()),
                 };
             }
         };
         probe.read(&self.server);
         self.course.update(Stage::CheckSet(probe));
-        let Some(joined) = self.await_joiners(core, probe) else {
+        let joined = self.await_joiners(core, probe);
+        let Some(joined) = joined.filter(|_| !self.awaits_member(core, probe)) else {
             return Next::At(Some(core.now + ASK_PERIOD));
         };
         let set = self.next_set(core, &master, &joined);
         self.report_given_up(core);
         self.confirm(core, failover, set)
+    }
+
+    /// Returns true if the master is down, or this sentinel cannot connect to it.
+    fn has_lost_master(&self, core: &Core) -> bool {
+        let (node, awake) = (&self.server.node, core.awake());
+        let link = core.link(node.link);
+        node.s_down.is_some() || !link.is_some_and(|it| it.is_up() || it.is_up_or_reopening(awake))
+    }
+
+    /// Returns true while a member that should stay is not fenced, and is still excused.
+    fn awaits_member(&self, core: &Core, probe: Probe) -> bool {
+        self.staying(core).any(|(_, replica)| {
+            !self.is_fenced(core, &replica.server)
+                && replica.server.node.s_down.is_none()
+                && core.now < self.awaited_until(core, replica, probe.began)
+        })
     }
 
     /// Returns the master's report, if a new set may be based on it.
@@ -183,12 +265,18 @@ impl Master {
         let report = probe.report(&self.server);
         report
             .filter(|_| !has_lost_data && !self.must_yield(core))
+            .filter(|_| self.is_fenced(core, &self.server))
             .ok_or(Missing::Master)
     }
 
-    /// Returns when to look for missing evidence again; `None` if the set stays as it is.
+    /// Returns when to look for missing evidence again; `None` if the time for that is over.
     fn wait_for(&self, core: &Core, probe: Probe, missing: Missing) -> Option<Time> {
-        let until = probe.began + MASTER_MAX + self.server.node.round_trip(core);
+        let limit = if self.uses_fence(core) {
+            LEAD_TIME_MAX
+        } else {
+            MASTER_MAX
+        };
+        let until = probe.began + limit + self.server.node.round_trip(core);
         (core.now < until).then(|| match missing {
             Missing::Comparison => core.now + ASK_PERIOD,
             Missing::Master => until,
@@ -201,7 +289,7 @@ impl Master {
         let limit = joiners().map(|it| self.join_max(core, it)).max();
         let (joined, behind): (Vec<_>, Vec<_>) = joiners()
             .map(|it| it.server.node.addr.clone())
-            .partition(|it| self.has_passed(probe, &self.server, it));
+            .partition(|it| self.has_passed(core, probe, &self.server, it));
         if behind.is_empty() || Some(core.age(probe.began)) >= limit {
             return Some(joined);
         }
@@ -225,13 +313,14 @@ impl Master {
 
     fn next_set(&self, core: &Core, master: &Info, joined: &[Addr]) -> Option<InSyncSet> {
         let mut next = empty_set(self.next_min()?, master)?;
-        if let Some(set) = self
+        if self
             .in_sync
             .set()
-            .filter(|set| sets::continues(&next, *set))
+            .is_some_and(|set| sets::continues(&next, set))
         {
-            let stays = set.members.iter().filter(|it| !self.is_leaving(core, it));
-            next.members.extend(stays.cloned());
+            let staying = self.staying(core);
+            let kept = staying.filter(|(_, replica)| self.is_in_place(core, &self.server, replica));
+            next.members.extend(kept.map(|(member, _)| member.clone()));
         }
         Some(self.with_members(next, joined))
     }
@@ -260,8 +349,13 @@ impl Master {
             None if self.has_old_disk() => {
                 "possibly all writes since an earlier stop, whose files it has".to_owned()
             }
+            None if is_in_doubt && in_sync.reopened_from().is_some() => REPLACED.to_owned(),
             None => return,
         };
+        self.report_loss_at_master(core, size);
+    }
+
+    pub(super) fn report_loss_at_master(&mut self, core: &mut Core, size: String) {
         let payload = format!(
             "{} #{} lacks {size}",
             self.describe(&Who::Master),

@@ -114,7 +114,7 @@ impl Master {
         let (kept, behind): (Vec<Addr>, Vec<Addr>) = replicas
             .filter(|it| !it.server.node.is_lost(core))
             .map(|it| it.server.node.addr.clone())
-            .partition(|it| self.has_passed(keep.probe, master, it));
+            .partition(|it| self.has_passed(core, keep.probe, master, it));
         // An empty set must not replace the old one unless its master is alive.
         if kept.is_empty() && master.node.is_lost(core) {
             return self.abandon(core, &keep);
@@ -136,11 +136,12 @@ impl Master {
 
     /// Aborts the promotion. If the old master still runs, the replicas return to it.
     fn abandon(&mut self, core: &mut Core, keep: &Keep) -> Next {
+        let epoch = self.order_epoch();
         let next = self.fail_candidate(core, &keep.to);
         let is_in_time = core.now < keep.until + TIMER_SLACK && !core.stall.is_tilt();
         if epochs::may_redirect(is_in_time).is_empty() && self.running_master(core).is_some() {
             for addr in &keep.replicas {
-                self.order_to_follow(core, addr, Some("+fix-slave-config"));
+                self.redirect(core, addr, epoch, Some("+fix-slave-config"));
             }
         }
         next
@@ -159,6 +160,7 @@ impl Master {
         self.server.info_after(self.selection.paused_by()?)?;
         let old = self.running_master(core)?;
         let can_follow = self.server.orders.refusal.is_none()
+            && self.is_fenced(core, &self.server)
             && !old.data.history.is_empty()
             && old.data.history == new.data.history_before
             && old.offset <= new.data.offset_before

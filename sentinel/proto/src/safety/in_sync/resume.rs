@@ -1,18 +1,13 @@
-//! Resumes a group from sealed files (`docs/design/0041-a-restart-of-everything.md`).
+//! Resumes a group from sealed files (`docs/design/0041-a-restart-of-everything.md`), or from a
+//! parked master (`docs/design/0045-parked-masters.md`).
 
 use std::time::Duration;
 
-use super::change::ASK_PERIOD;
 use crate::core::Core;
-use crate::detection::link::Purpose;
-use crate::effect::Command;
-use crate::failover::steps::{LEAD_TIME_MAX, Next};
 use crate::failover::unfit::{self, Unfit};
 use crate::instance::Replica;
 use crate::master::Master;
-use crate::master::course::Failover;
 use crate::master::probe::Probe;
-use crate::schedule::Who;
 
 /// How long a whole replica waits for the master, so that a reboot moves no master.
 const RETURN_MAX: Duration = Duration::from_secs(10);
@@ -31,8 +26,8 @@ impl Master {
 
     /// Returns true if the master has started parked, and waits for a leader's order.
     pub(crate) fn awaits_opening(&self) -> bool {
-        self.server.loaded.is_sealed()
-            && self.in_sync.set().is_some()
+        // Without a set, no rule would keep a parked replica from replacing its true master.
+        (self.in_sync.set().is_some() || self.server.loaded.is_of_parked_master())
             && self
                 .server
                 .info
@@ -85,31 +80,5 @@ impl Master {
             && probe.is_answered(&self.server)
             && self.restarts.lost_data().is_none()
             && !(self.must_yield(core) || self.awaits_comparison(core))
-    }
-
-    /// Orders a parked master to take that role. Returns `None` unless the leader waits for that.
-    pub(super) fn open_master(
-        &mut self,
-        core: &mut Core,
-        failover: &Failover,
-        probe: Probe,
-    ) -> Option<Next> {
-        let is_ordered = self.in_sync.opened_at() == Some(failover.epoch);
-        let is_late = core.age(probe.began) >= LEAD_TIME_MAX || core.stall.is_tilt();
-        if is_ordered && self.report_for_set(core, probe).is_ok() {
-            return None;
-        } else if is_ordered && is_late {
-            // The old set must not be confirmed: its leases would let an unnamed master write.
-            self.abort(core, "-failover-abort-slave-timeout");
-            return Some(Next::Again);
-        } else if !is_ordered {
-            (!is_late && self.may_open(core, probe)).then_some(())?;
-            let command = Command::Reconfigure { follow: None };
-            core.send(self.server.node.link, Purpose::Reconfigure, command)?;
-            self.in_sync.note_opening(failover.epoch);
-            self.emit_for(core, "+master-resumes", &Who::Master);
-            self.ask_info_now(core, &Who::Master);
-        }
-        Some(Next::At(Some(core.now + ASK_PERIOD)))
     }
 }

@@ -67,11 +67,16 @@ impl Master {
         if probe.is_passed(&self.server, &replica.server) {
             return Some((Verdict::Granted, Duration::ZERO));
         }
-        let excuse_max = self.settings.down_after.max(EXCUSE_MIN);
-        let limit = probe.began + excuse_max + PATIENCE + self.distance(core, replica) * 2;
-        let until = self.excused_until(core, replica, probe.began).min(limit);
+        let until = self.awaited_until(core, replica, probe.began);
         self.drive_probe(core, probe, addr);
         Some((Verdict::Refused, until.since(core.now)))
+    }
+
+    /// Like [`Self::excused_until`], but no later than the end of all excuses.
+    pub(super) fn awaited_until(&self, core: &Core, replica: &Replica, since: Time) -> Time {
+        let excuse_max = self.settings.down_after.max(EXCUSE_MIN);
+        let limit = since + excuse_max + PATIENCE + self.distance(core, replica) * 2;
+        self.excused_until(core, replica, since).min(limit)
     }
 
     /// Returns when a member that has been awaited `since` then should next show progress.

@@ -9,9 +9,9 @@ use codis_sentinel_proto::rules::sets::*;
 use super::check;
 
 type Server = Report<&'static str>;
-type Change = fn(&mut Server);
+pub(super) type Change = fn(&mut Server);
 
-const REPLICA: Server = Report {
+pub(super) const REPLICA: Server = Report {
     run_id: "replica",
     history: "stream",
     history_before: "",
@@ -22,20 +22,20 @@ const REPLICA: Server = Report {
     has_skipped: false,
     is_emptied: false,
 };
-const MASTER: Server = Report {
+pub(super) const MASTER: Server = Report {
     run_id: "master",
     is_master: true,
     is_linked: false,
     ..REPLICA
 };
-const PROMOTED: Server = Report {
+pub(super) const PROMOTED: Server = Report {
     run_id: "replica",
     history: "next",
     history_before: "stream",
     ..MASTER
 };
 
-fn changed(mut server: Server, change: Change) -> Server {
+pub(super) fn changed(mut server: Server, change: Change) -> Server {
     change(&mut server);
     server
 }
@@ -52,7 +52,7 @@ fn set(master: &str, history: &str, member: &str) -> InSyncSet {
     }
 }
 
-fn first_set() -> InSyncSet {
+pub(super) fn first_set() -> InSyncSet {
     set("master", "stream", "replica")
 }
 

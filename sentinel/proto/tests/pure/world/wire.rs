@@ -122,14 +122,23 @@ impl World {
         }
     }
 
-    fn sentinel_at(&self, addr: &Addr) -> usize {
+    pub(super) fn sentinel_at(&self, addr: &Addr) -> usize {
         let found = (0..self.sentinels.len()).find(|n| sentinel(*n) == *addr);
         found.expect("only sentinels and servers are addressed")
     }
 
     pub fn drain(&mut self, n: usize) {
-        while let Some(effect) = self.sentinels[n].machine.poll_effect() {
-            self.obey(n, effect);
+        while let Some(output) = self.sentinels[n].machine.poll_output() {
+            match output {
+                Output::Effect(effect) => self.obey(n, effect),
+                Output::Request { link, id, request } => {
+                    let socket = (n, link, Channel::Command);
+                    if let Some((client, _)) = self.sockets.get(&socket) {
+                        self.arrive(LATENCY, Arrival::Request(socket, *client, id, request));
+                    }
+                }
+                other => panic!("{other:?}"),
+            }
         }
         let seen = self.config_epoch(n);
         assert!(seen >= self.sentinels[n].epoch_seen, "a config epoch fell");

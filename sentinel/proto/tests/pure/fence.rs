@@ -1,0 +1,214 @@
+//! A late order does no harm, and the fence stops no group.
+
+use codis_core::addr::Addr;
+use codis_core::lease::Claim;
+use codis_sentinel_proto::fence::Response;
+
+use crate::server::Server;
+use crate::world::{NAME, World, ms, sentinel, server};
+
+const PROXY: &str = "10.0.2.1:19000/1+sync";
+
+fn in_sync(servers: u8) -> World {
+    let mut world = World::with(3, servers, 1, |settings| {
+        (settings.write_ack_sync, settings.lease) = (true, ms(500));
+        (settings.down_after, settings.refused_after) = (ms(5000), ms(300));
+    });
+    world.settle();
+    world
+}
+
+fn edit(world: &mut World, n: u8) -> &mut Server {
+    world.servers.get_mut(&server(n)).unwrap()
+}
+
+fn members(world: &World) -> Vec<Addr> {
+    world.sentinels[1]
+        .machine
+        .in_sync_set(NAME)
+        .unwrap()
+        .addrs()
+}
+
+fn start_switchover(world: &mut World) {
+    let machine = &mut world.sentinels[0].machine;
+    machine.failover(world.now, NAME, Some(server(2))).unwrap();
+    world.drain(0);
+}
+
+/// Makes sentinel `n` open an election that removes the last member.
+fn report_late(world: &mut World, n: usize) {
+    let index = members(world).len() as u8 - 1;
+    world.lease(n, PROXY, Claim::Late(world.config_epoch(n), index));
+}
+
+/// The leader of a switchover vanishes before its hellos, and the others re-elect the old master.
+fn lose_the_result_of_a_switchover(world: &mut World) {
+    let epoch = world.config_epoch(1);
+    start_switchover(world);
+    world.until(ms(2000), "a switch", |it| it.master_at(0) == server(2));
+    world
+        .cut
+        .extend([sentinel(1), sentinel(2), server(2)].map(|to| (sentinel(0), to)));
+    world.until(ms(10), "the order", |it| {
+        it.clients.held.is_some() || it.servers[&server(1)].master.is_some()
+    });
+    world.cut.insert((sentinel(0), server(1)));
+    world.crash(0);
+    world.run(ms(100));
+    world.lease(1, PROXY, Claim::Applied(epoch));
+    world.until(ms(5000), "a re-election", |it| it.config_epoch(1) > epoch);
+    assert_eq!(world.master_at(1), server(1));
+}
+
+#[test]
+fn a_re_election_closes_the_connection_of_a_held_order() {
+    for has_rights in [true, false] {
+        let mut world = in_sync(2);
+        if !has_rights {
+            world
+                .clients
+                .refusing
+                .insert(server(1), Response::Unsupported);
+        }
+        world.clients.hold_next = Some(server(1));
+        lose_the_result_of_a_switchover(&mut world);
+        assert_eq!(world.release_order(), !has_rights);
+        world.until(ms(20_000), "a member", |it| members(it) == [server(2)]);
+    }
+}
+
+#[test]
+fn a_re_election_reopens_a_master_whose_order_has_run() {
+    let mut world = in_sync(2);
+    lose_the_result_of_a_switchover(&mut world);
+    assert_eq!(edit(&mut world, 1).master, None);
+    world.until(ms(20_000), "a member", |it| members(it) == [server(2)]);
+    assert_eq!(world.count("+failover-loss"), 0, "{}", world.log());
+}
+
+#[test]
+fn the_previous_master_can_be_promoted_while_its_order_is_held() {
+    let mut world = in_sync(2);
+    world.clients.hold_next = Some(server(1));
+    start_switchover(&mut world);
+    world.until(ms(2000), "a switch", |it| it.all_say(&server(2)));
+    world.kill(2);
+    world.until(ms(2000), "a failover", |it| it.all_say(&server(1)));
+    assert!(!world.release_order());
+    assert_eq!(world.count("+failover-loss"), 0);
+}
+
+#[test]
+fn a_master_that_follows_another_server_is_reopened_and_a_lost_stream_is_reported() {
+    for (servers, history, losses) in [(1, "first", 0), (2, "first", 0), (1, "foreign", 1)] {
+        let mut world = in_sync(servers);
+        let (epoch, master) = (world.config_epoch(0), edit(&mut world, 1));
+        (master.master, master.data.history) = (Some(server(9)), history.into());
+        world.until(ms(2000), "a re-election", |it| it.config_epoch(0) > epoch);
+        assert_eq!(edit(&mut world, 1).master, None);
+        assert_eq!(world.count("+failover-loss"), losses, "{}", world.log());
+    }
+}
+
+#[test]
+fn a_master_that_has_lost_its_stream_yields_to_a_member() {
+    let mut world = in_sync(2);
+    let master = edit(&mut world, 1);
+    (master.master, master.data.history) = (Some(server(9)), "foreign".into());
+    world.until(ms(7000), "a failover", |it| it.all_say(&server(2)));
+    assert_eq!(
+        world.count("+failover-loss") + world.count("+master-resumes"),
+        0
+    );
+}
+
+#[test]
+fn no_order_is_sent_without_a_mark_or_without_a_majority() {
+    for refusing in [vec![server(2)], (0..3).map(sentinel).collect()] {
+        let mut world = in_sync(2);
+        world
+            .clients
+            .refusing
+            .extend(refusing.into_iter().map(|at| (at, Response::Failed)));
+        world.kill(1);
+        world.run(ms(2000));
+        assert!(world.sent.keys().all(|(.., command)| *command != "SLAVEOF"));
+        world.clients.refusing.clear();
+        world.until(ms(500), "a failover", |it| it.all_say(&server(2)));
+        world.run(ms(100));
+        assert!(world.marked_at(&server(2)).is_empty());
+    }
+}
+
+#[test]
+fn older_programs_are_named_and_delay_no_failover() {
+    let mut world = in_sync(2);
+    assert_eq!(world.sentinels[0].machine.unfenced(NAME), Some(vec![]));
+    let older = vec![server(2), sentinel(1), sentinel(2)];
+    world
+        .clients
+        .refusing
+        .extend(older.iter().map(|at| (at.clone(), Response::Unsupported)));
+    world.run(ms(12_000));
+    assert_eq!(world.sentinels[0].machine.unfenced(NAME), Some(older));
+    world.kill(1);
+    world.until(ms(100), "a failover", |it| it.all_say(&server(2)));
+}
+
+#[test]
+fn a_busy_master_is_asked_until_it_answers() {
+    for busy in [1000, 7000] {
+        let mut world = in_sync(3);
+        let (epoch, kept) = (world.config_epoch(0), members(&world)[..1].to_vec());
+        world.clients.refusing.insert(server(1), Response::Failed);
+        (0..3).for_each(|n| report_late(&mut world, n));
+        world.run(ms(busy));
+        assert_eq!(world.config_epoch(0), epoch);
+        world.clients.refusing.clear();
+        world.until(ms(150), "the new set", |it| members(it) == kept);
+    }
+}
+
+#[test]
+fn a_busy_member_is_awaited_while_it_is_excused() {
+    for (busy, kept) in [(120, 1), (400, 0)] {
+        let mut world = in_sync(3);
+        let (epoch, first) = (world.config_epoch(0), members(&world).remove(0));
+        world.clients.refusing.insert(first, Response::Failed);
+        report_late(&mut world, 0);
+        world.run(ms(busy));
+        world.clients.refusing.clear();
+        world.until(ms(100), "the new set", |it| it.config_epoch(1) > epoch);
+        assert_eq!(members(&world).len(), kept);
+    }
+}
+
+#[test]
+fn a_leader_that_loses_the_master_resigns() {
+    let mut world = in_sync(2);
+    let (epoch, votes) = (world.config_epoch(0), world.count("+vote-for-leader"));
+    report_late(&mut world, 0);
+    world.until(ms(100), "an election", |it| {
+        it.count("+vote-for-leader") > votes
+    });
+    world.refuse(0, &server(1));
+    world.until(ms(200), "another leader", |it| it.config_epoch(1) > epoch);
+    assert_eq!(world.config_epoch(1), epoch.next().next());
+}
+
+#[test]
+fn a_sentinel_without_a_path_to_the_replica_lets_another_one_lead() {
+    for cut_off in [&[0][..], &[1], &[2], &[0, 1], &[0, 2], &[1, 2]] {
+        for since in [0, 2000, 4800, 8000] {
+            let mut world = in_sync(2);
+            world
+                .cut
+                .extend(cut_off.iter().map(|n| (sentinel(*n), server(2))));
+            world.run(ms(since));
+            world.kill(1);
+            let limit = ms(750 * cut_off.len() as u64);
+            world.until(limit, "a failover", |it| it.all_say(&server(2)));
+        }
+    }
+}
