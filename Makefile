@@ -13,8 +13,8 @@ soak: DURATION ?= 30m
 # What `make test-long` runs; each part is a target too.
 PARTS ?= fresh api test-slow sim-long model-long lintian old-hosts upgrade versions backups caches failovers applications crashes kills drills soak linearizable drill-hosts containers
 # The last release, and all from which `make upgrade` tests an upgrade.
-RELEASED = 17f3b154
-UPGRADED ?= $(RELEASED) 8b7686d1 949c9f39 8342883
+RELEASED = bb76ac30
+UPGRADED ?= $(RELEASED) 17f3b154 8b7686d1 949c9f39 8342883
 
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
@@ -203,6 +203,7 @@ sim-long:
 	@scripts/setup check
 	@cargo run --profile quick -p codis-sim --bin sim -- run --seeds 20000
 	@cargo run --profile quick -p codis-sim --bin sim -- run --seeds 20000 --world in-sync
+	@cargo run --profile quick -p codis-sim --bin sim -- run --seeds 10000 --profile orders
 	@scripts/test-run --ignored ::a_search_finds
 
 model-long: setup
@@ -223,10 +224,11 @@ containers: image
 	@scripts/setup containers
 	@containers/test
 
-# 8342883 has no in-sync sets.
+# 8342883 has no in-sync sets, and 17f3b154 reads only backups of format 1.
 upgrade: build setup
 	@for release in $(UPGRADED); do echo "from $$release"; \
-		case $$release in 8342883) tests=a_rolling;; $(RELEASED)) tests=' released::backups::';; *) tests=;; esac; \
+		case $$release in 8342883) tests=a_rolling;; 17f3b154) tests=' released::backups::version_0_3';; \
+			$(RELEASED)) tests=' released::backups::the_last_release';; *) tests=;; esac; \
 		old=$$(scripts/build-release $$release) && CODIS_RELEASED_BIN="$$old" \
 		CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored released::upgrade::$$tests || exit; \
 	done
@@ -253,6 +255,7 @@ applications: build
 
 drills: build setup
 	@$(DRILL) run redundancy --times 3 --jobs 4
+	@$(DRILL) run late-orders --times 3 --jobs 4
 	@$(DRILL) run packet-loss
 	@$(DRILL) run sick --jobs 3
 	@$(DRILL) run reboot --seed 1-50 --jobs 4

@@ -158,7 +158,7 @@ class Chart:
         return ["upgrade", "--install", RELEASE, str(self.folder), *_options(values)]
 
     def _waiting(self, waits: bool) -> list[str]:
-        # A released chart has no toolbox.
+        # Charts before 0.4 have no toolbox.
         jobs = [] if self.folder == CONTAINERS / "chart" else ["--wait-for-jobs"]
         return ["--wait", "--timeout=1h", *jobs] if waits else []
 

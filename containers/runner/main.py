@@ -41,7 +41,9 @@ CHART_STEPS = """memory metrics users autoscale-and-restart backup volumes atomi
     lose-etcd-volume sidecar delete-all lose-node"""
 # Versions of Kubernetes and Helm. The oldest is the minimum of the chart.
 NEWEST, OLDEST = ("1.34.3", "4.2.0"), ("1.29.4", "3.15.1")
-RELEASED = "17f3b154"
+RELEASED = "bb76ac30"
+# Its chart accepts unknown values.
+WITHOUT_CHECKS = "17f3b154"
 # Its stateful sets replace their own pods.
 WITHOUT_JOB = "8b7686d1"
 
@@ -70,7 +72,7 @@ STACKS = {
     ),
     "synced": Stack(NEWEST, "rename add-group", has_tls=True, is_rendered=True, is_synced=True),
     "released": Stack(NEWEST, "update-from-release", released=RELEASED),
-    "released-tls": Stack(OLDEST, "update-from-release", has_tls=True, released=RELEASED),
+    "released-tls": Stack(OLDEST, "update-from-release", has_tls=True, released=WITHOUT_CHECKS),
 }
 
 
@@ -95,7 +97,7 @@ def take_steps(name: str, host: Host, arguments: argparse.Namespace) -> None:
     kubernetes, helm = stack.versions
     if not stack.has_nodes:
         empty = Cluster(host, kubernetes, [], arguments.dns_cache)
-        rendering.check(name, Chart(empty, helm, False, False), arguments.released or RELEASED)
+        rendering.check(name, Chart(empty, helm, False, False), arguments.released or WITHOUT_CHECKS)
         return
     archives = [path.resolve() for path in (arguments.image, arguments.released_image) if path]
     cluster = Cluster(host, kubernetes, archives, arguments.dns_cache)

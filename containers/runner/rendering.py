@@ -186,7 +186,7 @@ def aliases(chart: Chart) -> None:
 
 
 def upgrade_in_place(chart: Chart) -> None:
-    """The released chart is installed, and has accepted an unknown value."""
+    """Chart 0.3 is installed, and has accepted an unknown value."""
 
     def identities() -> Json:
         kinds = "statefulset,deployment,service,pdb,secret"

@@ -6,6 +6,7 @@
 
 mod backups;
 pub mod offered;
+mod seals;
 mod stored;
 mod upgrade;
 
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 /// The format versions of all releases.
-const RELEASES: [&str; 5] = ["1", "2", "3", "4", "5"];
+const RELEASES: [&str; 6] = ["1", "2", "3", "4", "5", "6"];
 /// What stands for the folder that a daemon worked in.
 const FOLDER: &str = "@DIR@";
 

@@ -9,6 +9,7 @@ use codis_bed::process::neighbour;
 use codis_bed::product::Product;
 use codis_bed::state::copy_dir;
 use codis_bed::tool::{refusal, stdout};
+use codis_cluster::process::Plan;
 
 use super::{FIXTURES, RELEASES};
 
@@ -57,7 +58,17 @@ async fn restored(target: &str) -> Product {
 
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_follower_continues_in_a_released_target_whose_damage_is_listed() {
-    let fixture = format!("{FIXTURES}/5/backups/followed");
+    follower_continues("5", "log").await;
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_follower_continues_in_a_released_target_of_format_2() {
+    follower_continues("6", "segments").await;
+}
+
+/// `writes` is the folder in which that release saves the writes after the snapshot.
+async fn follower_continues(release: &str, writes: &str) {
+    let fixture = format!("{FIXTURES}/{release}/backups/followed");
     let product = restored(&fixture).await;
     let (board, target) = (&product.board, Target::folder(&product));
     copy_dir(fixture.as_ref(), target.name.as_ref());
@@ -74,21 +85,17 @@ async fn a_follower_continues_in_a_released_target_whose_damage_is_listed() {
     );
 
     let old = Path::new(&target.name).join(target.json(board, "list")[0]["id"].as_str().unwrap());
-    std::fs::remove_dir_all(old.join("log")).unwrap();
+    std::fs::remove_dir_all(old.join(writes)).unwrap();
     let (from_ms, to_ms) = target.spans(board)[0];
     assert_eq!(from_ms, to_ms);
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make upgrade"]
-async fn the_last_release_restores_a_created_backup_and_prunes_no_followed_one() {
+async fn version_0_3_restores_a_created_backup_and_prunes_no_followed_one() {
     let product = restored(&format!("{FIXTURES}/5/backups/created")).await;
     let (board, target) = (&product.board, Target::folder(&product));
-    let released = |line| {
-        let mut plan = target.plan(board, line);
-        plan.program = Path::new(&std::env::var("CODIS_RELEASED_BIN").unwrap()).join("codis-admin");
-        plan
-    };
+    let released = |line| by_release(target.plan(board, line));
     let run = |line| released(line).command().output().unwrap();
     target.json(board, "create");
     assert!(stdout(&run("restore --confirm")).contains("restored 6 keys"));
@@ -104,4 +111,27 @@ async fn the_last_release_restores_a_created_backup_and_prunes_no_followed_one()
             .count(),
         3
     );
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make upgrade"]
+async fn the_last_release_restores_created_and_followed_backups() {
+    let product = restored(&format!("{FIXTURES}/6/backups/created")).await;
+    let (board, target) = (&product.board, Target::folder(&product));
+    let restore = || {
+        let plan = by_release(target.plan(board, "restore --confirm"));
+        stdout(&plan.command().output().unwrap())
+    };
+    target.json(board, "create");
+    assert!(restore().contains("restored 6 keys"));
+    let mut follower = target.spawn(board, "follow");
+    target.until_saved(board).await;
+    product.set("later").await;
+    follower.stop();
+    assert!(restore().contains("restored 7 keys"));
+}
+
+fn by_release(mut plan: Plan) -> Plan {
+    plan.program = Path::new(&std::env::var("CODIS_RELEASED_BIN").unwrap()).join("codis-admin");
+    plan
 }
