@@ -82,9 +82,7 @@ def change_settings():
 
 def reboot(host):
     """Stops the host as `reboot` does. A container needs its power switch to start again."""
-    ssh(host, "systemctl poweroff", check=False)
-    wait_until("it is off", lambda: subprocess.run(["ip", "link", "show", f"vb-{host}"], capture_output=True, check=False).returncode)
-    (Path(os.environ["HOSTS_DIR"]) / host / "pid").unlink()
+    hosts.shut_down(host)
     power("on", host)
     wait_until("it is back", lambda: ssh(host, "echo up", check=False))
 

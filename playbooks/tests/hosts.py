@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 PLAYBOOKS = Path(__file__).resolve().parent.parent
@@ -34,6 +35,19 @@ def ssh(host, command, check=True, seconds=120):
 def power(state, *hosts):
     for host in hosts:
         subprocess.run([POWER, state, host], check=True)
+
+
+def shut_down(*hosts: str) -> None:
+    """Shuts the hosts down at the same time, and waits until they are off."""
+
+    def shut_down_one(host: str) -> None:
+        ssh(host, "systemctl poweroff", check=False)
+        link = ["ip", "link", "show", f"vb-{host}"]
+        wait_until(f"{host} is off", lambda: subprocess.run(link, capture_output=True, check=False).returncode)
+        (POWER.parent / host / "pid").unlink()
+
+    with ThreadPoolExecutor(len(hosts)) as pool:
+        list(pool.map(shut_down_one, hosts))
 
 
 def install_debian(packages):
