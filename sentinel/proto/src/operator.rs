@@ -239,7 +239,7 @@ impl Machine {
     }
 
     /// Starts a failover to `to` even if that replica lacks data, or is not known yet. This differs
-    /// from [`Self::failover`] only while the master is down.
+    /// from [`Self::failover`] only while the master is down, and no majority may see it serving.
     pub fn force_failover(&mut self, now: Time, name: &str, to: &Addr) -> Result<(), OrderError> {
         self.enter(now);
         let id = *self.names.get(name).ok_or(OrderError::NoSuchMaster)?;
@@ -294,7 +294,11 @@ impl Machine {
         let to = to.map(|addr| master.known(&self.core, &addr));
         let refusal = to.clone().and_then(|addr| {
             let reason = match master.replicas.get(&addr) {
-                Some(replica) => master.refusal(&self.core, replica)?.text,
+                Some(replica) => {
+                    // The other reasons may suggest a forced promotion.
+                    let first = master.refusal_by_majority(&self.core, replica);
+                    first.or_else(|| master.refusal(&self.core, replica))?.text
+                }
                 None => "it is not a known replica".into(),
             };
             Some(OrderError::BadCandidate { addr, reason })

@@ -73,7 +73,43 @@ impl Master {
         let is_forced = self.selection.is_forced(&replica.server.node.addr);
         let accepts_loss = sets::may_force(is_forced, self.server.node.s_down.is_some());
         let mut reasons = self.refusals(core, replica).into_iter();
-        reasons.find(|reason| !(reason.is_lossy && accepts_loss))
+        let reason = reasons.find(|reason| !(reason.is_lossy && accepts_loss));
+        reason.or_else(|| self.refusal_by_majority(core, replica))
+    }
+
+    /// Refuses a loss while a master that this sentinel cannot reach may serve a majority of the
+    /// sentinels. Each vote renews its voter's opinion, so a leader judges this on new answers.
+    pub(crate) fn refusal_by_majority(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
+        // One that is down although it answers has restarted, is parked, or refuses writes.
+        let s_down = self
+            .server
+            .node
+            .s_down
+            .filter(|_| !self.is_answering(core))?;
+        let agreeing = self
+            .peers
+            .agreeing(core, Some(s_down), self.course.election_epoch());
+        let (down, voters) = (agreeing.len() + 1, self.voters());
+        let loses = || {
+            (self.in_sync.set().is_some() && !self.is_lossless(replica))
+                || self.refusals(core, replica).iter().any(|it| it.is_lossy)
+        };
+        (voters.saturating_sub(down) >= self.majority() && loses()).then(|| {
+            let text = format!(
+                "it may lack writes, and only {down} of {voters} sentinels find the master down, \
+                 so that may still be serving; repair the network, or stop the master first"
+            );
+            Unfit::new(unfit::OTHER, text)
+        })
+    }
+
+    /// Returns true if the master replies to PING, even if only that its disk fails.
+    fn is_answering(&self, core: &Core) -> bool {
+        let (node, misconf) = (&self.server.node, self.writes.last_misconf());
+        let misconf_until = misconf.map(|at| core.real(at + self.settings.down_after));
+        core.link_is_up(node.link)
+            && self.unreachable_at(core).is_none()
+            && (core.now < self.silence_deadline(core, node) || Some(core.now) < misconf_until)
     }
 
     /// Returns all reasons why a replica cannot be promoted now.

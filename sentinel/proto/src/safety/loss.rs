@@ -329,6 +329,7 @@ impl Master {
         let (mut is_held, mut waiting) = (false, None);
         for (addr, replica) in self.replicas.iter() {
             match self.refusals(core, replica).as_slice() {
+                [] if self.refusal_by_majority(core, replica).is_some() => is_held = true,
                 [] => return None,
                 [only] if only.word == unfit::NEEDS_FORCE => is_held = true,
                 [only] if only.word == unfit::WAITING => {
