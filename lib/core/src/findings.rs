@@ -20,6 +20,8 @@ mod load;
 mod masters;
 mod observed;
 mod operations;
+mod orders;
+mod partitions;
 mod placement;
 mod proxies;
 mod records;
@@ -168,6 +170,8 @@ pub struct Judge {
     load: load::Load,
     /// When the dashboard has recovered the records without an operator, and the keys it has left.
     recovered: Option<(i64, String)>,
+    /// The processes that refuse the dashboard's commands of the order fence.
+    unfenced: BTreeSet<String>,
 }
 
 impl Judge {
@@ -194,6 +198,11 @@ impl Judge {
     /// Records that the dashboard has recovered the records without an operator.
     pub fn note_recovery(&mut self, now: i64, leftovers: String) {
         self.recovered = Some((now, leftovers));
+    }
+
+    /// Records the servers and sentinels that refuse the dashboard's commands of the order fence.
+    pub fn note_unfenced(&mut self, addrs: BTreeSet<String>) {
+        self.unfenced = addrs;
     }
 
     /// Evaluates the statistics of a dashboard that does not compute findings itself.
@@ -251,6 +260,7 @@ impl Judge {
         slots::check(seen, &mut symptoms);
         groups::check(seen, &mut symptoms);
         sentinels::check(seen, &mut symptoms);
+        orders::check(seen, &self.unfenced, &mut symptoms);
         proxies::check(seen, &mut symptoms);
         operations::check(seen, &mut symptoms);
         applications::check(seen, &mut symptoms);
@@ -271,6 +281,7 @@ impl Judge {
         symptoms.extend(clocks::check(seen));
         backups::check(seen.facts.followers, seen.facts.now, &mut symptoms);
         symptoms.extend(causes::dead_hosts(seen));
+        partitions::correct_hosts(seen, &mut symptoms);
         symptoms.extend(causes::tls_failures(seen));
         records::check_store(seen, &mut symptoms);
         symptoms.extend(

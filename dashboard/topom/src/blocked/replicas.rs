@@ -68,7 +68,11 @@ fn verdict<'a>(seen: &ObservedProduct<'a>, group: &Group, addr: &str) -> Verdict
     };
     let verdicts: Vec<Option<&str>> = sentinels.iter().filter_map(of_sentinel).collect();
     let refusals: Vec<&str> = verdicts.iter().flatten().copied().collect();
-    match refusals.first() {
+    // These advise a forced promotion. A few sentinels may only be cut off from the master.
+    let is_lossy = |word: &&&str| ["needs-force", "waiting-for-master"].contains(word);
+    let may_serve =
+        sentinels.len() - refusals.iter().filter(is_lossy).count() > sentinels.len() / 2;
+    match refusals.iter().find(|it| !(may_serve && is_lossy(it))) {
         _ if verdicts.len() <= sentinels.len() / 2 => Verdict::Missing,
         Some(word) if 2 * refusals.len() >= verdicts.len() => Verdict::Refused(word),
         Some(_) | None => Verdict::Fit,

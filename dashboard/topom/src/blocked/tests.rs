@@ -326,6 +326,13 @@ fn the_verdict_of_sentinels_that_measure_lag_counts() {
         }
         assert_eq!(scene.reasons(), of_both(word));
     }
+    // Only the first sentinel is cut off from the master.
+    for stats in scene.sentinels.values_mut().skip(1) {
+        for replica in &mut stats.sentinel.get_mut("demo-1").unwrap().slaves {
+            replica.extend(fields(&[("promotion-refused", "no-replica-in-step")]));
+        }
+    }
+    assert_eq!(scene.reasons(), of_both("no-replica-in-step"));
     scene.set(&REPLICAS, "master_link_status", "down");
     for stats in scene.sentinels.values_mut() {
         stats.sentinel.get_mut("demo-1").unwrap().slaves[0].remove("promotion-refused");

@@ -110,6 +110,7 @@ codes! {
     ProxyUnlisted "proxy-unlisted",
     RecordsUnconfirmed "records-unconfirmed",
     QuotaUnknown "quota-unknown",
+    OrdersUnfenced "orders-unfenced",
 }
 
 impl Code {

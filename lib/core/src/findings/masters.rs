@@ -2,18 +2,18 @@
 
 use super::causes::TLS_ADVICE;
 use super::observed::{Down, Info, Observed, Poll, host};
+use super::partitions::{self, REACHED_MILLIS};
 use super::symptom::quoted;
 use super::{Code, Symptom, sentinels};
 use crate::api::Problem;
 use crate::api::Severity::{self, Critical, Warning};
 use crate::model::Group;
+use crate::topology::parking;
 
 /// The part of its memory above which a server is nearly full; `CodisMemoryNearFull` has it too.
 const NEARLY_FULL_PERCENT: u64 = 90;
 /// After so many seconds without an answer, every sentinel has noticed a dead master.
 const NOTICED_SECONDS: i64 = 10;
-/// A master that has answered the sentinels so recently is running.
-const REACHED_MILLIS: u64 = 3000;
 /// A longer silence is critical, whatever down-after is.
 const BUSY_MILLIS: u64 = 5000;
 
@@ -29,7 +29,7 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
         }
         Poll::Down(down) => out.push(is_down(seen, group, addr, down)),
         Poll::Up(info) => {
-            refusals(gid, addr, info, out);
+            refusals(seen, gid, addr, info, out);
             out.extend(memory(gid, addr, info));
             out.extend(disk(gid, addr, info));
         }
@@ -58,6 +58,9 @@ fn is_down(seen: &Observed<'_>, group: &Group, addr: &str, down: Down<'_>) -> Sy
             .effect("Clients get errors if the proxies cannot connect to it either.")
             .advice(TLS_ADVICE)
             .problem(Problem::WRITES_FAIL, "master-down");
+    }
+    if let Some(symptom) = partitions::check(seen, group, addr, down) {
+        return symptom;
     }
     if down.is_timeout() && may_be_busy(seen, gid) {
         return busy(gid, addr).down(addr, down);
@@ -110,6 +113,11 @@ fn has_answered(seen: &Observed<'_>, gid: u32, within: u64) -> bool {
     !monitors.is_empty() && monitors.iter().all(|it| it.1.is_some_and(is_answered))
 }
 
+/// Returns false if the master may only be cut off from the dashboard.
+fn may_force(seen: &Observed<'_>, group: &Group) -> bool {
+    !(sentinels::Quorum::of(seen).lacks_majority() || partitions::may_serve(seen, group))
+}
+
 fn promotion(gid: u32, addr: &str) -> String {
     format!("group promote {gid} {}", quoted(addr))
 }
@@ -153,13 +161,13 @@ fn second_fault(
                 "group remove-server {gid} {} --force",
                 quoted(member)
             )),
-        (None, Some(replica)) => symptom
+        (None, Some(replica)) if may_force(seen, group) => symptom
             .advice(
                 "Start the master: no replica is in its in-sync set, so only it has the latest \
                  writes. Or accept their loss and promote a replica.",
             )
             .last_resort(promotion(gid, replica) + " --force"),
-        (None, None) => symptom.advice(
+        (None, _) => symptom.advice(
             "Start the master: no replica is in its in-sync set, so only it has the latest writes.",
         ),
     }
@@ -180,6 +188,8 @@ fn replacement(seen: &Observed<'_>, group: &Group, symptom: Symptom) -> Symptom 
             .admin(format!("group resume {gid}"))
     } else if sentinels::Quorum::of(seen).is_lost() {
         symptom.advice("Too few sentinels answer to promote a replica. Start them, or the master.")
+    } else if lossy.is_some() && !may_force(seen, group) {
+        symptom.advice("Start the master: no replica can take over.")
     } else if let Some(lossy) = lossy {
         symptom
             .advice(
@@ -209,18 +219,34 @@ fn too_many_clients(gid: u32, addr: &str) -> Symptom {
         .caused_by(Code::ConnectionsFull, addr)
 }
 
-fn refusals(gid: u32, addr: &str, info: Info<'_>, out: &mut Vec<Symptom>) {
+fn follows(seen: &Observed<'_>, gid: u32, addr: &str, followed: &str) -> Symptom {
+    let symptom = Symptom::new(Critical, Code::MasterFollows, addr)
+        .group(gid)
+        .summary(format!(
+            "Master {addr} of group {gid} is a replica of {followed}."
+        ))
+        .effect("It refuses writes (READONLY).");
+    // It may lack writes that its replicas have, and they would copy it.
+    let is_parked = followed == parking().to_string() && sentinels::Quorum::of(seen).all > 0;
+    match is_parked
+        || seen
+            .in_sync_set(gid)
+            .is_some_and(|it| !it.members.is_empty())
+    {
+        true => symptom.advice(
+            "The sentinels open it or promote a replica. Make sure that a majority of them runs \
+             and reaches the servers of the group.",
+        ),
+        false => symptom
+            .advice("Make it a master again, or promote the server that it replicates.")
+            .admin(format!("group replicate {}", quoted(addr))),
+    }
+}
+
+fn refusals(seen: &Observed<'_>, gid: u32, addr: &str, info: Info<'_>, out: &mut Vec<Symptom>) {
     if info.text("role") == "slave" {
-        let followed = info.text("master_addr");
         out.push(
-            Symptom::new(Critical, Code::MasterFollows, addr)
-                .group(gid)
-                .summary(format!(
-                    "Master {addr} of group {gid} is a replica of {followed}."
-                ))
-                .effect("It refuses writes (READONLY).")
-                .advice("Make it a master again, or promote the server that it replicates.")
-                .admin(format!("group replicate {}", quoted(addr)))
+            follows(seen, gid, addr, info.text("master_addr"))
                 .problem(Problem::WRITES_FAIL, "master-is-replica")
                 .needs_new_poll(),
         );

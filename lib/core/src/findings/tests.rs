@@ -1,3 +1,5 @@
+mod sets;
+
 use super::*;
 use crate::api::{GroupSet, ProxyReport, ProxyStats, RemoteError, SentinelMonitored};
 use crate::api::{SentinelStats, ServerStats};

@@ -1,0 +1,82 @@
+//! Groups with an in-sync set that the order fence does not protect.
+
+use std::collections::BTreeSet;
+
+use super::observed::Observed;
+use super::{Code, Symptom};
+use crate::api::Severity;
+use crate::orders::UNFENCED_FIELD;
+
+/// Reports each process that lacks or denies a command of the fence. They share one id. `denying`
+/// has those that deny it to the dashboard.
+pub(super) fn check(seen: &Observed<'_>, denying: &BTreeSet<String>, out: &mut Vec<Symptom>) {
+    let is_sentinel = |addr: &str| {
+        seen.stats
+            .sentinels
+            .model
+            .servers
+            .iter()
+            .any(|it| it == addr)
+    };
+    for group in &seen.stats.group.models {
+        let monitors = seen.monitors(group.id).into_iter();
+        let monitors = monitors.filter_map(|(addr, monitor)| Some((addr, monitor?)));
+        let with_set = monitors.filter(|(_, monitor)| monitor.contains_key("in-sync-set"));
+        let (mut older, mut refusing, mut has_set) = (BTreeSet::new(), BTreeSet::new(), false);
+        for (addr, monitor) in with_set {
+            has_set = true;
+            match monitor.get(UNFENCED_FIELD) {
+                Some(list) => refusing.extend(list.split(',').filter(|it| !it.is_empty())),
+                None => older.extend([addr]),
+            }
+        }
+        let is_server = |addr: &str| group.servers.iter().any(|it| it.addr == addr);
+        let denying = denying
+            .iter()
+            .map(String::as_str)
+            .filter(|it| has_set && !older.contains(it));
+        let found = (older.iter().copied().map(too_old))
+            .chain(refusing.difference(&older).copied().map(refuses_sentinels))
+            .chain(
+                denying
+                    .filter(|it| is_sentinel(it) || is_server(it))
+                    .map(refuses_dashboard),
+            );
+        out.extend(found.map(|it| it.group(group.id)));
+    }
+}
+
+/// It is no warning, because a rolling upgrade passes through this state, and waits for a healthy
+/// status at each step.
+fn unfenced() -> Symptom {
+    Symptom::new(Severity::Info, Code::OrdersUnfenced, "")
+        .effect("Failovers work, but a REPLICAOF that arrives seconds late can lose writes.")
+}
+
+fn too_old(addr: &str) -> Symptom {
+    unfenced()
+        .summary(format!("Sentinel {addr} is too old for the order fence."))
+        .advice("Upgrade all sentinels.")
+}
+
+fn refuses_sentinels(addr: &str) -> Symptom {
+    unfenced()
+        .summary(format!(
+            "{addr} refuses the sentinels' commands of the order fence."
+        ))
+        .advice(
+            "Grant the sentinels' user +client|setname +client|list +client|kill at servers, \
+             which need Redis 6.2 or newer, and +sentinel|promise at sentinels.",
+        )
+}
+
+fn refuses_dashboard(addr: &str) -> Symptom {
+    unfenced()
+        .summary(format!(
+            "{addr} refuses the dashboard's commands of the order fence."
+        ))
+        .advice(
+            "Grant the dashboard's user +client|setname at servers, and +sentinel|promise at \
+             sentinels.",
+        )
+}

@@ -1,0 +1,116 @@
+//! Partitions and missing protection in a group with an in-sync set.
+
+use super::*;
+use crate::in_sync::InSyncSet;
+
+impl Product {
+    /// Returns a product whose set has no member.
+    fn with_set() -> Self {
+        let mut product = Self::healthy();
+        let set = InSyncSet {
+            min: 0,
+            master: "aa".to_owned(),
+            history: "bb".to_owned(),
+            members: Vec::new(),
+        };
+        product
+            .stats
+            .write_ack
+            .sets
+            .insert("1".to_owned(), GroupSet::default());
+        for host in ["a", "b", "c"] {
+            let monitor = product.monitor(host);
+            monitor.extend(fields(
+                "runid:aa role-reported:master last-ok-ping-reply:90 unfenced:",
+            ));
+            monitor.insert("in-sync-set".to_owned(), set.to_string());
+        }
+        product
+    }
+
+    fn monitor(&mut self, host: &str) -> &mut BTreeMap<String, String> {
+        let polled = self.stats.sentinels.stats.get_mut(&format!("{host}:26379"));
+        &mut polled.unwrap().sentinel.get_mut("demo-1").unwrap().master
+    }
+
+    /// The processes with this prefix are lost to the dashboard, and the master to sentinel `b`.
+    fn partitioned(prefix: &str) -> Self {
+        let mut product = Self::with_set();
+        product.kill(prefix);
+        product.monitor("b").extend(fields("flags:s_down"));
+        product
+    }
+
+    fn advises_force(&mut self) -> bool {
+        format!("{:?}", self.verdict()).contains("b:6379 --force")
+    }
+}
+
+#[test]
+fn a_master_that_a_majority_may_reach_is_neither_down_nor_to_be_replaced() {
+    for prefix in [MASTER, "a:"] {
+        let mut product = Product::partitioned(prefix);
+        let findings = product.verdict().findings;
+        assert_eq!(findings.len(), 1, "{findings:#?}");
+        assert!(findings[0].summary.contains("a part of the network"));
+        assert!(!product.advises_force());
+        product.stats.group.stats.get_mut(MASTER).unwrap().age_ms = Some(1000);
+        assert!(!product.advises_force(), "the partition has just begun");
+        product.kill("c:");
+        assert!(!product.advises_force(), "one more sentinel is cut off");
+    }
+}
+
+#[test]
+fn a_dead_restarted_parked_or_unwritable_master_may_be_replaced() {
+    for state in [
+        "flags:s_down",
+        "runid:cc",
+        "role-reported:slave",
+        "last-ok-ping-reply:7000",
+    ] {
+        let mut product = Product::partitioned("a:");
+        product.monitor("c").extend(fields(state));
+        assert!(product.advises_force(), "{state}");
+    }
+}
+
+#[test]
+fn no_advice_opens_a_parked_master() {
+    let mut product = Product::with_set();
+    product.set(
+        MASTER,
+        &format!("role:slave master_addr:{}", crate::topology::parking()),
+    );
+    let finding = product.verdict().findings.remove(0);
+    assert_eq!((&*finding.code, &*finding.command), ("master-follows", ""));
+}
+
+#[test]
+fn each_gap_in_the_order_fence_is_named_once_and_is_no_warning() {
+    let mut product = Product::with_set();
+    assert_eq!(product.codes(), "");
+    product.monitor("c").remove("unfenced");
+    for host in ["a", "b"] {
+        product
+            .monitor(host)
+            .extend(fields("unfenced:c:26379,b:6379"));
+    }
+    product
+        .judge
+        .note_unfenced([MASTER, "c:26379", "gone:1"].map(String::from).into());
+    let findings = product.verdict().findings;
+    assert_eq!((findings.len(), findings[0].severity), (1, Severity::Info));
+    assert_eq!(
+        Vec::from_iter(findings[0].with_consequences().map(|it| &*it.summary)),
+        [
+            "Sentinel c:26379 is too old for the order fence.",
+            "b:6379 refuses the sentinels' commands of the order fence.",
+            "a:6379 refuses the dashboard's commands of the order fence.",
+        ]
+    );
+    for host in ["a", "b", "c"] {
+        product.monitor(host).remove("in-sync-set");
+    }
+    assert_eq!(product.codes(), "");
+}
