@@ -118,7 +118,7 @@ impl Caller {
                 audit,
                 server,
                 master,
-            } => done(orders::follow(context, &audit, &server, master.as_deref(), limit).await),
+            } => done(orders::sync(context, &audit, &server, master.as_deref(), limit).await),
             Call::Server {
                 audit,
                 server,

@@ -1,20 +1,27 @@
 //! Orders to Redis servers and sentinels. Each is given within the lease and recorded with its
 //! outcome.
 
+pub(crate) mod fence;
+
 use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_runtime::identity;
 use codis_runtime::peer::{Error, Login, Peer};
 use codis_runtime::sentinels;
+use codis_topom::orders::{Order, guarded_group};
 use redis::{Cmd, FromRedisValue};
+use tokio::time::Instant;
 
+use self::fence::Setback;
 use crate::context::Context;
 use crate::sentinels::{address_for, is_loopback};
 use crate::state::Audit;
 
 /// What follows one of these words in a command is a secret.
 const SECRETS: [&str; 2] = ["auth-pass", "masterauth"];
+/// The time between two attempts to change a role.
+const RETRY: Duration = Duration::from_millis(100);
 
 /// Whether an order may leave: another dashboard may lead by now.
 ///
@@ -28,10 +35,11 @@ pub fn may_order(context: &Context) -> Result<(), Error> {
     )
 }
 
-/// Makes `server` a replica of `master`, or a master if that is `None`.
+/// Makes `server` a replica of `master`, or a master if that is `None`. In a group with an in-sync
+/// set, the order passes the order fence.
 ///
 /// # Errors
-/// It did not take the order, or not within `limit`.
+/// The order is not safe, or the server did not take it within `limit`.
 pub async fn follow(
     context: &Context,
     audit: &Audit,
@@ -39,31 +47,95 @@ pub async fn follow(
     master: Option<&str>,
     limit: Duration,
 ) -> Result<(), Error> {
-    let login = context.settings.server_login();
-    // A bound server needs a `masterauth`, even if the product has no password.
-    let is_identified = identity::expected(server).is_some();
-    let masterauth = login
-        .masterauth()
-        .filter(|it| !(it.is_empty() && is_identified));
+    change_role(context, audit, server, master, limit, false).await
+}
+
+/// Like [`follow`] for a sync action, which an operator may have forced. If a failover overtakes
+/// the action, it applies to the new master.
+pub(crate) async fn sync(
+    context: &Context,
+    audit: &Audit,
+    server: &str,
+    master: Option<&str>,
+    limit: Duration,
+) -> Result<(), Error> {
+    let is_forced = context.polls.notes().forced_syncs.remove(server);
+    let outcome = change_role(context, audit, server, master, limit, is_forced).await;
+    let cluster = context.state.cluster();
+    let is_overtaken =
+        outcome.is_err() && master.is_some() && guarded_group(&cluster, server).is_some();
+    let current = cluster
+        .find_server(server)
+        .map(|(group, _)| cluster.master(group.id));
+    match current.filter(|it| is_overtaken && Some(*it) != master) {
+        Some(promoted) if promoted == server => Ok(()),
+        Some(promoted) => follow(context, audit, server, Some(promoted), limit).await,
+        None => outcome,
+    }
+}
+
+async fn change_role(
+    context: &Context,
+    audit: &Audit,
+    server: &str,
+    master: Option<&str>,
+    limit: Duration,
+    is_forced: bool,
+) -> Result<(), Error> {
     let resolved = for_replicas(context, server, master).await;
-    let master = resolved.as_deref().or(master);
-    let words = match master.map(|master| (master, master.parse::<Addr>())) {
+    let target = resolved.as_deref().or(master);
+    let words = match target.map(|master| (master, master.parse::<Addr>())) {
         None => "SLAVEOF NO ONE".to_owned(),
         Some((_, Ok(addr))) => format!("SLAVEOF {} {}", addr.host(), addr.port()),
         Some((text, Err(_))) => format!("SLAVEOF {text}"),
     };
+    let order = || Order::of(&context.state.cluster(), server, master);
+    let attempt = || async {
+        let peer = match is_forced {
+            true => context.connect(server, limit).await?,
+            false => fence::open(context, server, order(), master, limit).await?,
+        };
+        Ok::<_, Setback>(send_role(context, peer, target).await?)
+    };
     let work = async {
-        let mut peer = context.connect(server, limit).await?;
-        may_order(context)?;
-        match peer.follow_with(master, masterauth).await {
-            Err(Error::Refused(why)) if is_discarded(&why) => {
-                tracing::info!(server, why, "changing the role without a transaction");
-                follow_singly(&mut peer, master, masterauth).await
+        let mut failed_at = None;
+        loop {
+            let outcome = attempt().await;
+            let may_repeat = matches!(outcome, Err(Setback::Passing(_)))
+                && !is_forced
+                && guarded_group(&context.state.cluster(), server)
+                    .and(order())
+                    .is_some()
+                && failed_at.get_or_insert_with(Instant::now).elapsed() < limit / 2;
+            if !may_repeat {
+                return outcome.map_err(Error::from);
             }
-            outcome => outcome,
+            tokio::time::sleep(RETRY).await;
         }
     };
-    context.audit.ordered(audit, server, words, work).await
+    context
+        .audit
+        .ordered(audit, server, words, Box::pin(work))
+        .await
+}
+
+/// Sends a change of role, and closes the connection.
+async fn send_role(context: &Context, mut peer: Peer, master: Option<&str>) -> Result<(), Error> {
+    let login = context.settings.server_login();
+    // A bound server needs a `masterauth`, even if the product has no password.
+    let is_identified = identity::expected(peer.addr()).is_some();
+    let masterauth = login
+        .masterauth()
+        .filter(|it| !(it.is_empty() && is_identified));
+    may_order(context)?;
+    match peer.follow_with(master, masterauth).await {
+        Err(Error::Refused(why)) if is_discarded(&why) => {
+            let server = peer.addr();
+            tracing::info!(server, why, "changing the role without a transaction");
+            follow_singly(&mut peer, master, masterauth).await
+        }
+        outcome => outcome,
+    }
 }
 
 /// Returns the IP address of a master that the sentinels know by name. They repoint its replicas

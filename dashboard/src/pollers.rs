@@ -34,6 +34,7 @@ pub const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// Runs a poller for each server, spare and sentinel on record.
 pub async fn watch(context: Arc<Context>) {
     let mut others = JoinSet::new();
+    others.spawn(crate::orders::fence::probe(context.clone()));
     others.spawn(losses::poll(context.clone()));
     others.spawn(certificates::poll(context.clone()));
     others.spawn(coordinators::poll(context.clone()));

@@ -1,7 +1,7 @@
 //! What the servers, the proxies and the sentinels answered last.
 
 pub mod aged;
-mod identities;
+pub(crate) mod identities;
 mod lacking;
 mod movers;
 pub(crate) mod names;
@@ -77,6 +77,11 @@ pub(crate) struct Notes {
     pub(crate) rival: Option<String>,
     /// The running proxies that a recovery has left out of the records.
     pub(crate) unlisted_proxies: Vec<String>,
+    /// The servers and sentinels that refuse this dashboard's commands of the order fence.
+    pub(crate) unfenced: BTreeSet<String>,
+    /// The servers whose pending sync action an operator has forced. The next leader does not know
+    /// them, and checks those actions like any other.
+    pub(crate) forced_syncs: BTreeSet<String>,
 }
 
 impl Polls {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use codis_core::time::Time;
 use codis_runtime::beat;
 use codis_runtime::peer::Error;
+use codis_topom::orders::Order;
 use codis_topom::resync::{Attempts, would_help};
 use tokio::time::Instant;
 
@@ -55,7 +56,8 @@ fn candidates(context: &Context) -> Vec<(String, String)> {
 /// A server that leaves its master gets a new replication id, which that master cannot continue.
 async fn force_sync(context: &Context, replica: &str, master: &str) -> Result<(), Error> {
     let mut of_master = context.connect(master, servers::ANSWER_MAX).await?;
-    let mut peer = context.connect(replica, servers::ANSWER_MAX).await?;
+    let (order, limit) = (Some(Order::Resync), servers::ANSWER_MAX);
+    let mut peer = orders::fence::open(context, replica, order, Some(master), limit).await?;
     let (info, text) = (peer.info().await?, peer.info_text().await?);
     let followed = info.get("master_host").zip(info.get("master_port"));
     let is_due = would_help(&text, &of_master.info_text().await?);

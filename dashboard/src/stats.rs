@@ -110,6 +110,7 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
     let unconfirmed = crate::witnesses::unconfirmed(context, cluster);
     let (store, usage) = (context.store.health().clone(), usage(context));
     let notes = context.polls.notes().clone();
+    judge.note_unfenced(notes.unfenced);
     let facts = Facts {
         is_quota_unknown: store.is_usage_hidden() && context.settings.coordinator_name == "etcd",
         dashboards: &hosts::dashboards(context),

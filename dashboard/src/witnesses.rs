@@ -12,16 +12,18 @@ use codis_core::epoch::Epoch;
 use codis_core::in_sync;
 use codis_core::paths::monitor_name;
 use codis_core::stamp::{Conflict, Stamp};
-use codis_runtime::beat;
 use codis_runtime::http::ClientError;
+use codis_runtime::{beat, peer};
 use codis_topom::confirm::{self, Unconfirmed, Word};
 use codis_topom::dashboard::{Input, Task, Testimony, Witness};
+use codis_topom::orders::Order;
 use codis_topom::watchlist::{Fields, stamps};
 use codis_topom::{Cluster, adopt};
 use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::failure::Failure;
+use crate::orders::fence;
 use crate::polls::names::addr_of;
 use crate::sentinels::withheld::standing;
 use crate::state::Audit;
@@ -236,8 +238,12 @@ async fn objection(context: &Context, server: &str) -> Option<String> {
     }
     let master = cluster.master(group);
     let has_set = cluster.fence().sync && cluster.has_sentinels() && cluster.is_in_use(group);
-    if !has_set || server == master {
+    if !has_set {
         return None;
+    }
+    if server == master {
+        let opened = fence::open(context, server, Some(Order::Lead), None, CONFIRM_MAX).await;
+        return opened.err().map(|it| peer::Error::from(it).to_string());
     }
     // A sentinel that has lost its state may have forgotten a failover.
     let votes = |it: &SentinelStats| !it.stats.contains_key("sentinel_rejoining");

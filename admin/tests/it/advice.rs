@@ -16,6 +16,7 @@ mod load;
 mod monitors;
 mod moves;
 mod older;
+mod orders;
 mod placement;
 mod proxies;
 mod refusals;

@@ -117,12 +117,22 @@ async fn replica_groups_all(call: Call) -> Reply {
 
 async fn create_sync(call: Call, RawQuery(query): RawQuery) -> Reply {
     let addr = call.text("addr")?.to_owned();
-    if !is_forced(query.as_deref())? {
-        edit::create_sync(&call.context.state.cluster(), &addr)?;
-        crate::witnesses::confirm_master(&call.context, &addr).await?;
+    let (context, is_forced) = (call.context.clone(), is_forced(query.as_deref())?);
+    if !is_forced {
+        edit::create_sync(&context.state.cluster(), &addr)?;
+        crate::witnesses::confirm_master(&context, &addr).await?;
     }
-    call.edit(move |cluster| edit::create_sync(cluster, &addr))
-        .await
+    call.edit(move |cluster| {
+        let changes = edit::create_sync(cluster, &addr)?;
+        // Noted with the edit, so that the force of one request never applies to another.
+        let forced = &mut context.polls.notes().forced_syncs;
+        match is_forced {
+            true => forced.insert(addr.clone()),
+            false => forced.remove(&addr),
+        };
+        Ok(changes)
+    })
+    .await
 }
 
 async fn remove_sync(call: Call) -> Reply {

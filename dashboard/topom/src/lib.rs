@@ -31,6 +31,8 @@ pub mod inquiry;
 pub mod judge;
 pub mod leader;
 pub mod mover;
+pub mod orders;
+pub mod parking;
 pub mod pins;
 pub mod promote;
 pub mod pulse;
