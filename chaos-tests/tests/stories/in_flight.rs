@@ -5,6 +5,7 @@ mod series;
 use codis_bed::operator::admin;
 use codis_bed::plain::{Client, Text as _};
 use codis_bed::product::{Product, until};
+use codis_core::slot::SlotId;
 
 fn send(client: &mut Client, lines: &str) {
     client.send_raw((lines.replace("; ", "\r\n") + "\r\n").as_bytes());
@@ -34,27 +35,119 @@ async fn watched_client(product: &Product) -> Client {
     client
 }
 
+/// Reads as many replies as `expected` has, and compares them. Errors have short names.
+fn expect(client: &mut Client, expected: &str) {
+    let errors = [
+        ("not executed: its master has failed", "withheld"),
+        ("not executed: an earlier write", "behind"),
+        ("outcome of the write is unknown", "unknown"),
+    ];
+    for (number, wanted) in expected.split("; ").enumerate() {
+        let reply = client.read().text();
+        let error = errors.iter().find(|(text, _)| reply.contains(text));
+        let reply = error.map_or(&*reply, |(_, name)| name);
+        assert_eq!(reply, wanted, "reply {number} of {expected:.80}");
+    }
+}
+
+/// Pipelines for a master that hangs, their replies, and what remains in the list `$`, which
+/// had the element `old`. The key `%` is in another group.
+const PIPELINES: [[&str; 3]; 9] = [
+    ["RPUSH $ a; LLEN $; RPUSH $ b", "2; 2; 3", "old a b"],
+    ["DEL $; RPUSH $ new", "withheld; behind", "old"],
+    [
+        "RPUSH $ a; LLEN $; EVAL return 1 $; RPUSH $ b; LLEN $",
+        "2; 2; withheld; behind; 2",
+        "old a",
+    ],
+    [
+        "DEL $; MULTI; RPUSH $ a; EXEC; SET % v",
+        "withheld; OK; QUEUED; behind; OK",
+        "old",
+    ],
+    [
+        "MULTI; DEL $; EXEC; RPUSH $ a",
+        "OK; QUEUED; withheld; behind",
+        "old",
+    ],
+    [
+        "DEL $; WATCH $; MULTI; LPOP $; EXEC",
+        "withheld; OK; OK; QUEUED; behind",
+        "old",
+    ],
+    [
+        "LTRIM $ 1 0; BLPOP $ 0; MSET $ a $x b",
+        "withheld; behind; behind",
+        "old",
+    ],
+    ["DEL $ %; RPUSH $ a", "unknown; behind", "old"],
+    ["SADD %s m; DEL $; SUNION $s %s", "1; withheld; m", "old"],
+];
+
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_that_the_new_master_lacks_are_resent_in_order_but_no_suspect_script() {
-    let builder = Product::groups(&[1]).proxy_settings("ha_read_lease = true\nha_hold = \"60s\"");
-    let mut product = builder.proxies(1).start().await;
-    let mut client = watched_client(&product).await;
+async fn writes_that_the_new_master_lacks_are_resent_in_order_up_to_a_suspect_one() {
+    let settings = "ha_read_lease = true\nha_hold = \"60s\"";
+    let other = SlotId::of_key(b"other").get();
+    let slots = [
+        (0..=other - 1, 1),
+        (other + 1..=1023, 1),
+        (other..=other, 2),
+    ];
+    let builder = Product::groups(&[1, 0]).slots(&slots);
+    let mut product = builder.proxy_settings(settings).proxies(1).start().await;
+    let mut clients = Vec::new();
+    for number in 0..PIPELINES.len() + 2 {
+        let mut client = watched_client(&product).await;
+        client.run(&["RPUSH", &format!("l{number}"), "old"]);
+        clients.push(client);
+    }
+    let [clients @ .., watcher, long] = &mut clients[..] else {
+        unreachable!()
+    };
+    watcher.run(&["WATCH", "w"]);
     product.groups[0][0].process.freeze();
-    send(
-        &mut client,
-        "RPUSH l a; LLEN l; EVAL return 1 l; RPUSH l b; LLEN l",
-    );
-    let replies = [(); 5].map(|()| client.read().text());
-    assert!(
-        replies[2].contains("outcome of the write is unknown"),
-        "{replies:?}"
-    );
-    assert_eq!([0, 1, 3, 4].map(|it| &*replies[it]), ["1", "1", "2", "2"]);
-    assert_eq!(client.text(&["LRANGE", "l", "0", "-1"]), "a b");
+    for (number, [lines, ..]) in PIPELINES.iter().enumerate() {
+        let lines = lines.replace('$', &format!("l{number}"));
+        send(&mut clients[number], &lines.replace('%', "{other}"));
+    }
+    send(watcher, "MULTI; DEL w; EXEC; INCR w");
+    // Most of it waits in the session's buffer and in the socket.
+    send(long, &format!("DEL n{}", "; INCR n".repeat(30_000)));
+
+    expect(long, &format!("withheld{}", "; behind".repeat(30_000)));
+    assert_eq!(long.text(&["INCR", "n"]), "1");
+    expect(watcher, "OK; QUEUED; unknown; behind");
+    for (number, [_, replies, list]) in PIPELINES.iter().enumerate() {
+        let client = &mut clients[number];
+        expect(client, replies);
+        send(client, &format!("LRANGE l{number} 0 -1; DEL l{number}"));
+        expect(client, &format!("{list}; 1"));
+    }
     assert_eq!(
         ["resent", "unknown"].map(|it| count(product.data(), it)),
-        [2, 1]
+        [3, 2]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_that_a_reader_has_seen_does_not_return_under_another_id() {
+    let builder = Product::groups(&[1]).proxy_settings("ha_hold = \"60s\"");
+    let mut product = builder.proxies(1).start().await;
+    let mut producer = watched_client(&product).await;
+    let mut reader = Client::connect(product.data());
+    let master = &mut product.groups[0][0];
+    let mut direct = Client::connect(&master.addr);
+    for user in direct.text(&["ACL", "USERS"]).split(' ') {
+        direct.run(&["ACL", "SETUSER", user, "-psync", "-sync"]);
+    }
+    assert_eq!(direct.text(&["CLIENT", "KILL", "TYPE", "replica"]), "1");
+    send(&mut producer, "XADD s 1-1 job a; XADD s * job b");
+    let seen = reader.text(&["XREAD", "BLOCK", "0", "STREAMS", "s", "1-1"]);
+    master.process.kill();
+    assert!(seen.ends_with("job b"), "{seen}");
+    send(&mut producer, "XADD s * job c");
+    expect(&mut producer, "1-1; unknown; behind");
+    assert_eq!(reader.text(&["XRANGE", "s", "-", "+"]), "1-1 job a");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -83,7 +83,8 @@ impl Job {
         (db, lane): (u16, Lane),
         raw: Bytes,
     ) -> Rc<Changes> {
-        let task = Task::new(router.clone(), caller.session.clone(), db, lane);
+        let mut task = Task::new(router.clone(), caller.session.clone(), db, lane);
+        task.place = Some(caller.place);
         let changes = task.changes.clone();
         let (steps, own) = ((self.0)(task), changes.clone());
         router.jobs.set(router.jobs.get() + 1);

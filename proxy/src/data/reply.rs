@@ -122,6 +122,16 @@ pub(crate) const ABANDONED: Bytes = Bytes::from_static(
     b"-ERR the write was not executed: it was delayed, and the client has closed the \
       connection\r\n",
 );
+/// A write in flight that the new master lacks, and that is not resent.
+pub(crate) const WITHHELD: Bytes = Bytes::from_static(
+    b"-ERR the write was not executed: its master has failed, and the proxy cannot safely resend \
+      it. You may repeat it\r\n",
+);
+/// A write that its client has sent behind one that may be lost.
+pub(crate) const BEHIND_HOLE: Bytes = Bytes::from_static(
+    b"-ERR the write was not executed: an earlier write of this connection has failed with its \
+      master. Handle that error first, and then repeat this write\r\n",
+);
 /// A script beyond the limit of the script cache.
 pub const SCRIPT_TOO_LARGE: Bytes =
     Bytes::from_static(b"-ERR handle request, script is larger than 4 MiB\r\n");

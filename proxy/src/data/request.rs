@@ -16,9 +16,9 @@ use codis_core::slot::SlotId;
 
 use self::raw::Raw;
 pub use crate::data::reply::Outcome;
-use crate::data::reply::Reply;
+use crate::data::reply::{self, Reply};
 use crate::data::session::Session;
-use crate::route::{BackendId, Route};
+use crate::route::{BackendId, Route, Table};
 
 /// Selects one of the connections to a database of a backend.
 ///
@@ -143,6 +143,11 @@ pub trait Composite: Debug {
     /// Returns the count of its writes that may have run. While that is 0, it is dropped if its
     /// client has left. Without a count it always runs.
     fn writes_sent(&self) -> Option<&Cell<u32>> {
+        None
+    }
+
+    /// Returns its place in the session's ring, if its writes depend on earlier ones.
+    fn place(&self) -> Option<u64> {
         None
     }
 
@@ -289,17 +294,64 @@ impl Request {
         }
     }
 
-    /// Records that it is about to be sent. Returns false for a write whose client has left.
+    /// Records that it is about to be sent. Returns the error for a write that must not be: its
+    /// client has left, or an earlier write may be lost.
     #[inline]
-    pub(crate) fn begin_attempt(&self) -> bool {
-        match &self.origin {
-            _ if self.access != Access::Write => true,
-            Origin::Client(caller) => caller.session.begin_write(&Cell::new(0)),
-            Origin::Composite(whole, _) => whole
-                .writes_sent()
-                .is_none_or(|it| whole.session().begin_write(it)),
-            Origin::Internal(_) => true,
+    pub(crate) fn begin_attempt(&self) -> Result<(), Bytes> {
+        let Some(session) = self.session().filter(|_| self.access == Access::Write) else {
+            return Ok(());
+        };
+        if session.has_holes() && self.is_behind_hole() {
+            return Err(reply::BEHIND_HOLE);
         }
+        let is_wanted = match self.composite() {
+            Some(whole) => whole
+                .writes_sent()
+                .is_none_or(|sent| session.begin_write(sent)),
+            None => session.begin_write(&Cell::new(0)),
+        };
+        if is_wanted {
+            Ok(())
+        } else {
+            Err(reply::ABANDONED)
+        }
+    }
+
+    /// See [`Composite::place`].
+    pub(crate) fn place(&self) -> Option<u64> {
+        match &self.origin {
+            Origin::Client(caller) => Some(caller.place),
+            Origin::Composite(whole, _) => whole.place(),
+            Origin::Internal(_) => None,
+        }
+    }
+
+    /// Returns true if its client has sent it behind a write that its group may lack.
+    #[cold]
+    pub(crate) fn is_behind_hole(&self) -> bool {
+        let caller = self.session().zip(self.place());
+        caller.is_some_and(|(session, place)| {
+            self.any_slot(|slot| session.is_behind_hole(place, slot))
+        })
+    }
+
+    /// Stops the writes behind this one, which its group may lack. Other requests leave no hole.
+    #[cold]
+    pub(crate) fn leave_hole(&self, table: &Table) {
+        let (Effect::Write, Some(session), Some(place)) =
+            (self.effect(), self.session(), self.place())
+        else {
+            return;
+        };
+        self.any_slot(|slot| {
+            // One hole covers the other slots of the group, and the rest of the pipeline.
+            if !session.is_behind_hole(place + 1, slot) {
+                let master = table.route(slot).master;
+                let routes = table.routes.iter().filter(|route| route.master == master);
+                session.add_hole(place, routes.map(|route| route.wire.id).collect());
+            }
+            false
+        });
     }
 
     /// Records that its last attempt has not run.

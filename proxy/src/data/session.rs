@@ -7,6 +7,7 @@
 
 mod abandoned;
 pub mod buffer_pool;
+mod holes;
 mod limits;
 mod listening;
 pub mod local;
@@ -35,6 +36,8 @@ use crate::data::session::local::Local;
 use crate::data::session::ring::{Done, Meta};
 use crate::data::stats::slow::SlowRequest;
 use abandoned::Interest;
+use holes::Hole;
+pub(crate) use holes::InputProgress;
 pub(crate) use listening::Listening;
 use login::Login;
 use muted::Replies;
@@ -95,6 +98,7 @@ pub struct Session {
     interest: Cell<Interest>,
     /// A write was not sent, because the client had left.
     has_dropped: Cell<bool>,
+    holes: RefCell<Vec<Hole>>,
 }
 
 #[derive(Debug)]
@@ -151,6 +155,7 @@ impl Session {
             progress_at: Cell::new(now),
             interest: Cell::new(Interest::Seen(0)),
             has_dropped: Cell::new(false),
+            holes: RefCell::default(),
         }
     }
 

@@ -89,13 +89,16 @@ impl Resolver {
     }
 
     /// Judges a write. `risk` is `None` if it must not be sent again, as after one such attempt.
+    ///
+    /// The caller keeps the session's order: after an [`Outcome::Unknown`] it sends no later write,
+    /// unless the new master [has](Self::has) this one.
     pub fn write(
         &mut self,
         (session, end): (u64, u64),
         reach: Reach,
         risk: Option<Risk>,
     ) -> Outcome {
-        if self.absent_after.is_none_or(|it| end <= it) {
+        if !self.lacks(end) {
             self.note_run(session, end);
             return self.deliver(end, reach);
         }
@@ -118,12 +121,28 @@ impl Resolver {
         }
     }
 
+    /// Returns true if the new master provably has the request that ends at this position.
+    pub fn has(&self, end: u64) -> bool {
+        self.present.contains(&end)
+    }
+
+    /// Returns true if a write that is not resent may be reported as not executed.
+    ///
+    /// A write that the old master has answered did run, and clients may have acted on it.
+    pub fn is_unexecuted(&self, end: u64, reach: Reach) -> bool {
+        self.lacks(end) && reach != Reach::Answered
+    }
+
+    fn lacks(&self, end: u64) -> bool {
+        self.absent_after.is_some_and(|mark| end > mark)
+    }
+
     fn is_overtaken(&self, session: u64, end: u64) -> bool {
         self.ran.get(&session) > Some(&end)
     }
 
     fn deliver(&self, end: u64, reach: Reach) -> Outcome {
-        match reach == Reach::Answered && self.present.contains(&end) {
+        match reach == Reach::Answered && self.has(end) {
             true => Outcome::Deliver,
             false => Outcome::Unknown,
         }

@@ -108,16 +108,17 @@ impl State {
 impl Conn {
     /// Returns the error for an admitted write that must not be sent after all.
     #[inline]
-    pub(super) fn veto(&self, request: &Request) -> Option<Bytes> {
+    pub(super) fn veto(&self, backends: &Backends, request: &Request) -> Option<Bytes> {
         let session = request
             .session()
             .filter(|_| request.access == Access::Write)?;
         if request.resent_to.is_some() && request.resent_to != self.marks.lineage() {
             // This master may have the first attempt.
+            request.leave_hole(&backends.table.borrow());
             session.local.counters().unknown.add(1);
             return Some(reply::outcome_unknown("the master was replaced again"));
         }
-        (!request.begin_attempt()).then_some(reply::ABANDONED)
+        request.begin_attempt().err()
     }
 
     /// Fails requests that have waited too long for their lease, and releases those behind them.

@@ -101,20 +101,41 @@ pub(super) fn risk(raw: &[u8]) -> Risk {
     names(raw).map(of_command).max().unwrap_or(Risk::Opaque)
 }
 
+/// Returns true if the server chooses a value for the write, by its clock, its state or at random.
+///
+/// A client of any proxy may have read the choice of the old master. A second run would make
+/// another one, so one write would appear as two.
+pub(super) fn generates_value(raw: &[u8]) -> bool {
+    // The options before the id differ between versions. A field that looks like such an id only
+    // costs the resend.
+    let is_open_id = |word: &&[u8]| *word == b"*" || word.ends_with(b"-*");
+    commands(raw).any(|words| match &words[..] {
+        [name, _key, rest @ ..] if is_among(name, &["XADD"]) => rest.iter().any(is_open_id),
+        [name, ..] => is_among(name, &["SPOP"]),
+        [] => false,
+    })
+}
+
 /// Returns the name of each command of a request. That of a malformed one is empty.
 fn names(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
+    commands(raw).map(|words| words.first().copied().unwrap_or_default())
+}
+
+/// Returns the words of each command of a request. A malformed one has none.
+fn commands(raw: &[u8]) -> impl Iterator<Item = Vec<&[u8]>> {
     let mut rest = Some(raw);
     std::iter::from_fn(move || {
         let (raw, mut scanner) = (rest.take()?, RequestScanner::new(Limits::default()));
         let Ok(Some(len)) = scanner.scan(raw) else {
-            return Some(&[][..]);
+            return Some(Vec::new());
         };
         rest = Some(&raw[len..]).filter(|it| !it.is_empty());
         Some(
             scanner
                 .args()
-                .first()
-                .map_or(&[][..], |name| &raw[name.clone()]),
+                .iter()
+                .map(|word| &raw[word.clone()])
+                .collect(),
         )
     })
 }
@@ -217,6 +238,22 @@ pub fn lacks_resp3(reply: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn generated_ids_and_random_choices_are_found_in_any_command_of_a_request() {
+        for (lines, generates) in [
+            ("XADD s * f v", true),
+            ("xadd s NOMKSTREAM MAXLEN ~ 9 7-* f v", true),
+            ("MULTI; INCR n; XADD s IDMPAUTO p * f v; EXEC", true),
+            ("SPOP s 2", true),
+            ("XADD * 7-1 f v", false),
+            ("MULTI; SET SPOP *; XADD s 7-1 f v; EXEC", false),
+        ] {
+            let encode = |line: &str| request::raw::encode(&Vec::from_iter(line.split(' ')));
+            let raw = Vec::from_iter(lines.split("; ").flat_map(encode));
+            assert_eq!(generates_value(&raw), generates, "{lines}");
+        }
+    }
 
     #[test]
     fn a_server_without_resp3_is_known_by_its_reply() {

@@ -167,6 +167,13 @@ impl Backends {
         if permit.judge(request.effect(), answer_of(&reply), false) == Verdict::Deliver {
             return request.finish(Reply::Shared(reply), Outcome::Answered);
         }
+        if self
+            .conns()
+            .into_iter()
+            .any(|conn| conn.backend == server && conn.stops_pipelines(self))
+        {
+            request.leave_hole(&self.table.borrow());
+        }
         let answered = Answered::new(request, Reply::Shared(reply), self.local.now());
         answered.abandon(&self.local, "", APART);
     }

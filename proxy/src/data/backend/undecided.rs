@@ -1,7 +1,8 @@
 //! Keeps the writes of a lost master until its successor shows what became of them.
 //!
 //! The rules are in [`codis_core::in_sync::outcome`]. Later requests stay in the queue of the new
-//! master's connection meanwhile, and that queue is then sorted by ticket.
+//! master's connection meanwhile, and that queue is then sorted by ticket. A write that fails and
+//! may be missing leaves a hole in its session, which stops the writes behind it.
 
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -19,6 +20,7 @@ use super::loss;
 use super::marks::Evidence;
 use super::pool::Backends;
 use super::retry::{self, Sent};
+use crate::data::reply::{self, Reply};
 use crate::data::request::{Composite, Lane, Request};
 use crate::route::{BackendId, SlotSet};
 
@@ -54,12 +56,22 @@ impl Entry {
         }
     }
 
-    fn judge(&self, resolver: &mut Resolver, end: u64) -> Outcome {
-        let request = self.request();
-        let reach = match self {
+    fn into_request(self) -> Request {
+        match self {
+            Self::Answered(answered) => answered.into_parts().0,
+            Self::InFlight(request, _) => request,
+        }
+    }
+
+    const fn reach(&self) -> Reach {
+        match self {
             Self::Answered(_) => Reach::Answered,
             Self::InFlight(_, reach) => *reach,
-        };
+        }
+    }
+
+    fn judge(&self, resolver: &mut Resolver, end: u64) -> Outcome {
+        let (request, reach) = (self.request(), self.reach());
         match request.access {
             Access::Write => resolver.write((session_of(request), end), reach, risk(request)),
             Access::Read | Access::ReadMaster => resolver.read((session_of(request), end), reach),
@@ -85,8 +97,20 @@ fn session_of(request: &Request) -> u64 {
 fn risk(request: &Request) -> Option<Risk> {
     let may_resend = request.resent_to.is_none()
         && loss::may_repeat(request)
-        && request.composite().is_none_or(Composite::may_resend);
+        && request.composite().is_none_or(Composite::may_resend)
+        && !retry::generates_value(&request.raw);
     may_resend.then(|| retry::risk(&request.raw))
+}
+
+/// Fails a write that has provably not run.
+fn withhold(backends: &Backends, request: Request) {
+    let error = match request.is_behind_hole() {
+        true => reply::BEHIND_HOLE,
+        false => reply::WITHHELD,
+    };
+    request.leave_hole(&backends.table.borrow());
+    request.undo_attempt();
+    request.finish(Reply::Shared(error), reply::Outcome::Failed);
 }
 
 impl State {
@@ -101,6 +125,12 @@ impl State {
 }
 
 impl Conn {
+    /// Returns true if a lost write stops the writes behind it. Without a set, a failover can lose
+    /// acknowledged writes too, so that would promise nothing.
+    pub(crate) fn stops_pipelines(&self, backends: &Backends) -> bool {
+        self.marks.is_on() && backends.settings().ha_resend
+    }
+
     /// Takes the writes for which a failover may bring a proof, and the reads that depend on them.
     pub(super) fn keep_undecided(&self, backends: &Backends, reason: &str) {
         let mut state = self.state.borrow_mut();
@@ -122,6 +152,15 @@ impl Conn {
         let Some((slot, mut evidence)) =
             slot.and_then(|it| Some((it, self.marks.take_evidence()?)))
         else {
+            if self.stops_pipelines(backends) {
+                // No proof can come, so the caller fails them all.
+                let leave_hole = |request: &Request| request.leave_hole(&backends.table.borrow());
+                self.marks.for_each(leave_hole);
+                let flights = state.flight.range(..sent);
+                flights
+                    .flat_map(|flight| &flight.request)
+                    .for_each(leave_hole);
+            }
             return;
         };
         let is_kept = |it: &Request| match it.effect() {
@@ -191,11 +230,13 @@ impl Undecided {
         for (session, end) in self.evidence.overtakers {
             resolver.note_run(session, end);
         }
-        let judge = |(end, entry): (u64, Entry)| (entry.judge(&mut resolver, end), entry);
+        let judge = |(end, entry): (u64, Entry)| (entry.judge(&mut resolver, end), end, entry);
         let judged = Vec::from_iter(self.entries.into_iter().rev().map(judge));
         let (counters, mut again) = (backends.local.counters(), Vec::new());
-        for (outcome, entry) in judged.into_iter().rev() {
+        // Oldest first, so that each write meets the holes that earlier ones have left.
+        for (outcome, end, entry) in judged.into_iter().rev() {
             let is_write = entry.request().access == Access::Write;
+            let is_unexecuted = is_write && resolver.is_unexecuted(end, entry.reach());
             match (outcome, entry) {
                 (Outcome::Deliver, Entry::Answered(answered))
                     if !is_cut(&answered.request, conn.backend, &backends.table.borrow()) =>
@@ -204,17 +245,20 @@ impl Undecided {
                     let (request, reply) = answered.into_parts();
                     backends.confirm(conn.backend, request, reply);
                 }
-                (Outcome::Resend, entry) if is_write => {
+                (Outcome::Resend, entry) if is_write && !entry.request().is_behind_hole() => {
                     counters.resent.add(1);
-                    let mut request = match entry {
-                        Entry::Answered(answered) => answered.into_parts().0,
-                        Entry::InFlight(request, _) => request,
-                    };
+                    let mut request = entry.into_request();
                     request.resent_to = conn.marks.lineage();
                     again.push(loss::again(&backends.local, request, false));
                 }
+                (_, entry) if is_unexecuted && entry.request().place().is_some() => {
+                    withhold(backends, entry.into_request());
+                }
                 (outcome, mut entry) => {
-                    if outcome == Outcome::Resend {
+                    if !resolver.has(end) {
+                        entry.request().leave_hole(&backends.table.borrow());
+                    }
+                    if outcome == Outcome::Resend && !is_write {
                         let (Entry::Answered(Answered { request, .. })
                         | Entry::InFlight(request, _)) = &mut entry;
                         loss::allow_last_repeat(request);
@@ -272,6 +316,7 @@ impl Backends {
         let mut again = Vec::new();
         for link in links {
             for (_, entry) in link.entries {
+                entry.request().leave_hole(&self.table.borrow());
                 again.extend(entry.give_up(self, &link.master.1, &link.reason));
             }
             self.resume();

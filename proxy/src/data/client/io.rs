@@ -14,8 +14,8 @@ use crate::data::net::stream::Stream;
 use crate::data::net::unsafe_io::watch;
 use crate::data::request::raw::{self, Raw};
 use crate::data::routing::dispatch::Router;
-use crate::data::session::Session;
 use crate::data::session::buffer_pool::Intake;
+use crate::data::session::{InputProgress, Session};
 
 /// The largest request. Because of it, positions inside a request fit in 32 bits.
 pub const REQUEST_BYTES_MAX: usize = 1024 * 1024 * 1024;
@@ -116,6 +116,13 @@ impl Io {
 
     /// Writes the replies that are complete, as far as the socket accepts them.
     pub fn flush(&mut self) -> io::Result<()> {
+        if self.session.has_holes() {
+            self.session.bound_holes(InputProgress {
+                read: self.bytes_in,
+                buffered: self.buf.len() as u64,
+                unread: self.stream.unread(),
+            });
+        }
         if self.writable {
             self.writable = self.session.flush(&self.stream)? && self.stream.flush()?;
         }

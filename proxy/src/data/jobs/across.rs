@@ -275,7 +275,8 @@ impl Attempt<'_> {
         watch: Option<Watch<'_>>,
         dumps: &[Dump],
     ) -> Result<Bytes, Stop> {
-        let (task, is_read) = (self.task, self.plan.destination.is_none());
+        let (mut task, is_read) = (self.task.clone(), self.plan.destination.is_none());
+        task.place.take_if(|_| is_read);
         let commands = self.plan.run_commands(dumps, self.nonce);
         // No source has to be restored.
         if let ([request, _], None, true) = (&commands[..], &watch, is_read) {

@@ -252,6 +252,10 @@ impl Composite for Awaited {
         self.order.binding.is_none()
     }
 
+    fn place(&self) -> Option<u64> {
+        self.task.place
+    }
+
     fn writes_sent(&self) -> Option<&Cell<u32>> {
         Some(&self.task.changes.writes_sent)
     }

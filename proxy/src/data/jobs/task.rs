@@ -36,6 +36,8 @@ pub(crate) struct Task {
     pub db: u16,
     pub lane: Lane,
     pub changes: Rc<Changes>,
+    /// Its place in the session's ring, unless its writes change no key of the client.
+    pub(super) place: Option<u64>,
     /// The bytes of the replies so far, after [`Task::collecting`].
     pub(super) collected: Option<Rc<Cell<usize>>>,
     /// The databases whose pins the job relies on.
@@ -54,6 +56,7 @@ impl Task {
             db,
             lane,
             changes: Rc::default(),
+            place: None,
             collected: None,
             pins: Rc::new(RefCell::new(vec![(db, pin)])),
         }
@@ -240,22 +243,25 @@ impl Task {
         ticket: Ticket,
         mut order: Order,
     ) -> Answer {
-        if order.access == Access::Write && !self.session.begin_write(&self.changes.writes_sent) {
-            return Err(Failure::refused(reply::ABANDONED));
-        }
         let (master, slots) = (ticket.master(), ticket.slots());
         (order.to, order.effect) = (To::Slots(slots.clone()), ticket.effect());
-        let sent = ticket.send(connection, &order.raw, order.leading);
+        let (raw, leading) = (order.raw.clone(), order.leading);
+        let (request, answer) = self.request(order);
+        request.begin_attempt().map_err(Failure::refused)?;
+        let shared = self.backends().conn(master, self.db, self.lane);
+        let sent = ticket.send(connection, &raw, leading);
         let executed = self.unless_cut(master, &slots, sent).await;
         let executed = executed.map_err(|reason| {
             connection.abandon();
-            if order.access != Access::Write {
+            if request.access != Access::Write {
                 return Failure::failed(reply::backend_failure(&reason));
+            }
+            if shared.stops_pipelines(self.backends()) {
+                request.leave_hole(&self.table());
             }
             self.router.local.counters().unknown.add(1);
             Failure::failed(reply::outcome_unknown(&reason))
         })?;
-        let (request, answer) = self.request(order);
         executed.settle(request);
         answer.await
     }

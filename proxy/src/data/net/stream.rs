@@ -146,7 +146,12 @@ impl Stream {
 
     /// Returns true if the kernel has unread bytes.
     pub(crate) fn has_input(&self) -> bool {
-        rustix::io::ioctl_fionread(self).is_ok_and(|it| it > 0)
+        self.unread() > 0
+    }
+
+    /// Returns the number of unread bytes in the kernel.
+    pub(crate) fn unread(&self) -> u64 {
+        rustix::io::ioctl_fionread(self).unwrap_or(0)
     }
 
     /// Returns the time since the last bytes arrived; zero for a Unix socket.

@@ -21,6 +21,10 @@ pub(crate) struct Publish {
 }
 
 impl Composite for Publish {
+    fn place(&self) -> Option<u64> {
+        Some(self.caller.place)
+    }
+
     fn writes_sent(&self) -> Option<&Cell<u32>> {
         Some(&self.writes_sent)
     }

@@ -151,6 +151,10 @@ impl Composite for Together {
         true
     }
 
+    fn place(&self) -> Option<u64> {
+        Some(self.caller.place)
+    }
+
     fn writes_sent(&self) -> Option<&Cell<u32>> {
         Some(&self.writes_sent)
     }

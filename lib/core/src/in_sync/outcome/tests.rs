@@ -174,8 +174,15 @@ proptest! {
     ) {
         let hidden = from..to;
         let history = History { sent, answered, replicated, hidden, is_snapshot, sampled };
+        let evidence = history.play();
+        let resolver = resolver(&evidence, "0/b/new").unwrap();
         for (at, outcome) in history.outcomes() {
             prop_assert_ne!(outcome, if at < replicated { Resend } else { Deliver });
+            let end = evidence.0.position(at as u64 + 1);
+            prop_assert!(at < replicated || !resolver.has(end));
+            prop_assert!(at >= replicated || !resolver.is_unexecuted(end, Reach::Hung));
+            prop_assert!(outcome != Resend || resolver.is_unexecuted(end, Reach::Hung));
+            prop_assert!(!resolver.is_unexecuted(end, Reach::Answered));
         }
     }
 

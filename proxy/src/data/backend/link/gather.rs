@@ -52,7 +52,7 @@ impl Link {
                 break;
             };
             let request = admitted.request();
-            if let Some(error) = conn.veto(request) {
+            if let Some(error) = conn.veto(&self.backends, request) {
                 vetoed.push((admitted.into_request(), error));
             } else if !request.is_moot() {
                 if needs_opening && request.effect() == Effect::Write {

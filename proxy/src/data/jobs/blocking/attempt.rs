@@ -169,6 +169,7 @@ impl Waiter {
             Ok(reply) => return Ok(Some(reply).filter(|it| !reply::is_null(it))),
             // Another attempt would hide that an element may have been taken.
             Err(failure) if reply::may_have_run(&failure.0) => return Err(failure),
+            Err(failure) if failure.0 == reply::BEHIND_HOLE => return Err(failure),
             Err(failure) if self.request.is_move() && is_apart(&failure) => return Err(failure),
             Err(failure) => failure,
         };
@@ -340,6 +341,8 @@ impl Waiter {
             match self.element(answer.await) {
                 Ok(Some(reply)) if reply.starts_with(b"-") => error = error.or(Some(reply)),
                 Ok(reply) => replies.extend(reply.map(|it| (numbers, it))),
+                // It has taken nothing, so the entries of other groups still count.
+                Err(Failure(reply, _)) if reply == reply::BEHIND_HOLE => error = Some(reply),
                 Err(failure) => unknown = Some(failure),
             }
         }

@@ -163,12 +163,13 @@ impl Router {
                 .map(|(target, migration)| (migration.source, target, migration.method))
         };
         let late = self.is_late(request.since);
-        match (request.session().cloned(), route) {
-            (Some(_), Some(_)) if !late && !request.begin_attempt() => {
+        let attempt = (route.is_some() && !late).then(|| request.begin_attempt());
+        match (request.session().cloned(), route, attempt) {
+            (_, _, Some(Err(error))) => {
                 self.queues.borrow_mut().leave(&request);
-                request.finish(Reply::Shared(reply::ABANDONED), Outcome::Refused);
+                request.finish(Reply::Shared(error), Outcome::Refused);
             }
-            (Some(session), Some(route)) if !late && !session.is_closed() => {
+            (Some(session), Some(route), Some(Ok(()))) if !session.is_closed() => {
                 let job = Job::new(self.clone(), id, session, request, route);
                 let mut queues = self.queues.borrow_mut();
                 queues.by_id.entry(id).or_default().active = Some(job.clone());
@@ -176,7 +177,7 @@ impl Router {
                 let next = job.machine.borrow_mut().begin();
                 return self.proceed(&job, next);
             }
-            (session, _) => {
+            (session, _, _) => {
                 self.queues.borrow_mut().leave(&request);
                 if late {
                     self.fail_late(request, None);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use codis_core::slot::SlotId;
 
 use super::Split;
-use crate::data::reply::{Outcome, Reply};
+use crate::data::reply::{self, Outcome, Reply};
 use crate::data::request::raw::Raw;
 use crate::data::request::{Caller, Composite, Origin, Request};
 use crate::data::routing::dispatch::{Head, Rejection, Router, Target};
@@ -117,7 +117,14 @@ impl Composite for SplitCommand {
         let merged = split.answer(part as usize, reply);
         session.count_parts(before, split.kept_bytes());
         drop(split);
-        if let Some(merged) = merged {
+        if let Some(mut merged) = merged {
+            if outcome != Outcome::Answered
+                && self.writes_sent.get() > 0
+                && [reply::WITHHELD, reply::BEHIND_HOLE].contains(&merged)
+            {
+                session.local.counters().unknown.add(1);
+                merged = reply::outcome_unknown("a master has failed, and lacks its part");
+            }
             let took = session.complete(self.caller.place, Reply::Shared(merged), outcome);
             session.note_time(took, request.since, self.split.borrow().raw(), backend);
         }
@@ -142,6 +149,10 @@ impl Composite for SplitCommand {
 
     fn may_resend(&self) -> bool {
         true
+    }
+
+    fn place(&self) -> Option<u64> {
+        Some(self.caller.place)
     }
 
     fn writes_sent(&self) -> Option<&Cell<u32>> {
