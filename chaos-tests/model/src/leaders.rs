@@ -1,15 +1,13 @@
 //! What a candidate and a leader do. Any sentinel may believe at any time that the master is down,
 //! that a member is late, or that an operator wants a switchover.
 
-use codis_sentinel_proto::rules::epochs;
 use codis_sentinel_proto::rules::policy::Policy;
 use codis_sentinel_proto::rules::sets::{self, Consent, Report};
+use codis_sentinel_proto::rules::{epochs, fence};
 
-use crate::demotions::order_to_follow;
+use crate::orders::{Closing, Order};
 use crate::sentinels::{QUORUM, install};
-use crate::state::{
-    Choice, Course, Decision, Id, InSync, Life, PROMOTED, SENTINELS, State, Write, server_of,
-};
+use crate::state::{Choice, Course, Decision, Id, InSync, Life, SENTINELS, State, server_of};
 use crate::step::{LeaderStep, Step, Subset, indexes};
 use crate::{Assumption, Check, Fault};
 
@@ -26,26 +24,23 @@ impl Check {
             Course::Idle => return,
             Course::Candidate { .. } => add(LeaderStep::Win),
             Course::Leader => {
-                let sets = subsets_without(master).map(Some).chain([None]);
+                let sets = subsets_without(master)
+                    .map(Some)
+                    .chain((!self.has_fence).then_some(None));
                 sets.map(LeaderStep::Confirm).for_each(&mut add);
                 replicas.clone().map(LeaderStep::Choose).for_each(&mut add);
-                if state.server(master).is_sealed() {
+                if state.server(master).follows.is_some() {
                     add(LeaderStep::Open);
                 }
                 if self.can_inject(state, Fault::ForcedPromotion) {
                     replicas.map(LeaderStep::Force).for_each(&mut add);
                 }
             }
+            Course::Opening { .. } => {
+                subsets_without(master).for_each(|it| add(LeaderStep::Confirm(Some(it))));
+            }
             Course::Promoting(Choice { to, .. }) => {
-                add(LeaderStep::Promote);
-                for other in replicas.filter(|it| *it != to) {
-                    add(LeaderStep::Redirect(other));
-                    add(LeaderStep::Revert(other));
-                }
-                for members in subsets_without(to) {
-                    add(LeaderStep::Publish(members));
-                    add(LeaderStep::PublishAndDemote(members));
-                }
+                subsets_without(to).for_each(|it| add(LeaderStep::Publish(it)));
             }
         }
         add(LeaderStep::GiveUp);
@@ -53,8 +48,6 @@ impl Check {
 
     pub(crate) fn lead(&self, state: &mut State, index: usize, step: LeaderStep) -> Option<()> {
         let epoch = state.sentinels[index].voted;
-        let is_timely = self.is_timely(state, epoch);
-        let may_redirect = self.may_redirect(state, epoch);
         let sentinel = &mut state.sentinels[index];
         let (view, course) = (sentinel.view, sentinel.course);
         match (step, course) {
@@ -73,48 +66,79 @@ impl Check {
                     sentinel.binding = earlier;
                 }
                 sentinel.course = Course::Idle;
+                if let Course::Promoting(choice) = course {
+                    let old = state.set(view.set).zip(state.report(view.master));
+                    if old.is_some_and(|(set, old)| sets::may_keep_master(set, old)) {
+                        self.redirect(state, index, choice, view.master);
+                    }
+                }
                 Some(())
             }
             (LeaderStep::Confirm(members), _) => self.confirm(state, index, members),
-            (LeaderStep::Open, _) if is_timely => self.open(state, index),
+            (LeaderStep::Open, _) => self.open(state, index),
             (LeaderStep::Choose(to), _) => self.choose(state, index, to, false),
             (LeaderStep::Force(to), _) => self.choose(state, index, to, true),
-            (LeaderStep::Promote, Course::Promoting(choice)) if is_timely && !choice.is_keeping => {
-                let is_member =
-                    self.is_still_member(state, index, choice, state.report(choice.to)?);
-                self.allows(sets::may_proceed(is_member, choice.reports_loss))
-                    .then_some(())?;
-                let server = &mut state.servers[usize::from(choice.to)];
-                server.follows.take()?;
-                (server.history, server.history_before) = (PROMOTED + epoch, server.history);
-                self.excuse_if_set_is_lost(state);
-                // Replicas that already follow it copy it before the promotion is published.
-                excuse_if_forced(state, choice);
-                Some(())
-            }
-            (LeaderStep::Redirect(other), Course::Promoting(mut choice)) if may_redirect => {
-                choice.is_keeping = true;
-                sentinel.course = Course::Promoting(choice);
-                order_to_follow(state, other, choice.to)?;
-                let promoted = state.report(choice.to).filter(|it| it.is_master)?;
-                let is_member = self.is_still_member(state, index, choice, promoted);
-                is_member.then_some(())
-            }
             (LeaderStep::Publish(members), Course::Promoting(choice)) => {
-                self.publish(state, index, choice, members)
-            }
-            (LeaderStep::PublishAndDemote(members), Course::Promoting(choice)) if may_redirect => {
                 self.publish(state, index, choice, members)?;
-                order_to_follow(state, view.master, choice.to)
-            }
-            (LeaderStep::Revert(other), Course::Promoting(choice)) if may_redirect => {
-                let (set, old) = state.set(view.set).zip(state.report(view.master))?;
-                (choice.is_keeping && sets::may_keep_master(set, old)).then_some(())?;
-                order_to_follow(state, other, view.master)?;
-                self.lead(state, index, LeaderStep::GiveUp)
+                if self.may_redirect(state, epoch) {
+                    state.send(view.master, Order::Follow(choice.to), epoch);
+                }
+                Some(())
             }
             _ => None,
         }
+    }
+
+    /// Points the other replicas at a member that this sentinel has promoted.
+    pub(crate) fn send_redirections(&self, state: &mut State, index: usize) {
+        if let Course::Promoting(choice) = state.sentinels[index].course {
+            let promoted = state.report(choice.to).filter(|it| it.is_master);
+            if promoted.is_some_and(|it| self.is_still_member(state, index, choice, it)) {
+                self.redirect(state, index, choice, choice.to);
+            }
+        }
+    }
+
+    /// Orders the replicas that were not chosen to follow `master`.
+    fn redirect(&self, state: &mut State, index: usize, choice: Choice, master: u8) {
+        let leader = state.sentinels[index];
+        let is_other = |it: &u8| ![choice.to, leader.view.master].contains(it);
+        if !choice.reports_loss && self.may_redirect(state, leader.voted) {
+            for other in (0..self.bound.servers).filter(is_other) {
+                state.send(other, Order::Follow(master), leader.voted);
+            }
+        }
+    }
+
+    /// Orders the master to take that role, unless a member may have more.
+    fn open(&self, state: &mut State, index: usize) -> Option<()> {
+        let leader = state.sentinels[index];
+        let (master, set) = (leader.view.master, state.set(leader.view.set));
+        let report = state.report(master)?;
+        let is_intact = set.is_some_and(|set| self.allows(fence::is_intact(set, report)));
+        let has_all = is_intact || self.is_whole(state, index, master);
+        let intact = is_intact.then_some(report.history);
+        // After a clean stop, this leader may also act as the next one and promote a replica. That
+        // run would otherwise need a bound with one more election.
+        let server = state.server(master);
+        if is_intact || !server.is_sealed() || server.follows != Some(master) {
+            state.sentinels[index].course = Course::Opening { intact };
+        }
+        state.send(master, Order::Open, leader.voted);
+        let objections = sets::may_replace_set(!has_all, self.has_holder(state, index));
+        self.allows(objections).then_some(())
+    }
+
+    /// Returns true if a leader may keep this member in a re-election.
+    fn may_stay(&self, state: &State, index: usize, set: InSync, server: u8) -> bool {
+        let leader = &state.sentinels[index];
+        let parent = state.set(leader.parent);
+        let follows_master = state.server(server).follows == Some(leader.view.master);
+        !self.has_fence
+            || state.report(server).is_some_and(|report| {
+                self.allows(sets::is_member(set, parent, report))
+                    && self.allows(fence::is_in_place(parent, report, follows_master))
+            })
     }
 
     /// Returns the run id of a replica that may join the set of `master` now.
@@ -132,14 +156,23 @@ impl Check {
             return Some(());
         };
         let report = state.report(master).filter(|it| it.is_master)?;
-        (!self.must_yield(state, index, report)).then_some(())?;
+        let is_reopened = match (state.sentinels[index].course, last) {
+            (Course::Opening { intact: Some(id) }, Some(set)) => {
+                self.allows(fence::is_reopened(set, id, report))
+            }
+            _ => false,
+        };
+        (is_reopened || !self.must_yield(state, index, report)).then_some(())?;
         let mut next = InSync::of(state.server(master));
         let continued = last.filter(|set| sets::continues(next, *set));
         for server in indexes(members) {
-            let mut staying = continued.into_iter().flat_map(InSync::members);
+            let kept = continued.filter(|set| self.may_stay(state, index, *set, server));
+            let mut staying = kept.into_iter().flat_map(InSync::members);
             let stays = staying.find(|it| server_of(*it) == usize::from(server));
             next.members |= 1 << self.joiner(state, server, report).or(stays)?;
         }
+        let (servers, epoch) = (members | 1 << master, state.sentinels[index].voted);
+        self.fence(state, Closing { servers, epoch });
         decide(state, index, master, Some(next));
         Some(())
     }
@@ -173,8 +206,13 @@ impl Check {
             histories: [0, 1, 2].map(|it| member(it).unwrap_or_default()),
             reports_loss: !is_member,
             is_forced,
-            is_keeping: false,
         });
+        let order = if is_forced {
+            Order::Force
+        } else {
+            Order::Promote
+        };
+        state.send(to, order, sentinel.voted);
         state.faults += u8::from(is_forced);
         let stopped = &mut state.servers[usize::from(sentinel.view.master)];
         if !is_member && !stopped.is_up() && stopped.kept_run() != 0 {
@@ -212,17 +250,11 @@ impl Check {
             };
             next.members |= 1 << run_id.filter(|_| is_member)?;
         }
-        excuse_if_forced(state, choice);
+        state.excuse_if_forced(choice.is_forced);
+        let (servers, epoch) = (kept | 1 << master, state.sentinels[index].voted);
+        self.fence(state, Closing { servers, epoch });
         decide(state, index, master, Some(next));
         Some(())
-    }
-}
-
-/// Excuses the write if an operator has forced this promotion. A loss that the rules accept is no
-/// excuse, or a wrong rule would excuse itself: it needs [`Check::excuse_if_set_is_lost`].
-fn excuse_if_forced(state: &mut State, choice: Choice) {
-    if choice.is_forced && state.write != Write::Unsent {
-        state.write = Write::Excused;
     }
 }
 

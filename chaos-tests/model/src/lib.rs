@@ -9,6 +9,7 @@ mod counterexample;
 mod demotions;
 mod invariants;
 mod leaders;
+mod orders;
 mod seals;
 mod sentinels;
 mod servers;
@@ -18,7 +19,7 @@ mod step;
 mod story;
 mod writes;
 
-use codis_sentinel_proto::rules::{Objections, Rule};
+use codis_sentinel_proto::rules::{AnyRule, Objections, Rule};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 pub use crate::counterexample::Counterexample;
@@ -79,7 +80,7 @@ pub struct Bound {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Safeguard {
     /// A rule of the sentinel.
-    Rule(Rule),
+    Rule(AnyRule),
     /// A proxy writes only with leases from a majority.
     ProxyLease,
     /// A proxy acknowledges a write only when all members have it.
@@ -88,6 +89,8 @@ pub enum Safeguard {
     MasterAnswers,
     /// A master does not start while a member may have more than its disk.
     ServerWaits,
+    /// A master starts parked, until a leader opens it.
+    MasterParks,
     /// `group replicate` compares the master and the server with the set.
     DashboardCompares,
 }
@@ -95,24 +98,20 @@ pub enum Safeguard {
 /// A condition that the protocol needs, and that the product does not enforce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assumption {
-    /// A leader's order reaches its server before a later leader is elected.
-    TimelyOrders,
-    /// A voter learns the result of its election before it sends or justifies an order.
-    TimelyResults,
     /// A member with new replication ids from two unpublished promotions is not the last copy.
     OneAbortedPromotion,
     /// A leader that accepts a loss ranks a member first that has copied a reopened master.
     RankedCopies,
     /// A sentinel that knows a set also knows the previous master's set.
     KnownParent,
-    /// A restarted master acknowledges no write before a set names it.
+    /// A master that cannot start parked, as on a blank disk, takes no write before a set names it.
     NamedMaster,
+    /// A master on a blank disk learns of its group, from a sentinel or from its running replicas.
+    KnownGroup,
     /// A sentinel restarts with all that it has stored.
     DurableDisks,
     /// If two sentinels lose their state, the record or a proxy has the last leader's epoch.
     NewestRecord,
-    /// A master that starts without the sentinels is reached by its running replicas.
-    ReachedByReplicas,
 }
 
 /// One exploration.
@@ -120,6 +119,9 @@ pub enum Assumption {
 pub struct Check {
     /// Its size.
     pub bound: Bound,
+    /// False for a group with older programs or rights. It has neither the order fence nor a parked
+    /// start, and the model assumes that its timers suffice.
+    pub has_fence: bool,
     /// The safeguard that is left out.
     pub removed: Option<Safeguard>,
     /// The assumption that does not hold.
@@ -144,6 +146,7 @@ impl Check {
     pub const fn of(bound: Bound) -> Self {
         Self {
             bound,
+            has_fence: true,
             removed: None,
             dropped: None,
             invariants: Invariant::ALL,
@@ -171,14 +174,14 @@ impl Check {
     /// Returns true if no rule objects, apart from one that is left out.
     fn allows(&self, objections: Objections) -> bool {
         match self.removed {
-            Some(Safeguard::Rule(rule)) => objections.without(rule).is_empty(),
+            Some(Safeguard::Rule(rule)) => objections.without_any(rule).is_empty(),
             _ => objections.is_empty(),
         }
     }
 
     /// Returns true if `rule` objects, and is not left out.
     fn insists(&self, objections: Objections, rule: Rule) -> bool {
-        objections.contains(rule) && self.has(Safeguard::Rule(rule))
+        objections.contains(rule) && self.has(Safeguard::Rule(AnyRule::Base(rule)))
     }
 
     fn has(&self, safeguard: Safeguard) -> bool {
@@ -206,6 +209,10 @@ impl Model for Check {
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
+        self.list_orders(state, steps);
+        if let Some(closing) = state.closing {
+            return steps.push(Step::Close(closing));
+        }
         self.list_writes(state, steps);
         self.list_servers(state, steps);
         for sentinel in state::SENTINELS {
@@ -216,12 +223,21 @@ impl Model for Check {
 
     fn next_state(&self, state: &State, step: Step) -> Option<State> {
         let mut next = *state;
+        self.expire_orders(&mut next);
         match step {
             Step::Write(step) => self.write(&mut next, step),
             Step::Server(server, step) => self.serve(&mut next, server, step),
             Step::Sentinel(sentinel, step) => self.watch(&mut next, sentinel, step),
             Step::Leader(sentinel, step) => self.lead(&mut next, sentinel, step),
+            Step::Close(closing) => {
+                self.close(&mut next, closing);
+                Some(())
+            }
         }?;
+        // No other step changes a promise or closes a connection.
+        if matches!(step, Step::Sentinel(..) | Step::Leader(..) | Step::Close(_)) {
+            self.clear_connections(&mut next);
+        }
         (next != *state).then(|| self.settle(next))
     }
 

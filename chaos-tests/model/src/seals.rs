@@ -125,12 +125,4 @@ impl Check {
                     .is_none_or(|it| self.must_yield(state, index, it))
         })
     }
-
-    /// Orders a parked master to take that role.
-    pub(crate) fn open(&self, state: &mut State, leader: usize) -> Option<()> {
-        let master = state.sentinels[leader].view.master;
-        (!self.must_yield(state, leader, state.report(master)?)).then_some(())?;
-        let follows = &mut state.servers[usize::from(master)].follows;
-        follows.take_if(|it| *it == master).map(drop)
-    }
 }

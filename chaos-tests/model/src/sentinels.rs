@@ -13,7 +13,8 @@ use crate::{Assumption, Check, Fault};
 pub(crate) const QUORUM: usize = 1;
 
 impl Check {
-    /// Grants every lease that the rules allow. A lease lasts until a vote has to wait for it.
+    /// Grants every lease, and sends every order to follow a master, that the rules allow. A lease
+    /// lasts until a vote has to wait for it.
     pub(crate) fn settle(&self, mut state: State) -> State {
         // A write to disk is a step of its own only while a restart can tell the difference.
         let stores_at_once = !self.can_inject(&state, Fault::SentinelRestart);
@@ -53,6 +54,10 @@ impl Check {
         state.in_force = later
             .find(|it| 2 * granting(*it).count() > SENTINELS.len())
             .unwrap_or(state.in_force);
+        for index in SENTINELS {
+            self.send_demotions(&mut state, index);
+            self.send_redirections(&mut state, index);
+        }
         state
     }
 
@@ -109,7 +114,6 @@ impl Check {
             |it: &usize| matches!(state.sentinels[*it].course, Course::Candidate { .. });
         let candidates = SENTINELS.filter(|it| *it != index).filter(is_candidate);
         candidates.map(SentinelStep::Vote).for_each(&mut add);
-        self.list_demotions(state, index, add);
     }
 
     /// Lists the steps that only a sentinel with its state can take.
@@ -148,10 +152,6 @@ impl Check {
                 (sentinel.voted, sentinel.binding) = (epoch, epoch);
             }
             SentinelStep::Vote(candidate) => self.vote(state, index, candidate)?,
-            SentinelStep::Demote(server) => self.demote(state, index, server)?,
-            SentinelStep::DemoteFormer(server) => self.demote_former(state, index, server)?,
-            SentinelStep::Reconfigure(server) => self.reconfigure(state, index, server)?,
-            SentinelStep::Replicate(server) => self.replicate(state, index, server)?,
             SentinelStep::Restart => {
                 let stored = sentinel.stored;
                 restart(state, index, stored, Recovery::Complete);

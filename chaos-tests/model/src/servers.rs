@@ -56,6 +56,7 @@ impl Check {
         let server = &mut state.servers[usize::from(index)];
         match step {
             ServerStep::Sync => return self.sync(state, index),
+            ServerStep::Obey(order, epoch) => return self.obey(state, index, order, epoch),
             ServerStep::Start(answering) => return self.start(state, index, answering),
             ServerStep::Park => {
                 (server.life, server.run_id) = (Life::Up, server.run_id + 1);
@@ -82,6 +83,9 @@ impl Check {
         }
         if !matches!(step, ServerStep::Stop | ServerStep::Revert) {
             server.touch();
+        }
+        if !server.is_up() {
+            state.inboxes[usize::from(index)].drop_until(state.led);
         }
         state.faults += 1;
         self.excuse_if_set_is_lost(state);

@@ -9,6 +9,7 @@ use codis_core::epoch::Epoch;
 use codis_core::identity::Roster;
 use codis_server::admit::{
     Facts, Probed, SetKnowledge, admit, is_set_unknown, is_unconfirmed, replica_at_risk,
+    starts_parked,
 };
 use codis_server::decide::{Before, Decision, Group, Role};
 
@@ -18,7 +19,7 @@ use crate::{Assumption, Check, Safeguard};
 
 /// A sentinel's answer; `None` if it monitors nothing.
 type Answer = Option<Listing>;
-/// The master to follow; `None` for the master role.
+/// The master to follow; `None` for the master role. A parked master follows itself.
 type Follows = Option<u8>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -36,6 +37,8 @@ struct Query {
     servers: u8,
     followed: Follows,
     has_data: bool,
+    /// Its disk says that its group has a set.
+    is_noted: bool,
     answers: [Option<Answer>; 3],
     /// For each server that answers, whether it has keys.
     others: [Option<bool>; 3],
@@ -56,18 +59,21 @@ impl Check {
         for sentinel in indexes(answering).map(usize::from) {
             answers[sentinel] = Some(self.answer(state, sentinel));
         }
+        let is_noted = self.has_fence && before.life == Life::Down;
+        let is_known = answers.iter().flatten().any(Option::is_some);
+        let is_reached =
+            !self.has_fence || (!is_noted && !is_known && self.assumes(Assumption::KnownGroup));
         let query = Query {
             server: index,
             servers: self.bound.servers,
             followed: before.follows,
             has_data: before.life == Life::Down,
+            is_noted: is_noted && self.has(Safeguard::MasterParks),
             answers,
             others: state.servers.map(|it| it.is_up().then_some(it.has_write)),
-            followers: state.servers.map(|it| {
-                it.is_up()
-                    && it.follows == Some(index)
-                    && self.assumes(Assumption::ReachedByReplicas)
-            }),
+            followers: state
+                .servers
+                .map(|it| it.is_up() && it.follows == Some(index) && is_reached),
         };
         let follows =
             DECIDED.with_borrow_mut(|it| *it.entry(query).or_insert_with(|| query.ask()))?;
@@ -78,9 +84,10 @@ impl Check {
         server.run_id += 1;
         if server.is_sealed() {
             server.load_sealed(index, parks);
-        } else if follows.is_none() {
+        } else if follows.is_none_or(|it| it == index) {
             (server.history, server.history_before) = (server.run_id, server.history);
         }
+        state.has_unnoted_start |= follows.is_none() && !is_noted;
         Some(())
     }
 
@@ -152,6 +159,9 @@ impl Query {
             Decision::AskAgain(_) => None,
             decision if is_unconfirmed(&facts, &decision) && is_at_risk => None,
             decision if is_set_unknown(&facts, &decision, &sets) && is_at_risk => None,
+            Decision::Start {
+                role: Role::Master, ..
+            } => Some(starts_parked(&facts, self.is_noted, true).then_some(self.server)),
             Decision::Start { role, .. } => {
                 Some((0..self.servers).find(|it| role == Role::ReplicaOf(addr(*it))))
             }

@@ -8,6 +8,7 @@ use codis_sentinel_proto::rules::epochs::{Known, Voter};
 use codis_sentinel_proto::rules::sets::{Report, Set};
 
 use crate::Bound;
+use crate::orders::{Closing, Inbox};
 use crate::seals::Files;
 
 /// The indexes of the sentinels.
@@ -118,8 +119,6 @@ pub(crate) struct Choice {
     pub(crate) reports_loss: bool,
     /// An operator has forced it.
     pub(crate) is_forced: bool,
-    /// The leader has seen the promotion, and redirects the other replicas.
-    pub(crate) is_keeping: bool,
 }
 
 /// A sentinel's own election, whose epoch is that of its last vote.
@@ -135,6 +134,11 @@ pub(crate) enum Course {
         predates_loss: bool,
     },
     Leader,
+    /// It has ordered its master to take that role.
+    Opening {
+        /// The master's replication id then, if it was intact.
+        intact: Option<Id>,
+    },
     Promoting(Choice),
 }
 
@@ -251,6 +255,8 @@ pub struct State {
     pub(crate) sentinels: [Sentinel; 3],
     /// An unused one is always down.
     pub(crate) servers: [Server; 3],
+    pub(crate) inboxes: [Inbox; 3],
+    pub(crate) closing: Option<Closing>,
     pub(crate) decisions: [Option<Decision>; EPOCHS],
     pub(crate) write: Write,
     /// The highest epoch that has had a leader.
@@ -259,6 +265,8 @@ pub struct State {
     pub(crate) in_force: u8,
     /// Two leaders have published different decisions for one epoch.
     pub(crate) is_split: bool,
+    /// A master has started without the note that parks it.
+    pub(crate) has_unnoted_start: bool,
     /// The number of faults so far.
     pub(crate) faults: u8,
 }
@@ -269,15 +277,10 @@ impl Hash for State {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let mut sentinels = self.sentinels.each_ref();
         sentinels.sort_unstable();
-        (sentinels, self.servers, self.decisions).hash(hasher);
-        (
-            self.write,
-            self.led,
-            self.in_force,
-            self.is_split,
-            self.faults,
-        )
-            .hash(hasher);
+        (sentinels, self.servers, self.decisions, self.closing).hash(hasher);
+        self.inboxes.iter().for_each(|it| it.hash(hasher));
+        (self.write, self.led, self.in_force, self.faults).hash(hasher);
+        (self.is_split, self.has_unnoted_start).hash(hasher);
     }
 }
 
@@ -303,11 +306,14 @@ impl State {
         let mut state = Self {
             sentinels: [Sentinel::default(); 3],
             servers,
+            inboxes: [Inbox::EMPTY; 3],
+            closing: None,
             decisions,
             write: Write::Unsent,
             led: FIRST_EPOCH,
             in_force: FIRST_EPOCH,
             is_split: false,
+            has_unnoted_start: false,
             faults: 0,
         };
         state.sentinels = [state.first_sentinel(); 3];
@@ -334,7 +340,10 @@ impl State {
     pub(crate) fn has_result(&self, epoch: u8) -> bool {
         let may_decide = |it: &Sentinel| match it.course {
             Course::Idle | Course::Candidate { votes: ..=1, .. } => false,
-            Course::Candidate { .. } | Course::Leader | Course::Promoting(_) => it.voted == epoch,
+            Course::Candidate { .. }
+            | Course::Leader
+            | Course::Opening { .. }
+            | Course::Promoting(_) => it.voted == epoch,
         };
         self.decision(epoch).is_some() || self.sentinels.iter().any(may_decide)
     }
@@ -361,6 +370,14 @@ impl State {
 
     pub(crate) const fn server(&self, index: u8) -> Server {
         self.servers[index as usize]
+    }
+
+    /// Excuses the write if an operator has forced a promotion. A loss that the rules accept is no
+    /// excuse, or a wrong rule would excuse itself.
+    pub(crate) fn excuse_if_forced(&mut self, is_forced: bool) {
+        if is_forced && self.write != Write::Unsent {
+            self.write = Write::Excused;
+        }
     }
 
     /// Returns a server's `INFO`; `None` while it is down.

@@ -1,5 +1,6 @@
 //! The steps of the model. [`crate::story`] has a sentence for each.
 
+use crate::orders::{Closing, Order};
 use crate::state::View;
 
 /// One bit for each server, or for each sentinel.
@@ -17,6 +18,8 @@ pub enum Step {
     Server(u8, ServerStep),
     Sentinel(usize, SentinelStep),
     Leader(usize, LeaderStep),
+    /// A step of its own only without the rule `LaterReport`.
+    Close(Closing),
 }
 
 /// A step of a proxy that follows this epoch.
@@ -37,6 +40,8 @@ pub enum Disk {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerStep {
     Sync,
+    /// It runs an order that was decided under this epoch.
+    Obey(Order, u8),
     Crash(Disk),
     /// These sentinels answer its query.
     Start(Subset),
@@ -57,14 +62,6 @@ pub enum SentinelStep {
     Stand(u8),
     /// It votes for this candidate, which receives the reply.
     Vote(usize),
-    /// It makes this server a replica of its master.
-    Demote(u8),
-    /// The same, for a server that it takes for a former master.
-    DemoteFormer(u8),
-    /// The same, as the leader that has promoted its master.
-    Reconfigure(u8),
-    /// The dashboard has its master and its set, and runs `group replicate` for this server.
-    Replicate(u8),
     Restart,
     RestartFromOldDisk,
     LoseState,
@@ -79,19 +76,12 @@ pub enum SentinelStep {
 pub enum LeaderStep {
     Win,
     GiveUp,
-    /// It re-elects the master with these members, or with the set as it is.
+    /// It re-elects the master with these members. Without the fence, the set may stay unchecked.
     Confirm(Option<Subset>),
-    /// It orders the parked master to take that role.
+    /// It orders a master that is parked, or follows another server, to take that role.
     Open,
     Choose(u8),
     Force(u8),
-    Promote,
-    /// It makes this server a replica of the promoted one.
-    Redirect(u8),
     /// It publishes the promotion, with these members.
     Publish(Subset),
-    /// The same, and it makes the old master a replica.
-    PublishAndDemote(Subset),
-    /// It abandons the promotion, and points this redirected server at the old master again.
-    Revert(u8),
 }

@@ -1,7 +1,8 @@
 //! Describes a run in sentences.
 
 use crate::Bound;
-use crate::state::{Course, FIRST_EPOCH, SENTINELS, State, server_of};
+use crate::orders::Order;
+use crate::state::{FIRST_EPOCH, SENTINELS, State, server_of};
 use crate::step::{Disk, LeaderStep, SentinelStep, ServerStep, Step, WriteStep, indexes};
 
 const SERVER_NAMES: [&str; 3] = ["M", "R", "S"];
@@ -70,8 +71,12 @@ fn sentence(step: Step, before: &State, after: &State) -> String {
                 of_sentinel(index, step, after)
             )
         }
+        Step::Close(closing) => {
+            let servers = list(indexes(closing.servers).map(server), "");
+            format!("Only after its reports, that leader closes the connections of {servers}.")
+        }
         Step::Leader(index, step) => {
-            let text = of_leader(index, step, before, after);
+            let text = of_leader(index, step, after);
             format!("{} {text}.", SENTINEL_NAMES[index])
         }
     }
@@ -104,13 +109,25 @@ fn of_server(index: u8, step: ServerStep, before: &State, after: &State) -> Stri
             };
             format!("syncs from {}{effect}", master.unwrap_or_default())
         }
+        ServerStep::Obey(order, epoch) => {
+            let effect = match order {
+                Order::Follow(master) => format!("follows {}", server(master)),
+                Order::Promote | Order::Force => "is promoted".to_owned(),
+                Order::Open => "is opened".to_owned(),
+            };
+            format!("{effect} by an order of epoch {epoch}")
+        }
         ServerStep::Crash(Disk::Complete) => "crashes".to_owned(),
         ServerStep::Crash(Disk::WithoutWrite) => "crashes, and its disk lacks the write".to_owned(),
         ServerStep::Crash(Disk::Lost) => "crashes, and loses its disk".to_owned(),
         ServerStep::Start(answering) => {
-            let role = master.map_or("master".to_owned(), |it| format!("a replica of {it}"));
+            let role = match after.follows {
+                None => "as master".to_owned(),
+                Some(master) if master == index => "parked".to_owned(),
+                Some(master) => format!("as a replica of {}", server(master)),
+            };
             format!(
-                "reaches {}, and starts as {role}",
+                "reaches {}, and starts {role}",
                 sentinels(indexes(answering))
             )
         }
@@ -138,21 +155,6 @@ fn of_sentinel(index: usize, step: SentinelStep, after: &State) -> String {
                 SENTINEL_NAMES[candidate], own.voted
             )
         }
-        SentinelStep::Demote(other) => {
-            format!(
-                "is at epoch {epoch}, and makes {} a replica of {master}",
-                server(other)
-            )
-        }
-        SentinelStep::DemoteFormer(other) => {
-            let other = server(other);
-            format!("is at epoch {epoch}, and makes {other} a replica of {master} at once")
-        }
-        SentinelStep::Reconfigure(other) => order(other, own.view.master, epoch),
-        SentinelStep::Replicate(other) => {
-            let other = server(other);
-            format!("confirms {master} to the dashboard, which makes {other} its replica")
-        }
         SentinelStep::Restart => {
             format!(
                 "restarts. Its disk has epoch {epoch}, and a vote at epoch {}",
@@ -178,22 +180,12 @@ fn of_sentinel(index: usize, step: SentinelStep, after: &State) -> String {
     }
 }
 
-/// Describes a leader's order to follow `master`.
-fn order(replica: u8, master: u8, epoch: u8) -> String {
-    let (replica, master) = (server(replica), server(master));
-    format!("makes {replica} a replica of {master}, as the leader of epoch {epoch}")
-}
-
-fn of_leader(index: usize, step: LeaderStep, before: &State, after: &State) -> String {
+fn of_leader(index: usize, step: LeaderStep, after: &State) -> String {
     let own = &after.sentinels[index];
     let epoch = own.voted;
-    let chosen = match before.sentinels[index].course {
-        Course::Promoting(choice) => choice.to,
-        _ => own.view.master,
-    };
     match step {
         LeaderStep::Win => format!("is the leader of epoch {epoch}"),
-        LeaderStep::Open => "opens the parked master".to_owned(),
+        LeaderStep::Open => format!("orders {} to open", server(own.view.master)),
         LeaderStep::GiveUp => format!("abandons its attempt at epoch {epoch}"),
         LeaderStep::Confirm(_) | LeaderStep::Publish(_) => {
             let known = configuration(after, own.view.master, own.view.set);
@@ -201,16 +193,5 @@ fn of_leader(index: usize, step: LeaderStep, before: &State, after: &State) -> S
         }
         LeaderStep::Choose(to) => format!("chooses {} for the promotion", server(to)),
         LeaderStep::Force(to) => format!("is forced by an operator to choose {}", server(to)),
-        LeaderStep::Promote => format!("promotes {}", server(chosen)),
-        LeaderStep::Redirect(other) => order(other, chosen, epoch),
-        LeaderStep::PublishAndDemote(members) => {
-            let published = of_leader(index, LeaderStep::Publish(members), before, after);
-            let old = before.sentinels[index].view.master;
-            format!("{published}. It {}", order(old, chosen, epoch))
-        }
-        LeaderStep::Revert(other) => {
-            let order = order(other, own.view.master, epoch);
-            format!("abandons the promotion, and {order}")
-        }
     }
 }

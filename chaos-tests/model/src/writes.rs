@@ -59,6 +59,7 @@ impl Check {
     }
 
     pub(crate) fn write(&self, state: &mut State, step: WriteStep) -> Option<()> {
+        let must_be_named = state.has_unnoted_start && self.assumes(Assumption::NamedMaster);
         match (step, state.write) {
             (WriteStep::Execute(epoch), _) => {
                 let decision = state.decision(epoch)?;
@@ -66,14 +67,13 @@ impl Check {
                 master.has_write = true;
                 state.write = Write::Executed { epoch, marks: 0 };
                 let is_named = decision.set.is_none_or(|it| it.master == master.run_id);
-                let is_allowed = is_named || !self.assumes(Assumption::NamedMaster);
+                let is_allowed = is_named || !must_be_named;
                 (master.is_master() && is_allowed).then_some(())
             }
             (WriteStep::Acknowledge(epoch), Write::Executed { epoch: sent, marks }) => {
                 let is_due = self.is_confirmed(state, (sent, epoch), marks);
                 // The write may have reached a replica only after the master's restart.
-                let is_allowed =
-                    !has_unnamed_stream(state, sent) || !self.assumes(Assumption::NamedMaster);
+                let is_allowed = !has_unnamed_stream(state, sent) || !must_be_named;
                 state.write = Write::Acknowledged { epoch };
                 (is_due && is_allowed).then_some(())
             }

@@ -5,18 +5,22 @@ use codis_model::Fault::{
 };
 use codis_model::{Bound, Check};
 
-use crate::bound;
+use crate::{bound, unfenced};
 
 const NOT_OF_SENTINELS: &[Fault] = &[ServerCrash, SilentStart, ReplicaDamage, ForcedPromotion];
 const WITH_SEALS: &[Fault] = &[CleanStop, OldDisk, ServerCrash, ReplicaDamage];
 
 fn holds(bound: Bound, threads: usize) {
-    let outcome = Check::of(bound).run(threads);
+    passes(Check::of(bound), threads);
+}
+
+fn passes(check: Check, threads: usize) {
+    let outcome = check.run(threads);
     if let Some(found) = outcome.counterexample {
-        panic!("{bound:?}\n{found}");
+        panic!("{check:?}\n{found}");
     }
-    assert!(outcome.has_failover, "no failover fits into {bound:?}");
-    println!("{} states: {bound:?}", outcome.states);
+    assert!(outcome.has_failover, "no failover fits into {check:?}");
+    println!("{} states: {:?}", outcome.states, check.bound);
 }
 
 #[test]
@@ -37,6 +41,26 @@ fn two_elections_and_a_fault_of_a_server_break_no_invariant() {
 #[test]
 fn clean_stops_and_old_disks_break_no_invariant() {
     holds(bound(2, 1, 2, WITH_SEALS), 1);
+}
+
+#[test]
+fn timers_protect_a_group_without_the_fence() {
+    for bound in [bound(2, 1, 1, Fault::ALL), bound(2, 2, 0, &[])] {
+        passes(unfenced(Check::of(bound)), 1);
+    }
+}
+
+#[test]
+#[ignore = "takes a minute: make model-long"]
+fn timers_protect_a_group_without_the_fence_in_larger_bounds() {
+    for bound in [
+        bound(2, 1, 2, Fault::ALL),
+        bound(3, 1, 1, Fault::ALL),
+        bound(2, 2, 1, NOT_OF_SENTINELS),
+        bound(2, 1, 2, WITH_SEALS),
+    ] {
+        passes(unfenced(Check::of(bound)), 1);
+    }
 }
 
 #[test]

@@ -15,6 +15,14 @@ const fn bound(servers: u8, elections: u8, faults: u8, kinds: &'static [Fault]) 
     }
 }
 
+/// Returns the same check for a group with older programs, which only timers protect.
+const fn unfenced(check: Check) -> Check {
+    Check {
+        has_fence: false,
+        ..check
+    }
+}
+
 /// Returns and prints a counterexample that is due to what `check` leaves out.
 fn counterexample(check: Check) -> Counterexample {
     let found = check.run(1).counterexample;

@@ -3,19 +3,29 @@
 use codis_model::Fault::{
     CleanStop, ReplicaDamage, SentinelLoss, SentinelRestart, ServerCrash, SilentStart,
 };
-use codis_model::{Bound, Check, Safeguard};
-use codis_sentinel_proto::rules::Rule;
+use codis_model::{Bound, Check, Invariant, Safeguard};
+use codis_sentinel_proto::rules::{AnyRule, Rule};
 
-use crate::{bound, counterexample};
+use crate::{bound, counterexample, unfenced};
 
 const NO_FAULT: Bound = bound(2, 1, 0, &[]);
 const CRASH: Bound = bound(2, 1, 1, &[ServerCrash]);
+const SILENT_START: Bound = bound(2, 1, 1, &[ServerCrash, SilentStart]);
 
 fn without(safeguard: Safeguard, bound: Bound) -> Check {
     Check {
         removed: Some(safeguard),
         ..Check::of(bound)
     }
+}
+
+/// Asserts that a run erases the last copy of a write, and has this step.
+fn loses(safeguard: Safeguard, bound: Bound, step: &str) {
+    let found = counterexample(Check {
+        invariants: &[Invariant::LastCopy],
+        ..without(safeguard, bound)
+    });
+    assert!(found.steps.iter().any(|it| it.contains(step)), "{step}");
 }
 
 /// Returns a small bound in which a rule is needed.
@@ -37,26 +47,66 @@ const fn bound_for(rule: Rule) -> Bound {
         Rule::VoteOnDisk | Rule::VoteAfterRestart => bound(2, 1, 1, &[SentinelRestart]),
         Rule::LeaseOnDisk => bound(2, 2, 1, &[SentinelRestart]),
         Rule::LeaseWithSet => bound(2, 1, 2, &[SentinelLoss, ServerCrash]),
-        Rule::MasterYields => bound(2, 1, 1, &[ServerCrash, SilentStart]),
+        Rule::MasterYields => SILENT_START,
         Rule::SealedRun => bound(2, 1, 1, &[CleanStop]),
         Rule::SealedData => bound(2, 1, 2, &[CleanStop, ReplicaDamage]),
-        Rule::CaughtUp | Rule::StillMember => CRASH,
-        Rule::MemberStream | Rule::MemberIntact => bound(2, 1, 1, &[ReplicaDamage]),
+        Rule::CaughtUp => CRASH,
+        Rule::StillMember | Rule::MemberStream | Rule::MemberIntact => {
+            bound(2, 1, 1, &[ReplicaDamage])
+        }
     }
 }
 
 #[test]
 fn each_rule_of_the_sentinel_is_needed() {
     for rule in Rule::all() {
-        counterexample(without(Safeguard::Rule(rule), bound_for(rule)));
+        counterexample(Check {
+            // The fence also stops the orders that these two forbid.
+            has_fence: !matches!(rule, Rule::Demote | Rule::Testify),
+            ..without(Safeguard::Rule(AnyRule::Base(rule)), bound_for(rule))
+        });
     }
+}
+
+#[test]
+fn a_write_is_lost_without_any_one_step_of_the_fence() {
+    for rule in AnyRule::all() {
+        let (bound, step) = match rule {
+            // These have tests of their own.
+            AnyRule::Base(_) | AnyRule::InPlace => continue,
+            AnyRule::Marked | AnyRule::Promised | AnyRule::OrdersClosed => {
+                (NO_FAULT, "R follows M by an order of epoch 1")
+            }
+            AnyRule::LaterReport => (bound(2, 2, 0, &[]), "M follows R by an order of epoch 2"),
+            AnyRule::MasterIntact => (SILENT_START, "M is opened"),
+            _ => panic!("{rule:?} needs a bound"),
+        };
+        loses(Safeguard::Rule(rule), bound, step);
+    }
+}
+
+#[test]
+#[ignore = "needs three servers, two elections and a fault: make model-long"]
+fn a_write_is_lost_if_a_member_may_follow_another_server() {
+    let bound = bound(3, 2, 1, &[ServerCrash]);
+    loses(
+        Safeguard::Rule(AnyRule::InPlace),
+        bound,
+        "which erases the write",
+    );
+}
+
+#[test]
+fn a_write_is_lost_if_a_master_does_not_start_parked() {
+    let step = "M reaches no sentinel, and starts as master";
+    loses(Safeguard::MasterParks, SILENT_START, step);
 }
 
 #[test]
 fn each_rule_of_proxies_and_servers_is_needed() {
     counterexample(without(Safeguard::ProxyLease, NO_FAULT));
     counterexample(without(Safeguard::ProxyWaits, NO_FAULT));
-    counterexample(without(Safeguard::ServerWaits, CRASH));
+    counterexample(unfenced(without(Safeguard::ServerWaits, CRASH)));
 }
 
 #[test]
@@ -70,15 +120,16 @@ fn a_master_without_members_must_answer_after_an_election() {
 
 #[test]
 fn the_rule_of_the_dashboard_is_needed() {
-    counterexample(without(
+    counterexample(unfenced(without(
         Safeguard::DashboardCompares,
-        bound(2, 1, 1, &[ServerCrash, SilentStart]),
-    ));
+        SILENT_START,
+    )));
 }
 
 #[test]
 fn a_counterexample_is_printed_as_its_page_shows() {
-    let found = counterexample(without(Safeguard::Rule(Rule::LeaseAfterVote), NO_FAULT));
+    let rule = AnyRule::Base(Rule::LeaseAfterVote);
+    let found = counterexample(without(Safeguard::Rule(rule), NO_FAULT));
     let page = include_str!("../../../../docs/internals/model.md");
     assert!(page.contains(&format!("```\n{found}\n```")));
 }
@@ -86,7 +137,11 @@ fn a_counterexample_is_printed_as_its_page_shows() {
 #[test]
 fn the_protocol_page_has_each_rule() {
     let page = include_str!("../../../../docs/internals/protocol.md");
-    for rule in Rule::all() {
-        assert!(page.contains(&format!("| `{rule:?}` |")), "{rule:?}");
+    for rule in AnyRule::all() {
+        let name = match rule {
+            AnyRule::Base(rule) => format!("{rule:?}"),
+            _ => format!("{rule:?}"),
+        };
+        assert!(page.contains(&format!("| `{name}` |")), "{name}");
     }
 }
