@@ -1,6 +1,7 @@
 //! Faults: what can go wrong, and how a plan draws them.
 
 mod draw;
+mod orders;
 mod runbook;
 mod scenes;
 mod unkind;
@@ -13,6 +14,7 @@ use crate::net::Host;
 use crate::plan::{Blow, Refusal};
 
 pub use draw::{draw, one_master_each};
+pub use orders::{Delay, Trap, draw_orders, draw_trap};
 pub use runbook::{ListStep, draw_list_change};
 pub use scenes::draw_scene;
 pub use unkind::{crash_before_marks, draw_unkind};
@@ -154,6 +156,10 @@ pub enum Fault {
     LateProxy { proxy: usize, span: Duration },
     /// Orders to servers and proxies arrive late, and the leader dies after so many calls.
     LateOrders { calls: u64, span: Duration },
+    /// An order of a sentinel or a dashboard arrives arbitrarily late.
+    DelayOrder(Trap),
+    /// An operator runs `group replicate` for a server.
+    Replicate { node: usize },
     /// A partition separates two sets of hosts. If it `rejects`, connections fail at once.
     Cut {
         a: Hosts,

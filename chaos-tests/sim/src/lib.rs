@@ -11,7 +11,8 @@
 //! a digest: two runs are the same byte for byte exactly when their digests are.
 //!
 //! Servers know no terms, so a late order of a former leader is executed once (docs/design/0005).
-//! The keys that it touches are not checked from then on, and are counted as `tainted`.
+//! The keys that it touches are not checked from then on, and are counted as `tainted`. A group
+//! with an in-sync set has no such exception: its orders may arrive arbitrarily late.
 
 #![forbid(unsafe_code)]
 

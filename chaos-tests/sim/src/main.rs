@@ -50,6 +50,9 @@ enum Verb {
         /// Number of threads [default: all cores].
         #[arg(long)]
         jobs: Option<usize>,
+        /// Prints the seeds whose trace has a line with this text.
+        #[arg(long)]
+        reaching: Option<String>,
         #[command(flatten)]
         selection: Selection,
     },
@@ -68,6 +71,7 @@ fn main() -> ExitCode {
             seeds,
             start,
             jobs,
+            reaching,
             selection,
         } => {
             let cores = || thread::available_parallelism().map_or(1, usize::from);
@@ -75,6 +79,7 @@ fn main() -> ExitCode {
                 (start, seeds),
                 choice(selection),
                 jobs.unwrap_or_else(cores),
+                reaching.as_deref(),
             )
         }
         Verb::Replay { seed, selection } => seeds::replay(seed, choice(selection)),

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use codis_sentinel_proto::fence::{Request, Response};
 use codis_sentinel_proto::hello::Hello;
 use codis_sentinel_proto::ids::{CommandId, LinkId};
 use codis_sentinel_proto::{Channel, Command, Reply};
@@ -57,19 +58,33 @@ pub enum Packet {
     Command(CommandId, Command),
     /// Its reply.
     Reply(CommandId, Reply),
+    /// A command of the order fence.
+    Request(CommandId, Request),
+    /// Its reply.
+    Response(CommandId, Response),
     /// A message on the pub/sub connection; without a hello it only confirms the subscription.
     PubSub(Option<Hello>),
 }
 
 impl Packet {
     /// Returns true if the raw network may lose, duplicate and reorder it. A reconfiguration is
-    /// exempt: it is a transaction on one connection, which no real network repeats later.
+    /// exempt: it is a transaction on one connection, which no real network repeats later. So are
+    /// the commands of the fence, which rely on the order of a connection.
     pub const fn is_loose(&self) -> bool {
         match self {
             Self::Command(_, command) => !matches!(command, Command::Reconfigure { .. }),
             Self::Reply(_, reply) => !matches!(reply, Reply::Reconfigured(_)),
             Self::PubSub(hello) => hello.is_some(),
             Self::Syn | Self::SynAck | Self::Rst | Self::Fin => false,
+            Self::Request(..) | Self::Response(..) => false,
+        }
+    }
+
+    /// Returns the id of a command or a request.
+    pub const fn command_id(&self) -> Option<CommandId> {
+        match self {
+            Self::Command(id, _) | Self::Request(id, _) => Some(*id),
+            _ => None,
         }
     }
 }

@@ -10,6 +10,7 @@ mod link;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::topology::{PARKED_MASTER, parking};
 use codis_sentinel_proto::info::{Data, Info, Role, Trouble};
 use codis_sentinel_proto::{PingReply, WriteProbe, WriteRefusal};
 
@@ -61,6 +62,8 @@ pub struct Node {
     pub keys: Keyspace,
     /// What its start has shown of its file.
     shown_tail: String,
+    /// Its start has parked it as a master.
+    pub has_started_parked: bool,
     /// Whether clients write keys to it. It then restarts from an append-only file.
     pub has_clients: bool,
     /// The offset that it last reported to its master.
@@ -111,6 +114,7 @@ impl Node {
             },
             keys: Keyspace::default(),
             shown_tail: String::new(),
+            has_started_parked: false,
             has_clients: false,
             confirmed: 1,
             started: start,
@@ -135,6 +139,11 @@ impl Node {
     /// Returns true if it reports the master role.
     pub const fn is_master(&self) -> bool {
         self.follows.is_none()
+    }
+
+    /// Returns true if it waits for a leader to open it.
+    pub fn is_parked_master(&self) -> bool {
+        self.has_started_parked && self.follows == Some(parking())
     }
 
     /// Whether its link to its master is up.
@@ -179,6 +188,9 @@ impl Node {
         self.offset = 1;
         self.keys.restart_backlog(1);
         self.shown_tail = self.keys.shown_tail();
+        if self.has_started_parked {
+            self.shown_tail += &format!("/{PARKED_MASTER}");
+        }
         self.data = Data {
             history: rng.hex_id(),
             keys: Some(self.keys.count()),
@@ -244,6 +256,7 @@ impl Node {
     pub fn ping(&self, now: Moment) -> PingReply {
         match self.sick {
             _ if now < self.loading_until => PingReply::Loading,
+            _ if self.is_parked_master() => PingReply::MasterDown,
             // A replica does not report MISCONF.
             Some((PingReply::Misconf, _)) if !self.is_master() => PingReply::Pong,
             Some((reply, until)) if now < until => reply,

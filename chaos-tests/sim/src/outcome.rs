@@ -86,6 +86,10 @@ pub struct Stats {
     pub promoted: u64,
     /// Commands that reached a server while another dashboard led.
     pub late: u64,
+    /// Orders that a pause of their sender or a relay delayed.
+    pub delayed: u64,
+    /// Delays that ended after a later leader had named their server.
+    pub overtaken: u64,
     /// The longest time that a reverted promotion held its slots while it waited for proxies.
     pub undo_max: Duration,
     /// Slots that changed their owner.
@@ -176,6 +180,8 @@ impl Stats {
         self.blocked += other.blocked;
         self.promoted += other.promoted;
         self.late += other.late;
+        self.delayed += other.delayed;
+        self.overtaken += other.overtaken;
         self.undo_max = self.undo_max.max(other.undo_max);
         self.flips += other.flips;
         self.starts += other.starts;
@@ -240,6 +246,8 @@ impl Stats {
             ("promoted", self.promoted),
             ("starts", self.starts),
             ("late", self.late),
+            ("delayed", self.delayed),
+            ("overtaken", self.overtaken),
             ("writes", self.writes),
             ("refused", self.failed),
             ("unknown", self.unknown),

@@ -1,6 +1,7 @@
 //! The plan of one run, drawn from its seed before the run starts.
 
 mod moves;
+mod orders;
 mod product;
 mod spares;
 
@@ -30,6 +31,8 @@ pub struct Plan {
     pub sentinels: usize,
     /// Which of them behave like stock.
     pub stock: Vec<bool>,
+    /// The hosts of the sentinels and servers that lack the order fence, one bit for each.
+    pub unfenced: u64,
     /// The monitored masters.
     pub groups: Vec<Group>,
     /// How many servers start in the pool of spares.
@@ -184,6 +187,7 @@ impl Plan {
             sentinels,
             stock: vec![false; sentinels],
             groups,
+            unfenced: 0,
             spares: 0,
             down_after,
             failover_timeout,

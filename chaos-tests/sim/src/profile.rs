@@ -114,6 +114,11 @@ pub enum Profile {
     /// With an in-sync set: spares replace lost servers, which return at any step, while hosts are
     /// cut off and the leader changes.
     Spares,
+    /// With an in-sync set: orders of failovers, switchovers and `group replicate` arrive
+    /// arbitrarily late, amid faults of any kind.
+    Orders,
+    /// The same without delayed orders, while some sentinels or servers lack the order fence.
+    Unfenced,
 }
 
 impl Profile {
@@ -203,6 +208,7 @@ impl Profile {
             Self::Pairs | Self::Sync | Self::Slow | Self::Addresses | Self::Rollback => {
                 weights::PAIRS
             }
+            Self::Orders | Self::Unfenced => weights::PAIRS,
             Self::Fence => weights::FENCE,
             Self::Behind | Self::Members => weights::BEHIND,
             Self::Power | Self::Outage => weights::POWER,
@@ -298,6 +304,8 @@ impl Parts {
                 Profile::Repairs,
                 Profile::Rollback,
                 Profile::Spares,
+                Profile::Orders,
+                Profile::Unfenced,
             ],
         }
     }

@@ -1,7 +1,10 @@
 //! Runs seeds, one or many, on one thread or many.
 
 use std::any::Any;
+use std::cell::Cell;
+use std::io;
 use std::panic::{self, AssertUnwindSafe};
+use std::rc::Rc;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -35,6 +38,29 @@ pub fn run_with(seed: u64, profile: Profile, sabotage: Sabotage, sink: Sink) -> 
             text: text_of(&cause),
         }),
     })
+}
+
+/// Runs one seed, and returns whether a line of its trace contains `text`.
+pub fn search(seed: u64, profile: Profile, sabotage: Sabotage, text: &str) -> (Outcome, bool) {
+    let is_found = Rc::new(Cell::new(false));
+    let sink = Sink::Written(Box::new(Search(text.to_owned(), Rc::clone(&is_found))));
+    (run_with(seed, profile, sabotage, sink), is_found.get())
+}
+
+/// Notes whether a text occurs in a trace, which writes one line at a time.
+struct Search(String, Rc<Cell<bool>>);
+
+impl io::Write for Search {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if str::from_utf8(line).is_ok_and(|it| it.contains(&self.0)) {
+            self.1.set(true);
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Calls `run` for `seeds` seeds from `start` on `jobs` threads, and passes every outcome to `each`

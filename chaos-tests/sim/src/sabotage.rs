@@ -157,11 +157,17 @@ pub enum Sabotage {
     NoWitnesses,
     /// A dashboard does not see which replicas the sentinels hear, nor their in-sync sets.
     OwnEyes,
+    /// No sentinel has the order fence, although orders arrive late.
+    UnfencedOrders,
+    /// A server keeps the marked connections that a leader closes.
+    NoKills,
+    /// Sentinels answer `SENTINEL PROMISE` with the epoch 0.
+    EmptyPromises,
 }
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 36] = [
+    pub const FIXES: [(&str, Self); 39] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("sweep-proof", Self::UnprovenSweep),
@@ -198,6 +204,9 @@ impl Sabotage {
         ("start-ids", Self::StartsByAddress),
         ("witnesses", Self::NoWitnesses),
         ("loss-agreement", Self::OwnEyes),
+        ("order-fence", Self::UnfencedOrders),
+        ("order-kills", Self::NoKills),
+        ("order-promises", Self::EmptyPromises),
     ];
 
     /// The name of the safeguard that it switches off, if the command line has one.

@@ -31,14 +31,21 @@ pub struct Choice {
 }
 
 impl Choice {
+    fn profile(self, seed: u64) -> Profile {
+        self.profile
+            .unwrap_or_else(|| Profile::of_seed(seed, self.parts))
+    }
+
     fn run(self, seed: u64, sink: Sink) -> Outcome {
-        let of_seed = || Profile::of_seed(seed, self.parts);
-        runner::run_with(
-            seed,
-            self.profile.unwrap_or_else(of_seed),
-            self.sabotage,
-            sink,
-        )
+        runner::run_with(seed, self.profile(seed), self.sabotage, sink)
+    }
+
+    fn search(self, seed: u64, text: &str) -> Outcome {
+        let (outcome, is_found) = runner::search(seed, self.profile(seed), self.sabotage, text);
+        if is_found {
+            eprintln!("seed {seed} of {} reaches `{text}`", outcome.profile);
+        }
+        outcome
     }
 }
 
@@ -62,13 +69,21 @@ pub fn replay(seed: u64, choice: Choice) -> ExitCode {
 }
 
 /// Runs many seeds.
-pub fn run((start, seeds): (u64, u64), choice: Choice, jobs: usize) -> ExitCode {
+pub fn run(
+    (start, seeds): (u64, u64),
+    choice: Choice,
+    jobs: usize,
+    text: Option<&str>,
+) -> ExitCode {
     // A panic of a machine is a result; its text is in the outcome.
     std::panic::set_hook(Box::new(|_| {}));
     let bar = progress(seeds);
     let mut sums: BTreeMap<Profile, Sum> = BTreeMap::new();
     let mut failed: Vec<Outcome> = Vec::new();
-    let run = |seed| choice.run(seed, Sink::Counted);
+    let run = |seed| match text {
+        Some(text) => choice.search(seed, text),
+        None => choice.run(seed, Sink::Counted),
+    };
     runner::run_many((start, seeds), jobs, run, |outcome| {
         bar.inc(1);
         let sum = sums.entry(outcome.profile).or_insert_with(|| Sum {

@@ -8,12 +8,16 @@ use codis_core::addr::Addr;
 use codis_core::api::{SentinelMonitored, Slot};
 use codis_core::copy::Mark;
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::InSyncSet;
 use codis_core::lease::FenceVerdict;
+use codis_core::orders::Promise;
 use codis_core::records::Term;
 use codis_core::table::{Layout, Revision};
 use codis_topom::Change;
 use codis_topom::dashboard::ProxyFigures;
 use codis_topom::watchlist::{Fields, Order};
+
+use crate::net::ConnId;
 
 /// The port of all sentinels.
 pub const SENTINEL_PORT: u16 = 26379;
@@ -252,6 +256,14 @@ pub enum ServerCall {
     Replicate(Addr),
     /// Become a master without keys.
     Empty,
+    /// Open a connection with the mark of the order fence.
+    Mark,
+    /// Return the fields of `INFO` by which an order is judged.
+    Report,
+    /// An order on a marked connection, which then closes.
+    Fenced(ConnId, Box<Self>),
+    /// Close a marked connection.
+    Close(ConnId),
 }
 
 /// A response of a server.
@@ -267,6 +279,8 @@ pub enum ServerAnswer {
     Info(ServerInfo),
     /// Fields of `INFO`, and its master.
     Described(Fields, Option<Addr>),
+    /// The connection that it has marked.
+    Marked(ConnId),
     /// The copy is complete at this mark.
     Complete(Mark),
     /// The copy is no longer usable.
@@ -307,6 +321,8 @@ pub enum SentinelCommand {
     Reset(String),
     /// `SENTINEL REMOVE` of each monitor.
     RemoveAll,
+    /// `SENTINEL MASTER` and `SENTINEL PROMISE` for the monitor with this name.
+    Promise(String),
 }
 
 /// The monitors of a sentinel, by name.
@@ -351,6 +367,13 @@ pub enum Answer {
     Monitors(u64, Monitors),
     /// The fields of `INFO` with the position of a server.
     Position(Fields),
+    /// The promise of a sentinel, and its configuration.
+    Promised {
+        promise: Promise,
+        epoch: Epoch,
+        master: Addr,
+        set: Option<InSyncSet>,
+    },
     /// The connection was refused.
     Refused,
     /// The connection broke or the call timed out, so it may or may not have been executed.

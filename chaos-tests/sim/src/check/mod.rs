@@ -82,6 +82,8 @@ pub enum Rule {
     /// The master and the members of an in-sync set have every acknowledged write, and only a
     /// member is promoted without a report.
     InSync,
+    /// No server obeys an order after a later leader has named it in an in-sync set.
+    LateOrder,
     /// No server has two attempts of one write.
     AtMostOnce,
     /// A healthy replica joins its in-sync set and stays, despite slow commands, links and disks.

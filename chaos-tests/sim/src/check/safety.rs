@@ -68,6 +68,8 @@ struct Watched {
     counts: BTreeMap<usize, u32>,
     /// The epoch of the failover that it leads or wants to lead.
     attempt: BTreeMap<usize, Epoch>,
+    /// The epoch and the master of its last request for a vote.
+    candidacy: BTreeMap<usize, (Epoch, Addr)>,
     last_new_epoch: Epoch,
     /// Groups whose next or current failover an operator has forced.
     forced: BTreeSet<usize>,
@@ -293,6 +295,15 @@ impl Safety {
                 }
                 self.on_address(at, who, &hello.master_name, epoch, &hello.master);
             }
+            Effect::Send {
+                command:
+                    Command::IsMasterDown {
+                        master,
+                        epoch,
+                        candidate: Some(_),
+                    },
+                ..
+            } => self.on_candidacy(who, master, *epoch),
             Effect::Persist { snapshot, .. } => {
                 for (name, master) in &snapshot.masters {
                     self.on_address(at, who, name, master.config_epoch, &master.addr);
@@ -365,6 +376,9 @@ impl Safety {
                 let text = format!("s{} makes {target} follow {master}", who + 1);
                 self.broken(at, Rule::Order, text);
             }
+            return;
+        }
+        if self.may_open(who, group, target) {
             return;
         }
         let Some(epoch) = self.watched[who].attempt.get(&group).copied() else {

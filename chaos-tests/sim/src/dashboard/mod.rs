@@ -5,6 +5,7 @@
 //! the store. Deliberate defects ([`Sabotage`]) are applied here, to inputs or to effects.
 
 mod answers;
+mod fence;
 mod lock;
 mod orders;
 mod polls;
@@ -126,6 +127,8 @@ pub struct Process {
     machine: Dashboard,
     lock: Lock,
     routes: Routes,
+    /// By call: the orders that pass the fence.
+    orders: BTreeMap<u64, fence::Pending>,
     /// What the store requires of each write of this term.
     guard: Option<TermRecord>,
     tickets: u64,
@@ -163,6 +166,7 @@ impl Process {
             machine: machine.with_spares(Policy { after, parallel }),
             lock: Lock::new(prefix, settings.lease),
             routes: Routes::default(),
+            orders: BTreeMap::new(),
             guard: None,
             tickets: 0,
             removal: None,
@@ -358,6 +362,7 @@ impl Process {
                 self.go_on(id, until, work, answer)
             }
             Route::Sentinel { id, round } => self.continue_round(now, id, round, answer),
+            Route::Order { id } => self.continue_order(now, id, answer),
             Route::Poll(peer) => return self.note_poll(now, peer, answer),
             Route::Dashboard { id, kind } => {
                 self.hear_of_others(now, &answer);

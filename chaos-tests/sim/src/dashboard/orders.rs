@@ -35,6 +35,9 @@ impl Process {
         mut limit: Duration,
         call: Call,
     ) -> Option<Input> {
+        if self.begin_order(id, now + limit, &call).is_some() {
+            return None;
+        }
         let (kind, to, call) = match call {
             Call::Commit(changes) => return self.commit(id, now + limit, &changes),
             Call::Load => return self.load(id, now + limit),

@@ -33,6 +33,11 @@ pub enum Route {
         /// Its progress.
         round: Box<Round>,
     },
+    /// To an order that waits for the fence.
+    Order {
+        /// The dashboard's name for the call.
+        id: u64,
+    },
     /// To the polls of the server or the sentinel at this address.
     Poll(String),
     /// To the dashboard.
@@ -109,6 +114,7 @@ impl Routes {
         let is_it = |route: &Route| match route {
             Route::Store { id: of, .. }
             | Route::Sentinel { id: of, .. }
+            | Route::Order { id: of }
             | Route::Dashboard { id: of, .. } => *of == id,
             Route::Lock(_) | Route::Begin(_) | Route::Poll(_) => false,
         };

@@ -28,7 +28,10 @@ pub fn draw_scene(rng: &mut Rng, plan: &Plan, at: Moment) -> Scene {
 pub(super) fn of_kind(rng: &mut Rng, plan: &Plan, kind: Kind, at: Moment) -> Scene {
     match kind {
         Kind::Flap => flap(rng, plan, at),
-        Kind::CutReplication => cut_replication(rng, plan, at),
+        Kind::CutReplication => {
+            let group = rng.index(plan.groups.len());
+            cut_replication(rng, plan, group, at)
+        }
         Kind::CutSentinels => cut_sentinels(rng, plan, at),
         Kind::StrandProxy => strand_proxy(rng, plan, at),
         Kind::ForcePromotion => forced_promotion(rng, plan, at),
@@ -149,7 +152,7 @@ fn flap(rng: &mut Rng, plan: &Plan, mut at: Moment) -> Scene {
     (0..3).map(once).collect()
 }
 
-fn kill(rng: &mut Rng, target: Target) -> Fault {
+pub(super) fn kill(rng: &mut Rng, target: Target) -> Fault {
     Fault::CrashNode {
         target,
         blow: Blow::Kill,
@@ -167,8 +170,7 @@ fn kill(rng: &mut Rng, target: Target) -> Fault {
     }
 }
 
-fn cut_replication(rng: &mut Rng, plan: &Plan, at: Moment) -> Scene {
-    let group = rng.index(plan.groups.len());
+pub(super) fn cut_replication(rng: &mut Rng, plan: &Plan, group: usize, at: Moment) -> Scene {
     let nodes = plan.nodes_of(group);
     let servers = mask(plan.node_host(nodes.start)..plan.node_host(nodes.end));
     let span = rng.millis(3_000..16_000);

@@ -45,7 +45,13 @@ impl Plan {
         self.draw_sites(rng);
         // The first replicas join their sets in that time.
         let joined = Duration::from_secs(if self.has_sets() { 2 } else { 0 });
-        let mut at = FIRST_FAULT + joined + rng.millis(0..2_000);
+        let first = FIRST_FAULT + joined + rng.millis(0..2_000);
+        self.draw_faults(rng, first);
+    }
+
+    /// Draws the faults from `first` on, and the operators' commands.
+    fn draw_faults(&mut self, rng: &mut Rng, first: Moment) {
+        let mut at = first;
         if matches!(self.profile, Profile::Unkind | Profile::Slow) {
             let (scene, recovery) = fault::draw_unkind(rng, self, at);
             self.heal_at = scene.last().map_or(at, |(last, _)| *last) + recovery;
@@ -66,7 +72,14 @@ impl Plan {
         if self.profile == Profile::Spares {
             at = self.draw_losses(rng, at);
         }
-        for _ in 0..2 + rng.index(2) {
+        let scenes = match self.provokes_orders() {
+            true => {
+                at = at + rng.millis(0..10_000);
+                rng.index(3)
+            }
+            false => 2 + rng.index(2),
+        };
+        for _ in 0..scenes {
             let scene = fault::draw_scene(rng, self, at);
             self.faults.extend(scene);
             let gap_max = [300, 2_000, 6_000][rng.index(3)];
@@ -74,6 +87,7 @@ impl Plan {
         }
         let last = self.faults.iter().map(|(at, _)| *at).max().unwrap_or(at);
         self.heal_at = last + rng.millis(2_000..9_000) + self.replace_after() * 2;
+        self.draw_orders(rng, first);
         if !self.changes_sentinels() {
             self.draw_gone(rng);
         }

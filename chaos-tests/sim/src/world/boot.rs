@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::identity::Binding;
-use codis_core::topology::Topology;
-use codis_server::admit::{Facts, Probed, admit, sets_aside};
+use codis_core::topology::{Topology, parking};
+use codis_server::admit::{Facts, Probed, admit, sets_aside, starts_parked};
 use codis_server::decide::{Before, Decision, Group, Role};
 
 use super::letters::Letter;
@@ -153,12 +153,13 @@ impl World {
         let answers: Vec<_> = std::mem::take(&mut member.boot.answers)
             .into_values()
             .collect();
+        let follows = member
+            .node
+            .follows
+            .clone()
+            .filter(|_| !member.node.is_parked_master());
         let before = Before {
-            role: member
-                .node
-                .follows
-                .clone()
-                .map_or(Role::Master, Role::ReplicaOf),
+            role: follows.map_or(Role::Master, Role::ReplicaOf),
             is_saved: member.boot.is_saved,
             master_of: member.boot.master_of.clone(),
         };
@@ -168,23 +169,25 @@ impl World {
         let keys = &self.nodes[node].node.keys;
         let (has_keys, data_age) = (keys.count() > 0, self.now.since(keys.written()));
         let servers = self.probe(node);
-        let decision = admit(&Facts {
+        let is_forced = self.may_start_empty(node, waited);
+        let facts = Facts {
             sentinels: self.voters.len(),
             answers: &place.answers,
             own: &place.own,
             before: &before,
-            has_data: has_keys
-                || self.sabotage == Sabotage::NeverEmpty
-                || self.may_start_empty(node, waited),
+            has_data: has_keys || self.sabotage == Sabotage::NeverEmpty || is_forced,
             servers: &servers,
             waited,
             wait: WAIT,
-        });
+        };
+        let decision = admit(&facts);
         log!(self, "n{} decides: {decision:?}", node + 1);
         let Decision::Start { role, group, .. } = decision else {
             return false;
         };
         let role = place.role(role);
+        let is_noted = self.plan.has_sets() && !self.nodes[node].boot.is_erased && !is_forced;
+        let parks = role == Role::Master && starts_parked(&facts, is_noted, true);
         self.check_group(node, group.as_deref());
         let master = match &role {
             Role::ReplicaOf(master) => servers.get(master),
@@ -195,15 +198,16 @@ impl World {
         }
         let member = &mut self.nodes[node];
         (member.node.follows, member.boot.master_of) = match role {
-            Role::Master => (None, group.or(before.master_of)),
+            Role::Master => (parks.then(parking), group.or(before.master_of)),
             Role::ReplicaOf(master) => (Some(master), None),
         };
+        member.node.has_started_parked = parks;
         member.boot.began = None;
         member.boot.binding = place.binding;
         member.node.comeback.as_master = false;
         self.stats.starts += 1;
         self.run_server(node);
-        self.check_start(node, self.may_start_empty(node, waited));
+        self.check_start(node, is_forced);
         true
     }
 
@@ -243,7 +247,8 @@ impl World {
         let member = &mut self.nodes[node];
         let server = &mut member.node;
         server.start(self.now, &mut self.node_rng);
-        member.boot.is_empty_replica = !server.is_master() && server.data.keys == Some(0);
+        member.boot.is_empty_replica =
+            !(server.is_master() || server.is_parked_master()) && server.data.keys == Some(0);
         let (follows, keys) = (&server.follows, server.data.keys);
         log!(
             self,

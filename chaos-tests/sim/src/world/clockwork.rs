@@ -1,4 +1,4 @@
-//! Processes that stall between two effects, and clocks that jump or stop.
+//! Processes that stall or die between two effects, and clocks that jump or stop.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use codis_sentinel_proto::Effect;
 
 use super::{Happening, World, log};
 use crate::brain::Brain;
+use crate::fault::CrashPoint;
 
 impl World {
     /// Returns true if a process stalls before this effect. A stall after an effect begins once
@@ -22,6 +23,25 @@ impl World {
         self.safety.on_pause(who, span);
         self.stall(who, span);
         !after
+    }
+
+    /// Whether the process dies around this effect: before it (`false`) or after it (`true`).
+    pub(super) fn crash_due(&mut self, who: usize, effect: &Effect) -> Option<bool> {
+        let (point, _, _) = self.sentinels[who].crash.as_mut()?;
+        match point {
+            CrashPoint::Now => Some(false),
+            CrashPoint::Count(left) => {
+                *left = left.saturating_sub(1);
+                (*left == 0).then_some(true)
+            }
+            CrashPoint::At { mark, after } => mark.matches(effect).then_some(*after),
+        }
+    }
+
+    pub(super) fn crash_as_planned(&mut self, who: usize) {
+        if let Some((_, blow, down)) = self.sentinels[who].crash.take() {
+            self.crash_sentinel(who, blow, down);
+        }
     }
 
     /// Makes a clock jump. The machine under test cannot distinguish that from a stall; for a stock

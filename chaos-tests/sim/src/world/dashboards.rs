@@ -82,6 +82,7 @@ pub(super) fn store<'a>(
         let proxies = (0..plan.proxies).map(|at| record_of(at, 1).token).collect();
         records.push(Change::PutFence(Fence {
             leases: true,
+            sync: plan.has_sets(),
             proxies,
             ..Fence::default()
         }));
@@ -306,7 +307,9 @@ impl World {
                 let term = self.boards[board].process.as_ref().and_then(Process::term);
                 let node = self.checked(self.index(to), Sabotage::BoardsSkipIds);
                 let job = self.job(Task::Order { from, term, call });
-                self.queue.push(at, Happening::Job(node, job));
+                if let Some(job) = self.delay_job(board, node, job) {
+                    self.queue.push(at, Happening::Job(node, job));
+                }
             }
         }
     }

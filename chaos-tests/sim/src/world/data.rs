@@ -229,7 +229,7 @@ impl World {
         }
     }
 
-    /// A server has started: as the current master it must have what the others have.
+    /// A server has started or was opened: as the current master it must have what the others have.
     /// With `is_forced`, an operator has accepted the loss.
     pub(super) fn check_start(&mut self, node: usize, is_forced: bool) {
         let server = &self.nodes[node].node;

@@ -25,6 +25,8 @@ pub(super) enum Happening {
     Pipe(ConnId, Dir),
     /// A reordered packet arrives.
     Stray(ConnId, Dir, Box<Packet>),
+    /// A relay may deliver what it holds.
+    Relay(ConnId),
     /// An attempt to connect times out.
     ConnectTimeout(ConnId),
     /// The task of a connection probes its host.
@@ -149,6 +151,7 @@ impl World {
                     conn.holed = true;
                 }
             }
+            Happening::Relay(conn) => self.look_at_relay(conn),
             Happening::ProbeHost(conn) => self.probe_host(conn),
             Happening::ConnectTimeout(conn) => self.connect_timeout(conn),
             Happening::Wake { who, wanted } => {

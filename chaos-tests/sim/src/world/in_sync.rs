@@ -50,9 +50,20 @@ impl Sets {
         sets.map(|((_, epoch), (set, _))| (*epoch, set))
     }
 
+    /// Whether a majority has stored a set of a group.
+    pub(super) fn is_stored(&self, group: usize) -> bool {
+        self.stored.contains_key(&group)
+    }
+
+    /// The epoch of the last binding set that names a process.
+    pub(super) fn last_naming(&self, group: usize, run_id: &str) -> Option<Epoch> {
+        let sets = self.binding(group);
+        let naming = sets.filter(|(_, set)| set.master == run_id || set.has(run_id));
+        naming.last().map(|(epoch, _)| epoch)
+    }
+
     fn is_in_a_set(&self, group: usize, run_id: &str) -> bool {
-        let mut sets = self.binding(group);
-        sets.any(|(_, set)| set.master == run_id || set.has(run_id))
+        self.last_naming(group, run_id).is_some()
     }
 }
 
@@ -85,7 +96,9 @@ impl World {
                 Some(_) => {}
                 None => {
                     self.check_kept(group, set);
-                    if !self.sets.is_in_a_set(group, &set.master) {
+                    // A leader that has paused may store its result after a later one.
+                    let is_outdated = self.sets.stored.get(&group) > Some(&epoch);
+                    if !is_outdated && !self.sets.is_in_a_set(group, &set.master) {
                         self.accept_outsider(group, set);
                     }
                     self.sets
@@ -115,10 +128,15 @@ impl World {
         }
     }
 
+    /// Returns a server that is not in its group's set.
+    pub(super) fn outsider(&self) -> Option<usize> {
+        let mut servers = self.nodes.iter().map(|it| &it.node);
+        servers.position(|it| !self.sets.is_in_a_set(it.group, &it.run_id))
+    }
+
     /// Checks that every server is in its group's set, while delays and slow disks still last.
     pub(super) fn check_redundancy(&mut self) {
-        let mut servers = self.nodes.iter().map(|it| &it.node);
-        let outside = servers.position(|it| !self.sets.is_in_a_set(it.group, &it.run_id));
+        let outside = self.outsider();
         if let Some(node) = outside.filter(|_| self.plan.profile == Profile::Unkind) {
             self.fail(
                 Rule::Redundancy,

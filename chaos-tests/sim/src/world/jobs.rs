@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use codis_core::epoch::Epoch;
 use codis_core::guard::cursor::Process;
 use codis_core::model::ActionState;
 use codis_core::records::Term;
@@ -27,6 +28,18 @@ pub(super) const RESEND: Duration = Duration::from_millis(700);
 pub(super) struct Job {
     sent: Moment,
     task: Task,
+    /// For an order: see [`World::check_order`].
+    pub(super) led: Option<Epoch>,
+}
+
+impl Job {
+    /// Returns the call, if a dashboard has sent it.
+    pub(super) const fn call(&self) -> Option<&ServerCall> {
+        match &self.task {
+            Task::Order { call, .. } => Some(call),
+            Task::Leg { .. } => None,
+        }
+    }
 }
 
 /// What a server is asked.
@@ -68,6 +81,7 @@ impl World {
         Box::new(Job {
             sent: self.now,
             task,
+            led: None,
         })
     }
 
@@ -81,8 +95,14 @@ impl World {
                         .push(self.now + RESEND, Happening::Job(node, Box::new(job)));
                 }
             }
-            _ if self.nodes[node].node.life == Life::Frozen => self.nodes[node].jobs.push(job),
-            _ => self.run_job(node, job),
+            _ => self.deliver_job(node, job),
+        }
+    }
+
+    pub(super) fn deliver_job(&mut self, node: usize, job: Job) {
+        match self.nodes[node].node.life {
+            Life::Frozen => self.nodes[node].jobs.push(job),
+            Life::Running | Life::Dead => self.run_job(node, job),
         }
     }
 
@@ -142,6 +162,11 @@ impl World {
             Task::Order { from, term, call } => {
                 log!(self, "n{} <- {call:?}", node + 1);
                 self.dirty = true;
+                if let (ServerCall::Fenced(conn, _), Some(led)) = (&call, job.led)
+                    && self.marks.contains_key(conn)
+                {
+                    self.check_order(node, led);
+                }
                 let answer = match is_served {
                     true => self.run_order(node, (from, term), call).map(Answer::Server),
                     false => Some(Answer::Refused),
@@ -162,6 +187,7 @@ impl World {
     ) -> Result<Found, ()> {
         let process = Process::of_run_id(self.nodes[node].node.run_id.as_bytes());
         let value = match leg {
+            _ if self.nodes[node].node.is_parked_master() => Err(()),
             Leg::Bound(to) if to != process => Err(()),
             Leg::Tag { to } => self.move_key(node, self.index(to), op.key).map(|()| None),
             _ if op.kind == Kind::Own => self.run_request(node, *op),
@@ -214,6 +240,21 @@ impl World {
                     .filter(|key| self.history.counts(*key));
                 ServerAnswer::Left(keys.count() as u64)
             }
+            ServerCall::Mark => {
+                let conn = self.new_conn_id();
+                self.marks.insert(conn, node);
+                ServerAnswer::Marked(conn)
+            }
+            ServerCall::Report => self.report_for_order(node),
+            ServerCall::Fenced(conn, order) => {
+                self.marks.remove(&conn)?;
+                self.kill_others(node, conn);
+                return self.run_order(node, (from, term), *order);
+            }
+            ServerCall::Close(conn) => {
+                self.marks.remove(&conn);
+                return None;
+            }
             ServerCall::Describe => self.describe(node),
             ServerCall::Replicate(master) => self.redirect(node, &master),
             ServerCall::Empty => self.empty(node),
@@ -225,8 +266,9 @@ impl World {
 
     /// A server knows no term: an order that arrives after another dashboard leads is executed
     /// once. That is accepted (docs/design/0005), and the keys that it touches are not checked.
+    /// A group with an in-sync set has no such excuse.
     fn excuse_late(&mut self, term: Option<Term>, keys: Vec<Key>) {
-        if term != self.store.term() {
+        if term != self.store.term() && !self.plan.has_sets() {
             self.stats.late += 1;
             keys.into_iter().for_each(|key| self.history.taint(key));
         }

@@ -9,7 +9,8 @@
 //! | proxies and clients | `proxies`, `links`, `clients`, `apps` |
 //! | requests to sentinels | `letters`, `monitors` |
 //! | servers | `boot`, `server`, `jobs`, `commands`, `copy`, `replication`, `spares` |
-//! | faults | `strike`, `outage` |
+//! | the order fence | `fence` |
+//! | faults | `strike`, `outage`, `relay` |
 //! | the checks of a run | `phase`, `blow`, `rest`; data safety: `data`, `acks`, `in_sync` |
 
 mod acks;
@@ -23,6 +24,7 @@ mod commands;
 mod copy;
 mod dashboards;
 mod data;
+mod fence;
 mod happening;
 mod in_sync;
 mod jobs;
@@ -34,6 +36,7 @@ mod outage;
 mod outcomes;
 mod phase;
 mod proxies;
+mod relay;
 mod replication;
 mod rest;
 mod rollback;
@@ -51,9 +54,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_sentinel_proto::fence::{Output, Response};
 use codis_sentinel_proto::hello::Hello;
 use codis_sentinel_proto::ids::{CommandId, LinkId, PersistId, RequestId, SentinelId};
-use codis_sentinel_proto::{Channel, Command, DisconnectReason, Effect, Reply};
+use codis_sentinel_proto::{Channel, Command, DisconnectReason, Reply};
 
 use self::happening::{Happening, Undo};
 use crate::brain::Brain;
@@ -61,7 +65,7 @@ use crate::check::{History, Judgement, Rule, Safety, Violation};
 use crate::disk::Disk;
 use crate::fault::{CrashPoint, ListStep, Loss, Mark};
 use crate::moment::{Clock, Moment};
-use crate::net::{Conn, ConnId, Host, Net};
+use crate::net::{Conn, ConnId, Host, Net, Packet};
 use crate::node::Node;
 use crate::outcome::{Outcome, Stats};
 use crate::plan::{Blow, Plan, SITES};
@@ -91,6 +95,8 @@ pub struct World {
     net: Net,
     conns: BTreeMap<ConnId, Conn>,
     next_conn: u64,
+    marks: fence::Marks,
+    relays: relay::Relays,
     sentinels: Vec<Process>,
     /// The sentinels on record, as far as the operator has seen. Servers ask these at their start.
     voters: Vec<usize>,
@@ -135,7 +141,7 @@ enum Tenant {
 struct Member {
     node: Node,
     turn: u64,
-    inbox: VecDeque<(ConnId, CommandId, Command)>,
+    inbox: VecDeque<(ConnId, Packet)>,
     /// What proxies and dashboards sent while it is frozen.
     jobs: Vec<jobs::Job>,
     /// A promotion closes the connections of all proxies, so no earlier request runs.
@@ -181,7 +187,7 @@ struct Process {
     /// It stalls for this long before or after (true) its next effect of this kind.
     stall_at: Option<(Mark, bool, Duration)>,
     /// The effect that it was about to execute when it stalled.
-    held: Option<Effect>,
+    held: Option<Output>,
     wake: Option<Moment>,
 }
 
@@ -211,6 +217,8 @@ enum Message {
     PubSub(ConnId, Option<Hello>),
     Acks(ConnId, codis_sentinel_proto::TcpAcks),
     Command(ConnId, CommandId, Command),
+    Request(ConnId, CommandId, codis_sentinel_proto::fence::Request),
+    Response(ConnId, CommandId, Response),
     Persisted(PersistId, bool),
     Letter(letters::Envelope),
     Wake,

@@ -25,7 +25,10 @@ impl World {
         call: u64,
         command: SentinelCommand,
     ) {
-        let is_change = command != SentinelCommand::Masters;
+        let is_change = !matches!(
+            command,
+            SentinelCommand::Masters | SentinelCommand::Promise(_)
+        );
         let answer = self.serve_command(who, command).unwrap_or(Answer::Refused);
         let letter = Letter::Answer(call, answer);
         if !is_change {
@@ -54,6 +57,7 @@ impl World {
         let now = self.sentinels[who].clock.local(self.now);
         match command {
             SentinelCommand::Masters => {}
+            SentinelCommand::Promise(name) => return self.promise_to_board(who, &name),
             SentinelCommand::Order(order) => self.obey_order(who, now, order)?,
             SentinelCommand::Reset(name) => self.machine_mut(who)?.reset(now, &[name]),
             SentinelCommand::RemoveAll => {

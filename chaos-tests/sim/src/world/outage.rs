@@ -41,12 +41,11 @@ impl World {
             Fault::LateProxy { proxy, span } => {
                 self.net.late_calls.insert(proxy, (now + span, span));
             }
-            Fault::LateOrders { calls, span } => {
-                let late = (now + span, 5 * span);
-                self.net.late_orders = late;
-                self.net.late_calls = (0..self.proxies.len()).map(|proxy| (proxy, late)).collect();
-                self.harm_board(self.leader().unwrap_or(0), Harm::Crash(calls), span);
-            }
+            Fault::LateOrders { calls, span } => self.delay_calls(calls, span),
+            Fault::DelayOrder(trap) => self.relays.traps.push(trap),
+            Fault::Replicate { node } => self.wish(Wish::Sync {
+                server: self.server(node),
+            }),
             Fault::Board {
                 board,
                 is_any,
@@ -80,6 +79,13 @@ impl World {
             }
             _ => {}
         }
+    }
+
+    fn delay_calls(&mut self, calls: u64, span: Duration) {
+        let late = (self.now + span, 5 * span);
+        self.net.late_orders = late;
+        self.net.late_calls = (0..self.proxies.len()).map(|proxy| (proxy, late)).collect();
+        self.harm_board(self.leader().unwrap_or(0), Harm::Crash(calls), span);
     }
 
     fn hosts_at(&self, site: usize) -> Vec<Host> {

@@ -210,6 +210,12 @@ impl World {
             self.judge_sentinels()?;
         }
         self.judge_proxies()?;
+        if self.plan.provokes_orders() {
+            if let Some(node) = self.outsider() {
+                return Err(format!("n{} has not joined its set", node + 1));
+            }
+            self.judge_writes()?;
+        }
         self.judge_dashboards()
     }
 

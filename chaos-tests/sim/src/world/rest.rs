@@ -62,7 +62,7 @@ impl World {
     }
 
     /// Whether each registered proxy that has power can write to each slot; if not, why.
-    fn judge_writes(&self) -> Result<(), String> {
+    pub(super) fn judge_writes(&self) -> Result<(), String> {
         let has_power = |proxy: &usize| !self.net.off[self.plan.proxy_host(*proxy)];
         for proxy in self.registered().filter(has_power) {
             for slot in 0..SLOTS {

@@ -16,19 +16,42 @@ use crate::proxy::Push;
 
 impl World {
     /// A command reaches the host of a connection's server.
-    pub(super) fn serve(&mut self, host: Host, id: ConnId, command: CommandId, body: Command) {
-        let Some(node) = self.node_of(host) else {
-            return self.tell(host, Message::Command(id, command, body));
-        };
-        match self.nodes[node].node.life {
-            Life::Running => self.execute(node, id, command, body),
-            Life::Frozen => self.nodes[node].inbox.push_back((id, command, body)),
-            Life::Dead => {}
+    pub(super) fn serve(&mut self, host: Host, id: ConnId, packet: Packet) {
+        match (self.node_of(host), self.pass_relay(id, packet)) {
+            (Some(node), Some(packet)) => self.deliver_packet(node, id, packet),
+            (None, Some(Packet::Command(command, it))) => {
+                self.tell(host, Message::Command(id, command, it))
+            }
+            (None, Some(Packet::Request(command, it))) => {
+                self.tell(host, Message::Request(id, command, it))
+            }
+            _ => {}
+        }
+    }
+
+    /// A command reaches a server, unless that has closed the connection.
+    pub(super) fn deliver_packet(&mut self, node: usize, id: ConnId, packet: Packet) {
+        if !self.conns.get(&id).is_some_and(|conn| conn.accepted) {
+            return;
+        }
+        match (self.nodes[node].node.life, packet) {
+            (Life::Running, Packet::Command(command, it)) => {
+                if let Some(led) = self.relays.led.remove(&(id, command)) {
+                    self.check_order(node, led);
+                }
+                self.execute(node, id, command, it);
+            }
+            (Life::Running, Packet::Request(command, it)) => {
+                let response = self.server_response(node, id, &it);
+                self.transmit(id, Dir::Down, Packet::Response(command, response));
+            }
+            (Life::Frozen, packet) => self.nodes[node].inbox.push_back((id, packet)),
+            _ => {}
         }
     }
 
     /// A server executes a command.
-    pub(super) fn execute(&mut self, node: usize, id: ConnId, command: CommandId, body: Command) {
+    fn execute(&mut self, node: usize, id: ConnId, command: CommandId, body: Command) {
         let now = self.now;
         let dialled = self.conns.get(&id).and_then(|it| self.node_of(it.dialled));
         let dialled = dialled.unwrap_or(node);
@@ -90,6 +113,7 @@ impl World {
     fn reconfigure(&mut self, node: usize, issuer: ConnId, follow: Option<&Addr>) -> Reply {
         let server = &mut self.nodes[node].node;
         let was_master = server.is_master();
+        let was_parked = server.is_parked_master();
         let result = server.reconfigure(self.now, follow, &mut self.node_rng);
         log!(
             self,
@@ -98,21 +122,15 @@ impl World {
         );
         if result.is_ok() {
             self.nodes[node].boot.save_role();
+            if was_parked {
+                self.check_start(node, false);
+            }
             self.check_writes(self.nodes[node].node.group);
             if !was_master && follow.is_none() {
                 self.nodes[node].promoted_at = self.now;
                 self.check_acks(node);
             }
-            let host = node + self.sentinels.len();
-            for id in self.conns_of(host) {
-                let Some(conn) = self.conns.get_mut(&id) else {
-                    continue;
-                };
-                if id != issuer && conn.accepted {
-                    conn.accepted = false;
-                    self.hang_up(id);
-                }
-            }
+            self.kill_others(node, issuer);
         }
         Reply::Reconfigured(result)
     }

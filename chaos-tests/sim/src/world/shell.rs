@@ -3,6 +3,7 @@
 
 use codis_core::addr::Addr;
 use codis_sentinel_proto::event::Event;
+use codis_sentinel_proto::fence::Output;
 use codis_sentinel_proto::ids::{CommandId, LinkId, RequestId};
 use codis_sentinel_proto::info::Trouble;
 use codis_sentinel_proto::{
@@ -12,7 +13,6 @@ use codis_sentinel_proto::{
 
 use super::{Happening, Message, Request, Sabotage, World, log};
 use crate::check::Rule;
-use crate::fault::CrashPoint;
 use crate::net::{ConnId, Dir, Packet};
 
 /// More effects than this for one input count as an endless loop.
@@ -95,6 +95,8 @@ impl World {
             }
             Message::Acks(id, acks) => self.feed_acks(who, id, acks),
             Message::Command(id, command, body) => self.serve_peer(who, id, command, body),
+            Message::Request(id, command, it) => self.serve_request(who, id, command, &it),
+            Message::Response(id, command, it) => self.feed_response(who, id, command, it),
             Message::Persisted(id, ok) => self.feed(who, Input::Persisted { id, ok }),
             Message::Letter(envelope) => self.serve_letter(who, envelope),
             Message::Wake => self.wake(who),
@@ -166,7 +168,7 @@ impl World {
     }
 
     /// Returns the link and channel of a connection, if the process still has it.
-    fn socket(&self, who: usize, id: ConnId) -> Option<(LinkId, Channel)> {
+    pub(super) fn socket(&self, who: usize, id: ConnId) -> Option<(LinkId, Channel)> {
         let conn = self.conns.get(&id);
         let links = &self.sentinels[who].links;
         let key = match conn {
@@ -300,14 +302,26 @@ impl World {
                 return;
             };
             let held = process.held.take();
-            let Some(effect) = held.or_else(|| brain.poll_effect()) else {
+            let Some(output) = held.or_else(|| brain.poll_output()) else {
                 break;
             };
             if count > EFFECTS_MAX {
                 return self.fail(Rule::Contract, format!("s{} never stops", who + 1));
             }
+            if self.delays(who, &output) {
+                self.sentinels[who].held = Some(output);
+                return;
+            }
+            let effect = match output {
+                Output::Effect(effect) => effect,
+                Output::Request { link, id, request } => {
+                    self.send_fence(who, link, id, request);
+                    continue;
+                }
+                _ => unreachable!("the shell lacks {output:?}"),
+            };
             if self.stops_before(who, &effect) {
-                self.sentinels[who].held = Some(effect);
+                self.sentinels[who].held = Some(Output::Effect(effect));
                 return;
             }
             let dies = self.crash_due(who, &effect);
@@ -336,25 +350,6 @@ impl World {
             self.sentinels[who].wake = Some(wanted);
             self.queue
                 .push(wanted + late, Happening::Wake { who, wanted });
-        }
-    }
-
-    /// Whether the process dies around this effect: before it (`false`) or after it (`true`).
-    fn crash_due(&mut self, who: usize, effect: &Effect) -> Option<bool> {
-        let (point, _, _) = self.sentinels[who].crash.as_mut()?;
-        match point {
-            CrashPoint::Now => Some(false),
-            CrashPoint::Count(left) => {
-                *left = left.saturating_sub(1);
-                (*left == 0).then_some(true)
-            }
-            CrashPoint::At { mark, after } => mark.matches(effect).then_some(*after),
-        }
-    }
-
-    fn crash_as_planned(&mut self, who: usize) {
-        if let Some((_, blow, down)) = self.sentinels[who].crash.take() {
-            self.crash_sentinel(who, blow, down);
         }
     }
 

@@ -56,6 +56,8 @@ impl World {
             net: Net::new(plan.hosts()),
             conns: BTreeMap::new(),
             next_conn: 0,
+            marks: BTreeMap::new(),
+            relays: super::relay::Relays::default(),
             safety: Safety::new(&plan),
             judgement: Judgement::new(&plan),
             sentinels,
@@ -192,6 +194,11 @@ impl World {
             Brain::Ours(Box::new(Machine::new(local, settings, snapshot)))
         });
         process.last_persist = PersistId(0);
+        if self.has_fence(who)
+            && let Some(machine) = self.machine_mut(who)
+        {
+            machine.enable_fence();
+        }
         log!(
             self,
             "s{} starts, life {}",

@@ -172,6 +172,7 @@ impl World {
     pub(super) fn make_whole(&mut self) {
         log!(self, "all faults end");
         self.net.heal_all();
+        self.relays.traps.clear();
         self.break_holed();
         for (site, cuts) in self.power_cuts.iter_mut().enumerate() {
             *cuts = u32::from(self.plan.gone == Some(site) && *cuts > 0);
@@ -283,6 +284,7 @@ impl World {
         member.turn += 1;
         member.inbox.clear();
         member.jobs.clear();
+        self.marks.retain(|_, server| *server != node);
         let turn = member.turn;
         let host = self.sentinels.len() + node;
         self.net.off[host] |= blow == Blow::PowerOff;
@@ -350,10 +352,13 @@ impl World {
         }
         log!(self, "n{} resumes", node + 1);
         self.nodes[node].node.life = Life::Running;
-        for (id, command, body) in std::mem::take(&mut self.nodes[node].inbox) {
-            if self.conns.get(&id).is_some_and(|conn| conn.accepted) {
-                self.execute(node, id, command, body);
-            }
+        let mut lingering = self.conns_of(self.plan.node_host(node));
+        lingering.retain(|id| self.lingers(*id));
+        for (id, packet) in std::mem::take(&mut self.nodes[node].inbox) {
+            self.deliver_packet(node, id, packet);
+        }
+        for id in lingering {
+            self.close_if_abandoned(id);
         }
         for job in std::mem::take(&mut self.nodes[node].jobs) {
             self.run_job(node, job);

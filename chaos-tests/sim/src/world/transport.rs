@@ -19,8 +19,7 @@ impl World {
         };
         let node = self.node_of(dialled);
         let server = node.map_or(dialled, |it| self.plan.node_host(self.occupant(it)));
-        let id = ConnId(self.next_conn);
-        self.next_conn += 1;
+        let id = self.new_conn_id();
         let conn = Conn {
             client: who,
             server,
@@ -47,6 +46,17 @@ impl World {
             Happening::ConnectTimeout(id),
         );
         self.transmit(id, Dir::Up, Packet::Syn);
+    }
+
+    pub(super) const fn new_conn_id(&mut self) -> ConnId {
+        self.next_conn += 1;
+        ConnId(self.next_conn - 1)
+    }
+
+    /// Returns the command connection of a sentinel's link, if it is open.
+    pub(super) fn command_conn(&self, who: usize, link: LinkId) -> Option<ConnId> {
+        let socket = self.sentinels[who].links.get(&(link, Channel::Command))?;
+        socket.open.then_some(socket.conn)
     }
 
     pub(super) fn connect_timeout(&mut self, id: ConnId) {
@@ -99,7 +109,13 @@ impl World {
         let mut arrives = self.now + self.net_rng.micros(self.plan.delay.clone()) + extra;
         self.safety.messages += 1;
         let (permille, until) = self.net.raw;
-        if packet.is_loose() && self.now < until && self.net_rng.chance(permille) {
+        // A report must not overtake the fence that precedes it.
+        let is_fence = |it: &Packet| matches!(it, Packet::Request(..) | Packet::Response(..));
+        if packet.is_loose()
+            && self.now < until
+            && !conn.pipe(dir).packets.iter().any(|(_, it)| is_fence(it))
+            && self.net_rng.chance(permille)
+        {
             self.stats.mangled += 1;
             let late = arrives + self.net_rng.millis(0..1_500);
             match self.net_rng.index(3) {
@@ -234,10 +250,12 @@ impl World {
                     }
                     Packet::Fin => self.server_closed(id),
                     _ if !conn.accepted => self.transmit(id, Dir::Down, Packet::Rst),
-                    Packet::Command(command, body) => {
-                        self.serve(server, id, command, body);
-                    }
-                    Packet::SynAck | Packet::Rst | Packet::Reply(..) | Packet::PubSub(_) => {}
+                    Packet::Command(..) | Packet::Request(..) => self.serve(server, id, packet),
+                    Packet::SynAck
+                    | Packet::Rst
+                    | Packet::Reply(..)
+                    | Packet::Response(..)
+                    | Packet::PubSub(_) => {}
                 }
             }
             Dir::Down => self.arrive_at_client(id, packet),
@@ -264,7 +282,8 @@ impl World {
             Packet::Fin => self.client_loses(id, DisconnectReason::Closed),
             Packet::Reply(command, reply) => self.tell(who, Message::Reply(id, command, reply)),
             Packet::PubSub(hello) => self.tell(who, Message::PubSub(id, hello)),
-            Packet::Syn | Packet::Command(..) => {}
+            Packet::Response(command, it) => self.tell(who, Message::Response(id, command, it)),
+            Packet::Syn | Packet::Command(..) | Packet::Request(..) => {}
         }
     }
 
@@ -326,8 +345,12 @@ impl World {
         }
     }
 
-    /// The server's end is gone.
-    fn server_closed(&mut self, id: ConnId) {
+    /// The server's end is gone, unless an order still waits on it.
+    pub(super) fn server_closed(&mut self, id: ConnId) {
+        if self.lingers(id) {
+            return;
+        }
+        self.marks.remove(&id);
         let Some(conn) = self.conns.get_mut(&id) else {
             return;
         };
@@ -381,10 +404,11 @@ impl World {
 
     /// Breaks a connection in the network, between its ends.
     pub(super) fn break_conn(&mut self, id: ConnId) {
+        let lingers = self.lingers(id);
         let Some(conn) = self.conns.get_mut(&id) else {
             return;
         };
-        conn.accepted = false;
+        conn.accepted = lingers;
         conn.up.packets.clear();
         conn.down.packets.clear();
         log!(self, "connection {} breaks", id.0);

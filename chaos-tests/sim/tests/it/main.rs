@@ -4,6 +4,7 @@ mod checker;
 mod determinism;
 mod guard;
 mod in_sync;
+mod orders;
 mod product;
 mod runbook;
 mod runs;

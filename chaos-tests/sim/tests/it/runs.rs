@@ -1,8 +1,6 @@
 //! Assertions about runs.
 
-use std::cell::Cell;
 use std::io;
-use std::rc::Rc;
 
 use codis_sim::check::Rule;
 use codis_sim::outcome::{Outcome, Stats};
@@ -33,31 +31,13 @@ pub fn hold(profile: Profile, seeds: u64) -> Stats {
 }
 
 /// Asserts that the run of one seed breaks no rule, and that a line of its trace contains `text`.
-pub fn reaches(seed: u64, profile: Profile, text: &'static str) {
-    let is_found = Rc::new(Cell::new(false));
-    let sink = Sink::Written(Box::new(Search(text, Rc::clone(&is_found))));
-    let outcome = runner::run_with(seed, profile, Sabotage::None, sink);
+pub fn reaches(seed: u64, profile: Profile, text: &str) {
+    let (outcome, is_found) = runner::search(seed, profile, Sabotage::None, text);
     assert_eq!(outcome.violation, None, "seed {seed} of {profile}");
     assert!(
-        is_found.get(),
-        "seed {seed} of {profile} does not reach `{text}`: find another"
+        is_found,
+        "seed {seed} of {profile} does not reach `{text}`: find another with `sim run --reaching`"
     );
-}
-
-/// Notes whether a text occurs in a trace, which writes one line at a time.
-struct Search(&'static str, Rc<Cell<bool>>);
-
-impl io::Write for Search {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if String::from_utf8_lossy(line).contains(self.0) {
-            self.1.set(true);
-        }
-        Ok(line.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }
 
 /// Asserts that a run of the first seeds breaks one of the rules, because of what is broken.

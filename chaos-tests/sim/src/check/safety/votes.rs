@@ -2,6 +2,7 @@
 //! sent, and one leader with the votes of a majority.
 
 use codis_core::addr::Addr;
+use codis_core::epoch::Epoch;
 use codis_sentinel_proto::Opinion;
 use codis_sentinel_proto::persist::Snapshot;
 
@@ -13,6 +14,34 @@ impl Safety {
     /// A dashboard sets the number of sentinels on record. A leader needs a majority of them.
     pub fn on_count(&mut self, who: usize, group: usize, count: u32) {
         self.watched[who].counts.insert(group, count);
+    }
+
+    /// The last epoch of a group in which a candidate had enough votes.
+    pub fn last_led(&self, group: usize) -> Option<Epoch> {
+        let won = self
+            .votes
+            .iter()
+            .filter(|((_, term), leader)| term.0 == group && self.has_votes(**leader, *term));
+        won.map(|((_, (_, epoch)), _)| *epoch).max()
+    }
+
+    /// A sentinel requests a vote. Only this shows a re-election, which emits no events.
+    pub(super) fn on_candidacy(&mut self, who: usize, master: &Addr, epoch: Epoch) {
+        if let Some(group) = self.groups.get(master) {
+            self.watched[who]
+                .candidacy
+                .insert(*group, (epoch, master.clone()));
+        }
+    }
+
+    /// Returns true if a sentinel has won the re-election of this master, and so may open it.
+    pub(super) fn may_open(&self, who: usize, group: usize, target: &Addr) -> bool {
+        let candidacy = self.watched[who].candidacy.get(&group);
+        candidacy.is_some_and(|(epoch, master)| {
+            master == target
+                && self.watched[who].attempt.get(&group) < Some(epoch)
+                && self.has_votes(who, (group, *epoch))
+        })
     }
 
     /// A sentinel answers a peer.

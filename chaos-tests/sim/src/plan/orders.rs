@@ -1,0 +1,58 @@
+//! Plans with late orders, and with programs that lack the order fence.
+
+use std::time::Duration;
+
+use super::Plan;
+use crate::fault::{self, Fault};
+use crate::moment::Moment;
+use crate::net::Host;
+use crate::profile::Profile;
+use crate::rng::Rng;
+
+impl Plan {
+    /// Whether orders may be delayed for any time: there are sets, and all programs have the fence.
+    pub fn is_fenced(&self) -> bool {
+        self.has_sets() && self.unfenced == 0
+    }
+
+    /// Whether a sentinel has the commands of the fence, or a server permits them.
+    pub const fn supports_fence(&self, host: Host) -> bool {
+        self.unfenced >> host & 1 == 0
+    }
+
+    /// Whether a server without the fence denies all of `CLIENT`, and not only the list.
+    pub const fn denies_client(&self) -> bool {
+        self.seed.is_multiple_of(2)
+    }
+
+    /// Whether the run has a series of failovers, switchovers and `group replicate` in one group.
+    pub const fn provokes_orders(&self) -> bool {
+        matches!(self.profile, Profile::Orders | Profile::Unfenced)
+    }
+
+    /// Adds the faults that cause and delay orders from `at` on.
+    pub(super) fn draw_orders(&mut self, rng: &mut Rng, at: Moment) {
+        if self.profile == Profile::Unfenced {
+            let sentinels = rng.within(1..1 << self.sentinels);
+            let servers = rng.within(1..1 << self.first_node(self.groups.len())) << self.sentinels;
+            self.unfenced = [sentinels, servers, sentinels | servers][rng.index(3)];
+        }
+        if self.provokes_orders() {
+            let scene = fault::draw_orders(rng, self, at);
+            self.faults.extend(scene);
+            // The faults last until a late order has had time to do harm.
+            for (at, fault) in &self.faults {
+                let span = match fault {
+                    Fault::DelayOrder(trap) => trap.span,
+                    _ => Duration::ZERO,
+                };
+                self.heal_at = self.heal_at.max(*at + span + Duration::from_secs(2));
+            }
+        }
+        if self.profile == Profile::Spares && self.seed.is_multiple_of(3) {
+            for group in 0..self.groups.len() {
+                self.faults.push((at, fault::draw_trap(rng, group)));
+            }
+        }
+    }
+}

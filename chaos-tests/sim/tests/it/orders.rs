@@ -1,0 +1,31 @@
+//! Orders that arrive arbitrarily late, and programs that lack the order fence.
+
+use codis_sim::check::Rule;
+use codis_sim::profile::Profile;
+use codis_sim::sabotage::Sabotage;
+
+use crate::runs;
+
+#[test]
+fn late_orders_lose_no_write_and_the_group_becomes_redundant() {
+    let stats = runs::hold(Profile::Orders, 16);
+    assert!(stats.delayed >= 8 && stats.overtaken >= 4, "{stats:?}");
+    assert_eq!(stats.tainted, 0);
+}
+
+#[test]
+fn failovers_work_beside_sentinels_and_servers_without_the_fence() {
+    assert!(runs::hold(Profile::Unfenced, 8).failovers >= 8);
+}
+
+#[test]
+fn a_late_order_loses_a_write_without_each_part_of_the_fence() {
+    let losses = [Rule::InSync, Rule::LastCopy, Rule::LostWrite];
+    for (sabotage, known) in [
+        (Sabotage::UnfencedOrders, 0),
+        (Sabotage::NoKills, 0),
+        (Sabotage::EmptyPromises, 0),
+    ] {
+        runs::caught_from(known, sabotage, Profile::Orders, &losses, 2_000);
+    }
+}
