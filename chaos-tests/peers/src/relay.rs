@@ -41,12 +41,40 @@ pub enum Mode {
     LoseRequest(&'static [u8]),
     /// Like `LoseRequest`, but forwards the request itself.
     LoseAnswer(&'static [u8]),
+    /// Holds the first request that contains these bytes, and all later ones of its connection,
+    /// until [`Relay::release`]. They are delivered even if their sender has disconnected. The mode
+    /// returns to `Pass` at once.
+    Hold(&'static [u8]),
     /// Closes each connection that sends one of these words.
     Reject(&'static [&'static str]),
     /// Closes the open connections from this address, and resets its new ones.
     Refuse(IpAddr),
     /// Replaces the first text by the second in replies. Both have the same length.
     Replace(&'static str, &'static str),
+}
+
+/// The request that [`Mode::Hold`] has caught.
+#[derive(Clone, Debug)]
+pub struct Held {
+    /// The address of its sender.
+    pub from: IpAddr,
+    /// All bytes of the read that matched.
+    pub request: Vec<u8>,
+    /// What has become of it.
+    pub delivery: Delivery,
+}
+
+/// The state of a held request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    /// The relay has it.
+    Waiting,
+    /// It was released.
+    Sent,
+    /// The server has replied after the release.
+    Answered,
+    /// The server has closed the connection instead.
+    Closed,
 }
 
 /// A relay. Dropping it closes the listener and all connections.
@@ -65,11 +93,13 @@ struct Shared {
     /// The last mode that the listener has applied.
     applied: watch::Sender<Mode>,
     connections: AtomicUsize,
+    held: watch::Sender<Option<Held>>,
 }
 
 /// What happens to one chunk.
 enum Fate {
     Forward(Duration),
+    Hold,
     Drop,
     Close,
 }
@@ -110,6 +140,17 @@ impl Relay {
         self.set(Mode::Reject(words));
     }
 
+    /// Returns the request that [`Mode::Hold`] caught last.
+    pub fn held(&self) -> Option<Held> {
+        self.shared.held.borrow().clone()
+    }
+
+    /// Ends [`Mode::Hold`], and delivers the held request, if there is one.
+    pub fn release(&self) {
+        self.set(Mode::Pass);
+        self.shared.advance(&[Delivery::Waiting], Delivery::Sent);
+    }
+
     fn spawn(listener: TcpListener, target: &str) -> Self {
         let addr = listener.local_addr().expect("read the local address");
         let shared = Arc::new(Shared {
@@ -117,6 +158,7 @@ impl Relay {
             mode: watch::Sender::new(Mode::Pass),
             applied: watch::Sender::new(Mode::Pass),
             connections: AtomicUsize::new(0),
+            held: watch::Sender::new(None),
         });
         Self {
             addr: addr.to_string(),
@@ -166,10 +208,12 @@ async fn serve(mut client: TcpStream, from: IpAddr, shared: Arc<Shared>) -> io::
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     let ((requests, to_client), (replies, to_server)) = (client.split(), server.split());
-    let is_silent = AtomicBool::new(false);
+    let (is_silent, is_held) = (AtomicBool::new(false), AtomicBool::new(false));
     let direction = |is_request| Direction {
         shared: &shared,
+        client: from,
         is_silent: &is_silent,
+        is_held: &is_held,
         is_request,
     };
     tokio::select! {
@@ -181,6 +225,21 @@ async fn serve(mut client: TcpStream, from: IpAddr, shared: Arc<Shared>) -> io::
 }
 
 impl Shared {
+    fn advance(&self, from: &[Delivery], to: Delivery) {
+        self.held.send_modify(|held| {
+            if let Some(held) = held.as_mut().filter(|it| from.contains(&it.delivery)) {
+                held.delivery = to;
+            }
+        });
+    }
+
+    /// Waits until the held request has left this state.
+    async fn until_past(&self, state: Delivery) {
+        let is_past = |held: &Option<Held>| held.as_ref().is_none_or(|it| it.delivery != state);
+        let mut held = self.held.subscribe();
+        drop(held.wait_for(is_past).await);
+    }
+
     /// Waits for a mode that does not hold data, and returns it.
     async fn until_open(&self) -> Mode {
         until(&self.mode, |mode| !matches!(mode, Mode::Mute | Mode::Dark)).await
@@ -196,21 +255,30 @@ async fn until(modes: &watch::Sender<Mode>, condition: impl Fn(Mode) -> bool) ->
 /// One direction of a connection.
 struct Direction<'a> {
     shared: &'a Shared,
+    client: IpAddr,
     /// True once the connection drops all data in both directions.
     is_silent: &'a AtomicBool,
+    /// True while the connection has a held request without a reply.
+    is_held: &'a AtomicBool,
     is_request: bool,
 }
 
 impl Direction<'_> {
     async fn forward(self, mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) {
         let (queue, mut queued) = mpsc::channel(CHUNKS_MAX);
+        let is_held = self.is_held;
         let read = async move {
             let mut buffer = vec![0; 64 * 1024];
             loop {
                 let len = from.read(&mut buffer).await.unwrap_or(0);
+                self.track_held(len).await;
                 let mode = self.shared.until_open().await;
                 let delay = match self.fate(mode, &buffer[..len]) {
                     Fate::Forward(delay) => delay,
+                    Fate::Hold => {
+                        self.shared.until_past(Delivery::Waiting).await;
+                        Duration::ZERO
+                    }
                     Fate::Drop => return std::future::pending().await,
                     Fate::Close => return,
                 };
@@ -229,12 +297,30 @@ impl Direction<'_> {
                 if due > Instant::now() {
                     sleep_until(due).await;
                 }
-                if to.write_all(&chunk).await.is_err() {
+                if to.write_all(&chunk).await.is_err() && !is_held.load(Ordering::Relaxed) {
                     return;
                 }
             }
         };
         tokio::join!(read, write);
+    }
+
+    /// Records what a read of `len` bytes shows about a held request.
+    async fn track_held(&self, len: usize) {
+        if !self.is_held.load(Ordering::Relaxed) {
+            return;
+        }
+        let is_sent = |held: &Held| held.delivery == Delivery::Sent;
+        if self.is_request {
+            // The sender's disconnect must not close the connection before the server replies.
+            self.shared.until_past(Delivery::Sent).await;
+        } else if len == 0 {
+            let open = [Delivery::Waiting, Delivery::Sent];
+            self.shared.advance(&open, Delivery::Closed);
+        } else if self.shared.held.borrow().as_ref().is_some_and(is_sent) {
+            self.is_held.store(false, Ordering::Relaxed);
+            self.shared.advance(&[Delivery::Sent], Delivery::Answered);
+        }
     }
 
     /// Decides on a chunk. An empty one is the end of the stream.
@@ -246,6 +332,16 @@ impl Direction<'_> {
             Mode::Delay(delay) => Fate::Forward(delay),
             Mode::Swallow => Fate::Drop,
             Mode::Reject(words) if words.iter().any(|word| has(word.as_bytes())) => Fate::Close,
+            Mode::Hold(part) if has(part) => {
+                self.is_held.store(true, Ordering::Relaxed);
+                self.shared.mode.send_replace(Mode::Pass);
+                self.shared.held.send_replace(Some(Held {
+                    from: self.client,
+                    request: chunk.to_vec(),
+                    delivery: Delivery::Waiting,
+                }));
+                Fate::Hold
+            }
             Mode::LoseRequest(part) | Mode::LoseAnswer(part) if has(part) => {
                 self.is_silent.store(true, Ordering::Relaxed);
                 self.shared.mode.send_replace(Mode::Pass);

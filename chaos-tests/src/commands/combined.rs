@@ -32,6 +32,8 @@ pub const ALL: &str = "combinations";
 pub const SINGLES: &str = "single-faults";
 /// The name of all scenarios about the return to full redundancy.
 const REDUNDANCY: &str = "redundancy";
+/// The name of all scenarios in which an order arrives after a later election.
+const LATE_ORDERS: &str = "late-orders";
 /// The name of the long run without faults.
 const SOAK: &str = "soak";
 const CRASH_LOOP: &str = "crash-loop";
@@ -109,10 +111,7 @@ pub fn list() -> Vec<(&'static str, String)> {
         (REPLACE_ZONE, combined::REPLACE_ZONE_ABOUT),
         (SOAK, combined::SOAK_ABOUT),
         (PACKET_LOSS, combined::PACKET_LOSS_ABOUT),
-        (
-            REDUNDANCY,
-            "each of the scenarios from here to single-faults",
-        ),
+        (REDUNDANCY, "each of the scenarios from here to late-orders"),
     ];
     let sets = sets.map(|(name, about)| (name, about.to_owned()));
     let singles = combined::singles()
@@ -123,7 +122,17 @@ pub fn list() -> Vec<(&'static str, String)> {
         .map(|it| (it.name, it.about));
     let below = "each of the scenarios below, with proxy_write_ack = \"sync\"";
     let singles = [(SINGLES, below.to_owned())].into_iter().chain(singles);
-    named.chain(sets).chain(redundancy).chain(singles).collect()
+    let next = "each of the scenarios from here to single-faults";
+    let late = combined::late_orders().into_iter();
+    let late = [(LATE_ORDERS, next.to_owned())]
+        .into_iter()
+        .chain(late.map(|it| (it.name, it.about)));
+    named
+        .chain(sets)
+        .chain(redundancy)
+        .chain(late)
+        .chain(singles)
+        .collect()
 }
 
 #[derive(Serialize)]
@@ -206,6 +215,7 @@ impl Selection {
             let named = of(ALL, combined::named())
                 .chain(of(SINGLES, combined::singles()))
                 .chain(of(REDUNDANCY, combined::redundancy()))
+                .chain(of(LATE_ORDERS, combined::late_orders()))
                 .chain(of(SOAK, vec![soak]))
                 .chain(of(PACKET_LOSS, vec![loss]));
             named.map(|it| (None, it)).collect()

@@ -41,12 +41,20 @@ fn wait_for(what: &str, is_so: impl Fn() -> bool) {
 
 #[codis_bed::test]
 fn some_seeds_and_scenarios_pass() {
+    // `make drills` runs all of them.
+    pass_side_by_side(["run pairs --seed 1", "run proxy-restart-in-minority"]);
+}
+
+#[codis_bed::test]
+fn a_late_order_to_a_reelected_master_loses_nothing() {
+    pass_side_by_side(["run switchover-demotion-cut-off"]);
+}
+
+fn pass_side_by_side<const N: usize>(lines: [&str; N]) {
     if !can_run() {
         return;
     }
     let _turn = ONE_AT_A_TIME.blocking_lock();
-    // `make drills` runs all of them.
-    let lines = ["run pairs --seed 1", "run proxy-restart-in-minority"];
     let runs = lines.map(|line| {
         let state = tempfile::tempdir().unwrap();
         let run = drill(state.path(), line).stdout(Stdio::piped()).spawn();

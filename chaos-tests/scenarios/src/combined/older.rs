@@ -43,6 +43,8 @@ pub enum Action {
     FollowAdvice,
     /// A step of a drill with spare servers.
     Spares(super::spares::Action),
+    /// A step of a drill with late orders or disturbed elections.
+    Orders(super::orders::Action),
     /// A step of a restart of everything.
     Reboot(super::reboot::Action),
     /// Injects the fault. The first finding must name the host, unless little harm is done.

@@ -1,6 +1,7 @@
 //! Loads and faults after which the product must return to full redundancy without an operator.
 //!
-//! All run with `proxy_write_ack = "sync"`, may lose no write, and must end with a clean status.
+//! All run with `proxy_write_ack = "sync"`. Unless a script destroys the last copy, it may lose no
+//! write, and must end with a clean status.
 
 use std::time::Duration;
 
@@ -22,11 +23,11 @@ use super::{Burst, Probe, Script, Step};
 
 /// `sentinel_down_after` in `conf/dashboard.toml`.
 pub const SHIPPED_DOWN_AFTER: Duration = secs(5);
-const STEP_MAX: Duration = secs(15);
-const REDUNDANT: Step = Expect(Redundant, STEP_MAX);
-const RESUMED: Step = Expect(WritesResume, STEP_MAX);
+pub const STEP_MAX: Duration = secs(15);
+pub const REDUNDANT: Step = Expect(Redundant, STEP_MAX);
+pub const RESUMED: Step = Expect(WritesResume, STEP_MAX);
 /// The dashboard polls each second, and accepts a promotion by what it saw last.
-const POLLED: Step = Pause(millis(1500));
+pub const POLLED: Step = Pause(millis(1500));
 
 /// All scripts of this kind.
 pub fn redundancy() -> Vec<Script> {
@@ -47,11 +48,12 @@ pub fn redundancy() -> Vec<Script> {
         crashes(),
         slow_writes(),
         super::reach::reach(),
+        super::orders::elections(),
     ]
     .concat()
 }
 
-const fn millis(count: u64) -> Duration {
+pub const fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 

@@ -8,6 +8,7 @@ mod failovers;
 mod inject;
 mod members;
 mod older;
+mod orders;
 mod reboot;
 mod recover;
 mod sick;
@@ -38,6 +39,7 @@ use crate::workload::{self, Pace, SlotRange};
 use failovers::Failovers;
 use members::Meter;
 use older::Older;
+use orders::Orders;
 use spares::Spares;
 
 /// `RestartSec` of the units.
@@ -88,6 +90,7 @@ pub struct Stage<'a> {
     forbidden: Vec<(Event, usize)>,
     meter: Option<Meter>,
     older: Older,
+    orders: Orders,
     spares: Spares,
     deletions: reboot::Deletions,
 }
@@ -226,6 +229,7 @@ impl<'a> Stage<'a> {
             forbidden: Vec::new(),
             meter: None,
             older: Older::default(),
+            orders: Orders::default(),
             spares: Spares::default(),
             deletions: JoinSet::new(),
             check: None,

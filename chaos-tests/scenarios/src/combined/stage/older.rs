@@ -87,6 +87,7 @@ impl Stage<'_> {
             Action::Watch(span) => self.watch(*span).await?,
             Action::CheckMarkers => self.check_markers(Duration::ZERO).await?,
             Action::FollowAdvice => self.begin_advice(),
+            Action::Orders(action) => self.act_on_orders(action).await?,
             Action::Reboot(action) => self.act_on_reboot(action).await?,
             Action::Sicken(host, fault) => self.sicken(*host, fault).await?,
             Action::Spares(action) => self.act_on_spares(action).await?,

@@ -31,6 +31,7 @@ const REPORT_MAX: Duration = Duration::from_secs(10);
 impl Stage<'_> {
     pub async fn finish(mut self, script: &Script) -> anyhow::Result<Verdict> {
         self.check_members().await?;
+        self.end_silence()?;
         for (fault, _) in self.active.clone() {
             self.heal(&fault)?;
         }
@@ -47,6 +48,7 @@ impl Stage<'_> {
             self.recover().await?;
         }
         let history = self.workload.stop()?;
+        self.orders.check_delay(&history, &mut self.facts);
         let records = self.objects.stop(READ_MAX)?;
         let (mut lists, deadline) = (BTreeMap::new(), Instant::now() + READ_MAX);
         let lanes = history.lanes.iter().map(|(lane, _)| lane);
