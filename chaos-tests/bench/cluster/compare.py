@@ -18,7 +18,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from faults import KILL, trial
+from faults import KILL, KILL_REPLICA, trial
 from main import isolate, spent
 from resp import until
 from systems import BIN, Product, RedisCluster, System, output
@@ -33,15 +33,21 @@ LOADS = {
     "set-one-client": ("set", 1, 1, 2_000),
     "get-one-client": ("get", 1, 1, 3_000),
 }
-PARTS = ["idle", *LOADS, "pause"]
+# The fault and the row of each pause.
+PAUSES = {
+    "pause": (KILL, "pause after kill -9, ms"),
+    "replica-pause": (KILL_REPLICA, "pause after kill -9 of a replica, ms"),
+}
+PARTS = ["idle", *LOADS, *PAUSES]
 
 
 def measure(system: System, part: str) -> dict[str, float]:
-    if part == "pause":
-        result = trial(system, KILL)
+    if part in PAUSES:
+        fault, row = PAUSES[part]
+        result = trial(system, fault)
         if result.lost and isinstance(system, Product):
             raise SystemExit(f"compare: {result.lost} acknowledged writes are lost")
-        return {"pause after kill -9, ms": result.pause_ms}
+        return {row: result.pause_ms}
     if part == "idle":
         kinds, scale, unit = spent(system, lambda: time.sleep(IDLE_SECONDS)), 100 / IDLE_SECONDS, "% of a core"
     else:

@@ -9,6 +9,7 @@ from resp import WAIT_MAX, Client, Refusal, until
 from systems import System, host_of, output
 
 KILL, LOST_HOST, CUT_OFF = "kill", "lost host", "cut off"
+KILL_REPLICA = "kill replica"
 TRIALS = itertools.count()
 WRITE_PAUSE = 0.002
 RETRY_PAUSE = 0.02
@@ -69,31 +70,33 @@ def drop(*matches: str) -> None:
     output("nft", "-f", "-", given=f"{chain}flush chain ip bench in\n{rules}")
 
 
-def inject(system: System, fault: str, masters: list[str]) -> None:
-    hosts = "{" + ", ".join(map(host_of, masters)) + "}"
+def inject(system: System, fault: str, victims: list[str]) -> None:
+    hosts = "{" + ", ".join(map(host_of, victims)) + "}"
     if fault == LOST_HOST:
         drop(f"ip saddr {hosts}", f"ip daddr {hosts}")
     if fault == CUT_OFF:
         # Clients and proxies connect from 127.0.0.1.
         drop(f"ip saddr {hosts} ip daddr != 127.0.0.1", f"ip daddr {hosts} ip saddr != 127.0.0.1")
         time.sleep(CUT_OFF_SECONDS)
-    for addr in masters:
+    for addr in victims:
         system.processes[addr].kill()
 
 
 def trial(system: System, fault: str, count: int = 1, span: tuple[float, float] = (0, 0)) -> Result:
-    """Injects a fault at the masters of the first `count` groups, and then repairs them.
+    """Injects a fault at the masters or the replicas of the first `count` groups, and then repairs them.
 
     The clients write at least for the `span` of seconds around the fault.
     """
     prefix = f"trial{next(TRIALS)}"
-    masters = [system.master(group) for group in range(count)]
+    victims = [system.master(group) for group in range(count)]
+    if fault == KILL_REPLICA:
+        victims = [it for pair in system.pairs[:count] for it in pair if it not in victims]
     writers = [Writer(system, group, prefix) for group in range(count)]
     for writer in writers:
         writer.start()
     until("the writers run", lambda: all(len(it.acked) > 100 for it in writers))
     time.sleep(-span[0])
-    inject(system, fault, masters)
+    inject(system, fault, victims)
     began = time.monotonic()
     # A process takes a moment to die.
     dead = began + 0.002
@@ -106,7 +109,7 @@ def trial(system: System, fault: str, count: int = 1, span: tuple[float, float] 
     acks = [acked - began for it in writers for _, _, acked in it.acked]
     result = Result(pause * 1e3, sum(it.count_lost() for it in writers), sum(it.errors for it in writers), acks)
     drop()
-    for group, addr in enumerate(masters):
+    for group, addr in enumerate(victims):
         system.processes[addr].wait()
         system.restart(addr, group)
     until(f"{system.name} is redundant again", system.is_redundant)

@@ -122,7 +122,7 @@ class System(abc.ABC):
         """Returns true if every group can fail over."""
 
     def restart(self, addr: str, group: int) -> None:
-        """Starts a former master that was killed."""
+        """Starts a server that was killed, as a replica."""
         other = next(it for it in self.pairs[group] if it != addr)
         self.spawn(addr, "redis-server", self.state / addr / "conf", "--replicaof", *other.split(":"))
 
