@@ -78,7 +78,11 @@ async fn a_master_that_serves_a_majority_is_not_deposed() {
         members(&product).await.is_empty()
     })
     .await;
-    master.text(&["ACL", "SETUSER", "default", "off"]);
+    // Replicas may have a user of their own.
+    let users = product.groups[0][0].call(&["ACL", "USERS"]).await.unwrap();
+    for user in redis::from_redis_value::<Vec<String>>(users).unwrap() {
+        master.text(&["ACL", "SETUSER", &user, "off"]);
+    }
     product.bed.redis_again(&mut product.groups[0][1]).await;
     product.sentinels[0].process.kill();
     product.sentinels[0].process.restart().unwrap();
@@ -97,6 +101,7 @@ async fn a_master_that_serves_a_majority_is_not_deposed() {
         format!("{monitors:?}").contains("s_down")
     })
     .await;
+    assert!(members(&product).await.is_empty());
     let findings = format!("{:?}", board.status().await.findings);
     assert!(!findings.contains("--force"), "{findings}");
     let order = format!(
