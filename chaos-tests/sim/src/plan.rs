@@ -392,7 +392,9 @@ impl Plan {
 
     /// Whether dashboards configure the monitors.
     pub const fn configures_sentinels(&self) -> bool {
-        self.changes_sentinels() || matches!(self.profile, Profile::Rollback | Profile::Spares)
+        self.changes_sentinels()
+            || self.provokes_orders()
+            || matches!(self.profile, Profile::Rollback | Profile::Spares)
     }
 
     /// Whether an operator changes the list of sentinels.

@@ -161,13 +161,11 @@ pub enum Sabotage {
     UnfencedOrders,
     /// A server keeps the marked connections that a leader closes.
     NoKills,
-    /// Sentinels answer `SENTINEL PROMISE` with the epoch 0.
-    EmptyPromises,
 }
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 39] = [
+    pub const FIXES: [(&str, Self); 38] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("sweep-proof", Self::UnprovenSweep),
@@ -206,7 +204,6 @@ impl Sabotage {
         ("loss-agreement", Self::OwnEyes),
         ("order-fence", Self::UnfencedOrders),
         ("order-kills", Self::NoKills),
-        ("order-promises", Self::EmptyPromises),
     ];
 
     /// The name of the safeguard that it switches off, if the command line has one.

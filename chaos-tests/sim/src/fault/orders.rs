@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::scenes::{Scene, cut_replication, kill};
+use super::scenes::{Scene, cut, cut_replication, kill, mask, one};
 use super::{Fault, Target};
 use crate::moment::Moment;
 use crate::plan::Plan;
@@ -62,7 +62,10 @@ fn undone_switchover(rng: &mut Rng, plan: &Plan, group: usize, at: Moment) -> Sc
         span: rng.millis(5_000..15_000),
     });
     let faults = traps.into_iter().map(Fault::DelayOrder);
-    let faults = faults.chain([Fault::ForceFailover { who, group }]);
+    // The others would adopt a result that a proxy or a dashboard has received.
+    let listeners = mask(plan.proxy_host(0)..plan.store_host());
+    let unheard = cut(one(who), listeners, Duration::from_secs(3));
+    let faults = faults.chain([unheard, Fault::ForceFailover { who, group }]);
     faults.map(|fault| (at, fault)).collect()
 }
 

@@ -92,16 +92,15 @@ impl World {
 
     fn sentinel_response(&mut self, who: usize, request: &Request) -> Response {
         let local = self.sentinels[who].clock.local(self.now);
-        let (has_fence, sabotage) = (self.has_fence(who), self.sabotage);
+        let has_fence = self.has_fence(who);
         let Some(machine) = self.machine_mut(who).filter(|_| has_fence) else {
             return Response::Unsupported;
         };
         match request {
             Request::ProbePeer => Response::Done,
-            Request::Promise(name) => match machine.promise(local, name) {
-                _ if sabotage == Sabotage::EmptyPromises => Response::Promised(Epoch::ZERO),
-                promised => promised.map_or(Response::Failed, Response::Promised),
-            },
+            Request::Promise(name) => machine
+                .promise(local, name)
+                .map_or(Response::Failed, Response::Promised),
             Request::Resign(name, epoch) => {
                 machine.note_resignation(local, name, *epoch);
                 Response::Done

@@ -91,10 +91,11 @@ impl World {
         let Some(led) = self.last_led(node) else {
             return false;
         };
-        if is_order {
-            self.relays.led.entry((conn, id)).or_insert(led);
+        let has_paused = self.relays.led.contains_key(&(conn, id));
+        if is_order && !has_paused {
+            self.relays.led.insert((conn, id), led);
         }
-        if self.relays.open.contains_key(&conn) {
+        if has_paused || self.relays.open.contains_key(&conn) {
             return false;
         }
         let Some(trap) = self.spring(node, is_order) else {

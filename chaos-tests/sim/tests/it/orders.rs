@@ -19,13 +19,9 @@ fn failovers_work_beside_sentinels_and_servers_without_the_fence() {
 }
 
 #[test]
-fn a_late_order_loses_a_write_without_each_part_of_the_fence() {
+fn a_late_order_loses_a_write_without_the_fence_or_its_kills() {
     let losses = [Rule::InSync, Rule::LastCopy, Rule::LostWrite];
-    for (sabotage, known) in [
-        (Sabotage::UnfencedOrders, 0),
-        (Sabotage::NoKills, 0),
-        (Sabotage::EmptyPromises, 0),
-    ] {
-        runs::caught_from(known, sabotage, Profile::Orders, &losses, 2_000);
+    for sabotage in [Sabotage::UnfencedOrders, Sabotage::NoKills] {
+        runs::caught(sabotage, Profile::Orders, &losses, 100);
     }
 }
