@@ -58,6 +58,7 @@ export const FINDINGS = {
   "Writes that clients saw acknowledged are gone.": "已向客户端确认的写入已丢失。",
   "In group {gid}, the failover from {from} lost {size}.": "Group {gid} 从 {from} 切换时丢失了数据：{size}。",
   "Read the timeline. The old master may still have the writes in set-aside.": "请查看时间线。原 master 的 set-aside 目录中可能仍保留这些写入。",
+  "The master of group {gid} has copied the data of another server.": "Group {gid} 的 master 复制了另一个 server 的数据。",
   "The master of group {gid} lost data in a restart: {size}.": "Group {gid} 的 master 在重启时丢失了数据：{size}。",
   "Writes that clients saw acknowledged may be gone.": "已向客户端确认的写入可能已丢失。",
   "Check its latest keys. If too much is missing, restore a backup.": "请检查最新的 key。如果缺失过多，请从备份恢复。",

@@ -12,6 +12,9 @@ pub const MARK: &str = "+codis-order";
 /// fence, separated by commas. It is absent without an in-sync set, and before version 0.5.
 pub const UNFENCED_FIELD: &str = "unfenced";
 
+/// The loss that a sentinel reports if an order outside the fence has replaced a master's data.
+pub const REPLACED: &str = "possibly any write, because it has copied another server";
+
 /// A sentinel's answer to `SENTINEL PROMISE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -191,10 +191,14 @@ fn losses(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
         });
         let recent = losses.min().filter(|it| it.0 < LOSS_SHOWN_FOR.as_secs());
         out.extend(recent.map(|(age, size)| {
+            let summary = match size.as_str() {
+                crate::orders::REPLACED => {
+                    format!("The master of group {gid} has copied the data of another server.")
+                }
+                _ => format!("The master of group {gid} lost data in a restart: {size}."),
+            };
             lost(gid, seen.facts.now.saturating_sub_unsigned(age))
-                .summary(format!(
-                    "The master of group {gid} lost data in a restart: {size}."
-                ))
+                .summary(summary)
                 .effect("Writes that clients saw acknowledged may be gone.")
                 .advice("Check its latest keys. If too much is missing, restore a backup.")
                 .problem(Problem::DATA_LOST, "restart")

@@ -166,6 +166,7 @@ impl Master {
         lease: Lease,
     ) -> bool {
         let config_epoch = self.config.epoch();
+        self.note_applied(core, epoch);
         self.leases
             .note_request(core, epoch, self.votes.epoch() > config_epoch);
         self.plan_confirmation(core);

@@ -25,6 +25,8 @@ pub(crate) struct Witness {
     pub(crate) leased_version: u64,
     /// The time of the last such request.
     pub(crate) leased_at: Option<Time>,
+    /// The last election whose result a proxy has shown after our vote in it.
+    attended: Epoch,
     /// The last sign of two masters: its time, our config epoch, and our master.
     overruled: Option<(Time, Epoch, Addr)>,
 }
@@ -68,11 +70,20 @@ impl Master {
         }
     }
 
+    /// Notes a proxy's epoch, before the leases do. If our open vote explains it, this sentinel has
+    /// forgotten nothing: the leader may have stopped between its topology and its hellos.
+    pub(crate) fn note_applied(&mut self, core: &Core, epoch: Epoch) {
+        let has_voted = self.votes.epoch() == epoch && self.votes.leader().is_some();
+        if epoch > self.leases.applied() && has_voted && self.uses_fence(core) {
+            self.witness.attended = epoch;
+        }
+    }
+
     /// Returns true if a failover seems to have happened without this sentinel: a proxy has a
     /// higher epoch, and a server has succeeded the master. Confirming the master would undo it.
     pub(crate) fn has_missed_failover(&self) -> bool {
         let mut replicas = self.replicas.values();
-        self.leases.applied() > self.config.epoch()
+        self.leases.applied() > self.config.epoch().max(self.witness.attended)
             && replicas.any(|it| it.server.role == Role::Master && self.has_succeeded_master(it))
     }
 

@@ -43,7 +43,7 @@ fn report_late(world: &mut World, n: usize) {
 }
 
 /// The leader of a switchover vanishes before its hellos, and the others re-elect the old master.
-fn lose_the_result_of_a_switchover(world: &mut World) {
+fn lose_the_result_of_a_switchover(world: &mut World, has_reached_proxy: bool) {
     let epoch = world.config_epoch(1);
     start_switchover(world);
     world.until(ms(2000), "a switch", |it| it.master_at(0) == server(2));
@@ -56,14 +56,19 @@ fn lose_the_result_of_a_switchover(world: &mut World) {
     world.cut.insert((sentinel(0), server(1)));
     world.crash(0);
     world.run(ms(100));
-    world.lease(1, PROXY, Claim::Applied(epoch));
+    let applied = if has_reached_proxy {
+        epoch.next()
+    } else {
+        epoch
+    };
+    world.lease(1, PROXY, Claim::Applied(applied));
     world.until(ms(5000), "a re-election", |it| it.config_epoch(1) > epoch);
     assert_eq!(world.master_at(1), server(1));
 }
 
 #[test]
 fn a_re_election_closes_the_connection_of_a_held_order() {
-    for has_rights in [true, false] {
+    for (has_rights, has_reached_proxy) in [(true, false), (true, true), (false, false)] {
         let mut world = in_sync(2);
         if !has_rights {
             world
@@ -72,7 +77,7 @@ fn a_re_election_closes_the_connection_of_a_held_order() {
                 .insert(server(1), Response::Unsupported);
         }
         world.clients.hold_next = Some(server(1));
-        lose_the_result_of_a_switchover(&mut world);
+        lose_the_result_of_a_switchover(&mut world, has_reached_proxy);
         assert_eq!(world.release_order(), !has_rights);
         world.until(ms(20_000), "a member", |it| members(it) == [server(2)]);
     }
@@ -81,7 +86,7 @@ fn a_re_election_closes_the_connection_of_a_held_order() {
 #[test]
 fn a_re_election_reopens_a_master_whose_order_has_run() {
     let mut world = in_sync(2);
-    lose_the_result_of_a_switchover(&mut world);
+    lose_the_result_of_a_switchover(&mut world, false);
     assert_eq!(edit(&mut world, 1).master, None);
     world.until(ms(20_000), "a member", |it| members(it) == [server(2)]);
     assert_eq!(world.count("+failover-loss"), 0, "{}", world.log());

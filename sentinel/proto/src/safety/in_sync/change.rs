@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::in_sync::{InSyncSet, MEMBERS_MAX, Member, is_id};
+use codis_core::orders::REPLACED;
 use codis_core::time::Time;
 
-use super::open::REPLACED;
 use crate::core::Core;
 use crate::failover::steps::{LEAD_TIME_MAX, Next};
 use crate::info::Info;

@@ -1,5 +1,7 @@
 //! Gives the master its role: after a parked start, or when it follows another server.
 
+use codis_core::orders::REPLACED;
+
 use super::change::ASK_PERIOD;
 use crate::core::Core;
 use crate::failover::steps::{LEAD_TIME_MAX, Next};
@@ -10,9 +12,6 @@ use crate::master::course::Failover;
 use crate::master::probe::Probe;
 use crate::rules::fence;
 use crate::schedule::Who;
-
-/// What a master lacks after it has copied another server.
-pub(super) const REPLACED: &str = "possibly any write, because it has copied another server";
 
 impl Master {
     /// Returns the report of the set's own master process, if that follows another server.
