@@ -35,7 +35,7 @@ impl Master {
         }
         let own = fence::promise(self.voter(core));
         if !own.allows(epoch) {
-            self.plan_confirmation(core);
+            self.schedule_confirmation(core);
             return false;
         }
         let Some(link) = self

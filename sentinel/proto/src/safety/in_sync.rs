@@ -3,7 +3,7 @@
 //!
 //! [`change`] decides when and how the set changes, [`joiners`] which replicas may join, [`keep`]
 //! which members a failover keeps, and [`vouch`] answers proxies that wait for a member.
-//! [`resume`] continues after a clean stop of all servers, and [`open`] gives a master its role.
+//! [`resume`] continues after a clean stop of all servers, and [`open`] opens a parked master.
 
 mod change;
 mod joiners;

@@ -188,11 +188,16 @@ impl Master {
 
     /// Schedules a re-election if an open vote blocks a request. Its leader may be gone.
     pub(crate) fn plan_confirmation(&mut self, core: &mut Core) {
-        let epoch = self.config.epoch();
-        if self.needs_confirmation(core) && self.leases.plan_confirmation(core, &self.votes, epoch)
-        {
+        if self.schedule_confirmation(core) {
             core.touch(Key::Master(self.id));
         }
+    }
+
+    /// Like [`Self::plan_confirmation`], within a sweep. It requests no further sweep, because that
+    /// one may cancel the plan and make it again. Returns true if the plan is new.
+    pub(crate) fn schedule_confirmation(&mut self, core: &mut Core) -> bool {
+        let epoch = self.config.epoch();
+        self.needs_confirmation(core) && self.leases.plan_confirmation(core, &self.votes, epoch)
     }
 
     /// Returns true if one of our votes, or a proxy, has a higher epoch than the config epoch.

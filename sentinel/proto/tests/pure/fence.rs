@@ -2,10 +2,12 @@
 
 use codis_core::addr::Addr;
 use codis_core::lease::Claim;
+use codis_sentinel_proto::Input;
 use codis_sentinel_proto::fence::Response;
+use codis_sentinel_proto::ids::RequestId;
 
 use crate::server::Server;
-use crate::world::{NAME, World, ms, sentinel, server};
+use crate::world::{NAME, World, ms, sentinel, sentinel_id, server};
 
 const PROXY: &str = "10.0.2.1:19000/1+sync";
 
@@ -216,4 +218,29 @@ fn a_sentinel_without_a_path_to_the_replica_lets_another_one_lead() {
             world.until(limit, "a failover", |it| it.all_say(&server(2)));
         }
     }
+}
+
+#[test]
+fn an_order_that_a_vote_overtakes_is_never_sent() {
+    let mut world = in_sync(2);
+    world.kill(1);
+    world.until(ms(500), "a failover", |it| it.all_say(&server(2)));
+    world.run(ms(6000));
+    world.clients.refusing.insert(server(1), Response::Failed);
+    world.revive(1);
+    world.run(ms(4000));
+    // No sentinel can re-elect a master that it does not reach.
+    world.kill(2);
+    for n in 0..3 {
+        let request = Input::Asked {
+            request: RequestId(1_000_000),
+            master: server(2),
+            epoch: world.config_epoch(n).next(),
+            candidate: Some(sentinel_id((n + 1) % 3)),
+        };
+        world.inject(n, request);
+    }
+    world.clients.refusing.clear();
+    world.run(ms(6000));
+    assert_eq!(edit(&mut world, 1).master, None);
 }

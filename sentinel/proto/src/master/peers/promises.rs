@@ -29,7 +29,7 @@ impl Peers {
         answers.filter_map(move |(question, promise)| (question > after).then_some(promise))
     }
 
-    /// Asks each peer that was not asked after the command `after`, or whose answer may be outdated.
+    /// Asks each peer that was not asked after the command `after`, or whose answer is old.
     pub(crate) fn ask_promises(
         &mut self,
         core: &mut Core,

@@ -1,4 +1,4 @@
-//! Gives the master its role: after a parked start, or when it follows another server.
+//! Opens the master: after a parked start, or when it follows another server.
 
 use codis_core::orders::REPLACED;
 
