@@ -17,11 +17,11 @@ const SEARCH: u64 = 2_000;
 /// Each safeguard, the rule that breaks without it, and a seed that shows it. The ignored test
 /// prints the seeds.
 const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 13] = [
-    (Sabotage::PopsAtServer, Rule::LostJob, Profile::Apps, 20),
-    (Sabotage::ClaimsAsPops, Rule::DoubleClaim, Profile::Apps, 4),
+    (Sabotage::PopsAtServer, Rule::LostJob, Profile::Apps, 36),
+    (Sabotage::ClaimsAsPops, Rule::DoubleClaim, Profile::Apps, 8),
     (Sabotage::NoProbes, Rule::SilentGap, Profile::Apps, 54),
     (Sabotage::AnyMarker, Rule::SilentGap, Profile::Apps, 15148),
-    (Sabotage::SilentSwitch, Rule::SilentGap, Profile::Apps, 28),
+    (Sabotage::SilentSwitch, Rule::SilentGap, Profile::Apps, 100),
     (
         Sabotage::UnleasedSubscribers,
         Rule::SilentGap,
@@ -52,13 +52,13 @@ const SAFEGUARDS: [(Sabotage, Rule, Profile, u64); 13] = [
         Sabotage::UnconfirmedReads,
         Rule::TakenBack,
         Profile::Confirmed,
-        7,
+        9,
     ),
     (
         Sabotage::NeverOvertaken,
         Rule::Reordered,
         Profile::Confirmed,
-        12,
+        8,
     ),
 ];
 

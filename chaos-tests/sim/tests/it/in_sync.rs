@@ -96,7 +96,7 @@ fn rare_sequences_break_no_rule() {
         (10692, Profile::Power, "leads under Some(Term(2))"),
         // A leader that is cut off demotes the master, which the others then confirm.
         (1558, Profile::Confirmed, "gives up a role change"),
-        (8207, Profile::Spares, "its group has just lost power"),
+        (95, Profile::Spares, "its group has just lost power"),
         (7485, Profile::Confirmed, "a sweep has ended the late copy"),
         (
             6995,
