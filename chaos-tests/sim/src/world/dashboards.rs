@@ -82,7 +82,8 @@ pub(super) fn store<'a>(
         let proxies = (0..plan.proxies).map(|at| record_of(at, 1).token).collect();
         records.push(Change::PutFence(Fence {
             leases: true,
-            sync: plan.has_sets(),
+            // A dashboard that expects sets and sees none would replace no server.
+            sync: plan.has_sets() && sabotage != Sabotage::OwnEyes,
             proxies,
             ..Fence::default()
         }));

@@ -128,7 +128,9 @@ fn nothing_reaches_the_heir_of_an_address_unless_a_check_is_missing() {
 
 #[test]
 fn a_proxy_that_resends_without_a_proof_runs_a_write_twice() {
-    let run = |seed| runner::run_with(seed, profile(seed), Sabotage::BlindResend, Sink::Counted);
+    // Half of its runs begin with a crash that meets unconfirmed writes.
+    let profile = Profile::Confirmed;
+    let run = |seed| runner::run_with(seed, profile, Sabotage::BlindResend, Sink::Counted);
     let violation = (0..SEARCH).find_map(|seed| run(seed).violation);
     assert_eq!(violation.map(|it| it.rule), Some(Rule::AtMostOnce));
 }
