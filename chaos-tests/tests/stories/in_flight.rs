@@ -41,6 +41,7 @@ fn expect(client: &mut Client, expected: &str) {
         ("not executed: its master has failed", "withheld"),
         ("not executed: an earlier write", "behind"),
         ("outcome of the write is unknown", "unknown"),
+        ("READONLY", "refused"),
     ];
     for (number, wanted) in expected.split("; ").enumerate() {
         let reply = client.read().text();
@@ -127,6 +128,24 @@ async fn writes_that_the_new_master_lacks_are_resent_in_order_up_to_a_suspect_on
         ["resent", "unknown"].map(|it| count(product.data(), it)),
         [3, 2]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_a_demoted_master_refuses_stops_its_pipeline() {
+    let builder = Product::groups(&[1]).proxy_settings("ha_hold = \"60s\"");
+    let product = builder.proxies(1).start().await;
+    let mut client = watched_client(&product).await;
+    client.run(&["RPUSH", "l", "old"]);
+    let mut direct = Client::connect(&product.groups[0][0].addr);
+    // No sentinel can reopen it before it has answered the pipeline.
+    direct.run(&["REPLICAOF", "127.0.0.1", "2"]);
+    direct.run(&["ACL", "SETUSER", "default", "-slaveof", "-replicaof"]);
+    send(&mut client, "DEL l; LLEN l; RPUSH l new");
+    expect(&mut client, "refused; 1");
+    direct.run(&["ACL", "SETUSER", "default", "+@all"]);
+    expect(&mut client, "behind");
+    send(&mut client, "DEL l");
+    expect(&mut client, "1");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -395,6 +395,9 @@ fn should_retry(backends: &Rc<Backends>, conn: &Conn, request: &mut Request, rep
         conn.mark_stale(backends.local.now() + pause.max(1_000_000));
         return true;
     }
+    if retry::is_refused_by_role(reply) && conn.stops_pipelines(backends) {
+        request.leave_hole(&backends.table.borrow());
+    }
     // The replicas of a new master are still connecting to it.
     if retry::lacks_replicas(reply) && backends.is_new(conn.backend) {
         return true;

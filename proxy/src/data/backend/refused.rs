@@ -14,6 +14,7 @@ use codis_core::slot::SlotId;
 use codis_core::time::Time;
 
 use super::pool::Backends;
+use super::retry;
 use crate::data::reply::Reply;
 use crate::data::request::{Outcome, Request};
 use crate::data::stats::metrics::Refusal;
@@ -29,12 +30,6 @@ pub(super) struct Refused {
     request: Request,
     reply: Bytes,
     outcome: Outcome,
-}
-
-impl Refused {
-    fn deliver(self) {
-        self.request.finish(Reply::Shared(self.reply), self.outcome);
-    }
 }
 
 impl AsRef<Request> for Refused {
@@ -62,16 +57,31 @@ impl Backends {
     fn keep_refused(&self, request: Request, reply: Reply<'_>, outcome: Outcome) {
         let mut waiting = self.refused.borrow_mut();
         let full = waiting.len() >= REFUSED_MAX || waiting.bytes() >= REFUSED_BYTES_MAX;
-        if full || self.is_overdue(&request) {
-            drop(waiting);
-            return request.finish(reply, outcome);
-        }
-        let reply = reply.into_bytes();
-        waiting.push(Refused {
+        let refused = Refused {
             request,
-            reply,
+            reply: reply.into_bytes(),
             outcome,
-        });
+        };
+        if full || self.is_overdue(&refused.request) {
+            drop(waiting);
+            return self.deliver_refusal(refused);
+        }
+        waiting.push(refused);
+    }
+
+    fn deliver_refusal(&self, refused: Refused) {
+        // The writes behind it may still be retried at the next master.
+        if retry::is_refused_by_role(&refused.reply) && self.stops_pipelines() {
+            refused.request.leave_hole(&self.table.borrow());
+        }
+        refused
+            .request
+            .finish(Reply::Shared(refused.reply), refused.outcome);
+    }
+
+    /// Returns true if the groups have in-sync sets, and so a lost write stops those behind it.
+    fn stops_pipelines(&self) -> bool {
+        self.conns().iter().any(|conn| conn.stops_pipelines(self))
     }
 
     /// Records for the status that a server has refused a write.
@@ -98,7 +108,7 @@ impl Backends {
         };
         let late = self.remove_refused(overtaken);
         for refused in late {
-            refused.deliver();
+            self.deliver_refusal(refused);
         }
     }
 
@@ -163,7 +173,7 @@ impl Backends {
     /// Stops retrying the requests for which `test` holds.
     pub(super) fn deliver_refusals(&self, test: impl Fn(&Request) -> bool) {
         for refused in self.remove_refused(test) {
-            refused.deliver();
+            self.deliver_refusal(refused);
         }
     }
 

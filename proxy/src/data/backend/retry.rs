@@ -14,7 +14,7 @@ use codis_core::guard::{self, Effect, Fallback, Hazards};
 use codis_core::in_sync::outcome::Risk;
 use codis_core::resp::{Limits, RequestScanner};
 
-use crate::data::request;
+use crate::data::{reply, request};
 
 /// Reads that take constant or logarithmic time for each argument, besides copying the reply.
 const CHEAP_READS: &str = "DBSIZE EXISTS EXPIRETIME GEODIST GEOHASH GEOPOS GET GETBIT GETRANGE \
@@ -161,6 +161,16 @@ pub fn is_not_executed(reply: &[u8]) -> bool {
     }
 }
 
+/// Like [`is_not_executed`], but also for a refusal that `EXEC` or a script of Redis 6 quotes. That
+/// suffices to stop a pipeline, but proves nothing: a script can make up the text.
+pub(super) fn is_refused_by_role(reply: &[u8]) -> bool {
+    let cause = reply.strip_prefix(reply::ABORTED.as_bytes());
+    is_not_executed(reply)
+        || cause.is_some_and(|cause| is_not_executed(&[b"-", cause].concat()))
+        || (reply.starts_with(b"-ERR Error running script")
+            && (1..reply.len()).any(|start| is_not_executed(&reply[start..])))
+}
+
 /// Returns true if a server has refused a command because it is full, busy, unable to save or short
 /// of replicas. Scripts use codes such as `BUSY` too, so the text must be the server's.
 pub(crate) fn is_out_of_service(reply: &[u8]) -> bool {
@@ -252,6 +262,16 @@ mod tests {
             let encode = |line: &str| request::raw::encode(&Vec::from_iter(line.split(' ')));
             let raw = Vec::from_iter(lines.split("; ").flat_map(encode));
             assert_eq!(generates_value(&raw), generates, "{lines}");
+        }
+    }
+
+    #[test]
+    fn a_quoted_refusal_stops_a_pipeline_but_allows_no_retry() {
+        let script = "-ERR Error running script (call to f_1): @user_script:1: -";
+        for quote in [script, reply::ABORTED] {
+            let refusal = format!("{quote}READONLY You can't write against a read only replica.");
+            assert!(is_refused_by_role(refusal.as_bytes()) && !is_not_executed(refusal.as_bytes()));
+            assert!(!is_refused_by_role(format!("{quote}WRONGTYPE").as_bytes()));
         }
     }
 
