@@ -149,6 +149,8 @@ impl Server {
         self.node.restart_watch(core);
         self.role = role;
         self.role_since = core.now;
+        // Its own promotion must not make a replaced master seem detached by hand.
+        self.raised.take_if(|_| role == Role::Replica);
         self.rebooted = None;
         self.script_kill_sent = false;
         self.info_sent = None;

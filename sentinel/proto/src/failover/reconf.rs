@@ -277,7 +277,8 @@ impl Master {
 
     /// Reconfigures a replica that follows the wrong master. Waits for failover-timeout first,
     /// because a failover leader would reconfigure it within that time. No leader does so for a
-    /// member that has followed an aborted promotion.
+    /// member that has followed an aborted promotion, or for a master that was replaced because it
+    /// followed another server.
     pub(crate) fn fix_if_due(&mut self, core: &mut Core, addr: &Addr) {
         let Some(replica) = self.replicas.get(addr) else {
             return;
@@ -291,7 +292,8 @@ impl Master {
         let has_left = set.zip(replica.info()).is_some_and(|(set, info)| {
             sets::has_stream(set.history.as_str(), info.report()).is_empty()
         });
-        if followed.is_some() && has_left {
+        let was_replaced = set.is_some() && self.config.is_former(addr) && !replica.is_parked();
+        if (followed.is_some() && has_left) || was_replaced {
             timeout = timeout.min(core.timing.convert_after());
         }
         // A server blocks while it resolves its master's name, which it does when the master dies.

@@ -15,6 +15,7 @@ fn in_sync(servers: u8) -> World {
     let mut world = World::with(3, servers, 1, |settings| {
         (settings.write_ack_sync, settings.lease) = (true, ms(500));
         (settings.down_after, settings.refused_after) = (ms(5000), ms(300));
+        settings.failover_timeout = ms(60_000);
     });
     world.settle();
     world
@@ -124,6 +125,7 @@ fn a_master_that_has_lost_its_stream_yields_to_a_member() {
     let master = edit(&mut world, 1);
     (master.master, master.data.history) = (Some(server(9)), "foreign".into());
     world.until(ms(7000), "a failover", |it| it.all_say(&server(2)));
+    world.until(ms(15_000), "a member", |it| members(it) == [server(1)]);
     assert_eq!(
         world.count("+failover-loss") + world.count("+master-resumes"),
         0
@@ -243,4 +245,18 @@ fn an_order_that_a_vote_overtakes_is_never_sent() {
     world.clients.refusing.clear();
     world.run(ms(6000));
     assert_eq!(edit(&mut world, 1).master, None);
+}
+
+#[test]
+fn a_previous_master_that_was_once_promoted_stays_a_member_while_its_order_is_held() {
+    let mut world = in_sync(2);
+    start_switchover(&mut world);
+    world.run(ms(6000));
+    world.clients.hold_next = Some(server(2));
+    let machine = &mut world.sentinels[0].machine;
+    machine.failover(world.now, NAME, Some(server(1))).unwrap();
+    world.drain(0);
+    world.run(ms(5000));
+    assert!(world.all_say(&server(1)) && world.clients.held.is_some());
+    assert_eq!(world.count("-in-sync"), 0, "{}", world.log());
 }
