@@ -23,7 +23,7 @@ use crate::wire::{self, Body, Server, ServerCall};
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// How long a server may take to obey an order.
 const ORDER_MAX: Duration = Duration::from_secs(2);
-/// How long an order waits for the fence. The real shell gives up long before a job's limit too.
+/// How long an order waits for the fence. The real shell stops long before a job's limit too.
 const CLEARANCE_MAX: Duration = Duration::from_secs(10);
 /// How long a server may be silent while it is searched or copied.
 const COPY_MAX: Duration = Duration::from_secs(10);
@@ -37,10 +37,8 @@ impl Process {
         mut limit: Duration,
         call: Call,
     ) -> Option<Input> {
-        if self
-            .begin_order(id, now + limit.min(CLEARANCE_MAX), &call)
-            .is_some()
-        {
+        let cleared_by = now + limit.min(CLEARANCE_MAX);
+        if self.begin_order(id, cleared_by, &call).is_some() {
             return None;
         }
         let (kind, to, call) = match call {
