@@ -260,3 +260,16 @@ fn a_previous_master_that_was_once_promoted_stays_a_member_while_its_order_is_he
     assert!(world.all_say(&server(1)) && world.clients.held.is_some());
     assert_eq!(world.count("-in-sync"), 0, "{}", world.log());
 }
+
+#[test]
+fn a_swap_with_a_member_is_adopted_and_not_undone() {
+    let mut world = in_sync(2);
+    world.run(ms(6000));
+    edit(&mut world, 2).master = None;
+    edit(&mut world, 1).master = Some(server(2));
+    world.until(ms(7000), "a failover", |it| it.all_say(&server(2)));
+    assert_eq!(
+        world.count("+master-resumes") + world.count("+failover-loss"),
+        0
+    );
+}

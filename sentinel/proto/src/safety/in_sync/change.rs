@@ -108,7 +108,8 @@ impl Master {
     /// Opens an election if the set should change. Returns when to check again.
     pub(crate) fn change_set_if_due(&mut self, core: &mut Core) -> Option<Time> {
         let can_win = self.peers.reachable_voters(core) >= self.votes_needed();
-        let is_master = self.server.node.s_down.is_none() && !self.has_missed_failover();
+        let is_master =
+            self.server.node.s_down.is_none() && !self.has_missed_failover() && !self.is_swapped();
         if !(can_win && is_master && !self.awaits_load() && self.should_change(core)) {
             self.in_sync.cancel_change();
             return None;

@@ -43,13 +43,29 @@ impl Master {
         is_settled && !is_replaced && (self.is_intact(info) || !self.has_holder(core))
     }
 
-    /// Returns true if that needs an election of its own. If the master has swapped roles with a
-    /// member, a failover adopts the swap instead, and so avoids a full sync.
+    /// Returns true if that needs an election of its own.
     pub(crate) fn needs_reopening(&self, core: &Core) -> bool {
-        let is_swapped = self
-            .successor()
-            .is_some_and(|it| self.in_sync.is_member(it));
-        self.may_reopen(core) && !is_swapped
+        self.may_reopen(core) && !self.is_swapped()
+    }
+
+    /// Returns true if the master has swapped roles with a member, as by `FAILOVER`. A failover
+    /// adopts that swap, which keeps the operator's choice and avoids a full sync.
+    pub(super) fn is_swapped(&self) -> bool {
+        let followed = self
+            .followed
+            .as_ref()
+            .and_then(|addr| self.replicas.get(addr));
+        let Some((master, replica)) = self.demoted_master().zip(followed) else {
+            return false;
+        };
+        // The member's last report may precede the swap.
+        let has_new_stream = self
+            .in_sync
+            .set()
+            .is_some_and(|set| set.history == master.data.history_before);
+        self.in_sync.is_member(replica)
+            && replica.server.node.s_down.is_none()
+            && (replica.server.role == Role::Master || has_new_stream)
     }
 
     /// Returns true if the master has reported since `probe` began, and may be given its role.
