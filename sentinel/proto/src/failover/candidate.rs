@@ -205,7 +205,8 @@ impl Master {
         }
         let evidence = self.evidence();
         // It may have the last copy, so its offset decides if that is the evidence.
-        if self.is_deposed(replica) && evidence != Evidence::Offsets {
+        let may_be_last_copy = evidence == Evidence::Offsets || self.has_outlived_master(replica);
+        if self.is_deposed(replica) && !may_be_last_copy {
             let text = "it was master in an earlier epoch and still reports that role";
             reasons.push(Unfit::lossy(unfit::OTHER, text));
         }

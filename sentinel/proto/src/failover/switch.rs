@@ -32,6 +32,11 @@ impl Master {
             self.fail_candidate(core, to);
             return;
         }
+        if self.is_loss_outdated(core, &failover, to) {
+            self.candidacy.yield_failover();
+            self.resign(core);
+            return;
+        }
         if let Err(breach) = self.check_promotion(core, to) {
             self.abort_for_breach(core, breach);
             return;

@@ -37,6 +37,8 @@ pub(crate) struct InSync {
     changes: u64,
     /// The set of the previous master, while that process is a member.
     parent: Option<InSyncSet>,
+    /// The set before the last promotion, while the set of that promotion is unknown.
+    last_known: Option<InSyncSet>,
     /// The snapshot that holds it.
     durable_with: PersistId,
     adopted_at: Time,
@@ -155,6 +157,14 @@ impl InSync {
 
     pub(crate) const fn parent(&self) -> Option<&InSyncSet> {
         self.parent.as_ref()
+    }
+
+    pub(crate) const fn last_known(&self) -> Option<&InSyncSet> {
+        self.last_known.as_ref()
+    }
+
+    pub(crate) fn set_last_known(&mut self, set: Option<InSyncSet>) {
+        self.last_known = set;
     }
 
     pub(crate) const fn set_fenced(&mut self, is_fenced: bool) {

@@ -234,6 +234,7 @@ impl Master {
         if !may_adopt(self.version(), Known { epoch, has_set }, false).is_empty() {
             return;
         }
+        let last_known = self.set_before_promotion(to, epoch).filter(|_| !has_set);
         self.raise_config_epoch(core, epoch);
         let old = self.addr().clone();
         if let Some(sender) = sender {
@@ -241,6 +242,7 @@ impl Master {
         }
         self.switch(core, to, Course::Idle);
         self.adopt_set(core, set);
+        self.in_sync.set_last_known(last_known);
         self.close_observed(core);
         self.run_reconfig_script(core, false, &old, to);
     }

@@ -4,12 +4,14 @@
 //! [`change`] decides when and how the set changes, [`joiners`] which replicas may join, [`keep`]
 //! which members a failover keeps, and [`vouch`] answers proxies that wait for a member.
 //! [`resume`] continues after a clean stop of all servers, and [`open`] opens a parked master.
+//! [`unknown`] protects the members while a new master is known without its set.
 
 mod change;
 mod joiners;
 mod keep;
 mod open;
 mod resume;
+mod unknown;
 mod vouch;
 
 use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet, Member};
@@ -35,6 +37,7 @@ impl Master {
     pub(crate) fn adopt_set(&mut self, core: &mut Core, set: Option<InSyncSet>) {
         if set.is_none() && self.in_sync.set().is_none() {
             self.in_sync.clear_attempts();
+            self.in_sync.set_last_known(None);
             return;
         }
         self.in_sync

@@ -17,7 +17,7 @@ use crate::failover::unfit::{self, Unfit};
 use crate::info::{Info, Role};
 use crate::instance::Replica;
 use crate::master::Master;
-use crate::master::course::Stage;
+use crate::master::course::{Failover, Stage};
 use crate::master::lag::{Lag, SAMPLE_PERIOD};
 use crate::rules::policy::{Evidence, Policy};
 use crate::rules::sets;
@@ -26,6 +26,8 @@ use crate::schedule::{Key, Who};
 /// The master's last report is no evidence if it precedes O_DOWN by more than down-after and this:
 /// the master may have taken writes while this sentinel could not reach it.
 const SAMPLE_SLACK: Duration = Duration::from_secs(3);
+/// A promotion that accepts a loss is decided again if it takes longer, besides a round trip.
+const LOSSY_PROMOTION_MAX: Duration = Duration::from_millis(500);
 
 /// How much of the master's data a replica has. The one with the most data sorts first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -157,6 +159,27 @@ impl Master {
         }
         // The master may have acknowledged writes without it, also after its last report.
         (!self.is_lossless(replica)).then(|| measured.unwrap_or_default())
+    }
+
+    /// Returns true if the master has returned since this leader accepted a loss, or may have
+    /// returned while the leader was paused. Until it is published, the promotion has lost nothing.
+    pub(crate) fn is_loss_outdated(&self, core: &Core, failover: &Failover, to: &Addr) -> bool {
+        let round_trip = self
+            .replicas
+            .get(to)
+            .map(|it| it.server.node.round_trip(core));
+        // A replica that is always this slow must still be promoted in the end.
+        let is_late = core.age(failover.since)
+            > LOSSY_PROMOTION_MAX + round_trip.unwrap_or_default()
+            && !self.candidacy.has_yielded_failover();
+        let is_waived_loss = failover.loss.is_some()
+            && !failover.forced
+            && self
+                .restarts
+                .open()
+                .is_none_or(|it| it.seen() > failover.started)
+            && self.restarts.lost_data().is_none();
+        self.uses_fence(core) && is_waived_loss && (is_late || self.server.node.s_down.is_none())
     }
 
     fn measured_loss(&self, core: &Core, replica: &Replica) -> Option<Loss> {

@@ -69,7 +69,7 @@ impl Master {
     /// A server that has not answered INFO as the master is skipped. It may have restarted before
     /// its promotion, and then never had what its replicas have.
     pub(crate) fn note_restart(&mut self, core: &Core) {
-        if !self.restarts.has_seen_as_master(&self.server) {
+        if !self.restarts.has_seen_as_master(&self.server) && self.in_sync.last_known().is_none() {
             return;
         }
         // A replica that never synced is missing all writes that were acknowledged without it.
@@ -114,6 +114,9 @@ impl Master {
     /// has a new history; its stored lag then shows that its data is this group's.
     fn surplus(&self, restart: &Restart, master: &Data, replica: &Replica) -> Option<String> {
         let info = replica.info()?;
+        if self.has_outlived_master(replica) {
+            return Some("was in sync and has kept running, the master has not".to_owned());
+        }
         // An old disk can end with the same commands, if a job repeats them.
         let is_old = self.has_old_disk() || self.server.aof.is_older_than(&replica.server.aof);
         match self.lead_of(replica) {
@@ -421,6 +424,7 @@ impl Master {
             && !self.server.aof.has_lost_writes();
         match replica.lag.bytes() {
             _ if !self.policy().measures_lag() => was_linked,
+            _ if self.has_outlived_master(replica) => true,
             0 if !self.in_sync.excludes(replica) && !is_outlived => {
                 was_linked || replica.lag.was_in_sync()
             }

@@ -2,11 +2,12 @@
 
 use codis_core::identity::Tail;
 use codis_core::topology::{PARKED_MASTER, parking};
+use codis_sentinel_proto::ids::RequestId;
 use codis_sentinel_proto::settings::{MasterSettings, WriteCheck};
-use codis_sentinel_proto::{WriteProbe, WriteRefusal};
+use codis_sentinel_proto::{Input, WriteProbe, WriteRefusal};
 
 use crate::power_cut::{boot, edit, group};
-use crate::world::{NAME, World, ms, server};
+use crate::world::{NAME, World, ms, sentinel_id, server};
 
 fn world(servers: u8, change: fn(&mut MasterSettings)) -> World {
     let mut world = World::with(3, servers, 1, |settings| {
@@ -77,6 +78,46 @@ fn it_waits_for_a_silent_member_without_a_report_of_refused_writes() {
         world.count("+master-resumes") + world.count("+failover-loss"),
         0
     );
+}
+
+/// Promotes server 2 as a leader would that stops before its hellos. That server then crashes.
+fn crash_of_a_recorded_master(have_voted: bool) -> World {
+    let mut world = world(2, |_| {});
+    let epoch = world.config_epoch(0).next();
+    world.kill(2);
+    for n in 0..3 {
+        if have_voted {
+            let request = Input::Asked {
+                request: RequestId(1_000_000),
+                master: server(1),
+                epoch,
+                candidate: Some(sentinel_id((n + 1) % 3)),
+            };
+            world.inject(n, request);
+        }
+    }
+    for sentinel in &mut world.sentinels {
+        let machine = &mut sentinel.machine;
+        machine.record_master(world.now, NAME, epoch, &server(2));
+    }
+    (0..3).for_each(|n| world.drain(n));
+    world.run(ms(100));
+    restart(&mut world, 2, 100, PARKED_MASTER);
+    world
+}
+
+#[test]
+fn without_its_set_it_yields_to_a_running_server_of_the_previous_set() {
+    let mut world = crash_of_a_recorded_master(true);
+    until_serves(&mut world, 1);
+    assert_eq!(world.count("+master-resumes"), 0, "{}", world.log());
+}
+
+#[test]
+fn without_any_recent_set_it_is_opened_with_a_report() {
+    let mut world = crash_of_a_recorded_master(false);
+    until_serves(&mut world, 2);
+    assert_eq!(world.count("+failover-loss"), 1, "{}", world.log());
 }
 
 #[test]

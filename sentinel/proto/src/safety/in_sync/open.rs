@@ -113,5 +113,6 @@ impl Master {
         if has_lost_stream {
             self.report_loss_at_master(core, REPLACED.to_owned());
         }
+        self.report_opening_without_set(core);
     }
 }
