@@ -126,7 +126,25 @@ impl World {
                 .find_map(|word| self.group_named(word));
             if let Some(group) = group {
                 self.groups[group].reported_at = Some(self.now);
+                self.follow_second_promotion(group, &event.payload);
             }
+        }
+    }
+
+    /// Judges the reported promotion of the server that already counts as the master. A power cut
+    /// can undo its first promotion before any disk has stored that.
+    fn follow_second_promotion(&mut self, group: usize, report: &str) {
+        let words = Vec::from_iter(report.split(' '));
+        let ["master", _, host, port, promoted, "lacks", ..] = words[..] else {
+            return;
+        };
+        let node_at = |addr: &str| self.node_at(&addr.parse().ok()?);
+        let old = node_at(&format!("{host}:{port}"));
+        if let Some((old, new)) = old.zip(node_at(promoted.trim_start_matches('#')))
+            && old != new
+            && new == self.groups[group].master
+        {
+            self.check_promotion(group, (old, new));
         }
     }
 

@@ -14,6 +14,16 @@ fn late_orders_lose_no_write_and_the_group_becomes_redundant() {
 }
 
 #[test]
+fn a_recorded_master_that_crashes_yields_to_the_previous_set() {
+    runs::reaches(3976, Profile::Orders, "was in sync and has kept running");
+}
+
+#[test]
+fn a_paused_leader_publishes_no_loss_after_the_master_has_returned() {
+    runs::reaches(6182, Profile::Orders, "+master-resumes master demo-1");
+}
+
+#[test]
 fn failovers_work_beside_sentinels_and_servers_without_the_fence() {
     assert!(runs::hold(Profile::Unfenced, 8).failovers >= 8);
 }
