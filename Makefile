@@ -19,7 +19,7 @@ UPGRADED ?= $(RELEASED) 17f3b154 8b7686d1 949c9f39 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
+.PHONY: help setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -29,6 +29,7 @@ help:
 	@echo 'make bench-page  measure all figures of docs/reference/benchmarks.md; it continues after an interruption'
 	@echo 'make bench-cluster  measure failovers and CPU time beside Redis Cluster, with 3 and 30 groups'
 	@echo 'make bench-compare  compare CPU time and pauses with the last release and Redis Cluster, in alternating rounds'
+	@echo 'make bench-overload  measure how a hot key and a batch delay other clients, beside one Redis and twemproxy'
 	@echo 'make bench-size  measure 200 groups with 100 simulated proxies'
 	@echo 'make bench-large  measure how long a group of 3 GB under load has one copy after a fault'
 	@echo 'make bench-backups  measure the backups and the restore of a group of 3 GB, and of a day in S3'
@@ -126,6 +127,10 @@ bench-cluster: build setup
 
 bench-compare: build setup
 	@old=$$(scripts/build-release $(RELEASED)) && chaos-tests/bench/cluster/compare.py "$$old" cluster $(OPTIONS)
+
+bench-overload: build
+	@scripts/setup figures
+	@old=$$(scripts/build-release $(RELEASED)) && chaos-tests/bench/cluster/overload.py "$$old" $(OPTIONS)
 
 bench-size: build setup
 	@chaos-tests/bench/cluster/main.py --groups 200 --proxies 2 --holders 100 --server-hz 1 \

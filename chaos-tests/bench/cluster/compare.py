@@ -15,7 +15,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from faults import KILL, KILL_REPLICA, trial
@@ -60,27 +60,31 @@ def measure(system: System, part: str) -> dict[str, float]:
 
 
 def serve(name: str, groups: int) -> None:
-    """Runs one system, and measures the part that each line of the input names."""
     isolate()
     with tempfile.TemporaryDirectory() as scratch:
         state = Path(scratch)
         system = RedisCluster(state, groups) if name == CLUSTER else Product(state, groups, 8 if groups >= 30 else 2)
-        try:
-            system.start()
-            until(f"{name} is redundant", system.is_redundant)
-            print("{}", flush=True)
-            for line in sys.stdin:
-                print(json.dumps(measure(system, line.strip())), flush=True)
-        finally:
-            system.stop()
+        answer(system, measure)
+
+
+def answer(system: System, measure_part: Callable[[System, str], dict[str, float]]) -> None:
+    """Runs one system, and measures the part that each line of the input names."""
+    try:
+        system.start()
+        until(f"{system.name} is redundant", system.is_redundant)
+        print("{}", flush=True)
+        for line in sys.stdin:
+            print(json.dumps(measure_part(system, line.strip())), flush=True)
+    finally:
+        system.stop()
 
 
 class Subject:
-    """A process that runs `serve`."""
+    """A script that runs `answer` with a directory of programs."""
 
-    def __init__(self, name: str, groups: int) -> None:
-        command = [sys.executable, "-B", __file__, "--serve", f"--groups={groups}", name]
-        pipe, env = subprocess.PIPE, os.environ | {"BIN": name}
+    def __init__(self, name: str, script: list[str], programs: str) -> None:
+        command = [sys.executable, "-B", *script]
+        pipe, env = subprocess.PIPE, os.environ | {"BIN": programs}
         self.name, self.process = name, subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=env)
         self.rows: dict[str, list[float]] = collections.defaultdict(list)
 
@@ -128,7 +132,7 @@ def main() -> None:
     with contextlib.ExitStack() as running:
         subjects = []
         for name in [str(BIN), *options.others]:
-            subjects.append(Subject(name, options.groups))
+            subjects.append(Subject(name, [__file__, "--serve", f"--groups={options.groups}", name], name))
             running.enter_context(subjects[-1].process)
             subjects[-1].collect()
         print("| | This build |" + "".join(f" {it} | Ratio |" for it in options.others))

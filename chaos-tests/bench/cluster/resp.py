@@ -33,15 +33,19 @@ def read(file: Any) -> Any:
 
 
 class Client:
-    def __init__(self, addr: str, timeout: float = WAIT_MAX) -> None:
+    def __init__(self, addr: str, timeout: float = WAIT_MAX, source: str = "") -> None:
         host, port = addr.split(":")
-        self.socket = socket.create_connection((host, int(port)), timeout)
+        self.socket = socket.create_connection((host, int(port)), timeout, (source, 0) if source else None)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.file = self.socket.makefile("rb")
 
     def call(self, *words: object) -> Any:
         self.socket.sendall(encode(*words))
         return read(self.file)
+
+    def close(self) -> None:
+        self.file.close()
+        self.socket.close()
 
 
 def call(addr: str, *words: object) -> Any:

@@ -1,4 +1,4 @@
-"""Codis HA, Redis Cluster and Redis Sentinel, each with a master and a replica for every group."""
+"""Codis HA and the systems that it is compared with."""
 
 import abc
 import binascii
@@ -6,6 +6,7 @@ import itertools
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -170,7 +171,7 @@ class Product(System):
         until("the dashboard runs", self.status)
         for addr in self.proxies:
             settings = shipped("proxy.toml", product_name=PRODUCT, proxy_addr=addr, admin_addr=f"{host_of(addr)}:11080")
-            workers = 2 if addr == self.proxies[1] else 1
+            workers = 2 if addr in self.proxies[1:2] else 1
             flags = [f"--dashboard={DASHBOARD}", f"--ncpu={workers}", f"--max-ncpu={workers}"]
             self.spawn(f"proxy-{addr}", BIN / "codis-proxy", "-c", self.write(f"proxy-{addr}", settings), *flags)
         groups = [f"[[groups]]\nid = {n + 1}\nservers = {json.dumps(it)}\n" for n, it in enumerate(self.pairs)]
@@ -279,3 +280,44 @@ class RedisSentinel(System):
 
     def benchmark_flags(self) -> list[str]:
         return ["-h", host_of(self.entry(0))]
+
+
+class OneRedis(System):
+    """One server without a replica."""
+
+    name = "One Redis"
+
+    def __init__(self, state: Path) -> None:
+        super().__init__(state, 1)
+        self.pairs[0].pop()
+
+    def start(self) -> None:
+        self.start_servers("")
+
+    def is_redundant(self) -> bool:
+        """There is no replica to wait for."""
+        return True
+
+    def key(self, group: int, prefix: str) -> str:
+        return prefix
+
+    def entry(self, group: int) -> str:
+        return self.pairs[0][0]
+
+    def benchmark_flags(self) -> list[str]:
+        host, port = self.entry(0).split(":")
+        return ["-h", host, "-p", port]
+
+
+class Twemproxy(OneRedis):
+    name = "twemproxy"
+
+    def start(self) -> None:
+        super().start()
+        pool = f"bench:\n  listen: {self.entry(0)}\n  redis: true\n  servers:\n   - {self.pairs[0][0]}:1\n"
+        program = shutil.which("nutcracker") or "/usr/sbin/nutcracker"
+        self.spawn("proxy", program, "-c", self.write("proxy", pool), "--stats-addr=127.0.0.1")
+        until("twemproxy runs", lambda: call(self.entry(0), "PING"))
+
+    def entry(self, group: int) -> str:
+        return "127.3.0.1:19000"

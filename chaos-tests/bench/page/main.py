@@ -69,10 +69,28 @@ def fill(sections: dict[str, str]) -> str:
     return SECTION.sub(lambda it: sections[it[1]], template)
 
 
+def chapters(page: str) -> dict[str, str]:
+    """Splits a page at its second-level headings. The keys are the headings in lower case."""
+    return {text.partition("\n")[0].lstrip("# ").lower(): text for text in re.split(r"(?m)^(?=## )", page)}
+
+
+def fill_only(heading: str, sections: dict[str, str], page: str) -> str:
+    """Returns `page` with one chapter from the template, which says when it was measured."""
+    template, kept = chapters(TEMPLATE.read_text()), chapters(page)
+    if unknown := kept.keys() - template.keys():
+        raise SystemExit(f"bench-page: {TEMPLATE.name} lacks {sorted(unknown)} of the page; run without --only")
+    dated = template[heading].replace("\n", "\n\n@machine@\n", 1)
+    kept[heading] = SECTION.sub(lambda it: sections[it[1]], dated)
+    return "".join(kept.get(it, "") for it in template)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--released", type=Path, required=True, help="the folder of the last release's programs")
     parser.add_argument("--restart", action="store_true", help="discard the saved results of these programs")
+    names = {heading: SECTION.findall(text) for heading, text in chapters(TEMPLATE.read_text()).items()}
+    measured = [heading for heading in names if set(names[heading]) - {"machine"}]
+    parser.add_argument("--only", type=str.lower, choices=measured, help="update only the text under this heading")
     options = parser.parse_args()
     inputs = [BIN / f"codis-{it}" for it in PROGRAMS] + [ROOT / "conf" / it for it in SETTINGS]
     folder = RESULTS / fingerprint(inputs)
@@ -80,14 +98,16 @@ def main() -> None:
         shutil.rmtree(folder)
     folder.mkdir(parents=True, exist_ok=True)
     plot = folder / "failover.svg"
-    results = [(it, measure(it, folder)) for it in runs.of_page(options.released.resolve(), plot)]
+    all_runs = runs.of_page(options.released.resolve(), plot)
+    results = [(it, measure(it, folder)) for it in all_runs if not options.only or it.name in names[options.only]]
     if fingerprint(inputs) != folder.name:
         shutil.rmtree(folder)
         raise SystemExit("bench-page: the programs or conf/ have changed during the run; repeat the command")
     sections = {run.name: run.to_markdown(file.read_text()) for run, file in results}
     sections["machine"] = describe(file for _, file in results)
-    PAGE.write_text(fill(sections))
-    shutil.copy(plot, PAGE.parent)
+    PAGE.write_text(fill_only(options.only, sections, PAGE.read_text()) if options.only else fill(sections))
+    if any(plot in run.command for run, _ in results):
+        shutil.copy(plot, PAGE.parent)
     print(f"bench-page: {PAGE.relative_to(ROOT)} is updated. Check the figures that README.md quotes.")
 
 

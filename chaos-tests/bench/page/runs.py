@@ -9,6 +9,7 @@ from systems import BIN
 
 CLUSTER = "chaos-tests/bench/cluster/main.py"
 COMPARE = "chaos-tests/bench/cluster/compare.py"
+OVERLOAD = "chaos-tests/bench/cluster/overload.py"
 LARGE = "chaos-tests/bench/large"
 
 
@@ -41,6 +42,7 @@ def of_page(released: Path, plot: Path) -> list[Run]:
         Run("tls", proxy("get-1 set-1 get-16 get-4k", "ours ours-tls haproxy-tls"), tables.tls),
         Run("clients", proxy("idle subscribed blocked", "ours ours-tls"), tables.clients),
         Run("confirmed", proxy("confirmed-1 confirmed-16", "confirmed-get confirmed-set"), tables.confirmed),
+        Run("overload", words(OVERLOAD, released), tables.overload),
         Run("write-modes", words("proxy/benches/write-acks --rounds 5 --kills 3"), tables.write_modes),
         Run("import", words("admin/benches/import 1000000"), tables.imported),
         Run("large", words(f"{LARGE}/main.py --size 1GB --servers redis-server --bin", BIN), tables.large),

@@ -59,6 +59,10 @@ def confirmed(text: str) -> str:
     return render(find(text, "with proxy_read_ack"))
 
 
+def overload(text: str) -> str:
+    return "\n\n".join(render(find(text, title)) for title in ("Overload", "For one request"))
+
+
 def write_modes(text: str) -> str:
     rows: dict[str, dict[str, str]] = {}
     for title, lines in re.findall(r"(?m)^(\S.*)\n((?:  .*\n)+)", text):

@@ -34,6 +34,17 @@ class Page(unittest.TestCase):
         with self.assertRaisesRegex(SystemExit, "machine"):
             main.fill(dict.fromkeys(names[1:], ""))
 
+    def test_one_chapter_is_added_or_replaced_and_the_others_stay(self):
+        before, after = "# Benchmarks\n\nold\n\n## Proxy\n\n### TLS\n\n", "## Import\n\nold\n"
+        page = before + after
+        for figures in ("FIRST", "SECOND"):
+            page = main.fill_only("overload", {"machine": "TODAY", "overload": figures}, page)
+            self.assertTrue(page.startswith(f"{before}## Overload\n\nTODAY\n\n"))
+            self.assertTrue(page.endswith(f"{figures}\n\n{after}"))
+        self.assertNotIn("FIRST", page)
+        with self.assertRaisesRegex(SystemExit, "without --only"):
+            main.fill_only("overload", {}, page + "## Other\n")
+
     def test_output_without_figures_is_refused(self):
         for run in runs.of_page(Path(), Path()):
             with self.subTest(run.name), self.assertRaises(SystemExit):
