@@ -1,5 +1,6 @@
 //! A write in flight gets its reply after a failover, and takes effect once.
 
+mod overload;
 mod series;
 
 use codis_bed::operator::admin;

@@ -2,10 +2,14 @@
 //! and what is retried. [`pool::Backends`] is the entry point.
 
 pub(crate) mod answered;
+mod backlog;
 pub mod conn;
 mod deadlines;
+mod delays;
 pub mod dial;
 pub(crate) mod exclusive;
+mod flow;
+mod isolation;
 pub(crate) mod lease;
 pub mod link;
 pub mod loss;

@@ -122,6 +122,10 @@ pub(crate) const ABANDONED: Bytes = Bytes::from_static(
     b"-ERR the write was not executed: it was delayed, and the client has closed the \
       connection\r\n",
 );
+/// The same for a read.
+pub(crate) const ABANDONED_READ: Bytes = Bytes::from_static(
+    b"-ERR the read was not executed: it was delayed, and the client has closed the connection\r\n",
+);
 /// A write in flight that the new master lacks, and that is not resent.
 pub(crate) const WITHHELD: Bytes = Bytes::from_static(
     b"-ERR the write was not executed: its master has failed, and the proxy cannot safely resend \

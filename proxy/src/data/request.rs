@@ -294,12 +294,16 @@ impl Request {
         }
     }
 
-    /// Records that it is about to be sent. Returns the error for a write that must not be: its
-    /// client has left, or an earlier write may be lost.
+    /// Records that it is about to be sent. Returns the error if it must not be: its client
+    /// has left, or an earlier write may be lost.
     #[inline]
     pub(crate) fn begin_attempt(&self) -> Result<(), Bytes> {
         let Some(session) = self.session().filter(|_| self.access == Access::Write) else {
-            return Ok(());
+            return if self.is_unwanted() {
+                Err(reply::ABANDONED_READ)
+            } else {
+                Ok(())
+            };
         };
         if session.has_holes() && self.is_behind_hole() {
             return Err(reply::BEHIND_HOLE);
@@ -315,6 +319,29 @@ impl Request {
         } else {
             Err(reply::ABANDONED)
         }
+    }
+
+    /// Returns true if its client has given up, so that [`Request::begin_attempt`] would fail.
+    #[inline]
+    pub(crate) fn is_unwanted(&self) -> bool {
+        let Some(session) = self.session().filter(|session| session.has_hung_up()) else {
+            return false;
+        };
+        let is_unstarted = self
+            .composite()
+            .is_none_or(|whole| whole.writes_sent().is_some_and(|sent| sent.get() == 0));
+        is_unstarted
+            && match self.access {
+                // Only its link knows whether the first attempt may have run.
+                Access::Write => self.resent_to.is_none() && session.is_abandoned(),
+                Access::Read | Access::ReadMaster => session.has_given_up(),
+            }
+    }
+
+    /// Returns true if another write of the same command may have run.
+    pub(crate) fn has_written(&self) -> bool {
+        let sent = self.composite().and_then(Composite::writes_sent);
+        sent.is_some_and(|sent| sent.get() > 0)
     }
 
     /// See [`Composite::place`].

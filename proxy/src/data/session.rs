@@ -36,6 +36,7 @@ use crate::data::session::local::Local;
 use crate::data::session::ring::{Done, Meta};
 use crate::data::stats::slow::SlowRequest;
 use abandoned::Interest;
+pub(crate) use abandoned::{DELAY_MAX, PROMPT_MAX};
 use holes::Hole;
 pub(crate) use holes::InputProgress;
 pub(crate) use listening::Listening;
@@ -96,6 +97,8 @@ pub struct Session {
     /// Since when the oldest request has been the oldest one.
     progress_at: Cell<u64>,
     interest: Cell<Interest>,
+    /// Set if the client has closed right after sending: until then, its delay does not count.
+    excused_until: Cell<Option<u64>>,
     /// A write was not sent, because the client had left.
     has_dropped: Cell<bool>,
     holes: RefCell<Vec<Hole>>,
@@ -154,6 +157,7 @@ impl Session {
             write_at: Cell::new(now),
             progress_at: Cell::new(now),
             interest: Cell::new(Interest::Seen(0)),
+            excused_until: Cell::new(None),
             has_dropped: Cell::new(false),
             holes: RefCell::default(),
         }

@@ -12,7 +12,7 @@ use codis_core::slot::{SLOTS, SlotId};
 use codis_core::units::TimeSpan;
 use codis_core::xauth;
 use codis_proxy::run::{Options, Proxy};
-use codis_proxy::settings::Settings;
+use codis_proxy::settings::{Config, Settings};
 use codis_runtime::http;
 use codis_runtime::shutdown::Shutdown;
 
@@ -63,6 +63,11 @@ pub struct Fixture {
 
 impl Fixture {
     pub fn start(settings: Settings) -> Self {
+        Self::with_workers(settings.into(), 2)
+    }
+
+    pub fn with_workers(config: Config, workers: usize) -> Self {
+        let settings = config.settings.clone();
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -70,11 +75,12 @@ impl Fixture {
             .unwrap();
         let shutdown = Shutdown::new();
         let options = Options {
-            workers: 2,
+            workers,
             ..Options::default()
         };
-        let started = Proxy::start(settings.clone(), options, shutdown.clone());
-        let proxy = runtime.block_on(started).unwrap();
+        let started = Proxy::prepare_with(config, options, shutdown.clone());
+        let mut proxy = runtime.block_on(started).unwrap();
+        runtime.block_on(async { proxy.serve_admin() });
         let http = http::Client::new(Duration::from_secs(1), Duration::from_secs(20));
         Self {
             runtime,

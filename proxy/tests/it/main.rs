@@ -77,6 +77,7 @@ mod tls;
 mod together;
 mod tracking;
 mod transactions;
+mod turns;
 mod unread;
 mod unwell;
 mod users;

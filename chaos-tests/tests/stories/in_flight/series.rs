@@ -34,7 +34,7 @@ enum Fault {
 }
 
 /// Appends 1, 2, 3 and so on, and returns the reply for each.
-fn append(addr: &str, key: &str, seed: u64, is_over: &AtomicBool) -> Vec<String> {
+pub(super) fn append(addr: &str, key: &str, seed: u64, is_over: &AtomicBool) -> Vec<String> {
     let (mut client, mut replies) = (Client::connect(addr), Vec::new());
     let (depth, is_transaction) =
         [(1, false), (16, false), (1, true), (16, false)][seed as usize % 4];
@@ -56,7 +56,7 @@ fn append(addr: &str, key: &str, seed: u64, is_over: &AtomicBool) -> Vec<String>
 }
 
 /// Checks a list against its replies, and deletes it. Returns the number of unknown outcomes.
-fn check(client: &mut Client, key: &str, replies: &[String]) -> usize {
+pub(super) fn check(client: &mut Client, key: &str, replies: &[String]) -> usize {
     let list = client.text(&["LRANGE", key, "0", "-1"]);
     let list = Vec::from_iter(
         list.split_whitespace()
@@ -79,7 +79,7 @@ fn check(client: &mut Client, key: &str, replies: &[String]) -> usize {
     replies.len() - known.count()
 }
 
-async fn until_redundant(product: &Product) {
+pub(super) async fn until_redundant(product: &Product) {
     until("all replicas are in sync", async || {
         let groups = product.board.status().await.groups;
         groups

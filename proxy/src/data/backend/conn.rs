@@ -1,7 +1,8 @@
 //! One connection to a backend: its queue, its requests in flight, and its state.
 //!
-//! Requests wait in the queue until the link ([`super::link`]) copies them into its buffer. From
-//! then on they are in flight, in the order of their replies. When the link is lost,
+//! Requests wait in the queue until the link ([`super::link`]) copies them into its buffer, or
+//! moves them to the [backlog](super::backlog) because its window is full. Once they are copied,
+//! they are in flight, in the order of their replies. When the link is lost,
 //! [`super::loss`] applies the rules of [`super::retry`] to each. While the link is down, each
 //! request waits for it or for another route, until its hold expires.
 
@@ -16,6 +17,9 @@ use std::task::Waker;
 use codis_core::guard::cursor::Process;
 
 pub(crate) use self::life::run;
+use super::backlog::Backlog;
+use super::flow::Flow;
+use super::isolation::Company;
 use super::loss::Flight;
 use super::marks::Marks;
 use super::pool::Backends;
@@ -58,6 +62,10 @@ pub(crate) enum LinkState {
 pub(crate) struct State {
     pub link: LinkState,
     pub queue: WaitQueue,
+    pub backlog: Backlog,
+    pub flow: Flow,
+    /// What may join the requests in flight.
+    pub company: Company,
     /// Requests that wait for a lease, and later ones of the same sessions.
     pub unleased: WaitQueue,
     /// The ids of those sessions.
@@ -70,7 +78,7 @@ pub(crate) struct State {
     /// Bytes copied into the link's buffer, and bytes written from it.
     pub taken: u64,
     pub sent: u64,
-    local: Rc<Local>,
+    pub local: Rc<Local>,
     /// The link, while it is up.
     peer_id: Option<PeerId>,
     /// Why the link was lost, until the connection's task has read it.
@@ -89,6 +97,10 @@ pub(crate) struct State {
     pub stalled: bool,
     /// While stalled: the bytes of the link that the host has acknowledged, if that is known.
     pub received: Option<u64>,
+    /// While stalled: how often the kernel has resent bytes without any acknowledgement.
+    pub retransmissions: u8,
+    /// The server has ended the link, not the proxy.
+    pub was_broken: bool,
     /// The link is closed because a reply has timed out.
     pub overdue: bool,
     /// The server has permanently refused the password or the database.
@@ -136,6 +148,9 @@ impl Conn {
         let state = State {
             link: LinkState::Fresh,
             queue: WaitQueue::default(),
+            backlog: Backlog::default(),
+            flow: Flow::default(),
+            company: Company::Ordinary,
             unleased: WaitQueue::default(),
             unleased_sessions: HashSet::new(),
             flight: VecDeque::new(),
@@ -156,6 +171,8 @@ impl Conn {
             stale_until: 0,
             stalled: false,
             received: None,
+            retransmissions: 0,
+            was_broken: false,
             overdue: false,
             refused: false,
             progress_at: 0,
@@ -200,10 +217,7 @@ impl Conn {
     /// Returns true if nothing is queued or in flight.
     pub fn is_quiet(&self) -> bool {
         let state = self.state.borrow();
-        state.queue.is_empty()
-            && state.flight.is_empty()
-            && state.unleased.is_empty()
-            && self.marks.len() == 0
+        state.queued() == 0 && state.flight.is_empty() && self.marks.len() == 0
     }
 
     /// Frees the memory of long queues.
@@ -219,8 +233,7 @@ impl Conn {
 
     /// Returns the number of requests that have not been sent.
     pub fn queued(&self) -> usize {
-        let state = self.state.borrow();
-        state.queue.len() + state.unleased.len()
+        self.state.borrow().queued()
     }
 
     /// Returns true if a session may not add to the queue; it is woken when that changes. A full
@@ -325,8 +338,7 @@ impl State {
 
     /// Returns true if the queue has reached `factor` times its limits.
     fn is_filled(&self, factor: usize) -> bool {
-        let len = self.queue.len() + self.unleased.len();
-        self.queued_bytes() >= QUEUE_BYTES_MAX * factor || len >= QUEUE_LEN_MAX * factor
+        self.queued_bytes() >= QUEUE_BYTES_MAX * factor || self.queued() >= QUEUE_LEN_MAX * factor
     }
 
     /// Schedules the link, or wakes the connection's task if there is no link.
@@ -353,14 +365,18 @@ impl State {
                 .is_none_or(|(it, received)| it.end <= received)
     }
 
-    /// Returns true if the link has something to write.
+    fn has_queue(&self) -> bool {
+        !(self.queue.is_empty() && self.backlog.is_empty())
+    }
+
+    /// Returns true if the link may have something to write.
     pub(crate) fn has_more(&self) -> bool {
-        !self.queue.is_empty() && !self.stalled && !self.local.worker_fence.is_up()
+        self.has_queue() && !self.stalled && !self.local.worker_fence.is_up()
     }
 
     /// Schedules the link for what was queued behind the stall fence.
     pub(crate) fn resume(&mut self) {
-        if !self.queue.is_empty() {
+        if self.has_queue() {
             self.wake();
         }
     }
@@ -385,6 +401,7 @@ impl State {
     pub(crate) fn end_link(&mut self, reason: String) {
         self.peer_id = None;
         self.ended = Some(reason);
+        self.retransmissions = 0;
         self.woken = false;
         self.wake();
     }
@@ -396,9 +413,14 @@ impl State {
         self.wake();
     }
 
+    /// Returns the number of requests that have not been sent.
+    fn queued(&self) -> usize {
+        self.queue.len() + self.backlog.len() + self.unleased.len()
+    }
+
     /// Returns the size of the requests that have not been sent.
     pub(crate) const fn queued_bytes(&self) -> usize {
-        self.queue.bytes() + self.unleased.bytes()
+        self.queue.bytes() + self.backlog.bytes() + self.unleased.bytes()
     }
 
     /// Iterates over all requests, in flight or not.
@@ -406,12 +428,19 @@ impl State {
         let in_flight = self.flight.iter().filter_map(|it| it.request.as_ref());
         in_flight
             .chain(self.unleased.iter())
+            .chain(self.backlog.iter())
             .chain(self.queue.iter())
     }
 
     /// Removes the oldest request in flight, whose reply has arrived.
     #[inline]
-    pub(crate) fn pop_flight(&mut self) -> Option<Flight> {
+    pub(crate) fn pop_flight(&mut self, reply: &[u8]) -> Option<Flight> {
+        let Flight {
+            request, charge, ..
+        } = self.flight.front()?;
+        let raw = request.as_ref().map_or(&[][..], |request| &request.raw);
+        self.flow
+            .handle_reply(*charge, raw, reply, self.local.now());
         let flight = self.flight.pop_front();
         if self.flight.is_empty() {
             self.flight.clear();
@@ -429,7 +458,8 @@ impl State {
     /// Removes the queued requests for which `take` holds, and returns them in order.
     pub(crate) fn take_queue(&mut self, take: impl Fn(&Request) -> bool) -> Vec<Request> {
         self.release_unleased();
-        let taken = self.queue.take_if(take);
+        let mut taken = self.backlog.take_if(self.local.now(), &take);
+        taken.extend(self.queue.take_if(take));
         if !taken.is_empty() {
             self.wake_waiters();
         }
@@ -438,8 +468,7 @@ impl State {
 
     /// Wakes the blocked sessions once half of the queue is free.
     pub(crate) fn wake_waiters(&mut self) {
-        let roomy =
-            self.queued_bytes() < QUEUE_BYTES_MAX / 2 && self.queue.len() < QUEUE_LEN_MAX / 2;
+        let roomy = self.queued_bytes() < QUEUE_BYTES_MAX / 2 && self.queued() < QUEUE_LEN_MAX / 2;
         if roomy {
             self.wake_all_waiters();
         }

@@ -33,6 +33,7 @@ impl Conn {
         if self.is_up() {
             self.sweep_link(backends);
             self.sweep_unleased(backends);
+            self.report_load(backends);
         } else {
             self.sweep_queue(backends);
         }
@@ -59,7 +60,9 @@ impl Conn {
             LinkState::Fresh | LinkState::Dialled(_) | LinkState::Up | LinkState::Down(..) => None,
         });
         metrics.up.set(u64::from(state.link == LinkState::Up));
-        metrics.queued.set(state.queue.len() as u64);
+        metrics
+            .queued
+            .set((state.queue.len() + state.backlog.len()) as u64);
         metrics.in_flight.set(state.flight.len() as u64);
     }
 
@@ -73,6 +76,8 @@ impl Conn {
         let mut state = self.state.borrow_mut();
         let quiet = now.saturating_sub(state.progress_at);
         if state.flight.is_empty() {
+            // An isolated read may have waited for writes that have failed since.
+            state.resume();
             if ping > 0 && quiet > ping.max(micros(PROBE_PERIOD_MIN)) {
                 state.progress_at = now;
                 state.enqueue(Request::internal(PROBE, now));

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use codis_core::command::Access;
 use codis_core::guard::{Lease, Permit};
 
+use super::backlog::{Due, Gate};
 use super::conn::{Conn, State};
 use super::pool::Backends;
 use crate::data::reply::{self, Reply};
@@ -38,19 +39,22 @@ const TOO_FEW_TO_READ: &str = "NOREPLICAS the group has fewer replicas in sync t
 
 /// A request that may be sent now. A link sends nothing else for a client.
 #[derive(Debug)]
-pub(super) struct Admitted(Request);
+pub(super) struct Admitted(Due);
 
 impl Admitted {
     /// Admits a request of the proxy itself.
     pub fn own(raw: Bytes, now: u64) -> Self {
-        Self(Request::internal(raw, now))
+        Self(Due {
+            request: Request::internal(raw, now),
+            estimate: None,
+        })
     }
 
     pub const fn request(&self) -> &Request {
-        &self.0
+        &self.0.request
     }
 
-    pub fn into_request(self) -> Request {
+    pub fn into_due(self) -> Due {
         self.0
     }
 }
@@ -68,27 +72,27 @@ impl State {
     /// Removes the next request that may be sent. The queue has only requests whose slots are open
     /// at this server: [`Backends::recall`] removes the others.
     #[inline]
-    pub(super) fn take_next(&mut self, permit: Permit) -> Option<Admitted> {
+    pub(super) fn take_next(&mut self, permit: Permit, gate: Gate) -> Option<Admitted> {
         if permit.admits_all() && self.unleased.is_empty() {
-            return self.queue.pop().map(Admitted);
+            return self.take_due(gate).map(Admitted);
         }
-        self.take_permitted(permit).map(Admitted)
+        self.take_permitted(permit, gate).map(Admitted)
     }
 
     #[cold]
-    fn take_permitted(&mut self, permit: Permit) -> Option<Request> {
+    fn take_permitted(&mut self, permit: Permit, gate: Gate) -> Option<Due> {
         if permit.admits_all() {
             self.release_unleased();
-            return self.queue.pop();
+            return self.take_due(gate);
         }
-        while let Some(request) = self.queue.pop() {
-            let session = request.session().map(|session| session.id);
+        while let Some(due) = self.take_due(gate) {
+            let session = due.request.session().map(|session| session.id);
             let is_behind = session.is_some_and(|id| self.unleased_sessions.contains(&id));
-            if admits(permit, &request) && !is_behind {
-                return Some(request);
+            if admits(permit, &due.request) && !is_behind {
+                return Some(due);
             }
             self.unleased_sessions.extend(session);
-            self.unleased.push(request);
+            self.unleased.push(due.request);
         }
         None
     }
@@ -99,6 +103,7 @@ impl State {
         if self.unleased.is_empty() {
             return;
         }
+        self.release_backlog();
         self.queue.prepend(std::mem::take(&mut self.unleased));
         self.unleased_sessions = HashSet::new();
         self.wake();
@@ -106,16 +111,13 @@ impl State {
 }
 
 impl Conn {
-    /// Returns the error for an admitted write that must not be sent after all.
+    /// Returns the error for an admitted request that must not be sent after all.
     #[inline]
     pub(super) fn veto(&self, backends: &Backends, request: &Request) -> Option<Bytes> {
-        let session = request
-            .session()
-            .filter(|_| request.access == Access::Write)?;
         if request.resent_to.is_some() && request.resent_to != self.marks.lineage() {
             // This master may have the first attempt.
             request.leave_hole(&backends.table.borrow());
-            session.local.counters().unknown.add(1);
+            backends.local.counters().unknown.add(1);
             return Some(reply::outcome_unknown("the master was replaced again"));
         }
         request.begin_attempt().err()

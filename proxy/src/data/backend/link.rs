@@ -1,5 +1,6 @@
 //! The socket of a connection to a backend: writes what is queued, reads replies.
 
+mod forgotten;
 mod gather;
 
 use std::io;
@@ -10,6 +11,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use codis_core::resp::{Limits, ReplyScanner};
 
 use super::conn::{Conn, LinkState};
+use super::flow::Charge;
 use super::lease;
 use super::loss::Flight;
 use super::pool::Backends;
@@ -124,6 +126,20 @@ impl Peer for Link {
             let is_known = state.stalled && self.stream.local_addr().is_some();
             let received = is_known.then(|| state.sent.saturating_sub(self.stream.unsent() as u64));
             state.received = received.and(received.max(state.received));
+            let before = state.retransmissions;
+            state.retransmissions = if is_known {
+                self.stream.retransmissions()
+            } else {
+                0
+            };
+            if before < forgotten::SUSPECT_AFTER
+                && state.retransmissions >= forgotten::SUSPECT_AFTER
+            {
+                tokio::task::spawn_local(forgotten::watch(
+                    self.backends.clone(),
+                    self.conn.clone(),
+                ));
+            }
             // The write would otherwise arrive after its slot has left the server.
             let end = std::mem::take(&mut state.abandoned_to);
             // The kernel would deliver it when the network heals, after the client's newer writes.
@@ -140,6 +156,7 @@ impl Peer for Link {
             Ok(()) => Next::Wait,
             Err(error) => {
                 self.reason = error.to_string();
+                self.conn.state.borrow_mut().was_broken = true;
                 Next::Close
             }
         }
@@ -250,7 +267,8 @@ impl Link {
         {
             let mut state = self.conn.state.borrow_mut();
             state.progress_at = self.backends.local.now();
-            state.stalled = false;
+            (state.stalled, state.retransmissions) = (false, 0);
+            state.flow.window.handle_input(self.backends.local.now());
         }
         let whole = |len| {
             let state = self.conn.state.borrow();
@@ -272,6 +290,9 @@ impl Link {
         flight: &mut Flight,
         reply: Range<usize>,
     ) -> bool {
+        if matches!(flight.charge, Charge::Start | Charge::Stop) {
+            return true;
+        }
         let reply = &self.buf[reply];
         let cause = self.queue_error.take();
         if flight.request.is_none() {
@@ -312,7 +333,11 @@ impl Link {
                 continue;
             }
             replies += 1;
-            let flight = self.conn.state.borrow_mut().pop_flight();
+            let flight = self
+                .conn
+                .state
+                .borrow_mut()
+                .pop_flight(&self.buf[at..at + len]);
             let Some(mut flight) = flight else {
                 return Err(io::Error::other(
                     "the server sent a reply without a request",

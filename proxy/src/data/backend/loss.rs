@@ -7,6 +7,8 @@ use codis_core::command::Access;
 use codis_core::guard::{Effect, Reads};
 
 use super::conn::{Conn, LinkState};
+use super::flow::Charge;
+use super::isolation::{BREAKS_LINK, Company};
 use super::pool::Backends;
 use super::retry::{self, Sent, Verdict};
 use crate::data::reply::{self, Reply};
@@ -21,6 +23,7 @@ const ATTEMPTS_MAX: u8 = 3;
 #[derive(Debug)]
 pub(crate) struct Flight {
     pub request: Option<Request>,
+    pub charge: Charge,
     /// The link's count of sent bytes at the end of this request.
     pub end: u64,
 }
@@ -101,12 +104,15 @@ impl Conn {
         let now = backends.local.now();
         let is_replica = !backends.is_master(self.backend);
         let sent = self.state.borrow().sent;
+        self.state.borrow().end_excuses();
+        self.suspect_reads(backends);
         self.note_overtaken_reads(backends, sent);
         self.keep_undecided(backends, reason);
         let mut again = self.lose_marks(backends, reason);
         let is_first;
         let (flights, overdue) = {
             let mut state = self.state.borrow_mut();
+            state.release_backlog();
             state.release_unleased();
             is_first = !matches!(state.link, LinkState::Down(..));
             let since = match state.link {
@@ -146,6 +152,34 @@ impl Conn {
             }
         }
         self.requeue(backends, again, reason);
+    }
+
+    /// Isolates the next attempts of the reads in flight, if the server has closed the link. Fails
+    /// one that was already alone.
+    fn suspect_reads(&self, backends: &Backends) {
+        let mut state = self.state.borrow_mut();
+        if !std::mem::take(&mut state.was_broken) {
+            return;
+        }
+        backends.suspect_to.set(backends.local.last_ticket());
+        let (is_alone, sent) = (state.company == Company::None, state.sent);
+        let mut flights = state
+            .flight
+            .iter_mut()
+            .filter(|flight| is_alone && flight.end <= sent);
+        let is_read =
+            |request: &mut Request| request.access != Access::Write && !request.is_internal();
+        if let Some(read) = flights.find_map(|flight| flight.request.take_if(is_read)) {
+            state
+                .flow
+                .costs
+                .handle_broken_link(&read.raw, backends.local.now());
+            drop(state);
+            read.finish(
+                Reply::Shared(reply::backend_failure(BREAKS_LINK)),
+                Outcome::Failed,
+            );
+        }
     }
 
     /// Queues the requests that may be sent again, here or at their new backend, and fails those

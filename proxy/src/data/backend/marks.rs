@@ -359,6 +359,8 @@ impl Conn {
             let counters = backends.local.counters();
             counters.ack_writes.add(written);
             counters.ack_micros.add(waited);
+            // An isolated read waits until no write is unconfirmed.
+            self.state.borrow_mut().resume();
             backends.ask_replicas();
             backends.check_drained();
         }

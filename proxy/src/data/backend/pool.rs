@@ -44,6 +44,8 @@ pub struct Backends {
     pub(super) replaced: RefCell<HashMap<u16, u64>>,
     /// The version of the table whose held slots still have requests in flight.
     pub(super) draining: Cell<Option<u64>>,
+    /// The last ticket before a server has closed a link, or 0 if a failover has explained that.
+    pub(super) suspect_to: Cell<u64>,
     pub(crate) exclusive: exclusive::Pool,
     /// The scripts that other proxies are being asked for.
     pub(super) script_searches: RefCell<BTreeSet<Name>>,
@@ -66,6 +68,7 @@ impl Backends {
             known_scripts: RefCell::default(),
             replaced: RefCell::default(),
             draining: Cell::new(None),
+            suspect_to: Cell::new(0),
             exclusive: exclusive::Pool::default(),
             script_searches: RefCell::default(),
             trackers: RefCell::default(),

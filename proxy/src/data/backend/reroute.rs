@@ -48,6 +48,7 @@ impl Backends {
             }
             if stays && old.master.is_some() && old.master != new.master {
                 self.replaced.borrow_mut().insert(new.wire.id, next.version);
+                self.suspect_to.set(0);
             }
         }
         moves
@@ -105,6 +106,7 @@ impl Backends {
         let sent = conn.state.borrow().sent;
         conn.note_overtaken_reads(self, if retired { sent } else { u64::MAX });
         if retired {
+            conn.state.borrow().end_excuses();
             conn.keep_undecided(self, REASON);
         }
         again.extend(conn.give_up_marked(self, is_unconfirmable, REASON));

@@ -86,6 +86,11 @@ pub fn may_block(raw: &[u8]) -> bool {
     !names(raw).all(|name| is_among(name, &[CHEAP_READS, FRAMING]))
 }
 
+/// Returns true if the time of a command depends only on the size of its request and reply.
+pub(super) fn is_cheap_command(name: &[u8]) -> bool {
+    is_among(name, &[CHEAP_WRITES, CHEAP_READS])
+}
+
 /// Returns the worst that a command of the request could do to a master.
 pub(super) fn risk(raw: &[u8]) -> Risk {
     let of_command = |name: &[u8]| {

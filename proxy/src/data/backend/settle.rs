@@ -9,6 +9,7 @@ use codis_core::guard::{Answer, Lease, Permit, Verdict};
 
 use super::answered::{self, Answered};
 use super::conn::Conn;
+use super::flow::Charge;
 use super::loss::Flight;
 use super::pool::Backends;
 use super::{lease, retry};
@@ -141,7 +142,11 @@ impl Backends {
         // Any mark that is sent from now on follows the request.
         let end = conn.marks.past_void(conn.state.borrow().taken);
         let request = Some(request);
-        let mut flight = Flight { request, end };
+        let mut flight = Flight {
+            request,
+            charge: Charge::Free,
+            end,
+        };
         conn.settle(self, rules, &mut flight, Reply::Shared(reply));
         conn.confirm_marked(self);
         self.ask_replicas();

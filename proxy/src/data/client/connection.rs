@@ -47,13 +47,23 @@ impl Drop for Alive {
     }
 }
 
+/// Counts a client that has closed its side in [`Shared::departed`], which frees its place.
+#[derive(Debug)]
+struct Departed(Arc<Shared>);
+
+impl Drop for Departed {
+    fn drop(&mut self) {
+        self.0.departed.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 #[derive(Debug)]
 struct Client {
     io: Io,
     state: ClientState,
     /// A complete request in the buffer waits for room elsewhere.
     is_blocked: bool,
-    has_read_ahead: bool,
+    departed: Option<Departed>,
     share: Share,
     clients: Rc<Clients>,
     alive: Alive,
@@ -76,7 +86,7 @@ pub(super) fn start(
             ..ClientState::new(&local.settings)
         },
         is_blocked: false,
-        has_read_ahead: false,
+        departed: None,
         share: Share::new(local.shared.clone(), Some(session.id)),
         clients: clients.clone(),
         alive,
@@ -102,9 +112,13 @@ impl Peer for Client {
             return Next::Close;
         }
         let next = self.serve().unwrap_or(Next::Close);
-        if self.io.ended && next == Next::Wait && !std::mem::replace(&mut self.has_read_ahead, true)
-        {
-            self.look_for_quit();
+        let has_departed = match next {
+            Next::Wait => self.io.ended || self.io.session.has_hung_up(),
+            Next::Close => !self.io.session.is_answered(),
+            Next::Linger => false,
+        };
+        if has_departed && self.departed.is_none() && !self.io.session.is_killed() {
+            self.depart(next);
         }
         self.io.release_buffer();
         let session = &self.io.session;
@@ -188,6 +202,20 @@ impl Client {
             }
             reads -= 1;
             self.io.read(false)?;
+        }
+    }
+
+    /// Handles a client that has closed before all its requests were answered.
+    #[cold]
+    fn depart(&mut self, next: Next) {
+        let shared = &self.clients.local.shared;
+        shared.departed.fetch_add(1, Ordering::Relaxed);
+        self.departed = Some(Departed(shared.clone()));
+        if self.io.has_closed_promptly() {
+            self.io.session.note_prompt_close();
+        }
+        if next == Next::Wait {
+            self.look_for_quit();
         }
     }
 

@@ -15,7 +15,7 @@ use crate::data::net::unsafe_io::watch;
 use crate::data::request::raw::{self, Raw};
 use crate::data::routing::dispatch::Router;
 use crate::data::session::buffer_pool::Intake;
-use crate::data::session::{InputProgress, Session};
+use crate::data::session::{InputProgress, PROMPT_MAX, Session};
 
 /// The largest request. Because of it, positions inside a request fit in 32 bits.
 pub const REQUEST_BYTES_MAX: usize = 1024 * 1024 * 1024;
@@ -23,6 +23,8 @@ pub const REQUEST_BYTES_MAX: usize = 1024 * 1024 * 1024;
 const READ_BYTES_MIN: usize = 16 * 1024;
 /// The rest of a request is copied out of a borrowed buffer, up to this size.
 pub(super) const MOVE_BYTES_MAX: usize = 16 * 1024;
+/// The most bytes that the end of a TLS session takes.
+const TLS_CLOSE_BYTES_MAX: u64 = 64;
 /// How long a closed session is read from, so that the client sees the last reply and no reset.
 const LINGER_MAX: Duration = Duration::from_millis(500);
 
@@ -175,7 +177,9 @@ impl Io {
         }
         self.router.local.counters().bytes_in.add(read as u64);
         self.bytes_in += read as u64;
-        self.session.read_at.set(self.router.local.now());
+        if read > 0 {
+            self.session.read_at.set(self.router.local.now());
+        }
         if is_idle {
             self.note_arrival();
         }
@@ -189,6 +193,20 @@ impl Io {
             self.session.hang_up();
         }
         self.session.note_arrival(age);
+    }
+
+    /// Returns true if the client, which has just closed, did so right after its last request.
+    pub fn has_closed_promptly(&self) -> bool {
+        let (since_read, _) = self.session.idle();
+        let has_new_input = || {
+            Duration::from_micros(since_read) <= PROMPT_MAX
+                || self.stream.unread() > TLS_CLOSE_BYTES_MAX
+        };
+        match self.stream.close_delay() {
+            // The kernel takes the end of a TLS session for input.
+            Some(delay) => delay <= PROMPT_MAX && (!self.stream.is_tls() || has_new_input()),
+            None => has_new_input(),
+        }
     }
 
     /// Returns true if the last request in the buffer is `QUIT`.

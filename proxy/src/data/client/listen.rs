@@ -238,10 +238,11 @@ fn greet(clients: &Rc<Clients>, stream: Stream, peer: Option<SocketAddr>, first_
     let counters = clients.local.counters();
     let alive = clients.local.shared.alive.fetch_add(1, Ordering::Relaxed) + 1;
     let alive_guard = Alive(clients.local.shared.clone());
+    let departed = clients.local.shared.departed.load(Ordering::Relaxed);
     counters.sessions.add(1);
     let refusal = if !clients.local.shared.online.load(Ordering::Relaxed) {
         Some(reply::NOT_ONLINE)
-    } else if alive > settings.proxy_max_clients {
+    } else if alive.saturating_sub(departed) > settings.proxy_max_clients {
         Some(reply::MAX_CLIENTS)
     } else {
         None

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use codis_runtime::usage;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -18,6 +19,8 @@ use crate::data::session::{Receipt, Session};
 const QUIET_MIN: Duration = Duration::from_millis(500);
 /// A client counts as unblocked after this time, although it still waits for a server's reply.
 const UNBLOCK_MAX: Duration = Duration::from_secs(1);
+/// The most clients that may still get replies after they have given up.
+const DEPARTED_MAX: u64 = 4096;
 const DRAIN_POLL: Duration = Duration::from_millis(1);
 
 /// The sessions of one worker.
@@ -165,6 +168,18 @@ impl Clients {
         let largest = self.local.shared.largest_sessions().into_iter();
         for session in largest.filter_map(|id| sessions.get(&id)) {
             session.wake();
+        }
+    }
+
+    /// Closes the sessions of clients that have given up, if they take too many descriptors.
+    pub fn close_abandoned(&self) {
+        let departed = self.local.shared.departed.load(Ordering::Relaxed) as u64;
+        if departed > 0 && departed > DEPARTED_MAX.min(usage::files_max() / 8) {
+            for session in self.sessions.borrow().values() {
+                if session.has_hung_up() && session.is_abandoned() {
+                    session.kill();
+                }
+            }
         }
     }
 

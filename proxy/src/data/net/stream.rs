@@ -166,6 +166,31 @@ impl Stream {
         codis_runtime::unsafe_tcp::info(self.as_raw_fd()).is_ok_and(|it| it.timeouts > 0)
     }
 
+    /// Returns how often in a row the kernel has resent bytes while the peer's host was silent.
+    pub(crate) fn retransmissions(&self) -> u8 {
+        /// The shortest timeout of a retransmission.
+        const SILENCE_MIN: Duration = Duration::from_millis(200);
+        let info = codis_runtime::unsafe_tcp::info(self.as_raw_fd()).ok();
+        // A host without room for the bytes still acknowledges each attempt.
+        let silent = info.filter(|info| info.since_ack >= SILENCE_MIN);
+        silent.map_or(0, |info| info.timeouts)
+    }
+
+    /// Returns the time between the peer's last bytes and its close; `None` for a Unix socket.
+    pub(crate) fn close_delay(&self) -> Option<Duration> {
+        let info = codis_runtime::unsafe_tcp::info(self.as_raw_fd()).ok()?;
+        // A FIN counts as an acknowledgement, so its time is known even if this process was slow to
+        // notice it. A reset does not, and leaves the socket without a peer.
+        Some(match rustix::net::getpeername(self) {
+            Ok(_) => info.since_data.saturating_sub(info.since_ack),
+            Err(_) => info.since_data,
+        })
+    }
+
+    pub(crate) const fn is_tls(&self) -> bool {
+        matches!(self.transport, Transport::Tls(_))
+    }
+
     /// Makes the kernel drop what it has not delivered when the socket is closed.
     pub(crate) fn discard_unsent(&self) {
         let _ = rustix::net::sockopt::set_socket_linger(self, Some(Duration::ZERO));

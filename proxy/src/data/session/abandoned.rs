@@ -1,7 +1,9 @@
 //! Sessions whose client has given up on a delayed request.
 //!
 //! Such a client may have reconnected and written newer values, which a late write would undo. A
-//! client that closes right after it has sent must still be served, so only a delay counts.
+//! client that closes right after it has sent must still be served, so only a delay counts. For
+//! such a client, a server that is only busy is no delay, and its reads always run: it may have
+//! closed only its sending side.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -9,7 +11,10 @@ use std::time::Duration;
 use super::Session;
 
 /// The longest wait for the next reply that is no delay, in microseconds.
-pub(super) const DELAY_MAX: u64 = 500_000;
+pub(crate) const DELAY_MAX: u64 = 500_000;
+/// A client that closes this soon after sending has not waited for a reply: 20 ms, and one tick of
+/// the kernel's clock.
+pub(crate) const PROMPT_MAX: Duration = Duration::from_millis(30);
 
 /// Whether the writes of a session are still wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,8 +53,7 @@ impl Session {
     pub(crate) fn begin_write(&self, sent: &Cell<u32>) -> bool {
         self.check_interest();
         if sent.get() == 0 && self.interest.get() == Interest::Abandoned {
-            self.has_dropped.set(true);
-            self.local.counters().abandoned.add(1);
+            self.note_dropped();
             return false;
         }
         sent.update(|it| it.saturating_add(1));
@@ -64,6 +68,52 @@ impl Session {
         is_abandoned
     }
 
+    /// Returns true if the client has waited for a reply, and has left without it.
+    pub(crate) fn has_given_up(&self) -> bool {
+        self.is_closed() || (self.excused_until.get().is_none() && self.is_abandoned())
+    }
+
+    /// Records that the client has closed within [`PROMPT_MAX`] of its last request.
+    pub(crate) fn note_prompt_close(&self) {
+        self.excused_until.set(Some(0));
+    }
+
+    /// Records that the server is only busy. Returns true if that keeps the client's writes.
+    pub(crate) fn excuse_delay(&self) -> bool {
+        let is_excused = self.excused_until.get().is_some() && !self.is_abandoned();
+        if is_excused {
+            self.excused_until.set(Some(self.local.now() + DELAY_MAX));
+        }
+        is_excused
+    }
+
+    /// Lets the whole delay count again.
+    pub(crate) fn end_excuse(&self) {
+        self.excused_until.update(|until| until.and(Some(0)));
+    }
+
+    /// Ends the interest of a client that has closed after waiting in vain for its turn.
+    pub(crate) fn abandon_if_unserved(&self) {
+        let waited = Duration::from_micros(self.local.now() - self.progress_at.get());
+        let is_ordinary = matches!(self.interest.get(), Interest::Seen(_));
+        if is_ordinary && self.excused_until.get().is_none() && waited > PROMPT_MAX {
+            self.interest.set(Interest::Abandoned);
+        }
+    }
+
+    #[cold]
+    fn note_dropped(&self) {
+        self.local.counters().abandoned.add(1);
+        self.has_dropped.set(true);
+        if self.local.shared.dropped.is_due() {
+            tracing::warn!(
+                client = self.peer(),
+                "dropping a delayed write, because its client has closed the connection; a client \
+                 that needs no reply should end with QUIT"
+            );
+        }
+    }
+
     #[inline]
     fn check_interest(&self) {
         if self.local.now() > self.progress_at.get() + DELAY_MAX {
@@ -75,7 +125,9 @@ impl Session {
     #[cold]
     fn check_socket(&self) {
         let now = self.local.now();
-        if let Interest::Seen(at) = self.interest.get() {
+        if let Interest::Seen(at) = self.interest.get()
+            && self.excused_until.get() < Some(now)
+        {
             let has_ended = |id| at < now && self.local.peers.has_ended(id);
             let has_left = self.has_hung_up() || self.peer_id.get().is_some_and(has_ended);
             self.interest.set(if has_left {

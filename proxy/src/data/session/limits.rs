@@ -18,6 +18,17 @@ impl Session {
         }
     }
 
+    /// Returns the number of requests from the oldest unanswered one on.
+    pub(crate) fn pending(&self) -> usize {
+        let state = self.state.borrow();
+        state.busy.as_ref().map_or(0, |busy| busy.ring.len())
+    }
+
+    /// Returns the mean size of its last replies.
+    pub(crate) fn mean_reply_bytes(&self) -> usize {
+        self.state.borrow().reply_bytes
+    }
+
     /// Returns true if its client has more in progress than it needs to make progress.
     pub fn waits_for_much(&self) -> bool {
         let state = self.state.borrow();

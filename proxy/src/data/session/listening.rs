@@ -62,7 +62,9 @@ impl Session {
 
     /// Records that the client has closed its side of the connection.
     pub(crate) fn hang_up(&self) {
-        self.hung_up.set(true);
+        if !self.hung_up.replace(true) {
+            self.local.hang_ups.update(|count| count + 1);
+        }
         self.wake_job();
     }
 

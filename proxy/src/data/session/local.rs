@@ -42,6 +42,8 @@ pub struct Local {
     /// Nothing was in progress at the last sweep.
     pub(crate) is_idle: Cell<bool>,
     pub(crate) became_busy: Notify,
+    /// Counts the clients that have closed, so that links notice each new one.
+    pub(crate) hang_ups: Cell<u64>,
     pub(crate) held: HoldBudget,
     pub(crate) worker_fence: WorkerFence,
     pub(crate) port: Arc<Port>,
@@ -66,6 +68,7 @@ impl Local {
             write_ack: Cell::new(shared.write_ack()),
             is_idle: Cell::new(false),
             became_busy: Notify::new(),
+            hang_ups: Cell::new(0),
             held: HoldBudget::new(shared.held.clone()),
             worker_fence: WorkerFence::default(),
             port: shared.ports[index].clone(),

@@ -37,6 +37,19 @@ impl HoldBudget {
         self.all.fetch_sub(before, Ordering::Relaxed);
     }
 
+    /// Returns how much of `limit` the other workers leave; 0 is no limit.
+    pub(crate) fn share_of(&self, limit: usize) -> usize {
+        let others = self
+            .all
+            .load(Ordering::Relaxed)
+            .saturating_sub(self.own.get());
+        if limit == 0 {
+            usize::MAX
+        } else {
+            limit.saturating_sub(others)
+        }
+    }
+
     /// Returns true if no more may wait; 0 is no limit.
     pub fn is_full(&self, limit: usize) -> bool {
         limit > 0 && self.all.load(Ordering::Relaxed) >= limit

@@ -75,6 +75,7 @@ impl Sweeper {
         router.sweep();
         local.samplers.adjust(local.now());
         self.clients.close_resp3();
+        self.clients.close_abandoned();
         if local.shared.is_memory_full() {
             self.clients.wake_largest();
         }
@@ -90,7 +91,7 @@ impl Sweeper {
             unconfirmed += conn.marks.len();
             links += u64::from(conn.is_up());
         }
-        self.count_held(&conns);
+        self.sweep_held(&conns);
         let counters = local.counters();
         counters.links.set(links);
         counters.ack_waiting.set(unconfirmed as u64);
@@ -109,15 +110,21 @@ impl Sweeper {
         !is_busy && conns.iter().all(|conn| conn.is_quiet())
     }
 
-    /// Counts the bytes that wait for a server, and how long the oldest request has waited.
-    fn count_held(&self, conns: &[Rc<Conn>]) {
+    /// Drops what no client wants any more. Counts the bytes that wait for a server, and how long
+    /// the oldest request has waited.
+    fn sweep_held(&self, conns: &[Rc<Conn>]) {
         let local = &self.clients.local;
         let (mut bytes, mut oldest) = (0, self.clients.router.parked_since());
+        let share = local.held.share_of(local.settings.ha_hold_bytes.as_usize());
         for conn in conns {
+            let kept =
+                conn.sweep_departed(&self.clients.router.backends, share.saturating_sub(bytes));
             let state = conn.state.borrow();
-            if state.waits_for_server() {
-                bytes += state.queued_bytes();
-            }
+            bytes += if state.waits_for_server() {
+                state.queued_bytes()
+            } else {
+                kept
+            };
             let held = state.queue.front().filter(|_| state.waits_for_server());
             let first = state.unleased.front().or(held);
             oldest = oldest.into_iter().chain(first.map(|it| it.since)).min();

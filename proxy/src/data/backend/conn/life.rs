@@ -28,6 +28,9 @@ pub(crate) async fn run(backends: Rc<Backends>, conn: Rc<Conn>) {
         let started = backends.local.now();
         conn.state.borrow_mut().dialled(started);
         let mut opened = dial::open(&backends, &conn).await;
+        backends.local.tick();
+        let now = backends.local.now();
+        conn.state.borrow_mut().flow.restart(now - started, now);
         if opened.is_ok()
             && let Err(reason) = conn.may_open().await
         {

@@ -1,0 +1,241 @@
+//! The requests of a connection that wait for its window. The decisions are in [`super::flow`].
+//!
+//! A request leaves the connection's queue for the link if it fits and nothing waits, and otherwise
+//! for the backlog. So the requests of a session in the backlog precede those in the queue.
+
+use codis_core::command::Access;
+
+use super::conn::State;
+use super::flow::{Estimate, Flow, Turns};
+use super::isolation::{Company, Isolation};
+use crate::data::request::Request;
+use crate::data::session::DELAY_MAX;
+
+/// A session whose recent replies were at most this long is ranked as if the next one is too.
+const SMALL_REPLY_BYTES: usize = 4096;
+
+/// A request that may enter the window now.
+#[derive(Debug)]
+pub(super) struct Due {
+    pub request: Request,
+    /// `None` if it bypasses the window.
+    pub estimate: Option<Estimate>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    request: Request,
+    since: u64,
+}
+
+/// The requests that wait for their turn.
+#[derive(Debug, Default)]
+pub(crate) struct Backlog {
+    turns: Turns<Waiting>,
+    bytes: usize,
+    /// Since when it has not been empty.
+    since: u64,
+    /// The worker's count of hang-ups when its sessions were last checked.
+    hang_ups: u64,
+}
+
+impl Backlog {
+    pub const fn len(&self) -> usize {
+        self.turns.len()
+    }
+
+    pub const fn is_empty(&self) -> bool {
+        self.turns.is_empty()
+    }
+
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Request> {
+        self.turns.iter().map(|waiting| &waiting.request)
+    }
+
+    /// Iterates over the first request of each session, with the number of its requests.
+    pub fn heads(&self) -> impl Iterator<Item = (&Request, usize)> {
+        self.turns.heads().map(|(head, len)| (&head.request, len))
+    }
+
+    /// Removes the requests for which `test` holds, and returns them in the order of their arrival.
+    pub fn take_if(&mut self, now: u64, test: impl Fn(&Request) -> bool) -> Vec<Request> {
+        let taken = self.turns.take_if(|waiting| test(&waiting.request));
+        Vec::from_iter(taken.into_iter().map(|waiting| self.release(waiting, now)))
+    }
+
+    #[inline]
+    fn push(&mut self, request: Request, takes_turns: bool, now: u64) {
+        if self.is_empty() {
+            self.since = now;
+        }
+        self.bytes += request.raw.len();
+        let session = request.session().filter(|_| takes_turns);
+        let line = session.map_or(0, |session| session.id);
+        // Others may have seen the first attempt, or the client may have written again since.
+        let keeps_place = request.attempts > 0
+            || request.resent_to.is_some()
+            || (request.access == Access::Write && session.is_some_and(|own| own.has_hung_up()));
+        self.turns.push(
+            line,
+            Waiting {
+                request,
+                since: now,
+            },
+        );
+        if keeps_place {
+            self.turns.pin(line, |_| true);
+        }
+    }
+
+    /// Waiting for a turn is back pressure, so it does not count against the request's hold.
+    #[inline]
+    fn release(&mut self, Waiting { mut request, since }: Waiting, now: u64) -> Request {
+        self.bytes -= request.raw.len();
+        request.since += now - since;
+        request
+    }
+
+    /// Keeps later requests from overtaking the writes of clients that have closed meanwhile.
+    #[cold]
+    fn follow_hang_ups(&mut self, now: u64) {
+        let mut closed = Vec::new();
+        for (request, waiting) in self.heads() {
+            let Some(session) = request.session().filter(|own| own.has_hung_up()) else {
+                continue;
+            };
+            // A pin orders only this link, and the client may reconnect to another worker.
+            let is_harmful = request.access == Access::Write || now > self.since + DELAY_MAX;
+            if is_harmful && waiting >= session.pending() {
+                session.abandon_if_unserved();
+            }
+            closed.push(session.id);
+        }
+        for session in closed {
+            self.turns
+                .pin(session, |waiting| waiting.request.access == Access::Write);
+        }
+    }
+}
+
+/// What decides whether a request fits, for one write of the link.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Gate {
+    pub now: u64,
+    /// The setting `backend_window`.
+    pub has_window: bool,
+    pub isolation: Isolation,
+}
+
+impl Gate {
+    /// Returns true if a request may join those in flight, whose `company` it then determines.
+    #[inline]
+    fn enter(
+        self,
+        flow: &Flow,
+        company: &mut Company,
+        request: &Request,
+        estimate: Estimate,
+    ) -> bool {
+        let own = self.isolation.company_of(request, estimate);
+        let fits = (flow.admits(estimate) || !self.has_window)
+            && self
+                .isolation
+                .admits(own, (!flow.window.is_empty()).then_some(*company));
+        if fits {
+            *company = own;
+        }
+        fits
+    }
+}
+
+impl State {
+    /// Prepares the window and the turns for the next write.
+    #[inline]
+    pub(super) fn begin_write(&mut self, now: u64) {
+        self.flow.window.begin_write(now);
+        let hang_ups = self.local.hang_ups.get();
+        if std::mem::replace(&mut self.backlog.hang_ups, hang_ups) != hang_ups {
+            self.backlog.follow_hang_ups(now);
+        }
+    }
+
+    /// Removes the request whose turn it is, if the window has room for it.
+    #[inline]
+    pub(super) fn take_due(&mut self, gate: Gate) -> Option<Due> {
+        while let Some(request) = self.queue.pop() {
+            if self.skips_turns(&request, gate) {
+                return Some(Due {
+                    request,
+                    estimate: None,
+                });
+            }
+            if self.backlog.is_empty() {
+                let estimate = self.flow.costs.estimate(&request.raw, gate.now);
+                if gate.enter(&self.flow, &mut self.company, &request, estimate) {
+                    return Some(Due {
+                        request,
+                        estimate: Some(estimate),
+                    });
+                }
+            }
+            self.backlog.push(request, gate.has_window, gate.now);
+        }
+        if self.backlog.is_empty() {
+            None
+        } else {
+            self.take_turn(gate)
+        }
+    }
+
+    /// Returns true for a request of the proxy itself, and for a clean-up behind a client.
+    #[inline]
+    fn skips_turns(&self, request: &Request, gate: Gate) -> bool {
+        let Some(session) = request.session() else {
+            return true;
+        };
+        session.has_hung_up()
+            && gate.has_window
+            && request.has_written()
+            && session.pending() <= 1
+            && !self.backlog.turns.has_pinned_or(session.id)
+    }
+
+    fn take_turn(&mut self, gate: Gate) -> Option<Due> {
+        let (costs, turns) = (&mut self.flow.costs, &mut self.backlog.turns);
+        let Waiting { request, .. } = turns.peek(|Waiting { request, .. }| {
+            let estimate = costs.estimate(&request.raw, gate.now);
+            match request.session().map(|session| session.mean_reply_bytes()) {
+                Some(bytes @ ..=SMALL_REPLY_BYTES) => estimate.at_most(request.raw.len() + bytes),
+                Some(_) | None => estimate,
+            }
+            .weight()
+        })?;
+        let estimate = costs.estimate(&request.raw, gate.now);
+        // The link drops an unwanted request, so that needs no room.
+        let weight = if request.is_unwanted() {
+            0
+        } else if gate.enter(&self.flow, &mut self.company, request, estimate) {
+            estimate.weight()
+        } else {
+            turns.end_turn();
+            return None;
+        };
+        let waiting = turns.pop(weight)?;
+        Some(Due {
+            request: self.backlog.release(waiting, gate.now),
+            estimate: Some(estimate),
+        })
+    }
+
+    /// Returns the backlog to the head of the queue. That must precede any addition at that head.
+    pub(super) fn release_backlog(&mut self) {
+        let waiting = self.backlog.take_if(self.local.now(), |_| true);
+        for request in waiting.into_iter().rev() {
+            self.queue.push_front(request);
+        }
+    }
+}

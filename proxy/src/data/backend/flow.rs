@@ -1,0 +1,114 @@
+//! Decides how much a link may have in flight, and whose request goes next
+//! (`docs/design/0047-turns-at-a-busy-server.md`).
+//!
+//! This module has no I/O and reads no clock. Times are microseconds. [`costs`] predicts what a
+//! request costs, [`window`] limits the sum of those in flight, and [`turns`] orders the others.
+
+mod costs;
+#[cfg(test)]
+mod tests;
+mod turns;
+mod window;
+
+use self::costs::{Cost, Costs, Subject};
+pub(crate) use self::costs::{Estimate, next_word};
+pub(crate) use self::turns::Turns;
+use self::window::Window;
+use super::retry;
+
+/// Asks a server for its clock. Two of them around a request show its execution time.
+pub(super) const CLOCK: &[u8] = b"*1\r\n$4\r\nTIME\r\n";
+
+/// What an expected reply means for the window.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Charge {
+    /// Nothing: it is a mark, a part of a transaction, or a request of the proxy itself.
+    Free,
+    /// It answers a client's request, which occupies `cost` of the window.
+    Request { estimate: Estimate, cost: Cost },
+    /// It answers the [`CLOCK`] before a request.
+    Start,
+    /// It answers the [`CLOCK`] behind that request.
+    Stop,
+}
+
+/// The window of one connection, and what it has learnt about its requests.
+#[derive(Debug, Default)]
+pub(crate) struct Flow {
+    pub costs: Costs,
+    pub window: Window,
+    /// The server's clock before the request that is being timed.
+    started: Option<u64>,
+    /// That request, once it is answered.
+    timed: Option<Subject>,
+}
+
+impl Flow {
+    /// Starts a new link, whose round trip is at most `handshake`. The costs stay.
+    pub fn restart(&mut self, handshake: u64, now: u64) {
+        self.window = Window::new(handshake, now);
+        (self.started, self.timed) = (None, None);
+        self.costs.set_has_clock(true);
+    }
+
+    /// Returns true if the window has room for a request.
+    #[inline]
+    pub const fn admits(&self, estimate: Estimate) -> bool {
+        self.window.admits(estimate.cost)
+    }
+
+    /// Returns true if the next request is to be sent between two [`CLOCK`]s.
+    #[inline]
+    pub fn start_timing(&mut self, estimate: Estimate, now: u64) -> bool {
+        estimate.cost.micros > 0
+            && (self.window.is_busy() || estimate.is_slow())
+            && self
+                .costs
+                .start_timing(estimate, self.window.is_late(), now)
+    }
+
+    /// Records a client's request that is sent now.
+    #[inline]
+    pub fn launch(&mut self, estimate: Estimate) -> Charge {
+        let cost = self.window.launch(estimate.cost);
+        Charge::Request { estimate, cost }
+    }
+
+    /// Handles the next reply. `raw` is its request, or empty if that was abandoned.
+    #[inline]
+    pub fn handle_reply(&mut self, charge: Charge, raw: &[u8], reply: &[u8], now: u64) {
+        match charge {
+            Charge::Free => {}
+            Charge::Request { estimate, cost } => {
+                let bytes = Cost::bytes_of(raw.len(), reply.len());
+                self.window.handle_reply(cost, bytes, now);
+                self.costs.handle_size(estimate, raw, reply.len(), now);
+                if self.started.is_some() {
+                    self.timed = Some(Subject::new(estimate, raw));
+                }
+            }
+            Charge::Start => {
+                self.started = micros_in(reply);
+                self.costs.set_has_clock(!retry::is_unsupported(reply));
+            }
+            Charge::Stop => {
+                let clocks = self.started.take().zip(micros_in(reply));
+                // The server's clock may have stepped back.
+                let took = clocks.and_then(|(started, stopped)| stopped.checked_sub(started));
+                if let Some((subject, took)) = self.timed.take().zip(took) {
+                    self.costs.handle_time(subject, took, now);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the time in a reply to [`CLOCK`].
+fn micros_in(reply: &[u8]) -> Option<u64> {
+    let mut lines = std::str::from_utf8(reply)
+        .ok()?
+        .strip_prefix("*2\r\n")?
+        .lines();
+    let mut number = || lines.nth(1)?.parse::<u64>().ok();
+    number()?.checked_mul(1_000_000)?.checked_add(number()?)
+}

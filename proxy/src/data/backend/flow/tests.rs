@@ -1,0 +1,346 @@
+//! Runs the window and the turns against a simulated server.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use proptest::prelude::*;
+
+use super::{Charge, Flow, Turns, micros_in, next_word};
+use crate::data::request::raw::encode;
+
+const MS: u64 = 1000;
+const STEP: u64 = 100;
+const MB: usize = 1_000_000;
+
+/// A client that sends `pipeline` requests, and the next ones when all are answered.
+#[derive(Clone, Default)]
+struct Client {
+    raw: Bytes,
+    micros: u64,
+    reply: usize,
+    pipeline: usize,
+    /// It sends nothing from this time on.
+    until: u64,
+    /// After this time it drops its requests, and connects again.
+    timeout: u64,
+    session: u64,
+    open: usize,
+    sent_at: u64,
+    /// When each pipeline was sent, and how long it took.
+    waits: Vec<(u64, u64)>,
+}
+
+fn client(line: &str, micros: u64, reply: usize) -> Client {
+    Client {
+        raw: encode(&Vec::from_iter(line.split(' '))),
+        micros,
+        reply,
+        pipeline: 1,
+        until: u64::MAX,
+        timeout: u64::MAX,
+        ..Client::default()
+    }
+}
+
+impl Client {
+    fn batch(self, pipeline: usize) -> Self {
+        Self {
+            pipeline,
+            until: 1,
+            ..self
+        }
+    }
+
+    fn longest_since(&self, time: u64) -> u64 {
+        let waits = self.waits.iter().filter(|(sent, _)| *sent >= time);
+        waits.map(|(_, took)| *took).max().unwrap()
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Sent {
+    client: usize,
+    session: u64,
+}
+
+/// Like Redis, the server runs all that has arrived, and only then sends the replies.
+#[derive(Default)]
+struct World {
+    one_way: u64,
+    bytes_per_ms: u64,
+    /// The server's work for others in each of its rounds.
+    foreign: u64,
+    denies_clock: bool,
+    clients: Vec<Client>,
+    flow: Flow,
+    turns: Turns<Sent>,
+    now: u64,
+    sessions: u64,
+    clocks: usize,
+    arriving: VecDeque<(u64, Charge, Sent)>,
+    /// With the times of the first and the last byte, and the server's clock.
+    returning: VecDeque<([u64; 3], Charge, Sent)>,
+    busy_until: u64,
+    wire_until: u64,
+}
+
+impl World {
+    fn new(clients: impl IntoIterator<Item = Client>) -> Self {
+        Self {
+            one_way: STEP,
+            bytes_per_ms: 1_000_000,
+            clients: Vec::from_iter(clients),
+            ..Self::default()
+        }
+    }
+
+    fn run(mut self, millis: u64) -> Self {
+        let filler = vec![0; MB];
+        self.flow.restart(2 * self.one_way, 0);
+        while self.now < millis * MS {
+            self.receive(&filler);
+            self.ask();
+            self.send();
+            self.execute();
+            self.now += STEP;
+        }
+        self
+    }
+
+    fn ask(&mut self) {
+        for (index, client) in self.clients.iter_mut().enumerate() {
+            if client.open > 0 && self.now - client.sent_at > client.timeout {
+                self.turns.take_if(|sent| sent.client == index);
+                (client.open, client.session) = (0, 0);
+            }
+            if client.open == 0 && self.now < client.until {
+                self.sessions += 1;
+                let session = self.sessions;
+                (client.session, client.open, client.sent_at) =
+                    (session, client.pipeline, self.now);
+                for _ in 0..client.pipeline {
+                    self.turns.push(
+                        session,
+                        Sent {
+                            client: index,
+                            session,
+                        },
+                    );
+                }
+            }
+        }
+    }
+
+    fn send(&mut self) {
+        let (flow, now, before) = (&mut self.flow, self.now, self.arriving.len());
+        let raw = |sent: &Sent| &self.clients[sent.client].raw;
+        flow.window.begin_write(now);
+        while let Some(&sent) = self
+            .turns
+            .peek(|sent| flow.costs.estimate(raw(sent), now).weight())
+        {
+            let estimate = flow.costs.estimate(raw(&sent), now);
+            if !flow.admits(estimate) {
+                self.turns.end_turn();
+                break;
+            }
+            self.turns.pop(estimate.weight());
+            let is_timed = flow.start_timing(estimate, now);
+            self.clocks += usize::from(is_timed);
+            let charges = [Charge::Start, flow.launch(estimate), Charge::Stop];
+            for charge in &charges[if is_timed { 0..3 } else { 1..2 }] {
+                self.arriving.push_back((now + self.one_way, *charge, sent));
+            }
+        }
+        if self.arriving.len() > before {
+            flow.window
+                .end_write(before + self.returning.len() == 0, now);
+        }
+    }
+
+    fn execute(&mut self) {
+        if self.now < self.busy_until {
+            return;
+        }
+        let (mut clock, mut done) = (self.now + self.foreign, Vec::new());
+        while let Some((_, charge, sent)) = self.arriving.pop_front_if(|(at, ..)| *at <= self.now) {
+            let count = u64::from(matches!(charge, Charge::Request { .. }));
+            let client = &self.clients[sent.client];
+            clock += count * client.micros;
+            done.push((clock, count * client.reply as u64, charge, sent));
+        }
+        self.busy_until = clock;
+        for (clock, bytes, charge, sent) in done {
+            let first = self.wire_until.max(self.busy_until + self.one_way);
+            self.wire_until = first + bytes * MS / self.bytes_per_ms;
+            self.returning
+                .push_back(([first, self.wire_until, clock], charge, sent));
+        }
+    }
+
+    fn receive(&mut self, filler: &[u8]) {
+        let now = self.now;
+        if self
+            .returning
+            .front()
+            .is_some_and(|([first, ..], ..)| *first <= now)
+        {
+            self.flow.window.handle_input(now);
+        }
+        while let Some(([.., clock], charge, sent)) = self
+            .returning
+            .pop_front_if(|([_, last, _], ..)| *last <= now)
+        {
+            if !matches!(charge, Charge::Request { .. }) {
+                let time = encode(&[clock / 1_000_000, clock % 1_000_000].map(|it| it.to_string()));
+                let reply = if self.denies_clock {
+                    b"-NOPERM time\r\n"
+                } else {
+                    &time[..]
+                };
+                self.flow.handle_reply(charge, &[], reply, now);
+                continue;
+            }
+            let client = &mut self.clients[sent.client];
+            self.flow
+                .handle_reply(charge, &client.raw, &filler[..client.reply], now);
+            if client.session == sent.session {
+                client.open -= 1;
+                if client.open == 0 {
+                    client.waits.push((client.sent_at, now - client.sent_at));
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_batch_of_slow_commands_delays_a_neighbour_by_its_first_burst_at_most() {
+    for micros in [300, 2500, 50_000] {
+        let batch = client("SINTER a b", micros, 4).batch((4000 * MS / micros) as usize);
+        let world =
+            World::new([batch, client("GET k", 1, 9), client("HGETALL h", 5, 90)]).run(5000);
+        assert!(world.clients[0].longest_since(0) < 4400 * MS, "{micros}");
+        for neighbour in &world.clients[1..] {
+            assert!(
+                neighbour.longest_since(0) < 50 * micros + 20 * MS,
+                "{micros}"
+            );
+            assert!(
+                neighbour.longest_since(3000 * MS) < 3 * micros + 25 * MS,
+                "{micros}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_hot_key_leaves_room_for_others_and_no_work_behind() {
+    for hot in [client("GET hot", 100, MB), client("SUNION hot", 80 * MS, 9)] {
+        let spike = Client {
+            until: 7000 * MS,
+            timeout: 1000 * MS,
+            ..hot
+        };
+        let mut world = World::new([client("GET k", 1, 9)].into_iter().chain(vec![spike; 40]));
+        world.bytes_per_ms = 12_500;
+        let neighbour = &world.run(9000).clients[0];
+        assert!(neighbour.longest_since(3500 * MS) < 350 * MS);
+        assert!(neighbour.longest_since(8300 * MS) < MS);
+    }
+}
+
+#[test]
+fn clients_that_always_look_new_do_not_starve_a_heavier_one() {
+    let crowd = vec![client("SINTER a b", 2000, 4); 40];
+    let old = client("SUNION c d", 50 * MS, 4).batch(4);
+    let world = World::new([old].into_iter().chain(crowd)).run(3000);
+    assert_eq!(world.clients[0].waits.len(), 1);
+}
+
+#[test]
+fn distance_does_not_slow_a_pipeline_down() {
+    for (load, alone) in [
+        (client("SET k v", 1, 5).batch(1000), 21 * MS),
+        (client("GET k", 1, 100_000).batch(5000), 520 * MS),
+        (client("SINTER a b", 300, 4).batch(5000), 1520 * MS),
+    ] {
+        let mut world = World::new([load]);
+        world.one_way = 10 * MS;
+        assert!(
+            world.run(2000).clients[0].longest_since(0) <= alone * 115 / 100,
+            "{alone}"
+        );
+    }
+}
+
+#[test]
+fn work_for_other_proxies_does_not_shrink_the_window() {
+    for denies_clock in [false, true] {
+        let mut world = World::new(vec![client("EVALSHA f 1 k", 10, 9); 200]);
+        (world.foreign, world.denies_clock) = (100 * MS, denies_clock);
+        for client in world.run(2000).clients {
+            assert!(client.longest_since(1000 * MS) < 210 * MS);
+        }
+    }
+}
+
+#[test]
+fn ordinary_requests_are_not_timed() {
+    let clients = [client("HGETALL h", 5, 90), client("GET k", 1, 9).batch(50)];
+    assert_eq!(World::new(clients).run(100).clocks, 0);
+}
+
+#[test]
+fn an_idle_link_loses_its_large_window() {
+    let mut world = World::new([client("SET k v", 1, 5).batch(30_000)]).run(1500);
+    world.clients[0].until = u64::MAX;
+    world.ask();
+    world.send();
+    assert!((64..200).contains(&world.arriving.len()));
+}
+
+proptest! {
+    #[test]
+    fn words_and_clocks_are_read_from_any_bytes(words in prop::collection::vec("[0-9$*\r\n]{0,24}", 2..4)) {
+        let raw = encode(&words);
+        let (first, rest) = next_word(&raw);
+        prop_assert_eq!([first, next_word(rest).0], [0, 1].map(|n| words[n].as_bytes()));
+        prop_assert!(next_word(first).0.len() <= first.len());
+        prop_assert!(micros_in(&raw).is_none() || words.len() == 2);
+    }
+
+    /// Each step is a kind of operation, a session and a weight.
+    #[test]
+    fn no_entry_is_lost_or_overtakes_its_session_or_a_pinned_one(
+        steps in prop::collection::vec((0..9, 0..5_u64, 1..3_000_000_u64), 0..200),
+    ) {
+        let (mut turns, mut waiting) = (Turns::default(), BTreeMap::new());
+        let drain = std::iter::repeat_n((8, 0, 0), steps.len());
+        for (number, (operation, session, weight)) in steps.into_iter().chain(drain).enumerate() {
+            match operation {
+                0..4 => {
+                    turns.push(session, (number, weight));
+                    waiting.insert(number, (session, false));
+                }
+                4 => {
+                    turns.pin(session, |_| true);
+                    waiting.values_mut().for_each(|(owner, is_pinned)| *is_pinned |= *owner == session);
+                }
+                5 => {
+                    let taken = turns.take_if(|(number, _)| number % 7 == 0);
+                    let expected = waiting.extract_if(.., |number, _| number % 7 == 0);
+                    prop_assert!(taken.iter().map(|it| it.0).eq(expected.map(|it| it.0)));
+                }
+                _ => if let Some(&(next, weight)) = turns.peek(|(_, weight)| *weight) {
+                    prop_assert_eq!(turns.pop(weight), Some((next, weight)));
+                    let (session, _) = waiting.remove(&next).unwrap();
+                    let mut older = waiting.range(..next).map(|(_, entry)| *entry);
+                    prop_assert!(older.all(|(owner, is_pinned)| owner != session && !is_pinned));
+                }
+            }
+            prop_assert_eq!(turns.len(), waiting.len());
+        }
+        prop_assert!(turns.is_empty());
+    }
+}

@@ -1,0 +1,281 @@
+//! Orders the requests that wait for the window, so that sessions take turns.
+//!
+//! Each session has a *line*, whose order never changes. A line is due when a virtual clock has
+//! advanced by the weight of its turn, and the one that is due first goes next. So a light request
+//! overtakes heavy ones, but not permanently: each turn advances that clock.
+//!
+//! An entry can be *pinned*. No entry that has arrived after it overtakes it.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+
+use slotmap::{DefaultKey as LineKey, SlotMap};
+
+/// The weight after which a turn ends.
+const TURN_WEIGHT: u64 = 2_000_000;
+/// Lines with heavier turns than this go in the order of their arrival.
+const WEIGHT_MAX: u64 = 8 * TURN_WEIGHT;
+
+#[derive(Debug)]
+struct Entry<T> {
+    /// Its number in the order of arrival, from 1.
+    arrival: u64,
+    item: T,
+}
+
+#[derive(Debug)]
+struct Line<T> {
+    session: u64,
+    /// Never empty.
+    entries: VecDeque<Entry<T>>,
+    /// The virtual time at which it began to wait.
+    began: u64,
+    /// The expected weight of its turn.
+    weight: u64,
+    /// The arrival of its last pinned entry, or 0.
+    pinned_to: u64,
+}
+
+impl<T> Line<T> {
+    fn arrival(&self) -> u64 {
+        self.entries.front().map_or(u64::MAX, |entry| entry.arrival)
+    }
+
+    fn is_pinned(&self) -> bool {
+        self.arrival() <= self.pinned_to
+    }
+
+    fn rank(&self) -> Rank {
+        Rank {
+            due: self.began + self.weight,
+            arrival: self.arrival(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    due: u64,
+    arrival: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Turn {
+    line: LineKey,
+    /// The weight that it has had.
+    served: u64,
+}
+
+/// The waiting entries of all sessions. Each line is in `turn`, in `ranked` or in `pinned`.
+#[derive(Debug)]
+pub(crate) struct Turns<T> {
+    lines: SlotMap<LineKey, Line<T>>,
+    by_session: HashMap<u64, LineKey>,
+    /// The line of the last entry. A pipeline needs no further lookup.
+    last: LineKey,
+    turn: Option<Turn>,
+    ranked: BTreeMap<Rank, LineKey>,
+    /// The lines with a pinned entry, by the arrival of their first entry.
+    pinned: BTreeMap<u64, LineKey>,
+    clock: u64,
+    arrivals: u64,
+    len: usize,
+}
+
+impl<T> Default for Turns<T> {
+    fn default() -> Self {
+        Self {
+            lines: SlotMap::new(),
+            by_session: HashMap::new(),
+            last: LineKey::default(),
+            turn: None,
+            ranked: BTreeMap::new(),
+            pinned: BTreeMap::new(),
+            clock: 0,
+            arrivals: 0,
+            len: 0,
+        }
+    }
+}
+
+impl<T> Turns<T> {
+    pub const fn len(&self) -> usize {
+        self.len
+    }
+
+    pub const fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Returns true if a new entry of this session would have to follow another one.
+    pub fn has_pinned_or(&self, session: u64) -> bool {
+        let is_pinned = |turn: Turn| self.lines[turn.line].is_pinned();
+        self.by_session.contains_key(&session)
+            || !self.pinned.is_empty()
+            || self.turn.is_some_and(is_pinned)
+    }
+
+    /// Iterates over all entries, session by session.
+    pub fn iter(&self) -> impl Iterator<Item = &T> {
+        let entries = self.lines.values().flat_map(|line| &line.entries);
+        entries.map(|entry| &entry.item)
+    }
+
+    /// Iterates over the first entry of each session, with the number of its entries.
+    pub fn heads(&self) -> impl Iterator<Item = (&T, usize)> {
+        let lines = self.lines.values();
+        lines.filter_map(|line| Some((&line.entries.front()?.item, line.entries.len())))
+    }
+
+    /// Appends an entry to the line of its session.
+    #[inline]
+    pub fn push(&mut self, session: u64, item: T) {
+        self.arrivals += 1;
+        self.len += 1;
+        let entry = Entry {
+            arrival: self.arrivals,
+            item,
+        };
+        match self
+            .lines
+            .get_mut(self.last)
+            .filter(|line| line.session == session)
+        {
+            Some(line) => line.entries.push_back(entry),
+            None => self.push_to_other(session, entry),
+        }
+    }
+
+    fn push_to_other(&mut self, session: u64, entry: Entry<T>) {
+        if let Some(&key) = self.by_session.get(&session) {
+            self.last = key;
+            return self.lines[key].entries.push_back(entry);
+        }
+        self.last = self.lines.insert(Line {
+            session,
+            entries: VecDeque::from([entry]),
+            began: self.clock,
+            weight: 0,
+            pinned_to: 0,
+        });
+        self.by_session.insert(session, self.last);
+        self.list(self.last);
+    }
+
+    /// Pins the entries of a session up to the last one for which `test` holds.
+    pub fn pin(&mut self, session: u64, test: impl Fn(&T) -> bool) {
+        self.end_turn();
+        let Some(&key) = self.by_session.get(&session) else {
+            return;
+        };
+        self.unlist(key);
+        let line = &mut self.lines[key];
+        let last = line.entries.iter().rfind(|entry| test(&entry.item));
+        line.pinned_to = line.pinned_to.max(last.map_or(0, |entry| entry.arrival));
+        self.list(key);
+    }
+
+    /// Returns the entry that goes next. Either [`Self::pop`] or [`Self::end_turn`] must follow.
+    #[inline]
+    pub fn peek(&mut self, weigh: impl FnMut(&T) -> u64) -> Option<&T> {
+        if self.turn.is_none() || !self.pinned.is_empty() {
+            self.begin_turn(weigh);
+        }
+        Some(&self.lines[self.turn?.line].entries.front()?.item)
+    }
+
+    fn begin_turn(&mut self, mut weigh: impl FnMut(&T) -> u64) {
+        self.end_turn();
+        // A line is weighed when it comes first, because estimates change while it waits.
+        while let Some((_, &key)) = self.ranked.first_key_value() {
+            let line = &mut self.lines[key];
+            let weight = weigh(&line.entries[0].item).min(WEIGHT_MAX);
+            if weight <= line.weight {
+                break;
+            }
+            line.weight = weight;
+            self.ranked.pop_first();
+            self.list(key);
+        }
+        let firsts = [self.ranked.values().next(), self.pinned.values().next()];
+        let next = firsts.into_iter().flatten().copied();
+        if let Some(line) = next.min_by_key(|key| self.lines[*key].arrival()) {
+            self.unlist(line);
+            self.turn = Some(Turn { line, served: 0 });
+        }
+    }
+
+    /// Removes the entry that [`Self::peek`] has returned, and charges its session.
+    #[inline]
+    pub fn pop(&mut self, weight: u64) -> Option<T> {
+        let turn = self.turn.as_mut()?;
+        let line = &mut self.lines[turn.line];
+        let entry = line.entries.pop_front()?;
+        turn.served += weight;
+        self.len -= 1;
+        if turn.served >= TURN_WEIGHT || line.entries.is_empty() {
+            self.end_turn();
+        }
+        Some(entry.item)
+    }
+
+    /// Ends the present turn, so that a session that arrives meanwhile need not wait for it.
+    pub fn end_turn(&mut self) {
+        let Some(Turn { line: key, served }) = self.turn.take() else {
+            return;
+        };
+        if served > 0 {
+            // A heavy turn counts as an ordinary one. Otherwise the other heavy lines would become
+            // due together, and a light request would wait for them all.
+            self.clock += served.min(TURN_WEIGHT).div_ceil(self.lines.len() as u64);
+            let line = &mut self.lines[key];
+            (line.began, line.weight) = (self.clock, served.min(WEIGHT_MAX));
+        }
+        self.list(key);
+    }
+
+    /// Removes the entries for which `test` holds, and returns them in the order of their arrival.
+    pub fn take_if(&mut self, test: impl Fn(&T) -> bool) -> Vec<T> {
+        self.end_turn();
+        let mut taken = Vec::new();
+        let is_affected = |line: &Line<T>| line.entries.iter().any(|entry| test(&entry.item));
+        let affected = self.lines.iter().filter(|(_, line)| is_affected(line));
+        for key in Vec::from_iter(affected.map(|(key, _)| key)) {
+            self.unlist(key);
+            let entries = &mut self.lines[key].entries;
+            let (gone, kept): (VecDeque<_>, _) =
+                entries.drain(..).partition(|entry| test(&entry.item));
+            *entries = kept;
+            taken.extend(gone);
+            self.list(key);
+        }
+        self.len -= taken.len();
+        taken.sort_by_key(|entry| entry.arrival);
+        taken.into_iter().map(|entry| entry.item).collect()
+    }
+
+    /// Lets a line wait, or removes it if it is empty.
+    fn list(&mut self, key: LineKey) {
+        let line = &self.lines[key];
+        if line.entries.is_empty() {
+            self.by_session.remove(&line.session);
+            self.lines.remove(key);
+        } else if line.is_pinned() {
+            self.pinned.insert(line.arrival(), key);
+        } else {
+            self.ranked.insert(line.rank(), key);
+        }
+    }
+
+    fn unlist(&mut self, key: LineKey) {
+        let line = &self.lines[key];
+        let listed = match line.is_pinned() {
+            true => self.pinned.remove(&line.arrival()),
+            false => self.ranked.remove(&line.rank()),
+        };
+        debug_assert_eq!(
+            listed,
+            Some(key),
+            "a line changes only while it is not listed"
+        );
+    }
+}

@@ -1,0 +1,241 @@
+//! Clients that share one link to a busy server. The simulation in `flow` tests the delays.
+
+use std::io::copy;
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::mpsc;
+use std::thread::{sleep, spawn};
+use std::time::Duration;
+
+use codis_bed::process::Signal;
+use codis_core::units::ByteSize;
+use codis_proxy::settings::{Config, Settings};
+use socket2::{SockFilter, SockRef};
+
+use crate::harness::{Client, Fixture, Server, Text, key_on, patient, slot, spread, wait_for};
+
+/// Longer than a proxy waits for a client that has closed.
+const DELAY: Duration = Duration::from_millis(900);
+/// Takes about a millisecond, and counts its runs.
+const SLOW: [&str; 4] = [
+    "EVAL",
+    "for i = 1, 2e5 do end return redis.call('INCR', KEYS[1])",
+    "1",
+    "runs",
+];
+
+/// Starts a proxy with one worker, so that all clients share its links.
+fn start(config: impl Into<Config>, servers: &[&Server]) -> Fixture {
+    let fixture = Fixture::with_workers(config.into(), 1);
+    fixture.fill(&spread(servers, 0)).unwrap();
+    fixture.put("start").unwrap();
+    // On a busy machine, one exchange may show a long round trip, which widens the window.
+    let mut client = fixture.client();
+    (0..20).for_each(|_| drop(client.run(&["EXISTS", &key_on(0, 2, 0)])));
+    fixture
+}
+
+/// Sends a pipeline on a new connection, and returns when the proxy has read it.
+fn sent(fixture: &Fixture, words: &[&str], count: usize) -> Client {
+    let (before, mut client, mut raw) = (fixture.stats().ops.total, fixture.client(), Vec::new());
+    codis_core::resp::encode_command(&mut raw, words);
+    client.send_raw(&raw.repeat(count));
+    wait_for("it is read", || {
+        (fixture.stats().ops.total - before) as usize >= count
+    });
+    client
+}
+
+/// Sends a request together with the end of the stream, however busy the machine is.
+fn sent_and_closed(fixture: &Fixture, words: &[&str]) -> Client {
+    let mut client = fixture.client();
+    SockRef::from(&client.stream).set_tcp_cork(true).unwrap();
+    client.send(words);
+    client.stream.shutdown(Shutdown::Write).unwrap();
+    client
+}
+
+/// Freezes a server, and waits until the proxy sends it nothing more.
+fn stall(fixture: &Fixture, server: &Server) -> Client {
+    server.signal(Signal::STOP);
+    let client = sent(fixture, &["GET", &key_on(0, 2, 0)], 1);
+    wait_for("the link is silent", || {
+        let links = fixture.proxy().control.shared.ports[0].links();
+        links.iter().any(|link| link.failure().is_some())
+    });
+    client
+}
+
+#[codis_bed::test]
+fn a_neighbour_overtakes_a_batch_unless_the_window_is_off() {
+    for has_window in [true, false] {
+        let (server, mut config) = (Server::start(&[]), Config::from(patient()));
+        config.backend_window = has_window;
+        let fixture = start(config, &[&server]);
+        let _first = stall(&fixture, &server);
+        let mut batch = sent(&fixture, &SLOW, 600);
+        let mut neighbour = sent(&fixture, &["INCRBY", "runs", "0"], 1);
+        server.signal(Signal::CONT);
+        assert_eq!(neighbour.read().text() != "600", has_window);
+        (1..=600).for_each(|run| assert_eq!(batch.read().text(), run.to_string()));
+        let commands = server.client().text(&["INFO", "commandstats"]);
+        assert_eq!(commands.contains("cmdstat_time"), has_window);
+    }
+}
+
+#[codis_bed::test]
+fn a_client_that_reconnects_does_not_overtake_its_own_write() {
+    let server = Server::start(&[]);
+    let fixture = start(patient(), &[&server]);
+    for timeout in [0, 50, 100, 400] {
+        server.signal(Signal::STOP);
+        let mut batch = sent(&fixture, &SLOW, 300);
+        // It is much heavier than the next write, which would therefore go first.
+        let old = sent(&fixture, &["SET", "k", &"old".repeat(20_000)], 3);
+        let mut other = sent(&fixture, &["SET", "other", "v"], 900);
+        sleep(Duration::from_millis(timeout));
+        drop(old);
+        let mut new = sent(&fixture, &["SET", "k", "new"], 1);
+        server.signal(Signal::CONT);
+        (0..300).for_each(|_| drop(batch.read()));
+        (0..900).for_each(|_| drop(other.read()));
+        assert_eq!([new.read().text(), new.text(&["STRLEN", "k"])], ["OK", "3"]);
+    }
+}
+
+#[codis_bed::test]
+fn clients_that_give_up_free_their_places_and_leave_no_work_for_the_next_master() {
+    let [frozen, healthy, next] = [(); 3].map(|()| Server::start(&[]));
+    let settings = Settings {
+        proxy_max_clients: 12,
+        ..patient()
+    };
+    let (fixture, key) = (start(settings, &[&frozen, &healthy]), key_on(0, 2, 0));
+    frozen.signal(Signal::STOP);
+    for words in [
+        &["STRLEN", &key][..],
+        &["KEYS", "*"],
+        &["MGET", &key, "b"],
+        &["INCR", &key],
+    ] {
+        let _clients = [(); 6].map(|()| sent(&fixture, words, 1));
+        sleep(Duration::from_millis(100));
+    }
+    assert_eq!(fixture.client().text(&["INCR", &key_on(1, 2, 0)]), "1");
+    sleep(DELAY);
+    fixture.fill(&spread(&[&next, &healthy], 1)).unwrap();
+    wait_for("all have ended", || fixture.stats().sessions.alive == 0);
+    let commands = next.client().text(&["INFO", "commandstats"]);
+    for name in ["strlen", "keys", "scan", "get", "incr"] {
+        assert!(!commands.contains(&format!("{name}:")), "{commands}");
+    }
+}
+
+#[codis_bed::test]
+fn a_write_that_is_sent_and_closed_at_once_runs_only_at_a_busy_master_and_within_the_hold() {
+    for (is_replaced, hold_bytes, list) in
+        [(false, 1000, "0 1 2"), (false, 40, "0 1"), (true, 1000, "")]
+    {
+        let [busy, next] = [(); 2].map(|()| Server::start(&[]));
+        let settings = Settings {
+            ha_hold_bytes: ByteSize::from_bytes(hold_bytes),
+            ..patient()
+        };
+        let fixture = start(settings, &[&busy]);
+        let _first = stall(&fixture, &busy);
+        for value in ["0", "1", "2"] {
+            let before = fixture.stats().ops.total;
+            sent_and_closed(&fixture, &["RPUSH", "l", value]);
+            wait_for("it is read", || fixture.stats().ops.total > before);
+        }
+        let mut reader = sent_and_closed(&fixture, &["LRANGE", "l", "0", "-1"]);
+        sleep(DELAY);
+        if is_replaced {
+            fixture.fill(&spread(&[&next], 1)).unwrap();
+        }
+        busy.signal(Signal::CONT);
+        assert_eq!(reader.read().text(), list);
+    }
+}
+
+#[codis_bed::test]
+fn a_read_that_closes_the_link_is_repeated_without_the_requests_of_others() {
+    let server = Server::start(&[]);
+    server.run(&["SETRANGE", "big", "2000000", "x"]);
+    server.run(&[
+        "CONFIG",
+        "SET",
+        "client-output-buffer-limit",
+        "normal 1mb 0 0",
+    ]);
+    let fixture = start(patient(), &[&server]);
+    for round in 0..2 {
+        server.signal(Signal::STOP);
+        let mut culprit = sent(&fixture, &["GET", "big"], 1);
+        // The first attempt is unsuspected, so only a stall keeps the writes away from it.
+        let bystander = (round == 0).then(|| stall(&fixture, &server));
+        let mut writer = sent(&fixture, &["INCR", "n"], 10);
+        server.signal(Signal::CONT);
+        assert!(culprit.read().text().contains("client-output-buffer-limit"));
+        assert!(bystander.is_none_or(|mut client| client.read().text() == "(nil)"));
+        (1..=10).for_each(|n| assert_eq!(writer.read().text(), (10 * round + n).to_string()));
+    }
+    server.run(&[
+        "CONFIG",
+        "SET",
+        "client-output-buffer-limit",
+        "normal 0 0 0",
+    ]);
+    assert_eq!(fixture.client().text(&["GET", "big"]).len(), 2_000_001);
+}
+
+#[codis_bed::test]
+fn a_link_is_replaced_if_only_new_connections_work_but_survives_a_partition() {
+    /// A socket filter that accepts no byte of any packet.
+    const DROP_ALL: [SockFilter; 1] = [SockFilter::new(6, 0, 0, 0)];
+    let (server, listener) = (
+        Server::start(&[]),
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    let (addr, target) = (listener.local_addr().unwrap().to_string(), server.addr());
+    let ((sender, links), gate) = (mpsc::channel(), listener.try_clone().unwrap());
+    spawn(move || {
+        for near in listener.incoming().flatten() {
+            let Ok(far) = TcpStream::connect(&target) else {
+                return;
+            };
+            for pair in [[&near, &far], [&far, &near]] {
+                let [mut from, mut to] = pair.map(|stream| stream.try_clone().unwrap());
+                spawn(move || copy(&mut from, &mut to));
+            }
+            let _ = sender.send(near);
+        }
+    });
+    let settings = Settings {
+        backend_recv_timeout: codis_core::units::TimeSpan::from_secs(0),
+        ..patient()
+    };
+    let fixture = Fixture::serving(
+        settings,
+        &Vec::from_iter((0..1024).map(|id| slot(id, 1, &addr, 0))),
+    );
+    let mut client = fixture.client();
+    assert_eq!(client.text(&["INCR", "n"]), "1");
+    let links = Vec::from_iter(links.iter().take(1).chain(links.try_iter()));
+    let all = || {
+        links
+            .iter()
+            .map(SockRef::from)
+            .chain([SockRef::from(&gate)])
+    };
+
+    all().for_each(|socket| socket.attach_filter(&DROP_ALL).unwrap());
+    client.send(&["INCR", "n"]);
+    sleep(Duration::from_secs(4));
+    all().for_each(|socket| socket.detach_filter().unwrap());
+    assert_eq!(client.read().text(), "2");
+
+    all()
+        .take(links.len())
+        .for_each(|socket| socket.attach_filter(&DROP_ALL).unwrap());
+    assert_eq!(client.text(&["GET", "n"]), "2");
+}
