@@ -36,7 +36,7 @@ groups:
           summary: 'Master {{ $labels.server }} of group {{ $labels.group }} of {{ $labels.product }} does not answer, and no replica has replaced it.'
           description: >-
             Requests for the slots of this group fail. `codis-admin status` says why there is no
-            failover. Start the server, or promote a replica with
+            failover, and whether the server is only blocked. If it is down, start it, or promote a replica with
             `codis-admin group promote {{ $labels.group }} REPLICA --force`.
 
       - alert: CodisSecondFault
@@ -297,6 +297,19 @@ groups:
           description: >-
             Slowness starts no failover. `codis-admin status` shows the cause, and how to take the process
             out without a loss.
+
+      - alert: CodisGroupOverloaded
+        # A busy master that delays no client is only a notice.
+        expr: |
+          max by (product, object) (codis_dashboard_finding{code="group-overloaded", severity!="info"})
+        for: 30s
+        keep_firing_for: 1m
+        labels: {severity: warn}
+        annotations:
+          summary: '{{ $labels.object }} of {{ $labels.product }} is overloaded.'
+          description: >-
+            Its clients wait for each other. `codis-admin status` names the client and its command.
+            `codis-admin keys hot` and `codis-admin client list` rank the keys and the clients.
 
       - alert: CodisNoSpare
         expr: max by (product) (codis_dashboard_finding{code="no-spare"})

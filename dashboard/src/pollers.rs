@@ -8,6 +8,7 @@ mod commands;
 pub(crate) mod coordinators;
 mod delays;
 mod followed;
+mod kernel;
 mod losses;
 mod sentinels;
 mod servers;

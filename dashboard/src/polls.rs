@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use codis_core::api::{ProxyReport, ProxyStats, SentinelStats, ServerStats};
+use codis_core::api::{Overload, ProxyReport, ProxyStats, SentinelStats, ServerStats};
 use codis_core::findings::{CheckedCertificate, LostWrites};
 use codis_core::series::Commands;
 use codis_core::sickness::Sickness;
@@ -82,6 +82,8 @@ pub(crate) struct Notes {
     /// The servers whose pending sync action an operator has forced. The next leader does not know
     /// them, and checks those actions like any other.
     pub(crate) forced_syncs: BTreeSet<String>,
+    /// Overloads and blocked servers.
+    pub(crate) probes: codis_core::findings::Probes,
 }
 
 impl Polls {
@@ -105,6 +107,8 @@ impl Polls {
         self.names.retain(|addr| servers.contains(addr));
         held(&self.lacking).retain(|addr, _| servers.contains(addr.as_str()));
         held(&self.proxies).retain(|token| cluster.proxy(token).is_ok());
+        let is_registered = |token: &String, _: &mut _| cluster.proxy(token).is_ok();
+        self.notes().probes.overloads.retain(is_registered);
         let sentinels = &cluster.sentinel().servers;
         held(&self.sentinels).retain(|addr| sentinels.iter().any(|known| known == addr));
         held(&self.asked).retain(|addr, _| sentinels.contains(addr));
@@ -218,6 +222,15 @@ impl Polls {
     /// Stores the outcome of a proxy's poll.
     pub fn handle_proxy(&self, token: &str, outcome: Outcome<ProxyStats>) {
         held(&self.proxies).insert(token, outcome, unixtime());
+    }
+
+    /// Stores the overloads that a proxy reports; `None` if it does not detect them.
+    pub(crate) fn set_overloads(&self, token: &str, overloads: Option<Vec<Overload>>) {
+        let all = &mut self.notes().probes.overloads;
+        match overloads {
+            Some(overloads) => all.insert(token.to_owned(), overloads),
+            None => all.remove(token),
+        };
     }
 
     /// By sentinel address.

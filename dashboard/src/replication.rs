@@ -39,6 +39,11 @@ pub(crate) fn usage(context: &Context) -> Vec<(String, Usage)> {
     machine(context).usage()
 }
 
+/// Returns the output buffer limit of normal clients, for each server that has one.
+pub(crate) fn reply_limits(context: &Context) -> BTreeMap<String, String> {
+    machine(context).reply_limits()
+}
+
 /// Returns what is wrong with the disk of a server.
 pub(crate) fn sickness(context: &Context, addr: &str) -> Option<Sickness> {
     machine(context).sickness(addr)
@@ -134,7 +139,7 @@ async fn apply(context: &Context, addr: &str) -> Result<(), Error> {
 }
 
 /// Reads all settings in one round trip, since a server may be far away.
-async fn read(context: &Context, peer: &mut Peer) -> Result<(), Error> {
+pub(crate) async fn read(context: &Context, peer: &mut Peer) -> Result<(), Error> {
     let get = |name| {
         let mut peer = peer.clone();
         async move {

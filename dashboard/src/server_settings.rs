@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use codis_core::findings::SettingDiffers;
 use codis_core::server_settings::{
-    FILE_SETTINGS, Invalid, NOTE_SETTING, Setting, Values, argument, parameter, parse, reported,
+    FILE_SETTINGS, Invalid, NORMAL_LIMIT, NOTE_SETTING, Setting, Values, argument, parameter,
+    parse, reported,
 };
 use codis_runtime::beat;
 use codis_runtime::peer::{Error, Peer};
@@ -25,7 +26,7 @@ use crate::context::Context;
 use crate::failure::Failure;
 use crate::identities::setting;
 use crate::state::Audit;
-use crate::{orders, servers};
+use crate::{orders, replication, servers};
 
 /// How often the records and the polls are checked for a reason to read a group's settings.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -113,7 +114,21 @@ pub async fn set(
     is_forced: bool,
 ) -> Result<Vec<String>, Failure> {
     let mut warnings = Vec::new();
-    for (name, value) in parse(name, value).map_err(invalid)? {
+    let values = parse(name, value).map_err(invalid)?;
+    let stored = context
+        .state
+        .cluster()
+        .server_settings()
+        .of_group(group.unwrap_or(0));
+    for (name, value) in &values {
+        // A tool may repeat a value that an operator has forced.
+        let is_accepted = is_forced || stored.get(name) == Some(value);
+        if let Some(risk) = rules::warning(name, value).filter(|_| !is_accepted) {
+            let text = format!("nothing was changed, because {risk}; --force accepts that");
+            return Err(Failure::new(text));
+        }
+    }
+    for (name, value) in values {
         let name = Setting::find(&name).map_err(invalid)?.name;
         warnings.extend(set_one(context, audit.clone(), (group, name, value), is_forced).await?);
     }
@@ -416,6 +431,10 @@ async fn configure(
         .arg(parameter(name))
         .arg(argument(name, value));
     let set = orders::give::<Value>(context, audit, peer, &command).await;
+    if name == NORMAL_LIMIT {
+        // The status reports this limit. After a failure, the periodic reading finds it.
+        let _ = replication::read(context, peer).await;
+    }
     set.map(drop).map_err(|error| error.to_string())
 }
 

@@ -134,7 +134,9 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
         settings: &context.polls.setting_differences(),
         certificates: &context.polls.certificates(),
     };
-    let verdict = judge.judge(stats, &facts);
+    let mut probes = notes.probes;
+    probes.reply_limits = replication::reply_limits(context);
+    let verdict = judge.judge_with(stats, &facts, &probes);
     (stats.findings, stats.problems) = (Some(verdict.findings), verdict.problems);
 }
 

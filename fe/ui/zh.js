@@ -391,6 +391,8 @@ export const ZH = {
   "Server settings": "服务器配置",
   "None: the servers use their files.": "无：服务器使用各自的配置文件。",
   "Proxy {proxy} is missing: {why}": "缺少 Proxy {proxy}：{why}",
+  "Deleting a key with so many elements blocks its server, unless it frees memory in the background:": "删除元素如此多的 Key 会阻塞实例，除非实例在后台释放内存：",
+  "Most bytes: {key}": "流量最大的 Key：{key}",
   "Hottest key: {key}": "最热的 Key：{key}",
   "Set {b} to {c}": "把 {b} 设为 {c}",
   "Set {b} to {c} in group {a}": "把 Group {a} 的 {b} 设为 {c}",

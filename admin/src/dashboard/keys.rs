@@ -17,6 +17,16 @@ use crate::progress::Bar;
 const POLL: Duration = Duration::from_millis(250);
 /// How often the progress is printed when there is no bar.
 const NOTE_EVERY: Duration = Duration::from_secs(5);
+/// Freeing this many elements blocks a server for tens of milliseconds.
+const SLOW_TO_FREE: u64 = 100_000;
+const FREE_LAZILY: &str = "
+Deleting a key with so many elements blocks its server, and can cause a failover. Use UNLINK, or
+make sure that the servers free memory in the background:
+  codis-admin server set lazyfree-lazy-user-del yes
+  codis-admin server set lazyfree-lazy-server-del yes
+  codis-admin server set lazyfree-lazy-expire yes
+  codis-admin server set lazyfree-lazy-user-flush yes
+";
 
 pub async fn run(dashboard: &Dashboard, command: &KeysCommand) -> anyhow::Result<Answer> {
     match command {
@@ -92,6 +102,12 @@ pub async fn name_hottest(dashboard: &Dashboard, findings: &mut [Finding]) {
         if let Some(it) = hot.by_requests.first() {
             let (key, db, rate) = (name(&it.key, it.is_truncated), it.db, it.requests);
             finding.detail = format!("hottest key: {key} (database {db}, {rate:.0} requests/s)");
+            // A large value fills the network with few requests.
+            if let Some(large) = hot.by_bytes.first().filter(|large| large.key != it.key) {
+                let (key, db) = (name(&large.key, large.is_truncated), large.db);
+                let rate = bytes(large.bytes as u64);
+                finding.detail += &format!("; most bytes: {key} (database {db}, {rate}/s)");
+            }
         }
     }
 }
@@ -125,7 +141,10 @@ async fn big(dashboard: &Dashboard, command: &Big) -> anyhow::Result<Answer> {
     big.by_elements.truncate(command.limit);
     let (memory, elements) = (key_table(&big.by_memory), key_table(&big.by_elements));
     let scanned = big.scanned;
-    let text = format!("Most memory among {scanned} keys\n{memory}\nMost elements\n{elements}");
+    let mut text = format!("Most memory among {scanned} keys\n{memory}\nMost elements\n{elements}");
+    if big.by_elements.first().and_then(|key| key.elements) >= Some(SLOW_TO_FREE) {
+        text += FREE_LAZILY;
+    }
     let note = |(id, why)| printable(&format!("codis-admin: group {id} is incomplete: {why}"));
     let notes = big.incomplete.iter().map(|it| note(it) + "\n").collect();
     Ok(Answer::lines_and_notes(text, notes, &big)?.unwell_if(!big.incomplete.is_empty()))

@@ -135,10 +135,12 @@ async fn stats(context: &Context, kept: &Kept, proxy: &Proxy) -> Result<ProxyAns
     let known = held(&kept.lines).remove(&proxy.token);
     let known = known.filter(|line| line.leads_to(&proxy.admin_addr));
     let mut line = known.unwrap_or_else(|| context.proxies.stats_line(proxy));
-    let asked = line.ask().await;
+    let asked = line.ask_full().await;
     held(&kept.lines).insert(proxy.token.clone(), line);
     match asked {
-        Ok(stats) => {
+        Ok(full) => {
+            context.polls.set_overloads(&proxy.token, full.overloads);
+            let stats = full.stats;
             let figures = ProxyFigures {
                 is_idle: !stats.online && !stats.closed,
                 stall_fence: stats.stall_fence,

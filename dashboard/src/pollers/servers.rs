@@ -12,6 +12,7 @@ use codis_topom::writers::Writers;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
+use super::kernel::KernelProbe;
 use super::{ANSWER_MAX, Followed, causes, commands};
 use crate::context::Context;
 use crate::polls::aged::Failure;
@@ -41,6 +42,7 @@ fn name_full_disk(failure: &mut Failure, is_full: &mut bool) {
 pub async fn poll(context: Arc<Context>, addr: String) {
     let turn = context.polls.pace().turn();
     let mut connection = None;
+    let mut kernel = None::<KernelProbe<'_>>;
     let mut followed = Followed::default();
     let (mut is_full, mut of_disk) = (None, None::<sickness::Sickness>);
     let (mut writers, origin) = (Writers::default(), Instant::now());
@@ -81,7 +83,12 @@ pub async fn poll(context: Arc<Context>, addr: String) {
                 name_full_disk(failure, is_full);
             }
         }
+        let is_silent = matches!(outcome, Err(Failure::TimedOut));
         context.polls.handle_server(&addr, outcome, begun);
+        kernel = kernel.filter(|probe| is_silent && probe.is_connected());
+        if is_silent && kernel.is_none() {
+            kernel = KernelProbe::open(&context, &addr).await;
+        }
         if let Some(run_id) = run_id {
             commands::ask(&context, &addr, &run_id).await;
         }

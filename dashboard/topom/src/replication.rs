@@ -192,6 +192,17 @@ impl Replication {
         of_each.collect()
     }
 
+    /// Returns the output buffer limit of normal clients, for each server that has one.
+    pub fn reply_limits(&self) -> BTreeMap<String, String> {
+        let current = self
+            .servers
+            .iter()
+            .filter(|(_, server)| server.config_at.is_some());
+        current
+            .filter_map(|(addr, server)| Some((addr.clone(), server.config.reply_limit()?)))
+            .collect()
+    }
+
     /// Returns what the companion of a server has found wrong with its disk.
     pub fn sickness(&self, addr: &str) -> Option<Sickness> {
         self.servers.get(addr)?.sickness()

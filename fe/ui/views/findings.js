@@ -35,7 +35,8 @@ export const symptomsOf = (status, group) => findingsOf(status, group)
 function item({ status, action, hottest, isOperator }, finding) {
   const { id, code, severity, groups, since, command, last_resort: lastResort, detail, includes = [], acknowledged: seen } = finding;
   const place = sectionOf(finding);
-  const hot = code === "group-overloaded" && isOperator && typeof hottest === "object" && hottest.by_requests.find(({ group }) => group === groups[0]);
+  const lists = code === "group-overloaded" && isOperator && typeof hottest === "object" ? [hottest.by_requests, hottest.by_bytes] : [];
+  const [hot, large] = lists.map((list) => list.find(({ group }) => group === groups[0]));
   const link = href(status.product, place, place === "groups" && groups.length === 1 ? groups[0] : "");
   return h("li", { key: id, class: `finding ${severity}${seen ? " seen" : ""}`, "data-code": code },
     sign(severity),
@@ -46,6 +47,7 @@ function item({ status, action, hottest, isOperator }, finding) {
       command && h("code", { class: "command" }, withDashboard(command, status.dashboard)),
       lastResort && h("details", {}, h("summary", {}, t("Last resort")), h("code", { class: "command" }, withDashboard(lastResort, status.dashboard))),
       hot && h("p", { class: "detail" }, t("Hottest key: {key}", { key: keyName(hot) })),
+      large && large.key !== hot?.key && h("p", { class: "detail" }, t("Most bytes: {key}", { key: keyName(large) })),
       detail && h("p", { class: "dim detail" }, detail),
       includes.length > 0 && h("details", {}, h("summary", {}, t("Consequences: {n}", { n: includes.length })),
         h("ul", {}, includes.map((one) => h("li", {}, translated(one.summary), " ", h("span", { class: "dim" }, one.detail))))),

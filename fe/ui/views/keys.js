@@ -30,6 +30,9 @@ function hotKeys(view, hot) {
     shown.map((one) => ({ key: `${one.db} ${one.slot} ${one.key}`, cells: [...place(view, one), count(one.requests), bytes(Math.round(one.bytes))] })))];
 }
 
+/** Freeing this many elements blocks a server for tens of milliseconds. */
+const SLOW_TO_FREE = 100_000;
+
 /** @param {View} view @param {BigKeys} big */
 function bigKeys(view, big) {
   if (big.started_ms === 0) return empty(t("No scan has run."));
@@ -39,6 +42,9 @@ function bigKeys(view, big) {
       big.is_running && bar(big.scanned / big.total)),
     Object.entries(big.incomplete).map(([id, why]) => h("p", { class: "warning" }, t("Group {id} is incomplete: {why}", { id, why }))),
     shown.length === 0 ? empty(t("None")) : paged(view, shown, (some) => keyTable(view, some)),
+    big.by_elements.some(({ elements }) => (elements ?? 0) >= SLOW_TO_FREE) && h("p", { class: "dim" },
+      t("Deleting a key with so many elements blocks its server, unless it frees memory in the background:"), " ",
+      h("code", {}, "codis-admin server set lazyfree-lazy-user-del yes")),
   ];
 }
 

@@ -10,6 +10,7 @@ mod digest;
 mod finding;
 mod keys;
 mod monitor;
+mod overload;
 mod placement;
 mod problem;
 mod proxy;
@@ -40,6 +41,7 @@ pub use keys::{BigKeys, HotKeys, HotQuery, KeyInfo, KeyLoad, KeyQuery, ScanQuery
 pub use monitor::{
     MonitorBatch, MonitorFilter, MonitorPoll, MonitorQuery, MonitorReport, MonitoredRequest,
 };
+pub use overload::{FullProxyStats, Overload};
 pub use placement::{HostStatus, ReplacementStatus, SpareState, SpareStatus, ZoneStatus};
 pub use problem::Problem;
 pub use proxy::{

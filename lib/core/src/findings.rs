@@ -9,6 +9,7 @@
 
 mod applications;
 mod backups;
+mod blockage;
 mod causes;
 mod certificates;
 mod clocks;
@@ -52,7 +53,7 @@ pub use replicas::{SKIPPED_COMMANDS, SLOW_COMMAND};
 pub use resources::DISK_IS_FULL;
 pub use sentinels::{SENTINEL_ID, votes_needed};
 
-use crate::api::{Finding, Follower, Problem, Severity, Stats, Traffic, Usage};
+use crate::api::{Finding, Follower, Overload, Problem, Severity, Stats, Traffic, Usage};
 use crate::model::{GroupServer, Promoting};
 use crate::records::Acknowledgement;
 use crate::sickness::Sickness;
@@ -137,6 +138,18 @@ pub struct Facts<'a> {
     pub slow: &'a [(String, Sickness)],
 }
 
+/// What a dashboard knows besides its [`Facts`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Probes {
+    /// The last report of each proxy that detects overloads, by its token.
+    pub overloads: BTreeMap<String, Vec<Overload>>,
+    /// The servers that do not answer, although their kernel does.
+    pub listening: BTreeSet<String>,
+    /// The output buffer limit of normal clients, for each server that has one.
+    pub reply_limits: BTreeMap<String, String>,
+}
+
 /// The result of [`Judge::judge`].
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
@@ -218,7 +231,12 @@ impl Judge {
 
     /// Evaluates the product.
     pub fn judge(&mut self, stats: &Stats, facts: &Facts<'_>) -> Verdict {
-        let seen = Observed::new(stats, *facts);
+        self.judge_with(stats, facts, &Probes::default())
+    }
+
+    /// Like [`Self::judge`], with the results of further probes.
+    pub fn judge_with(&mut self, stats: &Stats, facts: &Facts<'_>, probes: &Probes) -> Verdict {
+        let seen = Observed::new(stats, *facts, probes);
         self.note_records(&seen);
         let mut symptoms = self.check(&seen);
         records::withhold_advice(&mut symptoms, facts.unconfirmed);
@@ -234,7 +252,8 @@ impl Judge {
         let (early, mut symptoms): (Vec<_>, Vec<_>) = symptoms.into_iter().partition(is_early);
         // Writes and copies must not be reported healthy too early, but a proxy's old error must
         // clear immediately.
-        let unconfirmed = early.iter().filter(|it| it.code != Code::ProxyFails);
+        let of_proxies = [Code::ProxyFails, Code::ProxyDown];
+        let unconfirmed = early.iter().filter(|it| !of_proxies.contains(&it.code));
         let problems = symptom::problems(symptoms.iter().chain(unconfirmed));
         symptoms.extend(settling(&seen, &early));
         self.date(facts.now, &mut symptoms);

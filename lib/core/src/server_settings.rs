@@ -36,6 +36,8 @@ const SPACE: &str = "/";
 
 /// The output buffer limit of replicas. Each class of clients is a setting of its own.
 pub const REPLICA_LIMIT: &str = "client-output-buffer-limit replica";
+/// The output buffer limit of normal clients, which include the proxies.
+pub const NORMAL_LIMIT: &str = "client-output-buffer-limit normal";
 
 const INT_MAX: i64 = i32::MAX as i64;
 const COUNT: Kind = Kind::Integer(0, INT_MAX);
@@ -60,7 +62,7 @@ pub const ALLOWED: &[Setting] = &[
     setting("appendfsync", Kind::Word(&["always", "everysec", "no"])),
     setting("auto-aof-rewrite-min-size", Kind::Size),
     setting("auto-aof-rewrite-percentage", COUNT),
-    setting("client-output-buffer-limit normal", Kind::Limit),
+    setting(NORMAL_LIMIT, Kind::Limit),
     setting("client-output-buffer-limit pubsub", Kind::Limit),
     setting(REPLICA_LIMIT, Kind::Limit),
     setting("dynamic-hz", FLAG),

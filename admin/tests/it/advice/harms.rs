@@ -244,6 +244,7 @@ async fn a_harmful_file_keeps_its_setting_stored_and_an_assignment_warns() {
                 "set",
                 "client-output-buffer-limit",
                 "normal 1mb 0 0",
+                "--force",
             ],
             "proxies are normal",
         ),

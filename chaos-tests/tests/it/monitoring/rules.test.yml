@@ -334,6 +334,16 @@ tests:
           - {labels: 'ALERTS{alertname="CodisBackupBehind", alertstate="firing", severity="warn", product="p", code="backup-stale", object="s3://a"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisBackupBehind", alertstate="firing", severity="warn", product="p", code="backup-gap", object="s3://b"}', value: 1}
 
+  - name: an overload warns, but a short one and a harmless bulk load do not
+    interval: 15s
+    input_series:
+      - {series: 'codis_dashboard_finding{product="p", code="group-overloaded", severity="warning", object="group-1"}', values: '1x5 stale'}
+      - {series: 'codis_dashboard_finding{product="p", code="group-overloaded", severity="warning", object="group-2"}', values: '1 stale'}
+      - {series: 'codis_dashboard_finding{product="p", code="group-overloaded", severity="info", object="group-3"}', values: '1x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m, exp_samples: [{labels: 'ALERTS{alertname="CodisGroupOverloaded", alertstate="firing", severity="warn", product="p", object="group-1"}', value: 1}]}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
+
   - name: a sick process warns at once
     interval: 15s
     input_series:

@@ -5,10 +5,11 @@ use std::time::Duration;
 use codis_core::api::SyncPhase;
 use codis_core::buffers::{LIMIT_SETTING, Limit, MIB, Memory, Report, share};
 use codis_core::server_settings::{
-    NOTE_SETTING, REPLICA_LIMIT, Values, read_pairs, reported, write_pairs,
+    NORMAL_LIMIT, NOTE_SETTING, REPLICA_LIMIT, Values, read_pairs, reported, write_pairs,
 };
 
 use super::{Group, Reading, Replication, Room, Server, Sync};
+use crate::server_settings::warning;
 
 /// The settings in a [`Config`].
 pub const SETTINGS: [&str; 9] = [
@@ -70,6 +71,11 @@ impl Config {
     pub(super) fn memory(&self) -> Option<Memory> {
         let noted = Memory::read(self.get(NOTE_SETTING)?)?;
         Some(self.report.map_or(noted, |it| it.memory))
+    }
+
+    pub(super) fn reply_limit(&self) -> Option<String> {
+        let limit = reported(NORMAL_LIMIT, self.get(LIMIT_SETTING)?)?;
+        warning(NORMAL_LIMIT, &limit).map(|_| limit)
     }
 
     fn limit(&self) -> Option<Limit> {

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::blockage::Blockage;
 use super::observed::{Observed, Poll, host};
 use super::{Code, Symptom};
 use crate::api::{Finding, Severity};
@@ -20,6 +21,7 @@ pub(super) fn dead_hosts(seen: &Observed<'_>) -> Vec<Symptom> {
     let mut hosts: BTreeMap<&str, Vec<Option<i64>>> = BTreeMap::new();
     for (addr, poll) in seen.processes() {
         let since = poll.down().filter(|it| !it.is_tls()).map(|it| it.since);
+        let since = since.filter(|_| Blockage::of(seen, addr).is_none());
         hosts.entry(host(addr)).or_default().push(since);
     }
     let dead = |(host, processes): (&&str, &Vec<Option<i64>>)| {

@@ -111,6 +111,7 @@ codes! {
     RecordsUnconfirmed "records-unconfirmed",
     QuotaUnknown "quota-unknown",
     OrdersUnfenced "orders-unfenced",
+    ReplyLimit "reply-limit",
 }
 
 impl Code {

@@ -1,11 +1,12 @@
-//! Masters whose main thread has little time left.
+//! Groups whose clients delay each other, and masters whose main thread has little time left.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::observed::{Info, Observed};
 use super::{Code, Symptom};
-use crate::api::Severity;
+use crate::api::{Overload, Severity};
+use crate::model::{Group, Proxy};
 
 /// The processor time in each second from which a master is overloaded.
 pub const OVERLOAD: Duration = Duration::from_millis(800);
@@ -30,7 +31,14 @@ impl Load {
     pub fn check(&mut self, seen: &Observed<'_>, out: &mut Vec<Symptom>) {
         let mut known = std::mem::take(&mut self.samples);
         let limit = 100.0 * self.limit.unwrap_or(OVERLOAD).as_secs_f64();
+        // A bulk load keeps a master busy too. Proxies that detect overloads know if it does harm.
+        let mut proxies = seen.stats.proxy.models.iter();
+        let severity = match proxies.all(|proxy| overloads(seen, proxy).is_some()) {
+            true => Severity::Info,
+            false => Severity::Warning,
+        };
         for group in &seen.stats.group.models {
+            out.extend(delays(seen, group));
             let addr = group.servers.first().map_or("", |it| &it.addr);
             // A poll may time out because of the load.
             let polled = seen.stats.group.stats.get(addr);
@@ -42,7 +50,7 @@ impl Load {
             let percent = sample(info).and_then(|new| busy_percent(&mut samples, new));
             let is_up = seen.stats.server_poll(addr).up().is_some();
             let percent = percent.filter(|it| is_up && *it >= limit);
-            out.extend(percent.map(|it| overloaded(group.id, addr, it.min(100.0).round())));
+            out.extend(percent.map(|it| busy(severity, group.id, addr, it.min(100.0).round())));
             self.samples.insert(info.text("run_id").to_owned(), samples);
         }
     }
@@ -67,8 +75,37 @@ fn busy_percent(samples: &mut VecDeque<Sample>, new: Sample) -> Option<f64> {
     Some(100.0 * (new.cpu_seconds - first.cpu_seconds) / (new.seconds - first.seconds))
 }
 
-fn overloaded(gid: u32, addr: &str, percent: f64) -> Symptom {
-    Symptom::of_group(Severity::Warning, Code::GroupOverloaded, gid)
+/// Returns `None` if the proxy does not answer, or does not detect overloads.
+fn overloads<'a>(seen: &Observed<'a>, proxy: &Proxy) -> Option<&'a Vec<Overload>> {
+    seen.stats.proxy_poll(proxy).up()?;
+    seen.probes.overloads.get(&proxy.token)
+}
+
+/// Reports the worst overload that a proxy sees at a server of the group.
+fn delays(seen: &Observed<'_>, group: &Group) -> Option<Symptom> {
+    let proxies = seen.stats.proxy.models.iter();
+    let worst = proxies
+        .filter_map(|proxy| overloads(seen, proxy))
+        .flatten()
+        .filter(|overload| group.servers.iter().any(|it| it.addr == overload.server))
+        .max_by_key(|overload| overload.waited_ms)?;
+    let (gid, addr, millis) = (group.id, &worst.server, worst.waited_ms);
+    let (command, client) = (&worst.command, &worst.client);
+    let symptom = Symptom::of_group(Severity::Warning, Code::GroupOverloaded, gid)
+        .summary(format!(
+            "Group {gid} is overloaded. Client {client} has the most waiting work: {command}."
+        ))
+        .effect(format!(
+            "Other clients have waited up to {millis} ms for {addr}."
+        ))
+        .advice(
+            "Find its hottest keys, and the clients in codis-admin client list. Reduce that load.",
+        );
+    Some(symptom.admin(format!("keys hot --group {gid}")))
+}
+
+fn busy(severity: Severity, gid: u32, addr: &str, percent: f64) -> Symptom {
+    Symptom::of_group(severity, Code::GroupOverloaded, gid)
         .summary(format!(
             "Master {addr} of group {gid} is busy {percent} % of the time."
         ))

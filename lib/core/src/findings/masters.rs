@@ -1,5 +1,6 @@
 //! The master of a group: whether it answers, and whether it accepts writes.
 
+use super::blockage::Blockage;
 use super::causes::TLS_ADVICE;
 use super::observed::{Down, Info, Observed, Poll, host};
 use super::partitions::{self, REACHED_MILLIS};
@@ -39,7 +40,8 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
 fn is_down(seen: &Observed<'_>, group: &Group, addr: &str, down: Down<'_>) -> Symptom {
     let (gid, slots) = (group.id, seen.slots_of(group.id));
     let is_silent = |addr: &str| seen.stats.server_poll(addr).down().is_some();
-    let is_lost = group.servers.len() > 1 && group.servers.iter().all(|it| is_silent(&it.addr));
+    let is_gone = |addr: &str| is_silent(addr) && Blockage::of(seen, addr).is_none();
+    let is_lost = group.servers.len() > 1 && group.servers.iter().all(|it| is_gone(&it.addr));
     let silent_master = |severity| {
         Symptom::new(severity, Code::MasterDown, addr)
             .group(gid)
@@ -79,10 +81,15 @@ fn is_down(seen: &Observed<'_>, group: &Group, addr: &str, down: Down<'_>) -> Sy
     let symptom = symptom
         .effect(format!("Requests for {slots} of 1024 slots wait or fail."))
         .redis_cli(addr, "PING");
+    if let Some(blockage) = Blockage::of(seen, addr) {
+        let symptom = blockage.describe(symptom, gid, addr);
+        return symptom.problem(Problem::WRITES_FAIL, "master-down");
+    }
     let members = seen.in_sync_set(gid).map(|set| &set.members);
     match members.filter(|members| members.iter().all(|it| is_silent(it))) {
-        Some(members) => second_fault(seen, group, members.first(), symptom)
-            .problem(Problem::WRITES_FAIL, "no-member"),
+        Some(members) => {
+            second_fault(seen, group, members, symptom).problem(Problem::WRITES_FAIL, "no-member")
+        }
         None => replacement(seen, group, symptom),
     }
     .problem(Problem::WRITES_FAIL, "master-down")
@@ -146,11 +153,16 @@ fn candidate<'a>(seen: &Observed<'_>, group: &'a Group) -> Option<&'a str> {
 fn second_fault(
     seen: &Observed<'_>,
     group: &Group,
-    member: Option<&String>,
+    members: &[String],
     symptom: Symptom,
 ) -> Symptom {
     let gid = group.id;
-    match (member, candidate(seen, group)) {
+    for member in members {
+        if let Some(blockage) = Blockage::of(seen, member) {
+            return blockage.advise(symptom, member);
+        }
+    }
+    match (members.first(), candidate(seen, group)) {
         (Some(member), _) => symptom
             .advice(format!(
                 "Start {member}: no member of its in-sync set answers, and a restarted master \

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Facts;
+use super::{Facts, Probes};
 pub(super) use crate::addr::host_of as host;
 use crate::api::{Blocked, GroupSet, MasterFields, ProxyStats, RemoteError, SentinelStats, Stats};
 use crate::model::Proxy;
@@ -162,11 +162,12 @@ impl Stats {
 pub(super) struct Observed<'a> {
     pub stats: &'a Stats,
     pub facts: Facts<'a>,
+    pub probes: &'a Probes,
     slots: BTreeMap<u32, usize>,
 }
 
 impl<'a> Observed<'a> {
-    pub fn new(stats: &'a Stats, facts: Facts<'a>) -> Self {
+    pub fn new(stats: &'a Stats, facts: Facts<'a>, probes: &'a Probes) -> Self {
         let mut slots = BTreeMap::new();
         for slot in &stats.slots {
             *slots.entry(slot.group_id).or_default() += 1;
@@ -174,6 +175,7 @@ impl<'a> Observed<'a> {
         Self {
             stats,
             facts,
+            probes,
             slots,
         }
     }

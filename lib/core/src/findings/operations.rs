@@ -1,10 +1,11 @@
-//! Drained hosts, and servers that lack a setting of the product.
+//! Drained hosts, and servers with a missing or harmful setting.
 
 use super::observed::{Observed, host};
 use super::symptom::quoted;
 use super::{Code, Symptom};
 use crate::api::Finding;
 use crate::api::Severity::{Info, Warning};
+use crate::server_settings::NORMAL_LIMIT;
 
 /// What a stop and a start of a host cause.
 const EXPECTED: [Code; 8] = [
@@ -69,6 +70,30 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     }
     let differences = seen.facts.settings.iter();
     out.extend(differences.map(|it| differs(seen, it)));
+    for group in &seen.stats.group.models {
+        let servers = group.servers.iter();
+        out.extend(servers.filter_map(|server| reply_limit(seen, group.id, &server.addr)));
+    }
+}
+
+/// The symptoms of all servers share one id, because one command usually corrects them all.
+fn reply_limit(seen: &Observed<'_>, gid: u32, addr: &str) -> Option<Symptom> {
+    let limit = seen.probes.reply_limits.get(addr)?;
+    let own = seen.stats.server_settings.groups.get(&gid);
+    let scope = match own.is_some_and(|values| values.contains_key(NORMAL_LIMIT)) {
+        true => format!(" --group {gid}"),
+        false => String::new(),
+    };
+    let symptom = Symptom::new(Warning, Code::ReplyLimit, "")
+        .group(gid)
+        .summary(format!(
+            "Server {addr} has client-output-buffer-limit normal {limit}."
+        ))
+        .effect("A large reply closes a shared connection, so writes of other clients fail.")
+        .advice("Remove the limit. The proxies limit the unread replies of their clients.");
+    Some(symptom.admin(format!(
+        "server set{scope} client-output-buffer-limit 'normal 0 0 0'"
+    )))
 }
 
 fn differs(seen: &Observed<'_>, difference: &SettingDiffers) -> Symptom {

@@ -60,6 +60,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                 out.extend((!figures.online).then(|| {
                     resend(seen, unavailable(), proxy)
                         .summary(format!("Proxy {addr} is not online."))
+                        .with_problem(offline(addr))
                         .needs_new_poll()
                 }));
                 for problem in reported(figures) {
@@ -77,6 +78,14 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                 }
             }
         }
+    }
+}
+
+fn offline(addr: &str) -> Problem {
+    let text = "it is not online, so it refuses its clients (codis-admin status)";
+    Problem {
+        proxy: addr.to_owned(),
+        ..Problem::new(Problem::WRITES_FAIL, "proxy-offline", 0, text)
     }
 }
 

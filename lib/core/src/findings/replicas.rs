@@ -1,6 +1,7 @@
 //! Each replica: whether it answers, and whether it replicates its master.
 
-use super::observed::{Info, Observed, Poll, host};
+use super::blockage::Blockage;
+use super::observed::{Down, Info, Observed, Poll, host};
 use super::symptom::{group_name, quoted};
 use super::{Code, Symptom, syncs};
 use crate::api::{Severity, SyncPhase, SyncProgress};
@@ -30,16 +31,7 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
             (Poll::Down(down), Some(_)) if down.is_timeout() && sync.is_some() => {
                 out.extend(syncing.map(|it| it.group(gid)));
             }
-            (Poll::Down(down), _) => out.push(
-                Symptom::new(Severity::Warning, Code::ReplicaDown, addr)
-                    .group(gid)
-                    .summary(format!("Replica {addr} of group {gid} does not answer."))
-                    .effect(UNPROTECTED)
-                    .advice("Start it, or replace it with another server.")
-                    .redis_cli(addr, "PING")
-                    .down(addr, down)
-                    .caused_by(Code::GroupLost, &group_name(gid)),
-            ),
+            (Poll::Down(down), _) => out.push(is_down(seen, gid, addr, down)),
             (Poll::Up(info), Some(master_info)) => {
                 let found = seen
                     .in_sync_set(gid)
@@ -61,6 +53,21 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
             (Poll::Up(info), None) => out.extend(too_small(gid, addr, info, None)),
             (Poll::Pending, _) => {}
         }
+    }
+}
+
+fn is_down(seen: &Observed<'_>, gid: u32, addr: &str, down: Down<'_>) -> Symptom {
+    let symptom = Symptom::new(Severity::Warning, Code::ReplicaDown, addr)
+        .group(gid)
+        .summary(format!("Replica {addr} of group {gid} does not answer."))
+        .effect(UNPROTECTED)
+        .advice("Start it, or replace it with another server.")
+        .redis_cli(addr, "PING")
+        .down(addr, down)
+        .caused_by(Code::GroupLost, &group_name(gid));
+    match Blockage::of(seen, addr) {
+        Some(blockage) => blockage.describe(symptom, gid, addr),
+        None => symptom,
     }
 }
 

@@ -91,9 +91,8 @@ impl Symptom {
 
     /// Sets a command for the server, sentinel or proxy at `addr`.
     pub fn redis_cli(mut self, addr: &str, command: &str) -> Self {
-        if let Ok(addr) = addr.parse::<Addr>() {
-            let (host, port) = (quoted(addr.host()), addr.port());
-            self.finding.command = format!("redis-cli -h {host} -p {port} {command}");
+        if let Some(command) = redis_cli(addr, command) {
+            self.finding.command = command;
         }
         self
     }
@@ -163,6 +162,13 @@ pub(super) fn problems<'a>(symptoms: impl Iterator<Item = &'a Symptom> + Clone) 
         !own.proxy.is_empty() && common.iter().any(is_same)
     };
     all.filter(|it| !is_repeated(it)).cloned().collect()
+}
+
+/// Returns the line that sends `command` to the process at `addr`.
+pub(super) fn redis_cli(addr: &str, command: &str) -> Option<String> {
+    let addr = addr.parse::<Addr>().ok()?;
+    let (host, port) = (quoted(addr.host()), addr.port());
+    Some(format!("redis-cli -h {host} -p {port} {command}"))
 }
 
 pub(super) fn group_name(group: u32) -> String {

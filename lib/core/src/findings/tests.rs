@@ -1,3 +1,4 @@
+mod busy;
 mod sets;
 
 use super::*;
@@ -20,6 +21,7 @@ struct Product {
     now: i64,
     acknowledged: BTreeMap<String, Acknowledgement>,
     losses: Vec<LostWrites>,
+    probes: Probes,
 }
 
 impl Product {
@@ -86,6 +88,7 @@ impl Product {
             now: 0,
             acknowledged: BTreeMap::new(),
             losses: Vec::new(),
+            probes: Probes::default(),
         };
         product.poll_after(1000);
         assert_eq!(product.codes(), "");
@@ -168,7 +171,7 @@ impl Product {
             losses: &self.losses,
             ..Facts::default()
         };
-        self.judge.judge(&self.stats, &facts)
+        self.judge.judge_with(&self.stats, &facts, &self.probes)
     }
 
     /// Each finding as `severity code+consequence`.
@@ -189,27 +192,6 @@ impl Product {
             .map(|it| it.reason)
             .collect();
         reasons.join(" ")
-    }
-}
-
-#[test]
-fn a_master_is_only_slow_while_the_sentinels_wait_for_it() {
-    for (monitor, is_slow) in [
-        ("last-ok-ping-reply:2000", true),
-        ("last-ok-ping-reply:2000 flags:s_down", false),
-        ("last-ok-ping-reply:6000", false),
-    ] {
-        let mut product = Product::healthy();
-        product.stats.group.stats.get_mut(MASTER).unwrap().timeout = true;
-        let text = format!("no connection to master ({})", Problem::UNANSWERED);
-        let problem = Problem::new(Problem::WRITES_FAIL, "master-unreachable", 1, text);
-        product.proxy().problems.push(problem);
-        let sentinels = product.stats.sentinels.stats.values_mut();
-        let monitors = sentinels.flat_map(|it| it.sentinel.values_mut());
-        monitors.for_each(|it| it.master.extend(fields(monitor)));
-        let finding = product.verdict().findings.remove(0);
-        assert_eq!(finding.severity == Severity::Warning, is_slow, "{monitor}");
-        assert_eq!(finding.command.ends_with("SLOWLOG GET"), is_slow);
     }
 }
 

@@ -1,0 +1,32 @@
+//! What a proxy reports about clients that delay each other.
+
+use serde::{Deserialize, Serialize};
+
+use super::ProxyStats;
+
+/// All statistics of a proxy. Callers list the fields of [`ProxyStats`], so new ones go here.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FullProxyStats {
+    /// The members that have no field here.
+    #[serde(flatten)]
+    pub stats: ProxyStats,
+    /// Its overloaded servers; `None` if the proxy does not detect them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overloads: Option<Vec<Overload>>,
+}
+
+/// A server at which the backlog of one client keeps delaying others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Overload {
+    /// The address of the server.
+    pub server: String,
+    /// The address of the client with the most waiting work.
+    pub client: String,
+    /// The name of its command, without arguments.
+    pub command: String,
+    /// The longest wait of another client.
+    pub waited_ms: u64,
+}
