@@ -51,6 +51,7 @@ class Templates(unittest.TestCase):
         files = {"server": "server.conf", "proxy": "proxy.toml", "dashboard": "dashboard.toml",
                  "fe": "defaults", "sentinel": "alerts.conf"}
         rendered = {role: f"{{{{ lookup('template', 'roles/{role}/templates/{name}.j2') }}}}" for role, name in files.items()}
+        rendered["new server"] = rendered["server"].replace("')", "', template_vars=dict(server_lazy=dict(rc=0)))")
         (folder / "play.yml").write_text(yaml.safe_dump([{
             "hosts": "codis01", "connection": "local", "roles": ["codis"], "vars": {"server_port": 6379},
             "vars_files": ["roles/server/vars/main.yml"],
@@ -83,6 +84,10 @@ class Templates(unittest.TestCase):
         lines = [line for line in self.files["server"].splitlines() if line.lower().startswith(names)]
         self.assertEqual(lines, ["maxmemory-policy noeviction", "appendonly yes", "MaxMemory 1gb"])
         self.assertNotIn("ha_cache", tomllib.loads(self.files["proxy"]))
+
+    def test_only_a_new_server_frees_lazily(self) -> None:
+        self.assertIn("\nlazyfree-lazy-user-del yes\n", self.files["new server"])
+        self.assertNotIn("lazyfree", self.files["server"])
 
     def test_the_delay_of_replacements_reaches_the_dashboard(self):
         self.assertEqual(tomllib.loads(self.files["dashboard"])["ha_replace_after"], "30m")

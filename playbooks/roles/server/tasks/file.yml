@@ -14,6 +14,14 @@
       failed_when: false
       when: server_in_force | length > 0
 
+    # An older file stays as it is, because a change would restart its server.
+    - name: Check whether the server is new or frees lazily
+      ansible.builtin.shell: "[ ! -e {{ server_file }} ] || grep -q '^# Lazy freeing' {{ server_file }}"
+      register: server_lazy
+      changed_when: false
+      failed_when: server_lazy.rc > 1
+      check_mode: false
+
     - name: Write the file
       ansible.builtin.template:
         src: server.conf.j2
