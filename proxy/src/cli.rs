@@ -21,7 +21,7 @@ use crate::control::snapshot::Snapshot;
 use crate::data::files_for_clients;
 use crate::data::shared::users;
 use crate::run::{self, Inherited, Proxy, handover};
-use crate::settings::Settings;
+use crate::settings::{Config, Settings};
 
 /// The commented settings that `--default-config` prints.
 const DEFAULT_CONFIG: &str = include_str!("../../conf/proxy.toml");
@@ -116,6 +116,10 @@ pub fn main() -> ExitCode {
 /// # Errors
 /// The settings are invalid; the error lists all problems.
 pub fn settings(flags: &Flags) -> anyhow::Result<Settings> {
+    config(flags).map(|config| config.settings)
+}
+
+fn config(flags: &Flags) -> anyhow::Result<Config> {
     let mut document = flags.common.document()?;
     if let Some(name) = &flags.product_name {
         document.set("--product_name", "product_name", name);
@@ -135,18 +139,19 @@ pub fn settings(flags: &Flags) -> anyhow::Result<Settings> {
     }
     let flag = flags.session_auth.as_deref();
     let empty = Secret::SESSION.apply(flag, &mut document, "session_auth")?;
-    let settings = Settings::read(document)?;
-    let is_open = users::file::is_open(&settings).context("proxy_acl_file")?;
+    let config = Config::read(document)?;
+    let is_open = users::file::is_open(&config.settings).context("proxy_acl_file")?;
     match empty {
         Some(empty) if is_open => empty.open_port()?,
         Some(empty) => empty.warn(),
         None => {}
     }
-    Ok(settings)
+    Ok(config)
 }
 
 fn start(flags: &Flags) -> anyhow::Result<()> {
-    let settings = settings(flags)?;
+    let config = config(flags)?;
+    let settings = &config.settings;
     let dashboard = dashboard(flags)?;
     check_ulimit(flags.ulimit)?;
     let slots = flags.fillslots.as_ref().map(read_slots).transpose()?;
@@ -154,7 +159,7 @@ fn start(flags: &Flags) -> anyhow::Result<()> {
     let log = base.start_log()?;
     settings.tls.install(Role::Server)?;
     run::abort_when_a_worker_panics(Some(log.clone()));
-    raise_file_limit(&settings);
+    raise_file_limit(settings);
     let cache = Some(&settings.ha_cache).filter(|it| !it.is_empty());
     codis_runtime::usage::watch(Vec::from_iter(cache.map(PathBuf::from)));
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
@@ -167,21 +172,22 @@ fn start(flags: &Flags) -> anyhow::Result<()> {
         log: Some(log.clone()),
         inherited: None,
     };
-    let run = serve(settings, options, flags, dashboard, slots);
+    let run = serve(&config, options, flags, dashboard, slots);
     // The control plane needs only one thread, which never serves clients.
     base.run(Threads::One, &log, run)
 }
 
 async fn serve(
-    settings: Settings,
+    config: &Config,
     options: run::Options,
     flags: &Flags,
     dashboard: Option<Dashboard>,
     slots: Option<Vec<Slot>>,
 ) -> anyhow::Result<()> {
     let shutdown = Shutdown::on_signals().context("install signal handlers")?;
-    let cached = read_cache(&settings);
-    let proxy = launch(&settings, options, flags.takeover, &shutdown).await?;
+    let settings = &config.settings;
+    let cached = read_cache(settings);
+    let proxy = launch(config, options, flags.takeover, &shutdown).await?;
     if let Some(cached) = &cached {
         proxy.control.remember(cached);
     }
@@ -206,7 +212,7 @@ async fn serve(
     }
     let outcome = tokio::select! {
         () = shutdown.requested() => Ok(()),
-        outcome = come_online(&proxy, &settings, dashboard.clone(), &slots) => outcome,
+        outcome = come_online(&proxy, settings, dashboard.clone(), &slots) => outcome,
     };
     if outcome.is_ok() {
         tokio::select! {
@@ -227,11 +233,12 @@ async fn serve(
 
 /// Starts the proxy on its own sockets, on those of systemd, or on those of a predecessor.
 async fn launch(
-    settings: &Settings,
+    config: &Config,
     mut options: run::Options,
     takeover: bool,
     shutdown: &Shutdown,
 ) -> anyhow::Result<Proxy> {
+    let settings = &config.settings;
     options.inherited = Inherited::from_systemd(settings)?;
     let mut predecessor = None;
     if takeover && options.inherited.is_none() {
@@ -243,7 +250,7 @@ async fn launch(
             None => tracing::info!("--takeover: no proxy to replace at proxy_handover"),
         }
     }
-    let mut proxy = Proxy::prepare(settings.clone(), options, shutdown.clone()).await?;
+    let mut proxy = Proxy::prepare_with(config.clone(), options, shutdown.clone()).await?;
     if let Some(predecessor) = predecessor {
         let snapshot = &predecessor.snapshot;
         let restored = proxy.control.restore(snapshot).await;

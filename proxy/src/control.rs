@@ -18,6 +18,7 @@ pub mod jodis;
 pub mod leases;
 pub mod metrics;
 pub mod online;
+mod overloads;
 pub(crate) mod peers;
 pub mod prometheus;
 pub mod readiness;
@@ -406,7 +407,7 @@ impl Control {
         ProxyOverview {
             version: build::version(),
             compile: build::compile(),
-            config: serde_json::to_value(self.settings()).unwrap_or_default(),
+            config: serde_json::to_value(&self.shared.config).unwrap_or_default(),
             model: self.model.clone(),
             stats: self.stats(FLAG_ALL),
             slots: self.shared.table.load().wire(),

@@ -25,7 +25,7 @@ use crate::control::{Control, admin, peers, report};
 use crate::data::net::socket::{self, Bound, Listener, Purpose, Wanted};
 use crate::data::shared::tls_port::TlsPort;
 use crate::data::shared::{Shared, users};
-use crate::settings::Settings;
+use crate::settings::{Config, Settings};
 pub use inherit::Inherited;
 use workers::WorkerPool;
 pub use workers::abort_when_a_worker_panics;
@@ -121,9 +121,22 @@ impl Proxy {
     /// Those of [`Proxy::start`].
     pub async fn prepare(
         settings: Settings,
+        options: Options,
+        shutdown: Shutdown,
+    ) -> anyhow::Result<Self> {
+        Self::prepare_with(settings.into(), options, shutdown).await
+    }
+
+    /// As [`Proxy::prepare`], with all keys of a proxy's file.
+    ///
+    /// # Errors
+    /// Those of [`Proxy::start`].
+    pub async fn prepare_with(
+        config: Config,
         mut options: Options,
         shutdown: Shutdown,
     ) -> anyhow::Result<Self> {
+        let settings = Arc::new(config.settings.clone());
         let workers = options.workers.max(1);
         let workers_max = options.workers_max.max(workers);
         let inherited = options.inherited.take().unwrap_or_default();
@@ -158,7 +171,8 @@ impl Proxy {
             "starting"
         );
         let jodis = Registration::prepare(&settings, &model).await?;
-        let mut shared = Shared::new(Arc::new(settings), workers_max);
+        let mut shared = Shared::new(settings, workers_max);
+        shared.config = config;
         if let Some((addr, tls)) = tls_addr.as_ref().zip(certificates) {
             let port = TlsPort::start(addr.port(), tls, workers_max);
             shared.tls_port = Some(Arc::new(port.context("start the threads for handshakes")?));

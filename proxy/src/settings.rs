@@ -26,7 +26,7 @@ const NO_BYTES: ByteSize = ByteSize::from_bytes(0);
 const DRAIN_MAX: TimeSpan = TimeSpan::from_secs(3600);
 
 codis_runtime::settings! {
-    /// All settings, valid once loaded.
+    /// The settings, valid once loaded. Callers list its fields, so new keys go into [`Config`].
     #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
     pub struct Settings {
         /// The namespace; part of every secret and every monitored name.
@@ -241,6 +241,28 @@ codis_runtime::settings! {
         metrics_report_statsd_period: TimeSpan = seconds(1) => span(ZERO..),
         /// statsd reports: the prefix of metric names.
         metrics_report_statsd_prefix: String => any_text(),
+    }
+}
+
+codis_runtime::settings! {
+    /// All keys of a proxy's file.
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+    #[non_exhaustive]
+    pub struct Config {
+        /// The keys that have no field here.
+        #[serde(flatten)]
+        settings: Settings,
+        /// Send a server only as much as keeps it busy, and let the waiting clients take turns.
+        backend_window: bool = true => boolean(),
+    }
+}
+
+impl From<Settings> for Config {
+    fn from(settings: Settings) -> Self {
+        Self {
+            settings,
+            ..Self::default()
+        }
     }
 }
 

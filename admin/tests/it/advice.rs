@@ -4,6 +4,7 @@
 //! operator would read, and runs it.
 
 mod applications;
+mod busy;
 mod causes;
 mod clients;
 mod findings;

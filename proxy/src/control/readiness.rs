@@ -102,6 +102,12 @@ impl Control {
         masters
     }
 
+    /// Returns the number of clients that count against `proxy_max_clients`.
+    fn present_clients(&self) -> usize {
+        let alive = self.shared.alive.load(Ordering::Relaxed);
+        alive.saturating_sub(self.shared.departed.load(Ordering::Relaxed))
+    }
+
     /// Returns the use of each resource, with the limit at which clients are refused.
     pub(super) fn usage(&self) -> Vec<Usage> {
         let mut all = codis_runtime::usage::last();
@@ -110,7 +116,7 @@ impl Control {
         }
         all.push(Usage {
             of: Limited::Connections,
-            used: self.shared.alive.load(Ordering::Relaxed) as u64,
+            used: self.present_clients() as u64,
             limit: self.settings().proxy_max_clients as u64,
         });
         all
@@ -128,7 +134,7 @@ impl Control {
         if self.settings().proxy_read_ack {
             findings.extend(self.leases.groups_without_set().map(judge::no_set));
         }
-        let clients = self.shared.alive.load(Ordering::Relaxed);
+        let clients = self.present_clients();
         findings.extend(judge::full(clients, self.settings().proxy_max_clients));
         findings.extend(self.usage().into_iter().find_map(judge::out_of_files));
         findings.extend(self.shared.pause.left(true).and_then(judge::paused));

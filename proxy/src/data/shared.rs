@@ -42,9 +42,10 @@ use crate::data::stats::cross_slot::CrossSlotLog;
 use crate::data::stats::hot::HotKeys;
 use crate::data::stats::log_limit::LogLimit;
 use crate::data::stats::metrics::{Info, LinkMetrics, Refusals};
+use crate::data::stats::overload::Overloads;
 use crate::data::stats::slow::SlowLog;
 use crate::route::Table;
-use crate::settings::{HoldNow, Settings};
+use crate::settings::{Config, HoldNow, Settings};
 
 /// The lowest version that `HELLO` reports.
 const VERSION_MIN: (u32, u32) = (7, 0);
@@ -54,6 +55,8 @@ const VERSION_MIN: (u32, u32) = (7, 0);
 pub struct Shared {
     /// Settings of the process.
     pub settings: Arc<Settings>,
+    /// All keys of its file, of which `settings` is a part.
+    pub(crate) config: Config,
     /// The origin of the process's clocks.
     pub origin: Instant,
     /// The routes in force.
@@ -74,6 +77,8 @@ pub struct Shared {
     pub(crate) cross_slot: CrossSlotLog,
     /// Open sessions.
     pub alive: AtomicUsize,
+    /// Those of them whose clients have closed their side.
+    pub(crate) departed: AtomicUsize,
     /// Clients that wait in a blocking command.
     pub blocked: AtomicUsize,
     /// The memory of their large commands, which `session_max_buffered` limits.
@@ -106,6 +111,8 @@ pub struct Shared {
     pub info: Info,
     /// Writes that servers refused recently.
     pub refusals: Refusals,
+    /// The servers at which clients delay each other.
+    pub(crate) overloads: Overloads,
     /// Counts events to report to the sentinels: first writes at a master, and lost connections.
     pub noted: watch::Sender<u64>,
     /// What clients loaded with `SCRIPT LOAD`.
@@ -124,6 +131,8 @@ pub struct Shared {
     pub(crate) recording: Recording,
     /// Limits the log lines about requests from browsers.
     pub(super) browsers: LogLimit,
+    /// Limits the log lines about dropped requests of clients that have left.
+    pub(crate) dropped: LogLimit,
     /// Limits the log lines about keys in several slots.
     pub(super) crossing: LogLimit,
     /// Limits the log lines about clients in cluster mode.
@@ -206,6 +215,7 @@ impl Shared {
             hold: HoldNow::new(settings.ha_hold),
             held: Arc::default(),
             product_write_ack: AtomicU16::new(0),
+            config: Config::from(Settings::clone(&settings)),
             settings,
             origin: Instant::now(),
             table: ArcSwap::from_pointee(Table::offline()),
@@ -217,6 +227,7 @@ impl Shared {
             tls_port: None,
             cross_slot: CrossSlotLog::default(),
             alive: AtomicUsize::new(0),
+            departed: AtomicUsize::new(0),
             blocked: AtomicUsize::new(0),
             blocked_bytes: AtomicUsize::new(0),
             lines: Lines::default(),
@@ -230,6 +241,7 @@ impl Shared {
             ports,
             info: Info::default(),
             refusals: Refusals::default(),
+            overloads: Overloads::default(),
             noted: watch::Sender::default(),
             scripts: Scripts::default(),
             pubsub: PubSub::default(),
@@ -239,9 +251,15 @@ impl Shared {
             pause: Pause::default(),
             recording: Recording::new(random_start()),
             browsers: LogLimit::default(),
+            dropped: LogLimit::default(),
             crossing: LogLimit::default(),
             cluster_clients: LogLimit::default(),
         }
+    }
+
+    /// Returns true if links limit their work in flight, and clients take turns.
+    pub(crate) const fn has_window(&self) -> bool {
+        self.config.backend_window
     }
 
     /// Returns true if a server has been found not to support RESP3.

@@ -6,6 +6,7 @@ pub(crate) mod hot;
 pub mod latency;
 pub mod log_limit;
 pub mod metrics;
+pub(crate) mod overload;
 pub mod slow;
 pub mod tls;
 

@@ -3,7 +3,7 @@
 use codis_runtime::config::{Document, Problems};
 use codis_runtime::secret::check_address;
 
-use super::Settings;
+use super::{Config, Settings};
 use crate::control::report;
 
 /// The error for a `proxy_write_ack_timeout` that is too long.
@@ -20,12 +20,29 @@ const NO_JODIS_IN_DIRECTORY: &str = "the filesystem store does not remove record
                                      proxies: use zookeeper or etcd, or leave jodis_name and \
                                      jodis_addr empty";
 
-impl Settings {
+impl Config {
     /// Reads all keys of a document.
     ///
     /// # Errors
     /// Returns all problems that were found.
     pub fn read(mut doc: Document) -> Result<Self, Problems> {
+        let mut config = Self::default();
+        config.read_keys(&mut doc);
+        config.settings = Settings::read_rest(doc)?;
+        Ok(config)
+    }
+}
+
+impl Settings {
+    /// Reads a document as [`Config::read`] does, and returns this part of it.
+    ///
+    /// # Errors
+    /// Returns all problems that were found.
+    pub fn read(doc: Document) -> Result<Self, Problems> {
+        Config::read(doc).map(|config| config.settings)
+    }
+
+    fn read_rest(mut doc: Document) -> Result<Self, Problems> {
         let mut s = Self::default();
         let d = &mut doc;
         s.read_keys(d);

@@ -1,4 +1,4 @@
-//! Metrics of requests that wait for slots or elements, and of migrations.
+//! Metrics of requests that wait for slots, elements or their turn, and of migrations.
 
 use std::fmt;
 use std::sync::atomic::Ordering;
@@ -40,7 +40,12 @@ pub(super) fn encode(
     for (name, help, value) in counters {
         put(encoder, name, help, &ConstCounter::new(value))?;
     }
-    let gauges: [(&str, &str, u64); 5] = [
+    let gauges: [(&str, &str, u64); 6] = [
+        (
+            "overloaded_servers",
+            "Servers at which the backlog of one client keeps delaying others",
+            control.overloads().len() as u64,
+        ),
         (
             "blocked_clients",
             "Clients that wait in a blocking command",

@@ -1,0 +1,34 @@
+//! Reports overloads. They do not affect readiness: all proxies share the same servers.
+
+use codis_core::api::{FullProxyStats, Overload};
+
+use super::Control;
+
+impl Control {
+    /// Returns the servers at which clients of this proxy delay each other.
+    pub(super) fn overloads(&self) -> Vec<Overload> {
+        let (table, now) = (self.shared.table.load(), self.uptime());
+        let describe = |server: &str| {
+            let episode = self.shared.overloads.at(server, now)?;
+            let mut overload = Overload::default();
+            server.clone_into(&mut overload.server);
+            overload.client = episode.load.client;
+            overload.command = episode.load.command;
+            overload.waited_ms = episode.longest_wait.as_millis() as u64;
+            Some(overload)
+        };
+        table
+            .addresses
+            .iter()
+            .filter_map(|server| describe(server))
+            .collect()
+    }
+
+    /// Returns the statistics for a dashboard, which include addresses of clients.
+    pub(super) fn full_stats(&self, flags: i64) -> FullProxyStats {
+        let mut full = FullProxyStats::default();
+        full.stats = self.stats(flags);
+        full.overloads = self.shared.has_window().then(|| self.overloads());
+        full
+    }
+}
