@@ -302,7 +302,9 @@ fn an_idle_link_loses_its_large_window() {
 
 proptest! {
     #[test]
-    fn words_and_clocks_are_read_from_any_bytes(words in prop::collection::vec("[0-9$*\r\n]{0,24}", 2..4)) {
+    fn words_and_clocks_are_read_from_any_bytes(
+        words in prop::collection::vec("[0-9$*\r\n]{0,24}", 2..4),
+    ) {
         let raw = encode(&words);
         let (first, rest) = next_word(&raw);
         prop_assert_eq!([first, next_word(rest).0], [0, 1].map(|n| words[n].as_bytes()));
@@ -325,7 +327,9 @@ proptest! {
                 }
                 4 => {
                     turns.pin(session, |_| true);
-                    waiting.values_mut().for_each(|(owner, is_pinned)| *is_pinned |= *owner == session);
+                    for (owner, is_pinned) in waiting.values_mut() {
+                        *is_pinned |= *owner == session;
+                    }
                 }
                 5 => {
                     let taken = turns.take_if(|(number, _)| number % 7 == 0);
