@@ -113,6 +113,9 @@ async fn writes_that_the_new_master_lacks_are_resent_in_order_up_to_a_suspect_on
         send(&mut clients[number], &lines.replace('%', "{other}"));
     }
     send(watcher, "MULTI; DEL w; EXEC; INCR w");
+    // The transactions must be sent before this pipeline fills the window. A round of the worker
+    // has fewer polls than that.
+    (0..5).for_each(|_| drop(long.run(&["CLIENT", "ID"])));
     // Most of it waits in the session's buffer and in the socket.
     send(long, &format!("DEL n{}", "; INCR n".repeat(30_000)));
 

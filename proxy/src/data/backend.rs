@@ -9,6 +9,7 @@ mod delays;
 pub mod dial;
 pub(crate) mod exclusive;
 mod flow;
+mod forgotten;
 mod isolation;
 pub(crate) mod lease;
 pub mod link;

@@ -2,7 +2,8 @@
 //! `execute` carries out what the command layer decides for each request.
 
 pub(crate) mod connection;
-pub(crate) mod execute;
+pub(crate) mod departed;
+mod execute;
 mod handshake;
 pub mod inbox;
 pub mod io;

@@ -19,7 +19,7 @@ mod signals;
 mod subscriptions;
 pub(crate) mod unread;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -66,6 +66,8 @@ pub struct Session {
     pub id: u64,
     /// The address of the client, if it has one.
     peer: Option<SocketAddr>,
+    /// The same as text. All requests of a long pipeline may be slow enough to be logged.
+    peer_text: OnceCell<Box<str>>,
     /// The name of the client, for the slow log.
     name: RefCell<Option<Rc<[u8]>>>,
     is_resp3: Cell<bool>,
@@ -85,6 +87,8 @@ pub struct Session {
     pub(crate) had_element: Cell<bool>,
     /// The client has closed its side while a job runs.
     hung_up: Cell<bool>,
+    /// It has accepted replies since, so it has closed only its sending side.
+    still_reads: Cell<bool>,
     blocking: RefCell<Blocking>,
     /// A task waits for the end of `CLIENT PAUSE` to wake it.
     pub(crate) is_paused: Cell<bool>,
@@ -127,6 +131,7 @@ impl Session {
         Self {
             id,
             peer,
+            peer_text: OnceCell::new(),
             name: RefCell::default(),
             is_resp3: Cell::new(false),
             replies: Cell::default(),
@@ -149,6 +154,7 @@ impl Session {
             parked: Cell::new(None),
             had_element: Cell::new(false),
             hung_up: Cell::new(false),
+            still_reads: Cell::new(false),
             blocking: RefCell::default(),
             is_paused: Cell::new(false),
             listening: Cell::new(0),
@@ -194,6 +200,7 @@ impl Session {
     /// Returns whether parts of split commands keep replies.
     pub(crate) fn close(&self) -> bool {
         self.closed.set(true);
+        self.set_still_reads(false);
         self.hang_up();
         self.drop_subscriptions();
         self.peer_id.set(None);
@@ -312,7 +319,7 @@ impl Session {
         let name = self.name.borrow();
         let request = SlowRequest {
             micros,
-            client: &self.peer(),
+            client: self.peer_text.get_or_init(|| self.peer().into()),
             name: name.as_deref().unwrap_or_default(),
             backend,
         };
@@ -451,6 +458,14 @@ impl Session {
             self.local.buffers.take_back(busy);
         }
         Ok(true)
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        if self.has_hung_up() {
+            self.local.hung_up.update(|count| count - 1);
+        }
     }
 }
 

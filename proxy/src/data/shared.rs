@@ -8,6 +8,7 @@ pub mod fence;
 pub mod held;
 pub(crate) mod holders;
 pub(crate) mod inquiries;
+pub(crate) mod late_writes;
 pub(crate) mod lines;
 pub(crate) mod pause;
 pub mod pubsub;
@@ -30,6 +31,7 @@ use crate::data::shared::drained::Drained;
 use crate::data::shared::fence::Fence;
 use crate::data::shared::holders::Holders;
 use crate::data::shared::inquiries::{Census, Inquiry, Letter, Queue};
+use crate::data::shared::late_writes::LateWrites;
 use crate::data::shared::lines::Lines;
 use crate::data::shared::pause::Pause;
 use crate::data::shared::pubsub::PubSub;
@@ -75,6 +77,7 @@ pub struct Shared {
     /// Runs the handshakes of clients; none without `proxy_tls_addr`.
     pub tls_port: Option<Arc<TlsPort>>,
     pub(crate) cross_slot: CrossSlotLog,
+    pub(crate) late_writes: LateWrites,
     /// Open sessions.
     pub alive: AtomicUsize,
     /// Those of them whose clients have closed their side.
@@ -226,6 +229,7 @@ impl Shared {
             token: OnceLock::new(),
             tls_port: None,
             cross_slot: CrossSlotLog::default(),
+            late_writes: LateWrites::default(),
             alive: AtomicUsize::new(0),
             departed: AtomicUsize::new(0),
             blocked: AtomicUsize::new(0),

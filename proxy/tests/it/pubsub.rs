@@ -137,11 +137,14 @@ fn messages_and_counts_cross_proxies() {
 
 #[codis_bed::test]
 fn pipelined_messages_share_a_round_trip_and_follow_earlier_writes() {
-    let mut count = 0;
-    let home = Fake::start(move |words, proxy| match words {
-        ["PUBLISH", ..] if count < 9 => count += 1,
-        ["PUBLISH", ..] => proxy.send(":0\r\n".repeat(10)),
-        _ => proxy.send("+PONG\r\n"),
+    let (mut count, mut replies) = (0, String::new());
+    let home = Fake::start(move |words, proxy| {
+        let is_message = matches!(words, ["PUBLISH", ..]);
+        count += usize::from(is_message);
+        replies += if is_message { ":0\r\n" } else { "+PONG\r\n" };
+        if count % 10 == 0 {
+            proxy.send(std::mem::take(&mut replies));
+        }
     });
     let other = Server::start(&[]);
     let fixture = Fixture::online(patient(), &[&other]);

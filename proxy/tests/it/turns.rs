@@ -103,6 +103,23 @@ fn a_client_that_reconnects_does_not_overtake_its_own_write() {
 }
 
 #[codis_bed::test]
+fn a_write_on_another_link_does_not_overtake_one_that_was_sent_and_closed_long_before() {
+    let server = Server::start(&[]);
+    let fixture = start(patient(), &[&server]);
+    let mut other = fixture.client();
+    other.run(&["HELLO", "3"]);
+    other.run(&["GET", "l"]);
+    let _first = stall(&fixture, &server);
+    let mut old = sent_and_closed(&fixture, &["RPUSH", "l", "old"]);
+    sleep(DELAY);
+    let before = fixture.stats().ops.total;
+    other.send(&["RPUSH", "l", "new"]);
+    wait_for("it is read", || fixture.stats().ops.total > before);
+    server.signal(Signal::CONT);
+    assert_eq!([old.read().text(), other.read().text()], ["1", "2"]);
+}
+
+#[codis_bed::test]
 fn clients_that_give_up_free_their_places_and_leave_no_work_for_the_next_master() {
     let [frozen, healthy, next] = [(); 3].map(|()| Server::start(&[]));
     let settings = Settings {
@@ -150,7 +167,8 @@ fn a_write_that_is_sent_and_closed_at_once_runs_only_at_a_busy_master_and_within
         let mut reader = sent_and_closed(&fixture, &["LRANGE", "l", "0", "-1"]);
         sleep(DELAY);
         if is_replaced {
-            fixture.fill(&spread(&[&next], 1)).unwrap();
+            // Only the slot of the list leaves, so the busy server stays a master.
+            fixture.route("l", 2, &next, 1, false);
         }
         busy.signal(Signal::CONT);
         assert_eq!(reader.read().text(), list);
@@ -220,6 +238,8 @@ fn a_link_is_replaced_if_only_new_connections_work_but_survives_a_partition() {
     );
     let mut client = fixture.client();
     assert_eq!(client.text(&["INCR", "n"]), "1");
+    let mut watcher = fixture.client();
+    assert_eq!(watcher.text(&["WATCH", "w"]), "OK");
     let links = Vec::from_iter(links.iter().take(1).chain(links.try_iter()));
     let all = || {
         links
@@ -237,5 +257,8 @@ fn a_link_is_replaced_if_only_new_connections_work_but_survives_a_partition() {
     all()
         .take(links.len())
         .for_each(|socket| socket.attach_filter(&DROP_ALL).unwrap());
+    watcher.send_raw(b"MULTI\r\nINCR w\r\nEXEC\r\n");
     assert_eq!(client.text(&["GET", "n"]), "2");
+    let [.., exec] = [(); 3].map(|()| watcher.read().text());
+    assert!(exec.contains("firewall"), "{exec}");
 }

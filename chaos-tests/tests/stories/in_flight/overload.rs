@@ -56,6 +56,23 @@ async fn errors_during(product: &mut Product, change: impl AsyncFnOnce(&mut Prod
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_was_sent_and_closed_at_a_frozen_master_does_not_reach_its_successor() {
+    let builder = Product::groups(&[1]).proxy_settings("ha_hold = \"60s\"");
+    let mut product = builder.proxies(1).start().await;
+    until_writes(product.data(), "k").await;
+    product.groups[0][0].process.freeze();
+    for _ in 0..10 {
+        Client::connect(product.data()).send(&["INCR", "late"]);
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+    until_writes(product.data(), "k").await;
+    assert_eq!(
+        Client::connect(product.data()).text(&["EXISTS", "late"]),
+        "0"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_switchover_a_migration_and_a_failover_succeed_during_an_overload() {
     let builder = Product::groups(&[1, 1]).slots(&[(0..=1023, 1)]);
     let mut product = builder

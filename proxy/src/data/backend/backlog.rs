@@ -11,8 +11,10 @@ use super::isolation::{Company, Isolation};
 use crate::data::request::Request;
 use crate::data::session::DELAY_MAX;
 
-/// A session whose recent replies were at most this long is ranked as if the next one is too.
-const SMALL_REPLY_BYTES: usize = 4096;
+/// A session whose recent replies were at most this long is not charged for others' large ones.
+const SMALL_REPLY_BYTES: usize = 16 * 1024;
+/// A client with more requests in progress is a bulk load, which expects to wait.
+pub(super) const PENDING_MAX: usize = 16;
 
 /// A request that may enter the window now.
 #[derive(Debug)]
@@ -37,6 +39,8 @@ pub(crate) struct Backlog {
     since: u64,
     /// The worker's count of hang-ups when its sessions were last checked.
     hang_ups: u64,
+    /// The arrival of the next request, if that waits for a late write at another link; or 0.
+    pub held_back: u64,
 }
 
 impl Backlog {
@@ -75,10 +79,7 @@ impl Backlog {
         self.bytes += request.raw.len();
         let session = request.session().filter(|_| takes_turns);
         let line = session.map_or(0, |session| session.id);
-        // Others may have seen the first attempt, or the client may have written again since.
-        let keeps_place = request.attempts > 0
-            || request.resent_to.is_some()
-            || (request.access == Access::Write && session.is_some_and(|own| own.has_hung_up()));
+        let keeps_place = takes_turns && keeps_place(&request);
         self.turns.push(
             line,
             Waiting {
@@ -107,18 +108,31 @@ impl Backlog {
             let Some(session) = request.session().filter(|own| own.has_hung_up()) else {
                 continue;
             };
-            // A pin orders only this link, and the client may reconnect to another worker.
-            let is_harmful = request.access == Access::Write || now > self.since + DELAY_MAX;
-            if is_harmful && waiting >= session.pending() {
+            // A pin orders only this link, and the client may reconnect to another worker. But a
+            // client that still reads must not lose a batch, or a request that a burst has delayed.
+            let is_overloaded = now > self.since + DELAY_MAX;
+            if is_overloaded && (session.pending()..=PENDING_MAX).contains(&waiting) {
                 session.abandon_if_unserved();
             }
             closed.push(session.id);
         }
         for session in closed {
             self.turns
-                .pin(session, |waiting| waiting.request.access == Access::Write);
+                .pin(session, |waiting| keeps_place(&waiting.request));
         }
     }
+}
+
+/// Returns true if no later request may overtake this one: others may have seen its first attempt,
+/// or its client may have reconnected and written again.
+#[inline]
+fn keeps_place(request: &Request) -> bool {
+    let has_left = request
+        .session()
+        .is_some_and(|session| session.may_have_left());
+    request.attempts > 0
+        || request.resent_to.is_some()
+        || (has_left && request.access == Access::Write)
 }
 
 /// What decides whether a request fits, for one write of the link.
@@ -127,10 +141,22 @@ pub(super) struct Gate {
     pub now: u64,
     /// The setting `backend_window`.
     pub has_window: bool,
+    /// Writes that have arrived later wait for a late write at another link.
+    pub write_limit: Option<u64>,
     pub isolation: Isolation,
 }
 
 impl Gate {
+    /// Returns the arrival of a write that is beyond [`Self::write_limit`].
+    #[inline]
+    fn holds_back(self, request: &Request) -> Option<u64> {
+        let limit = self
+            .write_limit
+            .filter(|_| request.access == Access::Write)?;
+        let arrival = request.since.min(request.session()?.read_at.get());
+        (arrival > limit).then_some(arrival)
+    }
+
     /// Returns true if a request may join those in flight, whose `company` it then determines.
     #[inline]
     fn enter(
@@ -142,6 +168,7 @@ impl Gate {
     ) -> bool {
         let own = self.isolation.company_of(request, estimate);
         let fits = (flow.admits(estimate) || !self.has_window)
+            && self.holds_back(request).is_none()
             && self
                 .isolation
                 .admits(own, (!flow.window.is_empty()).then_some(*company));
@@ -157,6 +184,7 @@ impl State {
     #[inline]
     pub(super) fn begin_write(&mut self, now: u64) {
         self.flow.window.begin_write(now);
+        self.backlog.held_back = 0;
         let hang_ups = self.local.hang_ups.get();
         if std::mem::replace(&mut self.backlog.hang_ups, hang_ups) != hang_ups {
             self.backlog.follow_hang_ups(now);
@@ -206,21 +234,22 @@ impl State {
 
     fn take_turn(&mut self, gate: Gate) -> Option<Due> {
         let (costs, turns) = (&mut self.flow.costs, &mut self.backlog.turns);
-        let Waiting { request, .. } = turns.peek(|Waiting { request, .. }| {
+        let mut estimate_of = |request: &Request| {
             let estimate = costs.estimate(&request.raw, gate.now);
             match request.session().map(|session| session.mean_reply_bytes()) {
                 Some(bytes @ ..=SMALL_REPLY_BYTES) => estimate.at_most(request.raw.len() + bytes),
                 Some(_) | None => estimate,
             }
-            .weight()
-        })?;
-        let estimate = costs.estimate(&request.raw, gate.now);
+        };
+        let Waiting { request, .. } = turns.peek(|head| estimate_of(&head.request).weight())?;
+        let estimate = estimate_of(request);
         // The link drops an unwanted request, so that needs no room.
         let weight = if request.is_unwanted() {
             0
         } else if gate.enter(&self.flow, &mut self.company, request, estimate) {
             estimate.weight()
         } else {
+            self.backlog.held_back = gate.holds_back(request).unwrap_or(0);
             turns.end_turn();
             return None;
         };

@@ -76,7 +76,7 @@ impl Conn {
         let mut state = self.state.borrow_mut();
         let quiet = now.saturating_sub(state.progress_at);
         if state.flight.is_empty() {
-            // An isolated read may have waited for writes that have failed since.
+            // No reply will wake a request that has waited for other writes.
             state.resume();
             if ping > 0 && quiet > ping.max(micros(PROBE_PERIOD_MIN)) {
                 state.progress_at = now;

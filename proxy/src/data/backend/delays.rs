@@ -3,17 +3,19 @@
 
 use std::time::Duration;
 
+use codis_core::guard::Effect;
+
+use super::backlog::PENDING_MAX;
 use super::conn::{Conn, LinkState, State};
-use super::flow::next_word;
+use super::flow::{Charge, next_word};
 use super::pool::Backends;
 use crate::data::reply::{Outcome, Reply};
 use crate::data::request::Request;
+use crate::data::shared::late_writes::Path;
 use crate::data::stats::overload::Load;
 
 /// A client counts as delayed after this many microseconds, besides the round trip.
 const DELAYED_AFTER: u64 = 100_000;
-/// A client with more requests in progress is a bulk load, which expects to wait.
-const PENDING_MAX: usize = 16;
 /// The number of requests in flight whose clients are checked.
 const SAMPLE_LEN: usize = 256;
 /// A server that has been silent for this many microseconds is blocked or lost, not overloaded.
@@ -24,15 +26,23 @@ impl Conn {
     /// right after sending stay while the server is only busy, up to `room` bytes. Returns their
     /// size.
     pub(crate) fn sweep_departed(&self, backends: &Backends, room: usize) -> usize {
+        if backends.local.hung_up.get() == 0 {
+            self.report_late_write(backends, None);
+            return 0;
+        }
         let mut state = self.state.borrow_mut();
         let is_only_busy = !matches!(state.link, LinkState::Down(..))
             && state.retransmissions == 0
             && backends.permit(self.backend).admits_all()
             && !(backends.local.worker_fence.is_up() || backends.holds_back(self));
         let (mut kept, mut has_departed) = (0, false);
+        let mut oldest = None;
         for request in state.requests() {
             if let Some(session) = request.session().filter(|own| own.has_hung_up()) {
                 has_departed = true;
+                if is_only_busy && request.effect() == Effect::Write && session.may_have_left() {
+                    oldest = oldest.into_iter().chain([session.read_at.get()]).min();
+                }
                 if is_only_busy && kept < room && session.excuse_delay() {
                     kept += request.raw.len();
                 } else if is_only_busy {
@@ -40,6 +50,9 @@ impl Conn {
                 }
             }
         }
+        // Nothing passes a write that waits for another link, so that link must not wait for more.
+        let oldest = oldest.map(|arrival| arrival.max(state.backlog.held_back));
+        self.report_late_write(backends, oldest);
         if has_departed {
             let unwanted = state.take_queue(Request::is_unwanted);
             if !unwanted.is_empty() {
@@ -55,6 +68,30 @@ impl Conn {
         kept
     }
 
+    fn path(&self) -> Path {
+        Path {
+            server: self.address.clone(),
+            db: self.db,
+            link: std::ptr::from_ref(self).addr(),
+        }
+    }
+
+    fn report_late_write(&self, backends: &Backends, oldest: Option<u64>) {
+        let late_writes = &backends.shared.late_writes;
+        if oldest.is_some() || late_writes.has_any() {
+            late_writes.report(self.path(), oldest, backends.local.now());
+        }
+    }
+
+    /// Returns the latest arrival of a write that overtakes no late write at another link.
+    #[inline]
+    pub(super) fn write_limit(&self, backends: &Backends) -> Option<u64> {
+        let late_writes = &backends.shared.late_writes;
+        late_writes
+            .has_any()
+            .then(|| late_writes.limit(&self.path()))?
+    }
+
     /// Reports the client with the most waiting work, and some that wait behind others.
     pub(super) fn report_load(&self, backends: &Backends) {
         let (overloads, local) = (&backends.shared.overloads, &backends.local);
@@ -66,7 +103,18 @@ impl Conn {
             let estimate = state.flow.costs.estimate(&request.raw, local.now());
             (request, estimate.weight().saturating_mul(len as u64))
         });
-        if let Some((request, _)) = weighed.max_by_key(|(_, weight)| *weight)
+        // One very slow request needs no backlog to delay others.
+        let slow = state
+            .flight
+            .iter()
+            .take(SAMPLE_LEN)
+            .filter_map(|flight| match flight.charge {
+                Charge::Request { estimate, .. } if estimate.weight() > DELAYED_AFTER * 1000 => {
+                    Some((flight.request.as_ref()?, estimate.weight()))
+                }
+                Charge::Request { .. } | Charge::Free | Charge::Start | Charge::Stop => None,
+            });
+        if let Some((request, _)) = weighed.chain(slow).max_by_key(|(_, weight)| *weight)
             && let Some(session) = request.session()
         {
             let load = Load {
@@ -87,11 +135,14 @@ impl Conn {
             .take(SAMPLE_LEN)
             .flat_map(|flight| &flight.request);
         let waiting = state.backlog.heads().map(|(request, _)| request);
-        let mut delayed = in_flight.chain(waiting).filter_map(|request| {
-            let waited = local.now().saturating_sub(request.since);
-            let session = request.session().filter(|_| waited > limit)?;
-            (session.pending() <= PENDING_MAX).then_some((session.id, waited))
-        });
+        let mut delayed = in_flight
+            .chain(waiting)
+            .chain(state.queue.iter().take(SAMPLE_LEN))
+            .filter_map(|request| {
+                let waited = local.now().saturating_sub(request.since);
+                let session = request.session().filter(|_| waited > limit)?;
+                (session.pending() <= PENDING_MAX).then_some((session.id, waited))
+            });
         // One of two different clients is not the cause.
         let first = delayed.next();
         let second = first.and_then(|(other, _)| delayed.find(|(id, _)| *id != other));
@@ -107,9 +158,15 @@ impl Conn {
 }
 
 impl State {
-    /// Records that the server was lost rather than busy, so that all the delay so far counts.
-    pub(super) fn end_excuses(&self) {
-        let sessions = self.requests().filter_map(Request::session);
+    /// Records that some requests wait for more than a busy server, so that all their delay counts.
+    pub(super) fn end_excuses(&self, test: impl Fn(&Request) -> bool) {
+        if self.local.hung_up.get() == 0 {
+            return;
+        }
+        let sessions = self
+            .requests()
+            .filter(|request| test(request))
+            .filter_map(Request::session);
         sessions.for_each(|session| session.end_excuse());
     }
 }

@@ -39,6 +39,15 @@ pub(crate) struct Pool {
     pub freed: Notify,
 }
 
+impl Pool {
+    /// Closes the unused connections to a server.
+    pub(super) fn close_idle(&self, backend: BackendId) {
+        if let Some(server) = self.servers.borrow_mut().get_mut(&backend) {
+            server.idle.clear();
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct Server {
     in_use: usize,

@@ -44,9 +44,10 @@ pub(crate) struct Flow {
 }
 
 impl Flow {
-    /// Starts a new link, whose round trip is at most `handshake`. The costs stay.
-    pub fn restart(&mut self, handshake: u64, now: u64) {
-        self.window = Window::new(handshake, now);
+    /// Starts a new link, whose round trip is at most `handshake`, and `distance` by the kernel.
+    /// The costs stay.
+    pub fn restart(&mut self, handshake: u64, distance: u64, now: u64) {
+        self.window = Window::new(handshake, distance, now);
         (self.started, self.timed) = (None, None);
         self.costs.set_has_clock(true);
     }

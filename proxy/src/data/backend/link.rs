@@ -1,10 +1,10 @@
 //! The socket of a connection to a backend: writes what is queued, reads replies.
 
-mod forgotten;
 mod gather;
 
 use std::io;
 use std::ops::Range;
+use std::os::fd::AsRawFd as _;
 use std::rc::Rc;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -17,12 +17,12 @@ use super::loss::Flight;
 use super::pool::Backends;
 use super::reply_limit::ReplyLimit;
 use super::settle::Rules;
-use super::{retry, rights};
+use super::{forgotten, retry, rights};
 use crate::data::net::buffer;
 use crate::data::net::outgoing::{Outgoing, SHARE_BYTES_MIN};
 use crate::data::net::peers::{Next, Peer};
 use crate::data::net::poller::Ready;
-use crate::data::net::stream::Stream;
+use crate::data::net::stream::{Stream, retransmissions};
 use crate::data::reply::{self, Reply};
 use crate::data::request::Request;
 use crate::data::stats::metrics::Refusal;
@@ -128,14 +128,14 @@ impl Peer for Link {
             state.received = received.and(received.max(state.received));
             let before = state.retransmissions;
             state.retransmissions = if is_known {
-                self.stream.retransmissions()
+                retransmissions(self.stream.as_raw_fd())
             } else {
                 0
             };
             if before < forgotten::SUSPECT_AFTER
                 && state.retransmissions >= forgotten::SUSPECT_AFTER
             {
-                tokio::task::spawn_local(forgotten::watch(
+                tokio::task::spawn_local(forgotten::watch_link(
                     self.backends.clone(),
                     self.conn.clone(),
                 ));

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use codis_core::command::Access;
 use codis_core::guard::{Effect, Reads};
 
-use super::conn::{Conn, LinkState};
-use super::flow::Charge;
+use super::conn::{Conn, LinkState, State};
+use super::flow::{Charge, next_word};
 use super::isolation::{BREAKS_LINK, Company};
 use super::pool::Backends;
 use super::retry::{self, Sent, Verdict};
@@ -18,6 +18,8 @@ use crate::data::session::local::Local;
 /// The limit on retries of a request that was at least partly sent. Otherwise a request that always
 /// makes the server close the link would break it forever.
 const ATTEMPTS_MAX: u8 = 3;
+/// The most writes of a broken link that are remembered as its possible cause.
+const SUSPECT_WRITES_MAX: usize = 16;
 
 /// A request in flight. If it has been abandoned, the request is absent and its reply is dropped.
 #[derive(Debug)]
@@ -104,7 +106,7 @@ impl Conn {
         let now = backends.local.now();
         let is_replica = !backends.is_master(self.backend);
         let sent = self.state.borrow().sent;
-        self.state.borrow().end_excuses();
+        self.state.borrow().end_excuses(|_| true);
         self.suspect_reads(backends);
         self.note_overtaken_reads(backends, sent);
         self.keep_undecided(backends, reason);
@@ -162,6 +164,23 @@ impl Conn {
             return;
         }
         backends.suspect_to.set(backends.local.last_ticket());
+        let State {
+            flow,
+            flight,
+            company,
+            ..
+        } = &mut *state;
+        if *company != Company::Ordinary && !flow.window.is_empty() {
+            flow.costs.handle_output_limit(backends.local.now());
+        }
+        // A script cannot be repeated to find out, so its next call travels alone.
+        let requests = flight.iter().filter_map(|flight| flight.request.as_ref());
+        let writes = requests.filter(|request| request.effect() == Effect::Write);
+        let scripts = writes.filter(|write| !retry::is_cheap_command(next_word(&write.raw).0));
+        for write in scripts.take(SUSPECT_WRITES_MAX) {
+            flow.costs
+                .handle_broken_link(&write.raw, backends.local.now());
+        }
         let (is_alone, sent) = (state.company == Company::None, state.sent);
         let mut flights = state
             .flight

@@ -1,5 +1,7 @@
 //! A connection to a server that one task reads and writes by itself.
 
+use std::os::fd::AsRawFd as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -8,10 +10,12 @@ use codis_runtime::tls;
 use tokio::io::AsyncReadExt;
 
 use super::dial::{self, Endpoint};
+use super::forgotten;
 use super::link::REPLY_LIMITS;
 use super::pool::Backends;
 use super::reply_limit::ReplyLimit;
 use crate::data::request::raw;
+use crate::settings::Settings;
 
 /// The least room for one read.
 const READ_BYTES_MIN: usize = 512;
@@ -23,6 +27,8 @@ pub(crate) struct Plain {
     buf: BytesMut,
     scanner: ReplyScanner,
     limit: ReplyLimit,
+    address: Box<str>,
+    settings: Arc<Settings>,
 }
 
 impl Plain {
@@ -33,6 +39,8 @@ impl Plain {
             buf: BytesMut::new(),
             scanner: ReplyScanner::new(REPLY_LIMITS),
             limit: ReplyLimit::new(&backends.shared),
+            address: to.address.into(),
+            settings: backends.local.settings.clone(),
         })
     }
 
@@ -54,7 +62,15 @@ impl Plain {
                 return Ok(reply);
             }
             self.buf.reserve(self.buf.len().max(READ_BYTES_MIN));
-            let read = self.stream.read_buf(&mut self.buf).await;
+            let socket = self.stream.tcp().as_raw_fd();
+            let read = tokio::select! {
+                biased;
+                read = self.stream.read_buf(&mut self.buf) => read,
+                Some(reason) = forgotten::watch_socket(socket, &self.address, &self.settings) => {
+                    self.discard_unsent();
+                    return Err(reason.to_owned());
+                }
+            };
             if read.map_err(|error| error.to_string())? == 0 {
                 return Err("EOF".to_owned());
             }

@@ -105,8 +105,11 @@ impl Backends {
         // A link that continues will still send what it has gathered.
         let sent = conn.state.borrow().sent;
         conn.note_overtaken_reads(self, if retired { sent } else { u64::MAX });
+        // A failover holds the slots before it names their new master.
+        conn.state
+            .borrow()
+            .end_excuses(|request| retired || self.is_misrouted(conn, request));
         if retired {
-            conn.state.borrow().end_excuses();
             conn.keep_undecided(self, REASON);
         }
         again.extend(conn.give_up_marked(self, is_unconfirmable, REASON));

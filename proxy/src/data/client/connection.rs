@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use codis_core::api::ClientInfo;
 use codis_core::resp::{Limits, RequestScanner};
 
+use super::departed::Departed;
 use super::inbox::Inbox;
 use super::io::{Input, Io, MOVE_BYTES_MAX, REQUEST_BYTES_MAX, linger};
 use super::registry::Clients;
@@ -44,16 +45,6 @@ pub(super) struct Alive(pub Arc<Shared>);
 impl Drop for Alive {
     fn drop(&mut self) {
         self.0.alive.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-/// Counts a client that has closed its side in [`Shared::departed`], which frees its place.
-#[derive(Debug)]
-struct Departed(Arc<Shared>);
-
-impl Drop for Departed {
-    fn drop(&mut self) {
-        self.0.departed.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -118,7 +109,10 @@ impl Peer for Client {
             Next::Linger => false,
         };
         if has_departed && self.departed.is_none() && !self.io.session.is_killed() {
-            self.depart(next);
+            self.departed = Some(Departed::new(&self.io));
+            if next == Next::Wait {
+                self.look_for_quit();
+            }
         }
         self.io.release_buffer();
         let session = &self.io.session;
@@ -127,7 +121,11 @@ impl Peer for Client {
         }
         let input = self.io.buf.len() + self.state.queued_bytes();
         self.share.set(input, session.buffered());
-        let is_closed = self.share.is_counted() && self.obey_memory_limit();
+        let is_closed = (self.share.is_counted() && self.obey_memory_limit())
+            || self
+                .departed
+                .as_mut()
+                .is_some_and(|departed| departed.end_turn(&self.io));
         self.io.session.end_turn();
         if is_closed { Next::Close } else { next }
     }
@@ -202,20 +200,6 @@ impl Client {
             }
             reads -= 1;
             self.io.read(false)?;
-        }
-    }
-
-    /// Handles a client that has closed before all its requests were answered.
-    #[cold]
-    fn depart(&mut self, next: Next) {
-        let shared = &self.clients.local.shared;
-        shared.departed.fetch_add(1, Ordering::Relaxed);
-        self.departed = Some(Departed(shared.clone()));
-        if self.io.has_closed_promptly() {
-            self.io.session.note_prompt_close();
-        }
-        if next == Next::Wait {
-            self.look_for_quit();
         }
     }
 

@@ -7,7 +7,6 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use codis_runtime::usage;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -19,8 +18,6 @@ use crate::data::session::{Receipt, Session};
 const QUIET_MIN: Duration = Duration::from_millis(500);
 /// A client counts as unblocked after this time, although it still waits for a server's reply.
 const UNBLOCK_MAX: Duration = Duration::from_secs(1);
-/// The most clients that may still get replies after they have given up.
-const DEPARTED_MAX: u64 = 4096;
 const DRAIN_POLL: Duration = Duration::from_millis(1);
 
 /// The sessions of one worker.
@@ -171,13 +168,12 @@ impl Clients {
         }
     }
 
-    /// Closes the sessions of clients that have given up, if they take too many descriptors.
-    pub fn close_abandoned(&self) {
-        let departed = self.local.shared.departed.load(Ordering::Relaxed) as u64;
-        if departed > 0 && departed > DEPARTED_MAX.min(usage::files_max() / 8) {
+    /// Schedules the clients that have closed, if some of them must free their descriptors.
+    pub fn wake_departed(&self) {
+        if super::departed::are_too_many(&self.local.shared) {
             for session in self.sessions.borrow().values() {
-                if session.has_hung_up() && session.is_abandoned() {
-                    session.kill();
+                if session.has_hung_up() && session.is_delayed() {
+                    session.wake();
                 }
             }
         }

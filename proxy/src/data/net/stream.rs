@@ -166,16 +166,6 @@ impl Stream {
         codis_runtime::unsafe_tcp::info(self.as_raw_fd()).is_ok_and(|it| it.timeouts > 0)
     }
 
-    /// Returns how often in a row the kernel has resent bytes while the peer's host was silent.
-    pub(crate) fn retransmissions(&self) -> u8 {
-        /// The shortest timeout of a retransmission.
-        const SILENCE_MIN: Duration = Duration::from_millis(200);
-        let info = codis_runtime::unsafe_tcp::info(self.as_raw_fd()).ok();
-        // A host without room for the bytes still acknowledges each attempt.
-        let silent = info.filter(|info| info.since_ack >= SILENCE_MIN);
-        silent.map_or(0, |info| info.timeouts)
-    }
-
     /// Returns the time between the peer's last bytes and its close; `None` for a Unix socket.
     pub(crate) fn close_delay(&self) -> Option<Duration> {
         let info = codis_runtime::unsafe_tcp::info(self.as_raw_fd()).ok()?;
@@ -213,6 +203,16 @@ impl Stream {
             tls.borrow_mut().close(self.fd.as_fd());
         }
     }
+}
+
+/// Returns how often in a row the kernel has resent bytes while the peer's host was silent.
+pub(crate) fn retransmissions(socket: RawFd) -> u8 {
+    /// The shortest timeout of a retransmission.
+    const SILENCE_MIN: Duration = Duration::from_millis(200);
+    let info = codis_runtime::unsafe_tcp::info(socket).ok();
+    // A host without room for the bytes still acknowledges each attempt.
+    let silent = info.filter(|info| info.since_ack >= SILENCE_MIN);
+    silent.map_or(0, |info| info.timeouts)
 }
 
 fn taken(written: rustix::io::Result<usize>) -> io::Result<Option<usize>> {

@@ -1,5 +1,5 @@
 //! The unsafe operations of the data path: reading into a buffer's spare capacity, registering a
-//! descriptor with the runtime, and querying the kernel's send queue.
+//! descriptor with the runtime, and querying the kernel's send queue and round trip.
 
 #![allow(
     unsafe_code,
@@ -41,6 +41,25 @@ pub fn unsent(socket: impl AsFd) -> io::Result<usize> {
     // SAFETY: this call of Linux stores an int and reads nothing.
     let unsent = unsafe { ioctl(socket, Getter::<TIOCOUTQ, i32>::new()) }?;
     Ok(usize::try_from(unsent).unwrap_or(0))
+}
+
+/// Returns the kernel's estimate of the round trip; `None` for a Unix socket.
+pub(crate) fn round_trip_micros(socket: &impl AsRawFd) -> Option<u32> {
+    // SAFETY: `tcp_info` has only integers, for which zero is valid.
+    let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+    let mut len = size_of_val(&info) as libc::socklen_t;
+    let (socket, value) = (socket.as_raw_fd(), (&raw mut info).cast());
+    // SAFETY: `value` points to `len` writable bytes, and the kernel writes no more than that.
+    let result = unsafe {
+        libc::getsockopt(
+            socket,
+            libc::IPPROTO_TCP,
+            libc::TCP_INFO,
+            value,
+            &raw mut len,
+        )
+    };
+    (result == 0).then_some(info.tcpi_rtt)
 }
 
 /// Registers a descriptor with the runtime, for read readiness.

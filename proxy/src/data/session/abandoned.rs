@@ -73,6 +73,24 @@ impl Session {
         self.is_closed() || (self.excused_until.get().is_none() && self.is_abandoned())
     }
 
+    /// Returns true if the client has closed, and has not shown since that it still reads.
+    #[inline]
+    pub(crate) fn may_have_left(&self) -> bool {
+        self.has_hung_up() && !self.still_reads.get()
+    }
+
+    pub(crate) fn set_still_reads(&self, still_reads: bool) {
+        if self.still_reads.replace(still_reads) != still_reads {
+            self.local.hang_ups.update(|count| count + 1);
+        }
+    }
+
+    /// Returns true if its oldest request has waited for longer than [`DELAY_MAX`].
+    #[inline]
+    pub(crate) fn is_delayed(&self) -> bool {
+        self.local.now() > self.progress_at.get() + DELAY_MAX
+    }
+
     /// Records that the client has closed within [`PROMPT_MAX`] of its last request.
     pub(crate) fn note_prompt_close(&self) {
         self.excused_until.set(Some(0));
@@ -116,7 +134,7 @@ impl Session {
 
     #[inline]
     fn check_interest(&self) {
-        if self.local.now() > self.progress_at.get() + DELAY_MAX {
+        if self.is_delayed() {
             self.check_socket();
         }
     }

@@ -64,6 +64,7 @@ impl Session {
     pub(crate) fn hang_up(&self) {
         if !self.hung_up.replace(true) {
             self.local.hang_ups.update(|count| count + 1);
+            self.local.hung_up.update(|count| count + 1);
         }
         self.wake_job();
     }

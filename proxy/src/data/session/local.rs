@@ -42,8 +42,10 @@ pub struct Local {
     /// Nothing was in progress at the last sweep.
     pub(crate) is_idle: Cell<bool>,
     pub(crate) became_busy: Notify,
-    /// Counts the clients that have closed, so that links notice each new one.
+    /// Changes whenever a client closes, or turns out to read after that.
     pub(crate) hang_ups: Cell<u64>,
+    /// The closed clients to which a connection or a request still refers.
+    pub(crate) hung_up: Cell<usize>,
     pub(crate) held: HoldBudget,
     pub(crate) worker_fence: WorkerFence,
     pub(crate) port: Arc<Port>,
@@ -69,6 +71,7 @@ impl Local {
             is_idle: Cell::new(false),
             became_busy: Notify::new(),
             hang_ups: Cell::new(0),
+            hung_up: Cell::new(0),
             held: HoldBudget::new(shared.held.clone()),
             worker_fence: WorkerFence::default(),
             port: shared.ports[index].clone(),

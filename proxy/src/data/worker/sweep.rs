@@ -75,7 +75,7 @@ impl Sweeper {
         router.sweep();
         local.samplers.adjust(local.now());
         self.clients.close_resp3();
-        self.clients.close_abandoned();
+        self.clients.wake_departed();
         if local.shared.is_memory_full() {
             self.clients.wake_largest();
         }

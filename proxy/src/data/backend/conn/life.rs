@@ -10,6 +10,7 @@ use codis_core::backoff::Backoff;
 use super::{Conn, LinkState};
 use crate::data::backend::pool::Backends;
 use crate::data::backend::{dial, link};
+use crate::data::net::unsafe_io::round_trip_micros;
 use crate::data::reply::{self, Reply};
 use crate::data::request::Outcome;
 
@@ -30,7 +31,13 @@ pub(crate) async fn run(backends: Rc<Backends>, conn: Rc<Conn>) {
         let mut opened = dial::open(&backends, &conn).await;
         backends.local.tick();
         let now = backends.local.now();
-        conn.state.borrow_mut().flow.restart(now - started, now);
+        if let Ok((stream, _)) = &opened {
+            let distance = round_trip_micros(stream).unwrap_or(0);
+            conn.state
+                .borrow_mut()
+                .flow
+                .restart(now - started, distance.into(), now);
+        }
         if opened.is_ok()
             && let Err(reason) = conn.may_open().await
         {

@@ -60,7 +60,7 @@ pub(crate) struct Estimate {
     kind: u8,
     /// It is based on the same request, not on a mean.
     is_known: bool,
-    /// The server has closed a link that carried only this request.
+    /// The server may close the link because of it.
     pub breaks_link: bool,
 }
 
@@ -138,6 +138,8 @@ pub(crate) struct Costs {
     expensive: Vec<Expensive>,
     /// The server lacks or denies `TIME`, so only sizes count.
     lacks_clock: bool,
+    /// Until then, several large replies together may make the server close the link.
+    has_limit_until: u64,
 }
 
 impl Costs {
@@ -155,7 +157,7 @@ impl Costs {
             breaks_link: false,
         };
         if now < kind.has_expensive_until {
-            self.look_up(mean, raw)
+            self.look_up(mean, raw, now)
         } else {
             mean
         }
@@ -170,12 +172,14 @@ impl Costs {
     }
 
     #[inline(never)]
-    fn look_up(&self, mean: Estimate, raw: &[u8]) -> Estimate {
+    fn look_up(&self, mean: Estimate, raw: &[u8], now: u64) -> Estimate {
         self.find(Subject::new(mean, raw))
             .map_or(mean, |known| Estimate {
                 cost: self.cost_of(raw, known.last),
                 is_known: true,
-                breaks_link: known.breaks_link,
+                breaks_link: known.breaks_link
+                    || (now < self.has_limit_until
+                        && known.last.reply_bytes >= EXPENSIVE.reply_bytes),
                 ..mean
             })
     }
@@ -254,7 +258,12 @@ impl Costs {
         };
     }
 
-    /// Records that the server has closed a link that carried only this request.
+    /// Records that the server has closed a link for the same reads again.
+    pub const fn handle_output_limit(&mut self, now: u64) {
+        self.has_limit_until = now + EXPENSIVE_FOR;
+    }
+
+    /// Records that the server may have closed a link because of this request.
     pub fn handle_broken_link(&mut self, raw: &[u8], now: u64) {
         let subject = Subject::new(self.estimate(raw, now), raw);
         self.remember(subject, now).0.breaks_link = true;

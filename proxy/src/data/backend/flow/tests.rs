@@ -70,6 +70,8 @@ struct World {
     bytes_per_ms: u64,
     /// The server's work for others in each of its rounds.
     foreign: u64,
+    /// How long it was busy during the dial.
+    handshake: u64,
     denies_clock: bool,
     clients: Vec<Client>,
     flow: Flow,
@@ -96,7 +98,8 @@ impl World {
 
     fn run(mut self, millis: u64) -> Self {
         let filler = vec![0; MB];
-        self.flow.restart(2 * self.one_way, 0);
+        self.flow
+            .restart(2 * self.one_way + self.handshake, 2 * self.one_way, 0);
         while self.now < millis * MS {
             self.receive(&filler);
             self.ask();
@@ -272,6 +275,27 @@ fn distance_does_not_slow_a_pipeline_down() {
             "{alone}"
         );
     }
+}
+
+#[test]
+fn a_server_that_was_busy_during_the_dial_does_not_count_as_distant() {
+    let mut world = World::new([
+        client("SINTER a b", 300, 4).batch(5000),
+        client("GET k", 1, 9),
+    ]);
+    world.handshake = 1000 * MS;
+    assert!(world.run(2000).clients[1].longest_since(0) < 130 * MS);
+}
+
+#[test]
+fn a_command_that_turns_slow_meets_no_large_window() {
+    let fast = Client {
+        pipeline: 10_000,
+        ..client("SINTER a b", 1, 4)
+    };
+    let world = World::new([fast]).run(200);
+    assert!(world.arriving.len() + world.returning.len() < 300);
+    assert!(world.clients[0].waits.len() >= 5);
 }
 
 #[test]

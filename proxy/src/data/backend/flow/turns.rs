@@ -161,7 +161,7 @@ impl<T> Turns<T> {
         self.list(self.last);
     }
 
-    /// Pins the entries of a session up to the last one for which `test` holds.
+    /// Pins the entries of a session up to the last one for which `test` holds, and no others.
     pub fn pin(&mut self, session: u64, test: impl Fn(&T) -> bool) {
         self.end_turn();
         let Some(&key) = self.by_session.get(&session) else {
@@ -170,7 +170,7 @@ impl<T> Turns<T> {
         self.unlist(key);
         let line = &mut self.lines[key];
         let last = line.entries.iter().rfind(|entry| test(&entry.item));
-        line.pinned_to = line.pinned_to.max(last.map_or(0, |entry| entry.arrival));
+        line.pinned_to = last.map_or(0, |entry| entry.arrival);
         self.list(key);
     }
 

@@ -22,6 +22,8 @@ const BYTES_PER_MICRO: u64 = 50;
 /// The requests that may always be in flight, and the round trip that allows one more.
 const REQUESTS_MIN: u64 = 64;
 const MICROS_PER_REQUEST: u64 = 4;
+/// The most requests of varying cost in flight nearby. A command that was fast may be slow next.
+const VARYING_MAX: u64 = 192;
 /// A limit is at most this multiple of what a recent round has used.
 const GROWTH: u64 = 4;
 /// A limit that no round has needed for this long ends.
@@ -93,26 +95,32 @@ impl RoundTrip {
 pub(crate) struct Window {
     in_flight: Load,
     limit: Load,
+    /// The least execution time that a request of varying cost occupies.
+    micros_min: u32,
     round: Round,
     bytes: Peak,
     requests: Peak,
     round_trip: RoundTrip,
+    /// The round trip to the kernel of the peer. A busy server does not lengthen it.
+    distance: u64,
     /// When an idle link has sent, until its first input.
     awaited_since: Option<u64>,
     /// How long the last such input took. That includes the server's work for other links.
     lag: u64,
-    /// The last round took much longer than its estimates.
+    /// A recent round took much longer than its estimates.
     is_late: bool,
+    late_until: u64,
 }
 
 impl Window {
-    pub(super) fn new(round_trip: u64, now: u64) -> Self {
+    pub(super) fn new(round_trip: u64, distance: u64, now: u64) -> Self {
         Self {
             round_trip: RoundTrip {
                 current: round_trip,
                 previous: round_trip,
                 period_began: now,
             },
+            distance: distance.min(round_trip),
             ..Self::default()
         }
     }
@@ -142,7 +150,7 @@ impl Window {
     pub fn begin_write(&mut self, now: u64) {
         let round_trip = self.round_trip().min(ROUND_TRIP_MAX);
         self.limit = Load {
-            micros: WORK_MICROS + WORK_ROUND_TRIPS * round_trip,
+            micros: WORK_MICROS + round_trip + WORK_ROUND_TRIPS * self.distance.min(round_trip),
             bytes: self
                 .bytes
                 .get(now)
@@ -152,6 +160,8 @@ impl Window {
                 .get(now)
                 .max(REQUESTS_MIN + round_trip / MICROS_PER_REQUEST),
         };
+        self.micros_min =
+            (self.limit.micros / (VARYING_MAX + round_trip / MICROS_PER_REQUEST)) as u32;
     }
 
     /// An empty window admits any request, so none waits permanently.
@@ -168,8 +178,8 @@ impl Window {
     pub(super) fn launch(&mut self, mut cost: Cost) -> Cost {
         let at_most_half = |value: u32, limit: u64| u64::from(value).min(limit / 2 + 1) as u32;
         cost.bytes = at_most_half(cost.bytes, self.limit.bytes);
-        if cost.micros < ALONE_MICROS {
-            cost.micros = at_most_half(cost.micros, self.limit.micros);
+        if (1..ALONE_MICROS).contains(&cost.micros) {
+            cost.micros = at_most_half(cost.micros.max(self.micros_min), self.limit.micros);
         }
         self.in_flight.micros += u64::from(cost.micros);
         self.in_flight.bytes += u64::from(cost.bytes);
@@ -233,6 +243,9 @@ impl Window {
         let bytes = round.bytes.saturating_mul(goal) / transfer.max(goal / GROWTH);
         self.bytes.add(bytes, now);
         self.requests.add(round.requests * GROWTH, now);
-        self.is_late = took > round_trip + GROWTH * self.limit.micros;
+        if took > round_trip + GROWTH * self.limit.micros {
+            self.late_until = now + GROWTH * self.limit.micros;
+        }
+        self.is_late = now < self.late_until;
     }
 }

@@ -23,6 +23,7 @@ impl Link {
         Gate {
             now: self.backends.local.now(),
             has_window: self.backends.shared.has_window(),
+            write_limit: self.conn.write_limit(&self.backends),
             isolation: Isolation {
                 suspect_to: self.backends.suspect_to.get(),
                 has_unconfirmed: self.conn.marks.len() > 0,
