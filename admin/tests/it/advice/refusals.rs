@@ -168,7 +168,7 @@ async fn the_status_shows_why_a_promotion_by_the_sentinels_timed_out() {
     let command = promote(1, &servers[1]);
     let message = refused(board, &command, "did not become master");
     let status = shown(board, commands(&message, "codis-admin ")[0], &[]);
-    let cause = format!("Replica {} of group 1 does not answer", servers[1].addr);
+    let cause = format!("Server {} of group 1 is blocked", servers[1].addr);
     assert!(status.contains(&cause), "{status}");
     servers[1].process.signal(Signal::CONT);
     until("the replica is promoted", async || {
