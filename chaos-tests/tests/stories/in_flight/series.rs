@@ -178,9 +178,10 @@ async fn round(product: &mut Product, seed: u64, fault: Fault) -> [usize; 2] {
         // A master streams to a new replica only after its first acknowledgement.
         let (key, value) = (format!("{TAG}streamed"), format!("{seed} {index}"));
         assert_eq!(reader.text(&["SET", &key, &value]), "OK");
-        let mut replica = Client::connect(&server.addr);
         until("it receives writes", async || {
-            fault == Fault::Migration || replica.text(&["GET", &key]) == value
+            // A sentinel that still reconfigures this replica closes its connections.
+            let reply = Client::connect(&server.addr).try_run(&["GET", &key]);
+            fault == Fault::Migration || reply.is_some_and(|reply| reply.text() == value)
         })
         .await;
     }
