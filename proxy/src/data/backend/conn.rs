@@ -1,10 +1,10 @@
 //! One connection to a backend: its queue, its requests in flight, and its state.
 //!
 //! Requests wait in the queue until the link ([`super::link`]) copies them into its buffer, or
-//! moves them to the [backlog](super::backlog) because its window is full. Once they are copied,
-//! they are in flight, in the order of their replies. When the link is lost,
-//! [`super::loss`] applies the rules of [`super::retry`] to each. While the link is down, each
-//! request waits for it or for another route, until its hold expires.
+//! moves them to the backlog because its window is full. Once they are copied, they are in flight,
+//! in the order of their replies. When the link is lost, [`super::loss`] applies the rules of
+//! [`super::retry`] to each. While the link is down, each request waits for it or for another
+//! route, until its hold expires.
 
 mod life;
 
