@@ -10,11 +10,16 @@ pub(super) const HEADER_BYTES_MAX: usize = 32;
 /// complete; else the number and the offset after the line.
 ///
 /// Like Codis, this accepts a leading `+`.
-#[inline]
+#[inline(always)]
 pub(super) fn read(buf: &[u8], start: usize) -> Result<Option<(i64, usize)>, ProtocolError> {
-    if let Some(short) = read_short(buf, start) {
-        return Ok(Some(short));
+    match read_short(buf, start) {
+        Some(short) => Ok(Some(short)),
+        None => read_any(buf, start),
     }
+}
+
+#[inline(never)]
+fn read_any(buf: &[u8], start: usize) -> Result<Option<(i64, usize)>, ProtocolError> {
     let mut at = start;
     let negative = match buf.get(at) {
         Some(b'-') => {

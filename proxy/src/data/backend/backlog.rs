@@ -158,7 +158,7 @@ impl Gate {
     }
 
     /// Returns true if a request may join those in flight, whose `company` it then determines.
-    #[inline]
+    #[inline(always)]
     fn enter(
         self,
         flow: &Flow,
@@ -192,8 +192,25 @@ impl State {
     }
 
     /// Removes the request whose turn it is, if the window has room for it.
-    #[inline]
+    #[inline(always)]
     pub(super) fn take_due(&mut self, gate: Gate) -> Option<Due> {
+        // Most requests come from a client that is still connected, and fit at once.
+        if self.backlog.is_empty()
+            && let request = self.queue.front()?
+            && request.session().is_some_and(|own| !own.has_hung_up())
+            && let estimate = self.flow.costs.estimate(&request.raw, gate.now)
+            && gate.enter(&self.flow, &mut self.company, request, estimate)
+        {
+            return Some(Due {
+                request: self.queue.pop()?,
+                estimate: Some(estimate),
+            });
+        }
+        self.take_any_due(gate)
+    }
+
+    #[inline(never)]
+    fn take_any_due(&mut self, gate: Gate) -> Option<Due> {
         while let Some(request) = self.queue.pop() {
             if self.skips_turns(&request, gate) {
                 return Some(Due {

@@ -241,8 +241,8 @@ impl Conn {
     /// the others from healthy backends.
     pub fn is_full(&self, session: &Rc<Session>) -> bool {
         let mut state = self.state.borrow_mut();
-        let is_own = session.waits_for_much() || state.is_filled(QUEUE_FACTOR_MAX);
-        if !(state.is_filled(1) && is_own || state.is_hold_full()) {
+        let is_own = || session.waits_for_much() || state.is_filled(QUEUE_FACTOR_MAX);
+        if !(state.is_filled(1) && is_own() || state.is_hold_full()) {
             return false;
         }
         state.add_waiter(session);

@@ -71,7 +71,7 @@ pub(super) fn is_client_write(request: &Request) -> bool {
 impl State {
     /// Removes the next request that may be sent. The queue has only requests whose slots are open
     /// at this server: [`Backends::recall`] removes the others.
-    #[inline]
+    #[inline(always)]
     pub(super) fn take_next(&mut self, permit: Permit, gate: Gate) -> Option<Admitted> {
         if permit.admits_all() && self.unleased.is_empty() {
             return self.take_due(gate).map(Admitted);

@@ -35,6 +35,8 @@ const MICROS_MAX: u32 = 1_000_000;
 const PREFIX_BYTES: usize = 256;
 /// The nanoseconds that a byte counts for in a turn.
 const BYTE_NANOS: u64 = 32;
+/// The bit that makes a letter lower case, for each of 8 bytes.
+const LOWER_CASE: u64 = u64::from_le_bytes([0x20; 8]);
 
 /// What a request takes of the window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -144,7 +146,7 @@ pub(crate) struct Costs {
 
 impl Costs {
     /// Predicts the cost of an encoded request.
-    #[inline]
+    #[inline(always)]
     pub fn estimate(&mut self, raw: &[u8], now: u64) -> Estimate {
         let id = kind_id(raw);
         let index = self.kinds.iter().position(|kind| kind.id == id);
@@ -207,7 +209,7 @@ impl Costs {
             return self.kinds.len() - 1;
         }
         // Replies in flight then count for the wrong command, which later ones correct.
-        let index = (id >> 32) as usize % KINDS_MAX;
+        let index = (id >> 56) as usize % KINDS_MAX;
         self.kinds[index] = kind;
         index
     }
@@ -297,17 +299,53 @@ const fn blend(mean: u32, sample: u32) -> u32 {
 /// Hashes the name of the command. For `EVAL`, `FCALL` and `MULTI`, the next word counts too.
 #[inline]
 fn kind_id(raw: &[u8]) -> u64 {
-    let mix = |id: u64, byte: &u8| (id ^ u64::from(byte | 0x20)).wrapping_mul(0x100_0000_01b3);
+    short_kind_id(raw).unwrap_or_else(|| any_kind_id(raw))
+}
+
+/// The fast path of [`kind_id`] for most requests: up to nine words, and a name of up to 8 bytes.
+#[inline]
+pub(super) fn short_kind_id(raw: &[u8]) -> Option<u64> {
+    let [_, _, _, _, b'$', len @ b'2'..=b'8', b'\r', _, name @ ..] = *raw.first_chunk::<16>()?
+    else {
+        return None;
+    };
+    let name_bits = u64::MAX >> (64 - 8 * (len - b'0'));
+    let name = u64::from_le_bytes(name) & name_bits;
+    (!is_qualified(name)).then(|| mix(0, name))
+}
+
+#[inline(never)]
+pub(super) fn any_kind_id(raw: &[u8]) -> u64 {
+    let pack = |bytes: &[u8]| {
+        bytes
+            .iter()
+            .rfold(0, |word, byte| word << 8 | u64::from(*byte))
+    };
+    let hash = |id, word: &[u8]| {
+        word.chunks(8)
+            .take(PREFIX_BYTES / 8)
+            .map(pack)
+            .fold(id, mix)
+    };
     let (name, rest) = next_word(raw);
-    let id = name.iter().fold(0, mix);
-    match name
-        .first_chunk()
-        .map(|start: &[u8; 2]| start.map(|byte| byte | 0x20))
-        .as_ref()
-    {
-        Some(b"ev" | b"fc" | b"mu") => next_word(rest).0.iter().take(PREFIX_BYTES).fold(id, mix),
-        Some(_) | None => id,
+    if name.get(..2).map(pack).is_some_and(is_qualified) {
+        hash(hash(0, name), next_word(rest).0)
+    } else {
+        hash(0, name)
     }
+}
+
+/// Returns true if the next word decides what a command with this start of its name costs.
+#[inline]
+const fn is_qualified(name: u64) -> bool {
+    let [first, second, ..] = (name | LOWER_CASE).to_le_bytes();
+    matches!(&[first, second], b"ev" | b"fc" | b"mu")
+}
+
+/// Adds 8 bytes to a hash, regardless of their case.
+#[inline]
+const fn mix(id: u64, bytes: u64) -> u64 {
+    (id.rotate_left(29) ^ (bytes | LOWER_CASE)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 /// Returns the first bulk string and what follows it; both are empty if there is none.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::{Charge, Flow, Turns, micros_in, next_word};
+use super::{Charge, Flow, Turns, costs, micros_in, next_word};
 use crate::data::request::raw::encode;
 
 const MS: u64 = 1000;
@@ -334,6 +334,18 @@ proptest! {
         prop_assert_eq!([first, next_word(rest).0], [0, 1].map(|n| words[n].as_bytes()));
         prop_assert!(next_word(first).0.len() <= first.len());
         prop_assert!(micros_in(&raw).is_none() || words.len() == 2);
+    }
+
+    #[test]
+    fn a_command_has_one_id_whatever_its_case_and_arguments(
+        name in "(ev|fc|mu)?[a-z.]{0,10}",
+        arguments in prop::collection::vec("[a-z]{0,4}", 0..12),
+    ) {
+        let words = |name: String| encode(&[&[name][..], &arguments].concat());
+        let (raw, id) = (words(name.clone()), costs::any_kind_id(&words(name.to_uppercase())));
+        prop_assert_eq!(costs::any_kind_id(&raw), id);
+        prop_assert!(costs::short_kind_id(&raw).is_none_or(|short| short == id));
+        prop_assert_ne!(costs::any_kind_id(&words(name + "x")), id);
     }
 
     /// Each step is a kind of operation, a session and a weight.

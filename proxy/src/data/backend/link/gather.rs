@@ -61,7 +61,7 @@ impl Link {
         let was_idle = state.flight.is_empty();
         state.begin_write(now);
         if std::mem::take(&mut state.is_probe_due) {
-            launch(out, state, Admitted::own(PROBE, now), gate);
+            launch_probe(out, state, gate);
         }
         let (before, resends) = (state.taken, rules.has_set && local.settings.ha_resend);
         let (mut needs_opening, mut needs_closing, mut vetoed) = (resends, false, Vec::new());
@@ -95,7 +95,7 @@ impl Link {
 }
 
 /// Puts a request into the buffer. From now on it is in flight.
-#[inline]
+#[inline(always)]
 fn launch(out: &mut Outgoing, state: &mut State, admitted: Admitted, gate: Gate) {
     let (Due { request, estimate }, now) = (admitted.into_due(), gate.now);
     let whole = request.composite();
@@ -125,13 +125,18 @@ fn launch(out: &mut Outgoing, state: &mut State, admitted: Admitted, gate: Gate)
 }
 
 #[cold]
+fn launch_probe(out: &mut Outgoing, state: &mut State, gate: Gate) {
+    launch(out, state, Admitted::own(PROBE, gate.now), gate);
+}
+
+#[cold]
 fn read_clock(out: &mut Outgoing, state: &mut State, charge: Charge, now: u64) {
     out.copy(CLOCK);
     track(state, None, charge, CLOCK.len(), now);
 }
 
 /// Notes that `len` bytes in the buffer await a reply. Without a request the reply is dropped.
-#[inline]
+#[inline(always)]
 fn track(state: &mut State, request: Option<Request>, charge: Charge, len: usize, now: u64) {
     if state.flight.is_empty() {
         state.progress_at = now;
