@@ -7,13 +7,17 @@
 //! Refusing a write is always safe, but it must end, also for a client that never stops sending.
 //! A client that has read all its replies is never refused.
 
+use std::ops::Range;
+
 use codis_core::slot::SlotId;
 
 use super::Session;
 use crate::route::SlotSet;
 
-/// With this many unread bytes in the socket, flow control may hold back more of the pipeline.
+/// With this many bytes that wait in the socket or its buffer, or this many unanswered requests,
+/// flow control may hold back more of the pipeline.
 const BACKLOG_BYTES_MIN: u64 = 16 * 1024;
+const BACKLOG_REQUESTS_MIN: u64 = 256;
 /// How many microseconds such a backlog can extend the pipeline.
 const BACKLOG_MAX: u64 = 2_000_000;
 
@@ -67,11 +71,15 @@ impl Hole {
         matches!(self.end, End::Place(end) if end <= place)
     }
 
-    fn handle_input(&mut self, input: InputProgress, next_place: u64, now: u64) {
-        let arrived = input.read + input.unread;
+    /// `unanswered` are the places from the oldest request without a reply on.
+    fn handle_input(&mut self, input: InputProgress, unanswered: Range<u64>, now: u64) {
+        let (arrived, next_place) = (input.read + input.unread, unanswered.end);
+        // An empty socket alone does not end the pipeline: its sender needs time to fill it again.
+        let has_backlog = input.unread + input.buffered >= BACKLOG_BYTES_MIN
+            || unanswered.end - unanswered.start >= BACKLOG_REQUESTS_MIN;
         let last_byte = match self.end {
             End::Place(_) => return,
-            End::Open { until } if input.unread >= BACKLOG_BYTES_MIN && now < until => return,
+            End::Open { until } if has_backlog && now < until => return,
             End::Open { .. } => arrived,
             // The framing of TLS has made the earlier figure too large.
             End::Byte(byte) => byte.min(arrived),
@@ -116,7 +124,7 @@ impl Session {
             .as_ref()
             .map_or(state.next, |busy| busy.ring.head());
         self.holes.borrow_mut().retain_mut(|hole| {
-            hole.handle_input(input, state.next, self.local.now());
+            hole.handle_input(input, oldest..state.next, self.local.now());
             !hole.ends_before(oldest)
         });
     }
@@ -136,7 +144,8 @@ mod tests {
                 buffered,
                 unread,
             };
-            hole.handle_input(input, (read - buffered) / 10, second * 1_000_000);
+            let next = (read - buffered) / 10;
+            hole.handle_input(input, next..next, second * 1_000_000);
         }
         (0..100_000).rfind(|place| hole.precedes(*place))
     }
@@ -159,6 +168,20 @@ mod tests {
             last_refused(&[[10, 0, 32], [20, 0, 0], [30, 0, 0]]),
             Some(1)
         );
+    }
+
+    #[test]
+    fn a_long_pipeline_does_not_end_while_its_sender_refills_the_socket() {
+        let mut hole = Hole::new(0, SlotSet::default(), 0);
+        for unanswered in [1..9000, 4000..11_000, 11_000..11_000, 11_000..11_001] {
+            let input = InputProgress {
+                read: unanswered.end * 10,
+                buffered: 0,
+                unread: 0,
+            };
+            hole.handle_input(input, unanswered, 0);
+        }
+        assert!(hole.precedes(10_999) && !hole.precedes(11_000));
     }
 
     #[test]
