@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_core::addr::Addr;
-use codis_core::topology::PARKED_MASTER;
+use codis_core::topology::{CAN_PARK, PARKED_MASTER};
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
 use codis_runtime::{build, host, signals, telemetry, tls};
@@ -180,6 +180,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     check_start(&operator, &files, &settled.role, &permit)?;
     let is_deposed = before.role == Role::Master && settled.role != Role::Master;
     let mut evidence = evidence(&dir, &files, is_outdated || is_deposed);
+    evidence.push(CAN_PARK.to_owned());
     evidence.extend(settled.is_parked.then(|| PARKED_MASTER.to_owned()));
     let file = identity.record(&state.file(), settled.replaces, last, &evidence)?;
     let memory = crate::memory::measure(std::process::id(), budget).map(|it| it.0);

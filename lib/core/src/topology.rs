@@ -32,6 +32,8 @@ pub const OPENS_PARKED: &str = "opens_parked";
 pub const OPENS_PARKED_FIELD: &str = "codis_opens_parked";
 /// The directory in the path of a server that has started as a parked master.
 pub const PARKED_MASTER: &str = "parked-master";
+/// The directory in the path of a server whose `codis-server-start` can park a master.
+pub const CAN_PARK: &str = "can-park";
 
 /// Returns the master of a replica that must not sync yet. The address refuses connections.
 pub fn parking() -> Addr {

@@ -170,17 +170,24 @@ impl Server {
 impl Group {
     fn observed(group: &GroupStatus, stats: &Stats) -> Self {
         let set = stats.write_ack.sets.get(&group.id.to_string());
+        // While no sentinel reports the set, any replica may be in it.
+        let may_have_set = stats.write_ack.mode == WriteAck::Sync;
         let server = |it: &ServerStatus| Server {
             process: Process::of(&it.addr, &it.health, stats),
             is_copy: it.replication == set.map_or("replicating", |_| "in-sync"),
-            is_member: set.is_some_and(|set| set.members.contains(&it.addr)),
+            is_member: set.map_or(may_have_set, |set| set.members.contains(&it.addr)),
             ..Server::polled(&it.addr, stats)
         };
+        let mut servers = Vec::from_iter(group.servers.iter().map(server));
+        if may_have_set && is_master_detached(group, stats) {
+            // It answers, but only its replicas may have the last writes.
+            servers[0].process.is_up = false;
+        }
         let actions = stats.slots.iter().map(|it| &it.action);
         let arriving = actions.filter(|it| it.state != ActionState::Nothing);
         let slots = group.slots + arriving.filter(|it| it.target_id == group.id).count();
         Self {
-            servers: group.servers.iter().map(server).collect(),
+            servers,
             is_used: slots > 0,
             slots,
             may_have_keys: (group.servers.first())
@@ -302,6 +309,14 @@ impl Product {
             server.limits.set(name, value);
         }
     }
+}
+
+/// Returns true if the master is parked, or follows a server outside its group. Just after a
+/// promotion, its last poll can still show it as a replica within the group.
+fn is_master_detached(group: &GroupStatus, stats: &Stats) -> bool {
+    let poll = (group.servers.first()).and_then(|master| stats.group.stats.get(&master.addr));
+    poll.and_then(|poll| poll.stats.get("master_addr"))
+        .is_some_and(|followed| group.servers.iter().all(|it| it.addr != *followed))
 }
 
 /// Returns the highest quorum of any monitor; 0 if there is none.

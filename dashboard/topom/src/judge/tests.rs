@@ -1,3 +1,5 @@
+use codis_core::api::{GroupStatus, Health, ServerStatus, Stats, Status};
+
 use super::Promise::{Control, Keys, Quorum, Writes};
 use super::*;
 
@@ -139,4 +141,44 @@ fn a_newer_version_hides_no_other_harm() {
     after.stop("a");
     let codes = Vec::from_iter(harms(&before, &after).iter().map(|it| it.code));
     assert_eq!(codes, [NEWER_VERSION_CODE, "too-few-replicas"]);
+}
+
+/// Returns the harms of removing the silent replica of a master that follows `followed`.
+fn harms_of_removal(followed: &str, members: Option<&[&str]>) -> Vec<&'static str> {
+    let server = |addr: &str, state: &str| ServerStatus {
+        addr: addr.to_owned(),
+        health: Health {
+            state: state.to_owned(),
+            ..Health::default()
+        },
+        ..ServerStatus::default()
+    };
+    let (mut status, mut stats) = (Status::default(), Stats::default());
+    status.groups.push(GroupStatus {
+        id: 1,
+        slots: 1,
+        servers: vec![server("a:1", "up"), server("b:1", "down")],
+        paused: None,
+    });
+    let master = stats.group.stats.entry("a:1".to_owned()).or_default();
+    (master.stats).insert("master_addr".to_owned(), followed.to_owned());
+    stats.write_ack.mode = WriteAck::Sync;
+    if let Some(members) = members {
+        let set = stats.write_ack.sets.entry("1".to_owned()).or_default();
+        set.members.extend(members.iter().map(ToString::to_string));
+    }
+    let before = Product::observed(&status, &stats);
+    let mut after = before.clone();
+    after.remove("b:1");
+    Vec::from_iter(harms(&before, &after).iter().map(|harm| harm.code))
+}
+
+#[test]
+fn a_possible_member_has_the_last_copy_while_its_master_is_parked() {
+    let parking = codis_core::topology::parking().to_string();
+    assert_eq!(harms_of_removal(&parking, Some(&["b:1"])), ["last-copy"]);
+    assert_eq!(harms_of_removal(&parking, None), ["last-copy"]);
+    assert!(harms_of_removal(&parking, Some(&[])).is_empty());
+    // The poll is from before the promotion of that master.
+    assert!(harms_of_removal("b:1", Some(&["b:1"])).is_empty());
 }

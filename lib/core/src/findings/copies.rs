@@ -20,14 +20,10 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
     let Some(info) = seen.stats.server_poll(addr).up() else {
         return;
     };
-    if others.is_empty() {
-        out.push(
-            Symptom::of_group(Warning, Code::NoReplica, gid)
-                .summary(format!("Group {gid} has no replica."))
-                .effect(ONE_COPY)
-                .advice("Add a server, then make it a replica.")
-                .admin(format!("group add-server {gid} HOST:PORT")),
-        );
+    out.extend(others.is_empty().then(|| no_replica(gid)));
+    // Such a master may lack writes that its replicas have, so it is not the single copy.
+    if info.is_replica() {
+        return;
     }
     let lacking = |severity, code| {
         let symptom = Symptom::of_group(severity, code, gid)
@@ -78,6 +74,14 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
         let symptom = symptom.detail(why_set_is_empty(seen, group));
         out.push(symptom.began(seen.facts.now.saturating_sub_unsigned(seconds)));
     }
+}
+
+fn no_replica(gid: u32) -> Symptom {
+    Symptom::of_group(Warning, Code::NoReplica, gid)
+        .summary(format!("Group {gid} has no replica."))
+        .effect(ONE_COPY)
+        .advice("Add a server, then make it a replica.")
+        .admin(format!("group add-server {gid} HOST:PORT"))
 }
 
 /// Returns the sentinels' reason, and the slow commands of the replicas.

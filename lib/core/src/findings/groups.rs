@@ -114,7 +114,8 @@ fn paused(seen: &Observed<'_>, gid: u32) -> Option<Symptom> {
 fn no_failover(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
     let gid = group.id;
     let master = group.servers.first();
-    if master.is_none_or(|it| seen.stats.server_poll(&it.addr).up().is_none()) {
+    let info = master.and_then(|it| seen.stats.server_poll(&it.addr).up());
+    if info.is_none_or(Info::is_replica) {
         return;
     }
     let reasons = seen.blocked(gid).iter();

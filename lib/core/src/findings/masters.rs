@@ -163,16 +163,7 @@ fn second_fault(
         }
     }
     match (members.first(), candidate(seen, group)) {
-        (Some(member), _) => symptom
-            .advice(format!(
-                "Start {member}: no member of its in-sync set answers, and a restarted master \
-                 waits for them. Remove that server only if it is permanently lost."
-            ))
-            .redis_cli(member, "PING")
-            .last_resort(format!(
-                "group remove-server {gid} {} --force",
-                quoted(member)
-            )),
+        (Some(member), _) => awaits_member(symptom, gid, member),
         (None, Some(replica)) if may_force(seen, group) => symptom
             .advice(
                 "Start the master: no replica is in its in-sync set, so only it has the latest \
@@ -183,6 +174,20 @@ fn second_fault(
             "Start the master: no replica is in its in-sync set, so only it has the latest writes.",
         ),
     }
+}
+
+/// Adds the advice for a master that cannot open until a silent member is back.
+fn awaits_member(symptom: Symptom, gid: u32, member: &str) -> Symptom {
+    symptom
+        .advice(format!(
+            "Start {member}: no member of its in-sync set answers, and a restarted master waits \
+             for them. Remove that server only if it is permanently lost."
+        ))
+        .redis_cli(member, "PING")
+        .last_resort(format!(
+            "group remove-server {gid} {} --force",
+            quoted(member)
+        ))
 }
 
 /// Adds the advice that says whether a failover will follow.
@@ -232,31 +237,35 @@ fn too_many_clients(gid: u32, addr: &str) -> Symptom {
 }
 
 fn follows(seen: &Observed<'_>, gid: u32, addr: &str, followed: &str) -> Symptom {
+    let is_parked = followed == parking().to_string() && sentinels::Quorum::of(seen).all > 0;
     let symptom = Symptom::new(Critical, Code::MasterFollows, addr)
         .group(gid)
         .summary(format!(
             "Master {addr} of group {gid} is a replica of {followed}."
         ))
-        .effect("It refuses writes (READONLY).");
-    // It may lack writes that its replicas have, and they would copy it.
-    let is_parked = followed == parking().to_string() && sentinels::Quorum::of(seen).all > 0;
-    match is_parked
-        || seen
-            .in_sync_set(gid)
-            .is_some_and(|it| !it.members.is_empty())
-    {
-        true => symptom.advice(
+        .effect(match is_parked {
+            true => "It is parked after a restart, and its replicas may have writes that it lacks.",
+            false => "It refuses writes (READONLY).",
+        });
+    let members = seen.in_sync_set(gid).map_or(&[][..], |set| &set.members);
+    let is_silent = |addr: &String| seen.stats.server_poll(addr).down().is_some();
+    match members.first() {
+        Some(member) if is_parked && members.iter().all(is_silent) => {
+            awaits_member(symptom, gid, member)
+        }
+        None if !is_parked => symptom
+            .advice("Make it a master again, or promote the server that it replicates.")
+            .admin(format!("group replicate {}", quoted(addr))),
+        // It may lack writes that its replicas have, and they would copy it.
+        Some(_) | None => symptom.advice(
             "The sentinels open it or promote a replica. Make sure that a majority of them runs \
              and reaches the servers of the group.",
         ),
-        false => symptom
-            .advice("Make it a master again, or promote the server that it replicates.")
-            .admin(format!("group replicate {}", quoted(addr))),
     }
 }
 
 fn refusals(seen: &Observed<'_>, gid: u32, addr: &str, info: Info<'_>, out: &mut Vec<Symptom>) {
-    if info.text("role") == "slave" {
+    if info.is_replica() {
         out.push(
             follows(seen, gid, addr, info.text("master_addr"))
                 .problem(Problem::WRITES_FAIL, "master-is-replica")

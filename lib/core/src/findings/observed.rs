@@ -58,6 +58,10 @@ impl<'a> Info<'a> {
         self.text("master_sync_in_progress") == "1" || self.text("loading") == "1"
     }
 
+    pub fn is_replica(self) -> bool {
+        self.text("role") == "slave"
+    }
+
     /// Returns true if this server is a replica of the one at `addr`, possibly under another name.
     pub fn follows(self, addr: &str, master: Option<Self>) -> bool {
         let stream = self

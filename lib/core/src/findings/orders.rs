@@ -1,11 +1,13 @@
-//! Groups with an in-sync set that the order fence does not protect.
+//! Groups with an in-sync set that the order fence, or the parked start, does not protect.
 
 use std::collections::BTreeSet;
 
-use super::observed::Observed;
+use super::observed::{Info, Observed};
 use super::{Code, Symptom};
 use crate::api::Severity;
+use crate::identity::{INFO_FIELD, Shown};
 use crate::orders::UNFENCED_FIELD;
+use crate::topology::CAN_PARK;
 
 /// Reports each process that lacks or denies a command of the fence. They share one id. `denying`
 /// has those that deny it to the dashboard.
@@ -42,6 +44,16 @@ pub(super) fn check(seen: &Observed<'_>, denying: &BTreeSet<String>, out: &mut V
                     .filter(|it| is_sentinel(it) || is_server(it))
                     .map(refuses_dashboard),
             );
+        let servers = group.servers.iter().map(|it| it.addr.as_str());
+        let unparked = servers.filter(|addr| {
+            has_set
+                && seen
+                    .stats
+                    .server_poll(addr)
+                    .up()
+                    .is_some_and(has_older_start)
+        });
+        let found = found.chain(unparked.map(cannot_park));
         out.extend(found.map(|it| it.group(group.id)));
     }
 }
@@ -57,6 +69,20 @@ fn too_old(addr: &str) -> Symptom {
     unfenced()
         .summary(format!("Sentinel {addr} is too old for the order fence."))
         .advice("Upgrade all sentinels.")
+}
+
+fn has_older_start(info: Info<'_>) -> bool {
+    let path = info.text(INFO_FIELD);
+    Shown::of_path(path).id.is_some() && path.split('/').all(|name| name != CAN_PARK)
+}
+
+fn cannot_park(addr: &str) -> Symptom {
+    unfenced()
+        .summary(format!(
+            "Server {addr} was started by a codis-server-start that cannot park a master."
+        ))
+        .effect("If that program starts it as a master before its network, writes can be lost.")
+        .advice("Upgrade codis-server-start on its host. Its next start ends this finding.")
 }
 
 fn refuses_sentinels(addr: &str) -> Symptom {

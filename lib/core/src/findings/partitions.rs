@@ -22,9 +22,9 @@ struct Sighting<'a> {
     at: i64,
 }
 
-/// Returns the sentinels that see the master serving, if they may be a majority. Those that the
-/// dashboard cannot ask may be on the master's side.
-fn sightings<'a>(seen: &Observed<'a>, group: &Group) -> Option<Vec<Sighting<'a>>> {
+/// Returns the sentinels that see the master serving, if at least `needed` may do so. Those that
+/// the dashboard cannot ask may be on the master's side.
+fn sightings<'a>(seen: &Observed<'a>, group: &Group, needed: usize) -> Option<Vec<Sighting<'a>>> {
     let master = &group.servers.first()?.addr;
     let last = seen.stats.group.stats.get(master)?.last.as_ref();
     let run_id = last.and_then(|it| it.stats.get("run_id"));
@@ -50,18 +50,24 @@ fn sightings<'a>(seen: &Observed<'a>, group: &Group) -> Option<Vec<Sighting<'a>>
         .iter()
         .filter_map(|(addr, monitor)| sighting(addr, Info((*monitor)?)));
     let (found, unknown) = (Vec::from_iter(found), all - monitors.len());
-    (!found.is_empty() && found.len() + unknown > all / 2).then_some(found)
+    (!found.is_empty() && found.len() + unknown >= needed).then_some(found)
+}
+
+const fn majority(seen: &Observed<'_>) -> usize {
+    seen.stats.sentinels.model.servers.len() / 2 + 1
 }
 
 /// Returns true if a majority may see the master serving. The polls may also be just older than
 /// its death.
 pub(super) fn may_serve(seen: &Observed<'_>, group: &Group) -> bool {
-    sightings(seen, group).is_some()
+    sightings(seen, group, majority(seen)).is_some()
 }
 
 /// Returns the sentinels that the master has answered since the dashboard lost it.
 fn reached_by(seen: &Observed<'_>, group: &Group, down: Down<'_>) -> Option<String> {
-    let found = sightings(seen, group)?;
+    // No majority replaces a master without members, so its leases continue.
+    let is_alone = (seen.in_sync_set(group.id)).is_some_and(|set| set.members.is_empty());
+    let found = sightings(seen, group, if is_alone { 1 } else { majority(seen) })?;
     let is_proven = found.iter().any(|it| it.at > down.since + POLLED_SECONDS);
     is_proven.then(|| Vec::from_iter(found.iter().map(|it| it.sentinel)).join(", "))
 }

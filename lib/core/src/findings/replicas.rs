@@ -17,6 +17,27 @@ pub const SLOW_COMMAND: &str = "slow_command";
 const BEHIND_BYTES: u64 = 64 << 20;
 pub(super) const UNPROTECTED: &str = "It could not replace the master now.";
 
+/// Where a replica stands in relation to the in-sync set.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Member,
+    /// It follows another replica, so it cannot join: the sentinels discover only the master's own.
+    Chained,
+    /// It can join, or the group has no set.
+    Outside,
+}
+
+impl Place {
+    fn of(seen: &Observed<'_>, group: &Group, addr: &str, info: Info<'_>) -> Self {
+        let mut replicas = group.servers.iter().skip(1);
+        match seen.in_sync_set(group.id) {
+            Some(set) if set.members.iter().any(|it| it == addr) => Self::Member,
+            Some(_) if replicas.any(|it| it.addr == info.text("master_addr")) => Self::Chained,
+            Some(_) | None => Self::Outside,
+        }
+    }
+}
+
 pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
     let Some((master, replicas)) = group.servers.split_first() else {
         return;
@@ -31,7 +52,9 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
             (Poll::Down(down), Some(_)) if down.is_timeout() && sync.is_some() => {
                 out.extend(syncing.map(|it| it.group(gid)));
             }
-            (Poll::Down(down), _) => out.push(is_down(seen, gid, addr, down)),
+            // The advice to replace it is wrong while the master waits for its data.
+            (Poll::Down(down), _) => out
+                .push(is_down(seen, gid, addr, down).caused_by(Code::MasterFollows, &master.addr)),
             (Poll::Up(info), Some(master_info)) => {
                 let found = seen
                     .in_sync_set(gid)
@@ -45,7 +68,8 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
                     info.is_syncing().then(|| syncs::describe(gid, addr, &sync))
                 });
                 let master = (master.addr.as_str(), master_info);
-                let found = found.or_else(|| link(replica, info, master, syncing));
+                let place = Place::of(seen, group, addr, info);
+                let found = found.or_else(|| link(replica, info, master, syncing, place));
                 let found = found.map(|it| it.caused_by(Code::DiskFull, host(addr)));
                 out.extend(found.map(|it| it.group(gid).needs_new_poll()));
                 out.extend(too_small(gid, addr, info, Some(master_info)));
@@ -131,6 +155,7 @@ fn link(
     info: Info<'_>,
     master: (&str, Info<'_>),
     syncing: Option<Symptom>,
+    place: Place,
 ) -> Option<Symptom> {
     let addr = replica.addr.as_str();
     let (master, master_info) = master;
@@ -139,14 +164,16 @@ fn link(
     let lag = info.lag(master_info);
     let is_linked = info.text("master_link_status") == "up";
     let mebibytes = lag.unwrap_or(0) >> 20;
-    Some(if replica.action.state == ActionState::SyncedFailed {
+    // A failover may have overtaken that action, and the sentinels have done its work since.
+    let has_failed = replica.action.state == ActionState::SyncedFailed && place != Place::Member;
+    Some(if has_failed {
         warning(Code::SyncFailed)
             .summary(format!(
                 "Replica {addr} has refused the command to replicate its master."
             ))
             .advice("Check the log of the dashboard, then repeat the command.")
             .admin(sync)
-    } else if !info.follows(master, Some(master_info)) {
+    } else if place == Place::Chained || !info.follows(master, Some(master_info)) {
         warning(Code::ReplicaStrays)
             .summary(format!(
                 "Server {addr} does not replicate its master {master}."

@@ -236,6 +236,7 @@ fn monitors(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
                     .effect("The dashboard reaches that master. A needless failover may follow.")
                     .advice("Check the network from the sentinel to the master.")
                     .redis_cli(addr, &format!("SENTINEL MASTER {name}"))
+                    .caused_by(Code::MasterFollows, master)
                     .needs_new_poll(),
             );
         }

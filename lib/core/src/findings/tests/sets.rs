@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::in_sync::InSyncSet;
+use crate::model::ActionState;
 
 impl Product {
     /// Returns a product whose set has no member.
@@ -84,6 +85,83 @@ fn no_advice_opens_a_parked_master() {
     );
     let finding = product.verdict().findings.remove(0);
     assert_eq!((&*finding.code, &*finding.command), ("master-follows", ""));
+}
+
+#[test]
+fn a_parked_master_names_the_silent_member_that_it_waits_for() {
+    let mut product = Product::with_set();
+    let set = product.stats.write_ack.sets.get_mut("1").unwrap();
+    set.members.push(REPLICA.to_owned());
+    product.set(
+        MASTER,
+        &format!("role:slave master_addr:{}", crate::topology::parking()),
+    );
+    product.monitor("a").extend(fields("flags:s_down"));
+    product.kill(REPLICA);
+    let findings = product.verdict().findings;
+    assert_eq!(findings.len(), 1, "{findings:#?}");
+    assert!(findings[0].advice.starts_with("Start b:6379: no member"));
+}
+
+#[test]
+fn a_parked_master_is_not_called_the_single_copy() {
+    let mut product = Product::healthy();
+    let parked = format!("role:slave master_addr:{}", crate::topology::parking());
+    product.set(MASTER, &format!("{parked} slave0:"));
+    product.set(REPLICA, "master_link_status:down");
+    let findings = format!("{:?}", product.verdict().findings);
+    assert!(!findings.contains("single-copy"), "{findings}");
+}
+
+#[test]
+fn a_replica_behind_another_one_strays_because_it_cannot_join() {
+    let mut product = Product::with_set();
+    let mut chained = product.stats.group.models[0].servers[1].clone();
+    chained.addr = "c:6379".to_owned();
+    let polled = product.stats.group.stats[REPLICA].clone();
+    (product.stats.group.stats).insert(chained.addr.clone(), polled);
+    product.stats.group.models[0].servers.push(chained);
+    for server in [MASTER, REPLICA, "c:6379"] {
+        product.set(server, "master_replid:bb");
+    }
+    product.verdict();
+    product.poll_after(5);
+    assert!(!product.codes().contains("replica-strays"));
+    product.set("c:6379", "master_addr:b:6379");
+    product.verdict();
+    product.poll_after(5);
+    assert!(product.codes().contains("replica-strays"));
+}
+
+#[test]
+fn a_failed_sync_action_is_no_finding_once_its_server_is_a_member() {
+    let mut product = Product::with_set();
+    product.stats.group.models[0].servers[1].action.state = ActionState::SyncedFailed;
+    product.verdict();
+    product.poll_after(5);
+    assert_eq!(product.codes(), "warning sync-failed");
+    let set = product.stats.write_ack.sets.get_mut("1").unwrap();
+    set.members.push(REPLICA.to_owned());
+    assert_eq!(product.codes(), "");
+}
+
+#[test]
+fn a_master_without_members_that_one_sentinel_reaches_is_not_to_be_replaced() {
+    let mut product = Product::partitioned(MASTER);
+    product.monitor("c").extend(fields("flags:s_down"));
+    assert!(!product.advises_force());
+    product.monitor("a").extend(fields("flags:s_down"));
+    assert!(product.advises_force());
+}
+
+#[test]
+fn a_server_whose_start_cannot_park_is_named() {
+    let mut product = Product::with_set();
+    for (marks, codes) in [("", "info orders-unfenced"), ("can-park/../", "")] {
+        let path = format!("config_file:/server-id-00000000000000ff/{marks}../redis.conf");
+        product.set(REPLICA, &path);
+        assert_eq!(product.codes(), codes);
+    }
 }
 
 #[test]
