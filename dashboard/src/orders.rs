@@ -22,6 +22,8 @@ use crate::state::Audit;
 const SECRETS: [&str; 2] = ["auth-pass", "masterauth"];
 /// The time between two attempts to change a role.
 const RETRY: Duration = Duration::from_millis(100);
+/// A failover may have overtaken an order that has taken longer.
+const LATE_AFTER: Duration = Duration::from_secs(1);
 
 /// Whether an order may leave: another dashboard may lead by now.
 ///
@@ -60,16 +62,31 @@ pub(crate) async fn sync(
     limit: Duration,
 ) -> Result<(), Error> {
     let is_forced = context.polls.notes().forced_syncs.remove(server);
+    let began = Instant::now();
     let outcome = change_role(context, audit, server, master, limit, is_forced).await;
+    if outcome.is_ok()
+        && began.elapsed() > LATE_AFTER
+        && let Some(group) = guarded_group(&context.state.cluster(), server)
+        && let Some(master) = master
+    {
+        // This process may have been paused, and then has yet to hear of a new master.
+        let mut views = context.state.subscribe();
+        let has_changed = views.wait_for(|view| view.cluster.master(group) != master);
+        drop(tokio::time::timeout(LATE_AFTER, has_changed).await);
+    }
     let cluster = context.state.cluster();
-    let is_overtaken =
-        outcome.is_err() && master.is_some() && guarded_group(&cluster, server).is_some();
+    let is_overtaken = master.is_some() && guarded_group(&cluster, server).is_some();
     let current = cluster
         .find_server(server)
         .map(|(group, _)| cluster.master(group.id));
     match current.filter(|it| is_overtaken && Some(*it) != master) {
         Some(promoted) if promoted == server => Ok(()),
-        Some(promoted) => follow(context, audit, server, Some(promoted), limit).await,
+        // An order that has run leaves the server behind the former master, where no sentinel
+        // discovers it.
+        Some(promoted) => {
+            let repeated = follow(context, audit, server, Some(promoted), limit).await;
+            outcome.or(repeated)
+        }
         None => outcome,
     }
 }
