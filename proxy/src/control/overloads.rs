@@ -5,16 +5,17 @@ use codis_core::api::{FullProxyStats, Overload};
 use super::Control;
 
 impl Control {
-    /// Returns the servers at which clients of this proxy delay each other.
-    pub(super) fn overloads(&self) -> Vec<Overload> {
+    /// Returns the servers at which clients of this proxy delay others, or are delayed.
+    fn overloads(&self) -> Vec<Overload> {
         let (table, now) = (self.shared.table.load(), self.uptime());
         let describe = |server: &str| {
             let episode = self.shared.overloads.at(server, now)?;
             let mut overload = Overload::default();
             server.clone_into(&mut overload.server);
-            overload.client = episode.load.client;
-            overload.command = episode.load.command;
-            overload.waited_ms = episode.longest_wait.as_millis() as u64;
+            if let Some(load) = episode.load {
+                (overload.client, overload.command) = (load.client, load.command);
+            }
+            overload.waited_ms = episode.longest_wait.unwrap_or_default().as_millis() as u64;
             Some(overload)
         };
         table
@@ -22,6 +23,12 @@ impl Control {
             .iter()
             .filter_map(|server| describe(server))
             .collect()
+    }
+
+    /// Counts the servers at which clients of this proxy delay each other.
+    pub(super) fn overloaded_servers(&self) -> usize {
+        let is_whole = |overload: &&Overload| overload.waited_ms > 0 && !overload.client.is_empty();
+        self.overloads().iter().filter(is_whole).count()
     }
 
     /// Returns the statistics for a dashboard, which include addresses of clients.

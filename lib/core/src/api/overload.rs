@@ -16,17 +16,18 @@ pub struct FullProxyStats {
     pub overloads: Option<Vec<Overload>>,
 }
 
-/// A server at which the backlog of one client keeps delaying others.
+/// A server at which the backlog of one client keeps delaying others. If those clients use
+/// different proxies, each proxy reports only its own half.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Overload {
     /// The address of the server.
     pub server: String,
-    /// The address of the client with the most waiting work.
+    /// The address of the client with the most waiting work; empty if none has a backlog.
     pub client: String,
     /// The name of its command, without arguments.
     pub command: String,
-    /// The longest wait of another client.
+    /// The longest wait of another client; 0 if none is delayed.
     pub waited_ms: u64,
 }

@@ -81,16 +81,23 @@ fn overloads<'a>(seen: &Observed<'a>, proxy: &Proxy) -> Option<&'a Vec<Overload>
     seen.probes.overloads.get(&proxy.token)
 }
 
-/// Reports the worst overload that a proxy sees at a server of the group.
+/// Reports the worst delays at a server of the group that a backlog at any proxy explains.
 fn delays(seen: &Observed<'_>, group: &Group) -> Option<Symptom> {
     let proxies = seen.stats.proxy.models.iter();
-    let worst = proxies
+    let reports = proxies
         .filter_map(|proxy| overloads(seen, proxy))
         .flatten()
-        .filter(|overload| group.servers.iter().any(|it| it.addr == overload.server))
-        .max_by_key(|overload| overload.waited_ms)?;
-    let (gid, addr, millis) = (group.id, &worst.server, worst.waited_ms);
-    let (command, client) = (&worst.command, &worst.client);
+        .filter(|overload| group.servers.iter().any(|it| it.addr == overload.server));
+    let (delayed, cause) = (reports.clone())
+        .filter(|delayed| delayed.waited_ms > 0)
+        .filter_map(|delayed| {
+            let mut all = [delayed].into_iter().chain(reports.clone());
+            let cause = all.find(|it| it.server == delayed.server && !it.client.is_empty())?;
+            Some((delayed, cause))
+        })
+        .max_by_key(|(delayed, _)| delayed.waited_ms)?;
+    let (gid, addr, millis) = (group.id, &delayed.server, delayed.waited_ms);
+    let (command, client) = (&cause.command, &cause.client);
     let symptom = Symptom::of_group(Severity::Warning, Code::GroupOverloaded, gid)
         .summary(format!(
             "Group {gid} is overloaded. Client {client} has the most waiting work: {command}."

@@ -44,7 +44,7 @@ pub(super) fn encode(
         (
             "overloaded_servers",
             "Servers at which the backlog of one client keeps delaying others",
-            control.overloads().len() as u64,
+            control.overloaded_servers() as u64,
         ),
         (
             "blocked_clients",

@@ -2,7 +2,8 @@
 //!
 //! A backlog alone is no overload: a bulk load always has one, and may harm no other client. A
 //! delay alone is none either, because a fork or a failover causes it too. A server is overloaded
-//! while the backlog of one client and the delays of another keep coinciding.
+//! while the backlog of one client and the delays of another keep coinciding. The two may use
+//! different proxies, so the dashboard also receives each half alone.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -28,64 +29,18 @@ pub(crate) struct Load {
     pub command: String,
 }
 
-/// A series of delays that a backlog has caused.
-#[derive(Clone, Debug)]
-pub(crate) struct Episode {
-    /// The backlog at the last delay.
-    pub load: Load,
-    pub longest_wait: Duration,
+/// Events that recur.
+#[derive(Clone, Copy, Debug)]
+struct Series {
+    longest_wait: Duration,
     first: Time,
     last: Time,
 }
 
-impl Episode {
-    fn is_overload(&self) -> bool {
-        self.last.since(self.first) >= BEGINS_AFTER
-    }
-
-    fn continues(&self, now: Time) -> bool {
-        match self.is_overload() {
-            true => now.since(self.last) <= ENDS_AFTER,
-            false => now.since(self.last) <= PAUSE_MAX,
-        }
-    }
-}
-
-#[derive(Debug)]
-struct Backlog {
-    load: Load,
-    at: Time,
-    episode: Option<Episode>,
-}
-
-/// The last backlog of each server. Only links with a full window touch it.
-#[derive(Debug, Default)]
-pub(crate) struct Overloads(Mutex<BTreeMap<String, Backlog>>);
-
-impl Overloads {
-    /// Records that requests wait for their turn at a server that still replies.
-    pub fn note_backlog(&self, server: &str, load: Load, now: Time) {
-        let mut servers = self.recent(now);
-        let backlog = Backlog {
-            load,
-            at: now,
-            episode: servers.remove(server).and_then(|old| old.episode),
-        };
-        servers.insert(server.to_owned(), backlog);
-    }
-
-    /// Records the long wait of a client that has no long pipeline of its own.
-    pub fn note_delay(&self, server: &str, client_id: u64, waited: Duration, now: Time) {
-        let mut servers = self.recent(now);
-        let Some(backlog) = servers.get_mut(server) else {
-            return;
-        };
-        if backlog.load.client_id == client_id || now.since(backlog.at) > BACKLOG_VALID {
-            return;
-        }
-        let earlier = backlog.episode.as_ref().filter(|old| old.continues(now));
-        backlog.episode = Some(Episode {
-            load: backlog.load.clone(),
+impl Series {
+    fn add(series: &mut Option<Self>, waited: Duration, now: Time) {
+        let earlier = series.filter(|old| old.continues(now));
+        *series = Some(Self {
             longest_wait: earlier.map_or(waited, |old| old.longest_wait.max(waited)),
             first: earlier.map_or(now, |old| old.first),
             // Each worker caches the time, so their reports may be out of order.
@@ -93,15 +48,89 @@ impl Overloads {
         });
     }
 
-    /// Returns the overload of a server, if it has one.
-    pub fn at(&self, server: &str, now: Time) -> Option<Episode> {
-        let episode = self.recent(now).get(server)?.episode.clone()?;
-        (episode.is_overload() && episode.continues(now)).then_some(episode)
+    fn is_lasting(&self) -> bool {
+        self.last.since(self.first) >= BEGINS_AFTER
     }
 
-    fn recent(&self, now: Time) -> MutexGuard<'_, BTreeMap<String, Backlog>> {
+    fn continues(&self, now: Time) -> bool {
+        match self.is_lasting() {
+            true => now.since(self.last) <= ENDS_AFTER,
+            false => now.since(self.last) <= PAUSE_MAX,
+        }
+    }
+}
+
+/// What this proxy sees of an overload. It has at least one of its halves.
+#[derive(Clone, Debug)]
+pub(crate) struct Episode {
+    pub load: Option<Load>,
+    pub longest_wait: Option<Duration>,
+}
+
+#[derive(Debug, Default)]
+struct Server {
+    /// The last backlog, and the series of all.
+    load: Option<Load>,
+    backlogs: Option<Series>,
+    /// The backlog at the last delay that it explains, and the series of such delays.
+    cause: Option<Load>,
+    explained: Option<Series>,
+    /// The delays without a backlog at this proxy.
+    unexplained: Option<Series>,
+}
+
+/// The recent backlogs and delays at each server. Only links that have any touch it.
+#[derive(Debug, Default)]
+pub(crate) struct Overloads(Mutex<BTreeMap<String, Server>>);
+
+impl Overloads {
+    /// Records that requests wait for their turn at a server that still replies.
+    pub fn note_backlog(&self, server: &str, load: Load, now: Time) {
+        let mut servers = self.recent(now);
+        let server = servers.entry(server.to_owned()).or_default();
+        server.load = Some(load);
+        Series::add(&mut server.backlogs, Duration::ZERO, now);
+    }
+
+    /// Records the long wait of a client that has no long pipeline of its own.
+    pub fn note_delay(&self, server: &str, client_id: u64, waited: Duration, now: Time) {
+        let mut servers = self.recent(now);
+        let server = servers.entry(server.to_owned()).or_default();
+        let has_backlog = (server.backlogs).is_some_and(|all| now.since(all.last) <= BACKLOG_VALID);
+        match server.load.as_ref().filter(|_| has_backlog) {
+            Some(load) if load.client_id == client_id => {}
+            Some(load) => {
+                server.cause = Some(load.clone());
+                Series::add(&mut server.explained, waited, now);
+            }
+            None => Series::add(&mut server.unexplained, waited, now),
+        }
+    }
+
+    /// Returns the overload of a server, or else a half of one.
+    pub fn at(&self, server: &str, now: Time) -> Option<Episode> {
+        let servers = self.recent(now);
+        let server = servers.get(server)?;
+        let lasting = |series: Option<Series>| {
+            series.filter(|series| series.is_lasting() && series.continues(now))
+        };
+        let (load, delays) = match (lasting(server.explained), lasting(server.unexplained)) {
+            (Some(delays), _) => (server.cause.clone(), Some(delays)),
+            (None, Some(delays)) => (None, Some(delays)),
+            (None, None) => (lasting(server.backlogs).map(|_| server.load.clone())?, None),
+        };
+        Some(Episode {
+            load,
+            longest_wait: delays.map(|delays| delays.longest_wait),
+        })
+    }
+
+    fn recent(&self, now: Time) -> MutexGuard<'_, BTreeMap<String, Server>> {
         let mut servers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        servers.retain(|_, backlog| now.since(backlog.at) <= ENDS_AFTER);
+        servers.retain(|_, server| {
+            let all = [server.backlogs, server.explained, server.unexplained];
+            all.iter().flatten().any(|series| series.continues(now))
+        });
         servers
     }
 }
@@ -135,7 +164,8 @@ mod tests {
             if is_delayed(*millis) {
                 overloads.note_delay(server, client_id, Duration::from_millis(150), now);
             }
-            overloads.at("a", now).is_some()
+            let episode = overloads.at("a", now);
+            episode.is_some_and(|it| it.load.is_some() && it.longest_wait.is_some())
         };
         let times = Vec::from_iter((0..20_000).step_by(50).filter(is_overloaded));
         Some((*times.first()?, *times.last()?))
@@ -152,6 +182,31 @@ mod tests {
     fn a_bulk_load_that_delays_no_other_client_is_none() {
         assert_eq!(overload(0..20_000, ("a", BATCH), |_| true), None);
         assert_eq!(overload(0..20_000, ("b", NEIGHBOUR), |_| true), None);
+    }
+
+    #[test]
+    fn each_half_is_reported_alone_once_it_lasts() {
+        let (overloads, waited) = (Overloads::default(), Duration::from_millis(150));
+        let load = Load {
+            client_id: BATCH,
+            client: "app:1".to_owned(),
+            command: "SINTER".to_owned(),
+        };
+        let halves = [0, 1000, 2000].map(|millis| {
+            let now = Time::from_millis(millis);
+            overloads.note_backlog("a", load.clone(), now);
+            overloads.note_delay("b", NEIGHBOUR, waited, now);
+            ["a", "b"].map(|server| {
+                overloads
+                    .at(server, now)
+                    .map(|it| (it.load, it.longest_wait))
+            })
+        });
+        assert_eq!(halves[1], [None, None]);
+        assert_eq!(
+            halves[2],
+            [Some((Some(load), None)), Some((None, Some(waited)))]
+        );
     }
 
     #[test]

@@ -81,12 +81,21 @@ fn a_busy_master_is_a_warning_unless_all_proxies_see_no_harm() {
     };
     assert_eq!(report("a:11080", vec![]), "warning group-overloaded");
     assert_eq!(report("b:11080", vec![]), "info group-overloaded");
-    let overload = Overload {
+    let overload = |client: &str, waited_ms| Overload {
         server: MASTER.to_owned(),
+        client: client.to_owned(),
+        waited_ms,
         ..Overload::default()
     };
-    let both = "warning group-overloaded+group-overloaded";
-    assert_eq!(report("b:11080", vec![overload]), both);
+    let (notice, both) = (
+        "info group-overloaded",
+        "warning group-overloaded+group-overloaded",
+    );
+    assert_eq!(report("b:11080", vec![overload("app:1", 200)]), both);
+    // A backlog alone is a bulk load, until the clients of another proxy wait.
+    assert_eq!(report("b:11080", vec![overload("app:1", 0)]), notice);
+    assert_eq!(report("a:11080", vec![overload("", 200)]), both);
+    assert_eq!(report("b:11080", vec![]), notice);
     assert_eq!(product.reasons(), "");
 }
 
