@@ -2,12 +2,13 @@
 
 use std::io::copy;
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::thread::{sleep, spawn};
 use std::time::Duration;
 
 use codis_bed::process::Signal;
 use codis_core::units::ByteSize;
+use codis_proxy::data::stats::metrics::LinkMetrics;
 use codis_proxy::settings::{Config, Settings};
 use socket2::{SockFilter, SockRef};
 
@@ -100,6 +101,44 @@ fn a_client_that_reconnects_does_not_overtake_its_own_write() {
         (0..900).for_each(|_| drop(other.read()));
         assert_eq!([new.read().text(), new.text(&["STRLEN", "k"])], ["OK", "3"]);
     }
+}
+
+#[codis_bed::test]
+fn the_writes_of_a_client_that_closes_reach_the_server_before_those_of_its_next_connection() {
+    let server = Server::start(&[]);
+    let [first, second] = [(); 2].map(|()| start(patient(), &[&server]));
+    server.signal(Signal::STOP);
+    let mut old = first.client();
+    SockRef::from(&old.stream).set_tcp_cork(true).unwrap();
+    (0..100).for_each(|_| old.send(&SLOW));
+    old.send(&["SET", "k", "old"]);
+    old.stream.shutdown(Shutdown::Write).unwrap();
+    wait_for("all of it is sent", || {
+        let links = first.proxy().control.shared.ports[0].links();
+        let has_all =
+            |link: &Arc<LinkMetrics>| link.in_flight.get() > 100 && link.queued.get() == 0;
+        links.iter().any(has_all)
+    });
+    let mut new = sent(&second, &["SET", "k", "new"], 1);
+    server.signal(Signal::CONT);
+    (1..=100).for_each(|run| assert_eq!(old.read().text(), run.to_string()));
+    assert_eq!([old.read().text(), new.read().text()], ["OK", "OK"]);
+    assert_eq!(new.text(&["GET", "k"]), "new");
+}
+
+#[codis_bed::test]
+fn the_end_of_a_long_batch_is_dropped_when_its_client_gives_up() {
+    let server = Server::start(&[]);
+    let fixture = start(patient(), &[&server]);
+    let mut batch = sent(&fixture, &SLOW, 9000);
+    batch.send(&["SET", "k", "old"]);
+    (0..100).for_each(|_| drop(batch.read()));
+    sleep(Duration::from_millis(50));
+    drop(batch);
+    wait_for("it has ended", || fixture.stats().sessions.alive == 0);
+    assert_eq!(fixture.client().text(&["GET", "k"]), "(nil)");
+    let runs: usize = fixture.client().text(&["GET", "runs"]).parse().unwrap();
+    assert!(runs < 9000, "{runs}");
 }
 
 #[codis_bed::test]

@@ -2,6 +2,10 @@
 //!
 //! A request leaves the connection's queue for the link if it fits and nothing waits, and otherwise
 //! for the backlog. So the requests of a session in the backlog precede those in the queue.
+//!
+//! A client that has closed may reconnect to another worker or proxy, and write a newer value. So
+//! its waiting writes are *pinned*, and *rush* past the window to reach the server first. What does
+//! not fit into a rush is dropped if the client has left.
 
 use codis_core::command::Access;
 
@@ -39,6 +43,8 @@ pub(crate) struct Backlog {
     since: u64,
     /// The worker's count of hang-ups when its sessions were last checked.
     hang_ups: u64,
+    /// The pinned requests have not fitted into a rush, so they take turns until none is left.
+    has_overflowed: bool,
     /// The arrival of the next request, if that waits for a late write at another link; or 0.
     pub held_back: u64,
 }
@@ -74,7 +80,7 @@ impl Backlog {
     #[inline]
     fn push(&mut self, request: Request, takes_turns: bool, now: u64) {
         if self.is_empty() {
-            self.since = now;
+            (self.since, self.has_overflowed) = (now, false);
         }
         self.bytes += request.raw.len();
         let session = request.session().filter(|_| takes_turns);
@@ -191,11 +197,18 @@ impl State {
         }
     }
 
+    /// Returns false if the link is stalled, and no request may rush.
+    #[inline]
+    pub(super) fn may_send(&self) -> bool {
+        !self.stalled || self.backlog.turns.has_pinned()
+    }
+
     /// Removes the request whose turn it is, if the window has room for it.
     #[inline(always)]
     pub(super) fn take_due(&mut self, gate: Gate) -> Option<Due> {
         // Most requests come from a client that is still connected, and fit at once.
         if self.backlog.is_empty()
+            && !self.stalled
             && let request = self.queue.front()?
             && request.session().is_some_and(|own| !own.has_hung_up())
             && let estimate = self.flow.costs.estimate(&request.raw, gate.now)
@@ -211,7 +224,9 @@ impl State {
 
     #[inline(never)]
     fn take_any_due(&mut self, gate: Gate) -> Option<Due> {
-        while let Some(request) = self.queue.pop() {
+        while !self.stalled
+            && let Some(request) = self.queue.pop()
+        {
             if self.skips_turns(&request, gate) {
                 return Some(Due {
                     request,
@@ -249,7 +264,35 @@ impl State {
             && !self.backlog.turns.has_pinned_or(session.id)
     }
 
-    fn take_turn(&mut self, gate: Gate) -> Option<Due> {
+    /// Returns true if the next request is a pinned one that passes the window.
+    fn is_rushing(&mut self, gate: Gate) -> bool {
+        let backlog = &mut self.backlog;
+        if !(gate.has_window && backlog.turns.has_pinned()) {
+            backlog.has_overflowed = false;
+            return false;
+        }
+        if !backlog.has_overflowed
+            && let Some(Waiting { request, .. }) = backlog.turns.peek_pinned()
+        {
+            let estimate = self.flow.costs.estimate(&request.raw, gate.now);
+            let unanswered = self
+                .flight
+                .front()
+                .map_or(0, |first| self.taken - first.end);
+            backlog.has_overflowed =
+                !(request.is_unwanted() || self.flow.admits_rush(estimate, unanswered));
+            backlog.turns.end_turn();
+        }
+        !backlog.has_overflowed && self.retransmissions == 0
+    }
+
+    fn take_turn(&mut self, mut gate: Gate) -> Option<Due> {
+        // Without the window, a stalled server would already have the requests of a rush.
+        let is_rushing = self.is_rushing(gate);
+        if self.stalled && !is_rushing {
+            return None;
+        }
+        gate.has_window &= !is_rushing;
         let (costs, turns) = (&mut self.flow.costs, &mut self.backlog.turns);
         let mut estimate_of = |request: &Request| {
             let estimate = costs.estimate(&request.raw, gate.now);
@@ -258,8 +301,17 @@ impl State {
                 Some(_) | None => estimate,
             }
         };
-        let Waiting { request, .. } = turns.peek(|head| estimate_of(&head.request).weight())?;
+        let Waiting { request, .. } = match is_rushing {
+            true => turns.peek_pinned(),
+            false => turns.peek(|head| estimate_of(&head.request).weight()),
+        }?;
         let estimate = estimate_of(request);
+        // Only a reset shows that a client has not just closed its sending side.
+        if self.backlog.has_overflowed
+            && let Some(session) = request.session().filter(|session| session.is_closed())
+        {
+            session.end_interest();
+        }
         // The link drops an unwanted request, so that needs no room.
         let weight = if request.is_unwanted() {
             0

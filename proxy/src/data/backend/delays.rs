@@ -139,9 +139,13 @@ impl Conn {
             .chain(waiting)
             .chain(state.queue.iter().take(SAMPLE_LEN))
             .filter_map(|request| {
-                let waited = local.now().saturating_sub(request.since);
-                let session = request.session().filter(|_| waited > limit)?;
-                (session.pending() <= PENDING_MAX).then_some((session.id, waited))
+                let session = request.session()?;
+                // The end of a pipeline has waited for its own beginning, not for other clients.
+                let waited = local
+                    .now()
+                    .saturating_sub(request.since)
+                    .min(session.delay());
+                (waited > limit && session.pending() <= PENDING_MAX).then_some((session.id, waited))
             });
         // One of two different clients is not the cause.
         let first = delayed.next();
@@ -153,6 +157,18 @@ impl Conn {
                 Duration::from_micros(waited),
                 local.time(),
             );
+        }
+    }
+}
+
+impl Backends {
+    /// Schedules the links that may hold writes of a client that has just closed.
+    pub(crate) fn resume_backlogs(&self) {
+        for conn in self.conns() {
+            let mut state = conn.state.borrow_mut();
+            if !state.backlog.is_empty() {
+                state.resume();
+            }
         }
     }
 }

@@ -19,6 +19,13 @@ use super::retry;
 /// Asks a server for its clock. Two of them around a request show its execution time.
 pub(super) const CLOCK: &[u8] = b"*1\r\n$4\r\nTIME\r\n";
 
+/// The execution time that may be in flight while pinned requests pass the window. It is below any
+/// useful down-after.
+const RUSH_MICROS: u64 = 500_000;
+/// The bytes of requests that may be in flight then. A server reads 16 KB of a connection before it
+/// serves the next one, so a write behind more slow requests would be overtaken anyway.
+const RUSH_BYTES: u64 = 12 * 1024;
+
 /// What an expected reply means for the window.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Charge {
@@ -37,6 +44,8 @@ pub(crate) enum Charge {
 pub(crate) struct Flow {
     pub costs: Costs,
     pub window: Window,
+    /// The expected execution time of all requests in flight. The window counts less of slow ones.
+    work: u64,
     /// The server's clock before the request that is being timed.
     started: Option<u64>,
     /// That request, once it is answered.
@@ -48,7 +57,7 @@ impl Flow {
     /// The costs stay.
     pub fn restart(&mut self, handshake: u64, distance: u64, now: u64) {
         self.window = Window::new(handshake, distance, now);
-        (self.started, self.timed) = (None, None);
+        (self.work, self.started, self.timed) = (0, None, None);
         self.costs.set_has_clock(true);
     }
 
@@ -56,6 +65,13 @@ impl Flow {
     #[inline]
     pub const fn admits(&self, estimate: Estimate) -> bool {
         self.window.admits(estimate.cost)
+    }
+
+    /// Returns true if a pinned request may be sent although the window is full. `unanswered` is
+    /// the size of the requests in flight.
+    pub const fn admits_rush(&self, estimate: Estimate, unanswered: u64) -> bool {
+        let has_room = self.work < RUSH_MICROS && unanswered < RUSH_BYTES;
+        (estimate.cost.micros == 0 || has_room) && self.window.has_bytes_for_rush()
     }
 
     /// Returns true if the next request is to be sent between two [`CLOCK`]s.
@@ -71,6 +87,7 @@ impl Flow {
     /// Records a client's request that is sent now.
     #[inline]
     pub fn launch(&mut self, estimate: Estimate) -> Charge {
+        self.work += u64::from(estimate.cost.micros);
         let cost = self.window.launch(estimate.cost);
         Charge::Request { estimate, cost }
     }
@@ -82,6 +99,7 @@ impl Flow {
             Charge::Free => {}
             Charge::Request { estimate, cost } => {
                 let bytes = Cost::bytes_of(raw.len(), reply.len());
+                self.work -= u64::from(estimate.cost.micros);
                 self.window.handle_reply(cost, bytes, now);
                 self.costs.handle_size(estimate, raw, reply.len(), now);
                 if self.started.is_some() {

@@ -110,6 +110,7 @@ impl Peer for Client {
         };
         if has_departed && self.departed.is_none() && !self.io.session.is_killed() {
             self.departed = Some(Departed::new(&self.io));
+            self.io.router.backends.resume_backlogs();
             if next == Next::Wait {
                 self.look_for_quit();
             }

@@ -91,6 +91,11 @@ impl Session {
         self.local.now() > self.progress_at.get() + DELAY_MAX
     }
 
+    /// Returns how long it has waited for its next reply.
+    pub(crate) fn delay(&self) -> u64 {
+        self.local.now().saturating_sub(self.progress_at.get())
+    }
+
     /// Records that the client has closed within [`PROMPT_MAX`] of its last request.
     pub(crate) fn note_prompt_close(&self) {
         self.excused_until.set(Some(0));
@@ -112,9 +117,14 @@ impl Session {
 
     /// Ends the interest of a client that has closed after waiting in vain for its turn.
     pub(crate) fn abandon_if_unserved(&self) {
-        let waited = Duration::from_micros(self.local.now() - self.progress_at.get());
-        let is_ordinary = matches!(self.interest.get(), Interest::Seen(_));
-        if is_ordinary && self.excused_until.get().is_none() && waited > PROMPT_MAX {
+        if Duration::from_micros(self.delay()) > PROMPT_MAX {
+            self.end_interest();
+        }
+    }
+
+    /// Ends the interest of a client that has left, unless it has never waited for its replies.
+    pub(crate) fn end_interest(&self) {
+        if matches!(self.interest.get(), Interest::Seen(_)) && self.excused_until.get().is_none() {
             self.interest.set(Interest::Abandoned);
         }
     }

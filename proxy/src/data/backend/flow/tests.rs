@@ -324,6 +324,26 @@ fn an_idle_link_loses_its_large_window() {
     assert!((64..200).contains(&world.arriving.len()));
 }
 
+#[test]
+fn a_rush_is_limited_by_its_work_and_its_bytes() {
+    let rushed = |line: &str, micros, reply| {
+        let mut world = World::new([client(line, micros, reply).batch(50)]).run(5000);
+        let (flow, raw) = (&mut world.flow, &world.clients[0].raw);
+        let estimate = flow.costs.estimate(raw, world.now);
+        flow.window.begin_write(world.now);
+        let mut count = 0;
+        while flow.admits_rush(estimate, count * raw.len() as u64) {
+            flow.launch(estimate);
+            count += 1;
+        }
+        count
+    };
+    assert_eq!(rushed("EVAL slow 0", 50 * MS, 5), 10);
+    assert!((300..400).contains(&rushed("EVAL quick 0", 100, 5)));
+    assert!((8..40).contains(&rushed("GET large", 1, MB)));
+    assert!(rushed("INCR n", 1, 5) > 10_000);
+}
+
 proptest! {
     #[test]
     fn words_and_clocks_are_read_from_any_bytes(
@@ -372,7 +392,10 @@ proptest! {
                     let expected = waiting.extract_if(.., |number, _| number % 7 == 0);
                     prop_assert!(taken.iter().map(|it| it.0).eq(expected.map(|it| it.0)));
                 }
-                _ => if let Some(&(next, weight)) = turns.peek(|(_, weight)| *weight) {
+                _ => if let Some(&(next, weight)) = match operation == 6 && turns.has_pinned() {
+                    true => turns.peek_pinned(),
+                    false => turns.peek(|(_, weight)| *weight),
+                } {
                     prop_assert_eq!(turns.pop(weight), Some((next, weight)));
                     let (session, _) = waiting.remove(&next).unwrap();
                     let mut older = waiting.range(..next).map(|(_, entry)| *entry);

@@ -106,12 +106,15 @@ impl<T> Turns<T> {
         self.len == 0
     }
 
+    /// Returns true if some entry is pinned.
+    pub fn has_pinned(&self) -> bool {
+        let is_pinned = |turn: Turn| self.lines[turn.line].is_pinned();
+        !self.pinned.is_empty() || self.turn.is_some_and(is_pinned)
+    }
+
     /// Returns true if a new entry of this session would have to follow another one.
     pub fn has_pinned_or(&self, session: u64) -> bool {
-        let is_pinned = |turn: Turn| self.lines[turn.line].is_pinned();
-        self.by_session.contains_key(&session)
-            || !self.pinned.is_empty()
-            || self.turn.is_some_and(is_pinned)
+        self.by_session.contains_key(&session) || self.has_pinned()
     }
 
     /// Iterates over all entries, session by session.
@@ -181,6 +184,15 @@ impl<T> Turns<T> {
             self.begin_turn(weigh);
         }
         Some(&self.lines[self.turn?.line].entries.front()?.item)
+    }
+
+    /// Like [`Self::peek`], for the oldest pinned entry.
+    pub fn peek_pinned(&mut self) -> Option<&T> {
+        self.end_turn();
+        let line = *self.pinned.values().next()?;
+        self.unlist(line);
+        self.turn = Some(Turn { line, served: 0 });
+        Some(&self.lines[line].entries.front()?.item)
     }
 
     fn begin_turn(&mut self, mut weigh: impl FnMut(&T) -> u64) {

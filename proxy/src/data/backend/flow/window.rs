@@ -26,6 +26,8 @@ const MICROS_PER_REQUEST: u64 = 4;
 const VARYING_MAX: u64 = 192;
 /// A limit is at most this multiple of what a recent round has used.
 const GROWTH: u64 = 4;
+/// Pinned requests may exceed the limit of bytes by this factor.
+const RUSH_FACTOR: u64 = 8;
 /// A limit that no round has needed for this long ends.
 const LIMIT_LASTS: u64 = 1_000_000;
 /// The round trip is the least sample of this period and the one before.
@@ -170,6 +172,10 @@ impl Window {
         self.in_flight.requests < self.limit.requests
             && self.in_flight.bytes < self.limit.bytes
             && (cost.micros == 0 || self.in_flight.micros < self.limit.micros)
+    }
+
+    pub(super) const fn has_bytes_for_rush(&self) -> bool {
+        self.in_flight.bytes < RUSH_FACTOR * self.limit.bytes
     }
 
     /// Adds a request, and returns what it occupies. That is at most half of a limit, so that the

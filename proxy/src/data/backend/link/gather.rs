@@ -65,7 +65,7 @@ impl Link {
         }
         let (before, resends) = (state.taken, rules.has_set && local.settings.ha_resend);
         let (mut needs_opening, mut needs_closing, mut vetoed) = (resends, false, Vec::new());
-        while !state.stalled && out.len() < gathered_max && state.flight.len() < max {
+        while state.may_send() && out.len() < gathered_max && state.flight.len() < max {
             let Some(admitted) = state.take_next(rules.permit, gate) else {
                 break;
             };
