@@ -125,11 +125,9 @@ fn a_replica_behind_another_one_strays_because_it_cannot_join() {
         product.set(server, "master_replid:bb");
     }
     product.verdict();
-    product.poll_after(5);
+    product.poll_after(SETTLE_SECONDS);
     assert!(!product.codes().contains("replica-strays"));
     product.set("c:6379", "master_addr:b:6379");
-    product.verdict();
-    product.poll_after(5);
     assert!(product.codes().contains("replica-strays"));
 }
 
@@ -138,7 +136,7 @@ fn a_failed_sync_action_is_no_finding_once_its_server_is_a_member() {
     let mut product = Product::with_set();
     product.stats.group.models[0].servers[1].action.state = ActionState::SyncedFailed;
     product.verdict();
-    product.poll_after(5);
+    product.poll_after(SETTLE_SECONDS);
     assert_eq!(product.codes(), "warning sync-failed");
     let set = product.stats.write_ack.sets.get_mut("1").unwrap();
     set.members.push(REPLICA.to_owned());
