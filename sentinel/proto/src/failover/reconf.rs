@@ -278,7 +278,7 @@ impl Master {
     /// Reconfigures a replica that follows the wrong master. Waits for failover-timeout first,
     /// because a failover leader would reconfigure it within that time. No leader does so for a
     /// member that has followed an aborted promotion, or for a master that was replaced because it
-    /// followed another server.
+    /// followed another server. A leader whose own order was lost does not wait either.
     pub(crate) fn fix_if_due(&mut self, core: &mut Core, addr: &Addr) {
         let Some(replica) = self.replicas.get(addr) else {
             return;
@@ -293,7 +293,9 @@ impl Master {
             sets::has_stream(set.history.as_str(), info.report()).is_empty()
         });
         let was_replaced = set.is_some() && self.config.is_former(addr) && !replica.is_parked();
-        if (followed.is_some() && has_left) || was_replaced {
+        // The failover has ended without this replica, because it was silent at that time.
+        let has_missed_order = set.is_some() && matches!(replica.reconf, Reconf::Sent(_));
+        if (followed.is_some() && has_left) || was_replaced || has_missed_order {
             timeout = timeout.min(core.timing.convert_after());
         }
         // A server blocks while it resolves its master's name, which it does when the master dies.

@@ -108,6 +108,19 @@ fn the_previous_master_can_be_promoted_while_its_order_is_held() {
 }
 
 #[test]
+fn an_order_that_is_lost_is_repeated_before_the_failover_timeout() {
+    let mut world = in_sync(3);
+    world.clients.hold_next = Some(server(3));
+    world.kill(1);
+    world.until(ms(5000), "the order", |it| it.clients.held.is_some());
+    assert!(world.servers[&server(2)].master.is_none());
+    world.cut.extend((0..3).map(|n| (sentinel(n), server(3))));
+    world.until(ms(8000), "the end", |it| it.count("+failover-end") == 1);
+    world.cut.clear();
+    world.until(ms(20_000), "a member", |it| members(it) == [server(3)]);
+}
+
+#[test]
 fn a_master_that_follows_another_server_is_reopened_and_a_lost_stream_is_reported() {
     for (servers, history, losses) in [(1, "first", 0), (2, "first", 0), (1, "foreign", 1)] {
         let mut world = in_sync(servers);
