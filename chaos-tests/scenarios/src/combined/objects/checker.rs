@@ -107,7 +107,8 @@ enum Undo {
     Never,
     /// Its element is still in the queue. It need not be the first: earlier pops were undone too.
     IfQueued,
-    /// As well as the unconfirmed push of its element, which no other client has received.
+    /// As well as the push of its element. That push has no reply, and no other client has received
+    /// the element. Or it was still in flight, and the proxy has resent it to the new master.
     WithPush,
 }
 
@@ -123,7 +124,16 @@ fn undo(event: &Event, events: &[Event], failovers: &[Failover]) -> Undo {
         |it: &Event| it.call == Call::Push(element) && it.reply.is_none() && it.sent < event.done;
     let is_delivery =
         |it: &&Event| matches!(it.call, Call::Pop | Call::BlockingPop) && it.reply == event.reply;
-    if events.iter().any(is_unconfirmed_push) && events.iter().filter(is_delivery).count() == 1 {
+    let is_resent_push = |it: &Event| {
+        let has_outlasted = it.sent < event.done && event.done < it.done;
+        it.call == Call::Push(element)
+            && it.reply.is_some()
+            && has_outlasted
+            && failovers.iter().any(|one| it.sent <= one.until)
+    };
+    let is_lost_push =
+        events.iter().any(is_unconfirmed_push) && events.iter().filter(is_delivery).count() == 1;
+    if is_lost_push || events.iter().any(is_resent_push) {
         Undo::WithPush
     } else {
         Undo::IfQueued

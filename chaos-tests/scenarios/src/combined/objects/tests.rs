@@ -146,6 +146,24 @@ fn a_blocking_pop_may_be_undone_together_with_an_unconfirmed_push() {
 }
 
 #[test]
+fn a_blocking_pop_may_be_undone_together_with_a_push_that_is_then_resent() {
+    let history = |pop, push_ends, rest: &[Line]| {
+        let first = [
+            (Push(7), Some(1), 110, push_ends),
+            (pop, Some(7), 111, 120),
+            (Pop, Some(0), 130, 131),
+        ];
+        fits_overlapping(&[&first, rest].concat())
+    };
+    let again = [(Pop, Some(7), 150, 151)];
+    assert!(history(BlockingPop, 140, &again));
+    assert!(!history(Pop, 140, &again));
+    assert!(!history(BlockingPop, 115, &again), "it was not resent");
+    let third = [again[0], (Pop, Some(7), 160, 161)];
+    assert!(!history(BlockingPop, 140, &third));
+}
+
+#[test]
 fn only_the_element_of_a_disconnected_client_is_put_back_and_only_once() {
     let after = |pop, rest: &[_]| {
         let taken = [(Push(7), Some(1)), (pop, None), (Push(8), Some(1))];
