@@ -31,11 +31,18 @@ const ORDER_MAX: Duration = Duration::from_secs(5);
 const REJOIN_MAX: Duration = Duration::from_secs(8);
 /// Within this time, a sentinel that has voted for one candidate is free to vote for another.
 const VOTE_BINDS: Duration = Duration::from_millis(500);
+/// How often an aborted switchover is repeated. Each attempt can pause writes for a second.
+const RETRIES_MAX: u32 = 4;
 /// A file that has not grown for this long is no longer being written.
 const REWRITE_AGE_MAX: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
 /// How long the proxies get to follow the new master.
 const FOLLOW: Duration = Duration::from_secs(1);
+
+/// The switchover of this group has ended without a promotion.
+#[derive(Debug, thiserror::Error)]
+#[error("the switchover of {0} was aborted: see codis-admin failovers")]
+struct Aborted(String);
 
 /// A server that may be running.
 pub(crate) struct Running {
@@ -130,17 +137,17 @@ impl Running {
         false
     }
 
-    /// Asks another sentinel if the first one stops meanwhile. That one fails if the others have
-    /// already voted for the first, so it gets a second attempt.
+    /// Asks another sentinel if the first one stops meanwhile, and repeats an aborted switchover.
+    /// That may only have lost its election: to the votes for a stopped sentinel, to the
+    /// re-election that follows those, or to a change of the in-sync set.
     async fn switch_over_by_any(&self) -> anyhow::Result<String> {
-        let mut has_lost_sentinel = false;
+        let mut retries = 0..RETRIES_MAX;
         loop {
             match self.switch_over().await {
-                Err(error) if error.downcast_ref().is_some_and(is_silence) => {
-                    has_lost_sentinel = true;
-                    sleep(POLL).await;
+                Err(error) if error.downcast_ref().is_some_and(is_silence) => sleep(POLL).await,
+                Err(error) if error.is::<Aborted>() && retries.next().is_some() => {
+                    sleep(VOTE_BINDS).await;
                 }
-                Err(_) if std::mem::take(&mut has_lost_sentinel) => sleep(VOTE_BINDS).await,
                 outcome => return outcome,
             }
         }
@@ -198,9 +205,7 @@ impl Running {
             match replaced(&mut sentinel, name, &own).await? {
                 (Some(done), _) => return Ok(done),
                 (None, true) => sleep(POLL).await,
-                (None, false) => {
-                    bail!("the switchover of {name} was aborted: see codis-admin failovers")
-                }
+                (None, false) => bail!(Aborted(name.clone())),
             }
         }
     }
