@@ -327,15 +327,20 @@ impl Request {
         let Some(session) = self.session().filter(|session| session.has_hung_up()) else {
             return false;
         };
+        self.is_droppable()
+            && match self.access {
+                Access::Write => session.is_abandoned(),
+                Access::Read | Access::ReadMaster => session.has_given_up(),
+            }
+    }
+
+    /// Returns true if no write of its command can have run.
+    pub(crate) fn is_droppable(&self) -> bool {
         let is_unstarted = self
             .composite()
             .is_none_or(|whole| whole.writes_sent().is_some_and(|sent| sent.get() == 0));
-        is_unstarted
-            && match self.access {
-                // Only its link knows whether the first attempt may have run.
-                Access::Write => self.resent_to.is_none() && session.is_abandoned(),
-                Access::Read | Access::ReadMaster => session.has_given_up(),
-            }
+        // Only its link knows whether the first attempt of a resent write may have run.
+        is_unstarted && (self.access != Access::Write || self.resent_to.is_none())
     }
 
     /// Returns true if another write of the same command may have run.

@@ -14,6 +14,7 @@ pub mod local;
 mod login;
 pub(crate) mod memory;
 mod muted;
+mod presence;
 pub mod ring;
 mod signals;
 mod subscriptions;
@@ -24,6 +25,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::task::Waker;
+use std::time::Duration;
 
 use codis_core::resp::Protocol;
 
@@ -42,6 +44,7 @@ pub(crate) use holes::InputProgress;
 pub(crate) use listening::Listening;
 use login::Login;
 use muted::Replies;
+pub(crate) use presence::Presence;
 use signals::Blocking;
 pub(crate) use signals::{Receipt, invalidation};
 use unread::Reader;
@@ -87,8 +90,9 @@ pub struct Session {
     pub(crate) had_element: Cell<bool>,
     /// The client has closed its side while a job runs.
     hung_up: Cell<bool>,
-    /// It has accepted replies since, so it has closed only its sending side.
-    still_reads: Cell<bool>,
+    presence: Cell<Presence>,
+    /// A request has waited for a turn since the session was last idle.
+    has_waited: Cell<bool>,
     blocking: RefCell<Blocking>,
     /// A task waits for the end of `CLIENT PAUSE` to wake it.
     pub(crate) is_paused: Cell<bool>,
@@ -154,7 +158,8 @@ impl Session {
             parked: Cell::new(None),
             had_element: Cell::new(false),
             hung_up: Cell::new(false),
-            still_reads: Cell::new(false),
+            presence: Cell::new(Presence::Unknown),
+            has_waited: Cell::new(false),
             blocking: RefCell::default(),
             is_paused: Cell::new(false),
             listening: Cell::new(0),
@@ -200,7 +205,7 @@ impl Session {
     /// Returns whether parts of split commands keep replies.
     pub(crate) fn close(&self) -> bool {
         self.closed.set(true);
-        self.set_still_reads(false);
+        self.set_presence(Presence::Gone);
         self.hang_up();
         self.drop_subscriptions();
         self.peer_id.set(None);
@@ -215,6 +220,14 @@ impl Session {
         {
             self.local.ready_set.session(id);
         }
+    }
+
+    pub(crate) fn wake_after(self: &Rc<Self>, pause: Duration) {
+        let session = self.clone();
+        tokio::task::spawn_local(async move {
+            tokio::time::sleep(pause).await;
+            session.wake();
+        });
     }
 
     /// Starts the session's turn. Wake-ups during the turn are handled in the same turn.

@@ -126,6 +126,47 @@ fn the_writes_of_a_client_that_closes_reach_the_server_before_those_of_its_next_
     assert_eq!(new.text(&["GET", "k"]), "new");
 }
 
+/// Forwards one connection as a simple load balancer does. It passes a close on as a half-close, and
+/// notices that its client has left only when a write fails.
+fn balanced(fixture: &Fixture) -> Client {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let client = Client::connect(&listener.local_addr().unwrap().to_string());
+    let (near, far) = (listener.accept().unwrap().0, fixture.client().stream);
+    for pair in [[&near, &far], [&far, &near]] {
+        let [mut from, mut to] = pair.map(|stream| stream.try_clone().unwrap());
+        spawn(move || copy(&mut from, &mut to).and_then(|_| to.shutdown(Shutdown::Write)));
+    }
+    client
+}
+
+#[codis_bed::test]
+fn after_a_late_close_the_waiting_writes_run_only_for_a_client_that_still_reads() {
+    for (is_balanced, still_reads) in [(false, false), (true, false), (false, true), (true, true)] {
+        let server = Server::start(&[]);
+        let fixture = start(patient(), &[&server]);
+        let mut client = match is_balanced {
+            true => balanced(&fixture),
+            false => fixture.client(),
+        };
+        let (before, mut raw) = (fixture.stats().ops.total, Vec::new());
+        codis_core::resp::encode_command(&mut raw, &["INCR", "runs"]);
+        server.signal(Signal::STOP);
+        client.send_raw(&raw.repeat(1000));
+        wait_for("it is read", || fixture.stats().ops.total >= before + 1000);
+        sleep(Duration::from_millis(60));
+        client.stream.shutdown(Shutdown::Write).unwrap();
+        let reader = still_reads.then_some(client);
+        sleep(Duration::from_millis(20));
+        server.signal(Signal::CONT);
+        if let Some(mut client) = reader {
+            (1..=1000).for_each(|run| assert_eq!(client.read().text(), run.to_string()));
+        }
+        wait_for("it has ended", || fixture.stats().sessions.alive == 0);
+        let runs = fixture.client().text(&["GET", "runs"]);
+        assert_eq!(runs == "1000", still_reads, "{runs} {is_balanced}");
+    }
+}
+
 #[codis_bed::test]
 fn the_end_of_a_long_batch_is_dropped_when_its_client_gives_up() {
     let server = Server::start(&[]);

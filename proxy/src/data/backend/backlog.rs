@@ -3,9 +3,11 @@
 //! A request leaves the connection's queue for the link if it fits and nothing waits, and otherwise
 //! for the backlog. So the requests of a session in the backlog precede those in the queue.
 //!
-//! A client that has closed may reconnect to another worker or proxy, and write a newer value. So
-//! its waiting writes are *pinned*, and *rush* past the window to reach the server first. What does
-//! not fit into a rush is dropped if the client has left.
+//! A client that has closed may reconnect to another worker or proxy, and write a newer value. If
+//! it has not waited for replies, its writes are *pinned*, and *rush* past the window to reach the
+//! server first. Otherwise they wait for a probe of the client, and are dropped if it has left.
+
+use std::ops::ControlFlow;
 
 use codis_core::command::Access;
 
@@ -13,7 +15,7 @@ use super::conn::State;
 use super::flow::{Estimate, Flow, Turns};
 use super::isolation::{Company, Isolation};
 use crate::data::request::Request;
-use crate::data::session::DELAY_MAX;
+use crate::data::session::{DELAY_MAX, Session};
 
 /// A session whose recent replies were at most this long is not charged for others' large ones.
 const SMALL_REPLY_BYTES: usize = 16 * 1024;
@@ -77,6 +79,12 @@ impl Backlog {
         Vec::from_iter(taken.into_iter().map(|waiting| self.release(waiting, now)))
     }
 
+    /// Makes the next write judge the clients that have closed again. A line may be suspended for
+    /// a probe that has become needless.
+    pub const fn recheck_departed(&mut self) {
+        self.hang_ups = 0;
+    }
+
     #[inline]
     fn push(&mut self, request: Request, takes_turns: bool, now: u64) {
         if self.is_empty() {
@@ -84,7 +92,9 @@ impl Backlog {
         }
         self.bytes += request.raw.len();
         let session = request.session().filter(|_| takes_turns);
-        let line = session.map_or(0, |session| session.id);
+        let line = session
+            .inspect(|own| own.note_backlog())
+            .map_or(0, |own| own.id);
         let keeps_place = takes_turns && keeps_place(&request);
         self.turns.push(
             line,
@@ -114,10 +124,10 @@ impl Backlog {
             let Some(session) = request.session().filter(|own| own.has_hung_up()) else {
                 continue;
             };
-            // A pin orders only this link, and the client may reconnect to another worker. But a
-            // client that still reads must not lose a batch, or a request that a burst has delayed.
+            // In an overload, not even a read is sent to get a reply for a probe.
             let is_overloaded = now > self.since + DELAY_MAX;
-            if is_overloaded && (session.pending()..=PENDING_MAX).contains(&waiting) {
+            let is_unknown = session.is_in_doubt() && !session.can_probe_before(request.place());
+            if is_overloaded && is_unknown && (session.pending()..=PENDING_MAX).contains(&waiting) {
                 session.abandon_if_unserved();
             }
             closed.push(session.id);
@@ -139,6 +149,25 @@ fn keeps_place(request: &Request) -> bool {
     request.attempts > 0
         || request.resent_to.is_some()
         || (has_left && request.access == Access::Write)
+}
+
+/// Returns true if a request must wait until a probe shows that its client still reads. If no probe
+/// is possible, it ends the interest of a client that seems to have given up.
+#[cold]
+fn awaits_probe(request: &Request, session: &Session) -> bool {
+    if !request.is_droppable() || request.is_unwanted() {
+        return false;
+    }
+    if session.is_closed() {
+        session.end_interest();
+        return false;
+    }
+    let can_probe = session.can_probe_before(request.place());
+    // Otherwise this request is sent, and its reply is the probe.
+    if !can_probe && request.access == Access::Write && session.pending() <= PENDING_MAX {
+        session.abandon_if_unserved();
+    }
+    can_probe
 }
 
 /// What decides whether a request fits, for one write of the link.
@@ -233,7 +262,7 @@ impl State {
                     estimate: None,
                 });
             }
-            if self.backlog.is_empty() {
+            if self.backlog.is_empty() && !request.session().is_some_and(|own| own.is_in_doubt()) {
                 let estimate = self.flow.costs.estimate(&request.raw, gate.now);
                 if gate.enter(&self.flow, &mut self.company, &request, estimate) {
                     return Some(Due {
@@ -244,11 +273,12 @@ impl State {
             }
             self.backlog.push(request, gate.has_window, gate.now);
         }
-        if self.backlog.is_empty() {
-            None
-        } else {
-            self.take_turn(gate)
+        while !self.backlog.is_empty() {
+            if let ControlFlow::Break(due) = self.take_turn(gate)? {
+                return Some(due);
+            }
         }
+        None
     }
 
     /// Returns true for a request of the proxy itself, and for a clean-up behind a client.
@@ -286,12 +316,14 @@ impl State {
         !backlog.has_overflowed && self.retransmissions == 0
     }
 
-    fn take_turn(&mut self, mut gate: Gate) -> Option<Due> {
+    /// Returns the next request if it fits, or continues after it has suspended that line.
+    fn take_turn(&mut self, mut gate: Gate) -> Option<ControlFlow<Due>> {
         // Without the window, a stalled server would already have the requests of a rush.
         let is_rushing = self.is_rushing(gate);
         if self.stalled && !is_rushing {
             return None;
         }
+        let has_lines = gate.has_window;
         gate.has_window &= !is_rushing;
         let (costs, turns) = (&mut self.flow.costs, &mut self.backlog.turns);
         let mut estimate_of = |request: &Request| {
@@ -306,11 +338,12 @@ impl State {
             false => turns.peek(|head| estimate_of(&head.request).weight()),
         }?;
         let estimate = estimate_of(request);
-        // Only a reset shows that a client has not just closed its sending side.
-        if self.backlog.has_overflowed
-            && let Some(session) = request.session().filter(|session| session.is_closed())
+        if let Some(session) = request.session().filter(|own| own.is_in_doubt())
+            && has_lines
+            && awaits_probe(request, session)
         {
-            session.end_interest();
+            turns.suspend();
+            return Some(ControlFlow::Continue(()));
         }
         // The link drops an unwanted request, so that needs no room.
         let weight = if request.is_unwanted() {
@@ -323,10 +356,10 @@ impl State {
             return None;
         };
         let waiting = turns.pop(weight)?;
-        Some(Due {
+        Some(ControlFlow::Break(Due {
             request: self.backlog.release(waiting, gate.now),
             estimate: Some(estimate),
-        })
+        }))
     }
 
     /// Returns the backlog to the head of the queue. That must precede any addition at that head.

@@ -55,9 +55,8 @@ impl Conn {
         self.report_late_write(backends, oldest);
         if has_departed {
             let unwanted = state.take_queue(Request::is_unwanted);
-            if !unwanted.is_empty() {
-                state.resume();
-            }
+            state.backlog.recheck_departed();
+            state.resume();
             drop(state);
             for request in unwanted {
                 if let Err(error) = request.begin_attempt() {

@@ -133,6 +133,9 @@ impl Peer for Client {
 
     fn end(self: Box<Self>, next: Next) {
         self.clients.remove(&self.io.session);
+        if self.departed.is_some() {
+            self.io.router.backends.resume_backlogs();
+        }
         if next == Next::Linger {
             self.clients.local.peers.poller.remove(&self.io.stream);
             let (stream, alive) = (self.io.stream, self.alive);
@@ -162,7 +165,7 @@ impl Client {
             self.is_blocked = false;
             let was_full = !self.io.buf.is_empty() && self.execute_buffered();
             self.state.deliver_invalidations();
-            self.io.flush()?;
+            self.flush()?;
             if self.is_finished() {
                 return Ok(if self.io.ended {
                     Next::Close
@@ -202,6 +205,22 @@ impl Client {
             reads -= 1;
             self.io.read(false)?;
         }
+    }
+
+    /// Sends the complete replies, unless they must first show whether the client has left.
+    #[inline]
+    fn flush(&mut self) -> io::Result<()> {
+        let session = &self.io.session;
+        if !(self.io.ended && session.needs_probe()) || session.is_answered() {
+            return self.io.flush();
+        }
+        self.io.bound_holes();
+        match &mut self.departed {
+            Some(departed) => departed.probe(&self.io)?,
+            // The end of this turn judges the close.
+            None => session.wants_more(),
+        }
+        Ok(())
     }
 
     /// Reads ahead once after the client has closed, since a `QUIT` may wait behind other requests.
@@ -248,11 +267,7 @@ impl Client {
     #[cold]
     fn watch_reader(&self) {
         if self.io.session.watch_reader(|| self.io.stream.unsent()) {
-            let session = self.io.session.clone();
-            tokio::task::spawn_local(async move {
-                tokio::time::sleep(unread::PAUSE).await;
-                session.wake();
-            });
+            self.io.session.wake_after(unread::PAUSE);
         }
     }
 

@@ -116,8 +116,9 @@ impl Io {
         self.ended |= ready.ended;
     }
 
-    /// Writes the replies that are complete, as far as the socket accepts them.
-    pub fn flush(&mut self) -> io::Result<()> {
+    /// Records how much of the input was sent before the client could see a failed write.
+    #[inline]
+    pub fn bound_holes(&self) {
         if self.session.has_holes() {
             self.session.bound_holes(InputProgress {
                 read: self.bytes_in,
@@ -125,6 +126,11 @@ impl Io {
                 unread: self.stream.unread(),
             });
         }
+    }
+
+    /// Writes the replies that are complete, as far as the socket accepts them.
+    pub fn flush(&mut self) -> io::Result<()> {
+        self.bound_holes();
         if self.writable {
             self.writable = self.session.flush(&self.stream)? && self.stream.flush()?;
         }

@@ -117,6 +117,16 @@ impl Outgoing {
         Ok(taken)
     }
 
+    /// Writes at most one byte, and returns the number that the socket took.
+    pub(crate) fn write_byte(&mut self, socket: &Stream) -> io::Result<usize> {
+        let Some(byte) = self.pieces.iter().find_map(|piece| piece.rest().get(..1)) else {
+            return Ok(0);
+        };
+        let taken = socket.write(byte)?.unwrap_or(0);
+        self.advance(taken);
+        Ok(taken)
+    }
+
     fn advance(&mut self, mut taken: usize) {
         self.len -= taken;
         while taken > 0 {

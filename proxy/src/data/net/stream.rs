@@ -144,6 +144,12 @@ impl Stream {
         poll(&mut polled, Some(&Timespec::default())) == Ok(1)
     }
 
+    /// Returns true if the peer has refused output, or has closed both sides of a Unix socket.
+    pub(crate) fn is_reset(&self) -> bool {
+        let mut polled = [PollFd::new(self, PollFlags::HUP)];
+        poll(&mut polled, Some(&Timespec::default())) == Ok(1)
+    }
+
     /// Returns true if the kernel has unread bytes.
     pub(crate) fn has_input(&self) -> bool {
         self.unread() > 0

@@ -29,6 +29,7 @@ pub(super) enum Interest {
 impl Session {
     /// Records input that has been in the kernel for `age`, while no request was waiting.
     pub(crate) fn note_arrival(&self, age: Duration) {
+        self.has_waited.set(false);
         self.progress_at
             .set(self.local.now().saturating_sub(age.as_micros() as u64));
     }
@@ -71,18 +72,6 @@ impl Session {
     /// Returns true if the client has waited for a reply, and has left without it.
     pub(crate) fn has_given_up(&self) -> bool {
         self.is_closed() || (self.excused_until.get().is_none() && self.is_abandoned())
-    }
-
-    /// Returns true if the client has closed, and has not shown since that it still reads.
-    #[inline]
-    pub(crate) fn may_have_left(&self) -> bool {
-        self.has_hung_up() && !self.still_reads.get()
-    }
-
-    pub(crate) fn set_still_reads(&self, still_reads: bool) {
-        if self.still_reads.replace(still_reads) != still_reads {
-            self.local.hang_ups.update(|count| count + 1);
-        }
     }
 
     /// Returns true if its oldest request has waited for longer than [`DELAY_MAX`].

@@ -4,7 +4,8 @@
 //! advanced by the weight of its turn, and the one that is due first goes next. So a light request
 //! overtakes heavy ones, but not permanently: each turn advances that clock.
 //!
-//! An entry can be *pinned*. No entry that has arrived after it overtakes it.
+//! An entry can be *pinned*. No entry that has arrived after it overtakes it. A *suspended* line
+//! gets no turn, and delays no other line.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -33,6 +34,7 @@ struct Line<T> {
     weight: u64,
     /// The arrival of its last pinned entry, or 0.
     pinned_to: u64,
+    is_suspended: bool,
 }
 
 impl<T> Line<T> {
@@ -65,7 +67,8 @@ struct Turn {
     served: u64,
 }
 
-/// The waiting entries of all sessions. Each line is in `turn`, in `ranked` or in `pinned`.
+/// The waiting entries of all sessions. Each line is in `turn`, in `ranked` or in `pinned`, unless
+/// it is suspended.
 #[derive(Debug)]
 pub(crate) struct Turns<T> {
     lines: SlotMap<LineKey, Line<T>>,
@@ -159,12 +162,14 @@ impl<T> Turns<T> {
             began: self.clock,
             weight: 0,
             pinned_to: 0,
+            is_suspended: false,
         });
         self.by_session.insert(session, self.last);
         self.list(self.last);
     }
 
     /// Pins the entries of a session up to the last one for which `test` holds, and no others.
+    /// That ends its suspension.
     pub fn pin(&mut self, session: u64, test: impl Fn(&T) -> bool) {
         self.end_turn();
         let Some(&key) = self.by_session.get(&session) else {
@@ -174,7 +179,16 @@ impl<T> Turns<T> {
         let line = &mut self.lines[key];
         let last = line.entries.iter().rfind(|entry| test(&entry.item));
         line.pinned_to = last.map_or(0, |entry| entry.arrival);
+        line.is_suspended = false;
         self.list(key);
+    }
+
+    /// Suspends the line of the entry that [`Self::peek`] has returned.
+    pub fn suspend(&mut self) {
+        if let Some(turn) = self.turn {
+            self.lines[turn.line].is_suspended = true;
+        }
+        self.end_turn();
     }
 
     /// Returns the entry that goes next. Either [`Self::pop`] or [`Self::end_turn`] must follow.
@@ -271,15 +285,19 @@ impl<T> Turns<T> {
         if line.entries.is_empty() {
             self.by_session.remove(&line.session);
             self.lines.remove(key);
-        } else if line.is_pinned() {
-            self.pinned.insert(line.arrival(), key);
-        } else {
-            self.ranked.insert(line.rank(), key);
+        } else if !line.is_suspended {
+            match line.is_pinned() {
+                true => self.pinned.insert(line.arrival(), key),
+                false => self.ranked.insert(line.rank(), key),
+            };
         }
     }
 
     fn unlist(&mut self, key: LineKey) {
         let line = &self.lines[key];
+        if line.is_suspended {
+            return;
+        }
         let listed = match line.is_pinned() {
             true => self.pinned.remove(&line.arrival()),
             false => self.ranked.remove(&line.rank()),
