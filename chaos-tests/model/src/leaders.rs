@@ -244,7 +244,8 @@ impl Check {
         for server in indexes(kept) {
             let run_id = if server == view.master {
                 let (set, old) = state.set(view.set).zip(state.report(server))?;
-                sets::may_keep_master(set, old).then_some(old.run_id)
+                let follows_new = state.server(server).follows == Some(master);
+                fence::may_keep_previous(set, old, follows_new).then_some(old.run_id)
             } else {
                 self.joiner(state, server, promoted)
             };

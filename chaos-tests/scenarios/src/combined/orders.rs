@@ -196,8 +196,20 @@ fn switchovers() -> Vec<Script> {
         redirect.scripts("switchover-redirect-held", "switchover-redirect-paused"),
         demotion.scripts("switchover-demotion-held", "switchover-demotion-paused"),
         vec![demotion.script("switchover-demotion-cut-off", Sender::CutOff)],
+        vec![interrupted_switchover(demotion)],
     ]
     .concat()
+}
+
+/// Another sentinel completes the switchover, so the group never has a single copy.
+fn interrupted_switchover(mut demotion: Case) -> Script {
+    demotion.about = "the end of a switchover, which must cost no copy";
+    let forbidden = [Event::Leave(GROUP), Event::FullSync(GROUP)].map(Forbid);
+    demotion.cause.splice(..0, forbidden);
+    Script {
+        adjust: |it| it.down_after = SHIPPED_DOWN_AFTER,
+        ..demotion.script("switchover-interrupted", Sender::Paused)
+    }
 }
 
 fn replications() -> Vec<Script> {

@@ -76,6 +76,9 @@ impl Master {
             return None;
         }
         if !self.o_down.is_down() {
+            if let Some(at) = self.complete_promotion(core) {
+                return Some(at);
+            }
             let confirms = self.confirm_if_due(core);
             let changes = (self.course == Course::Idle).then(|| self.change_set_if_due(core));
             return sooner(confirms, changes.flatten());

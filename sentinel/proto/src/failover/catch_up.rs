@@ -61,12 +61,16 @@ impl Master {
     pub(crate) fn pause_writes(&mut self, core: &mut Core, failover: &Failover) {
         let (node, is_planned) = (&self.server.node, failover.forced && !failover.coordinated);
         if is_planned && node.s_down.is_none() && !self.settings.lease.is_zero() {
-            let timeout = PAUSE_MAX.min(self.settings.down_after / 2);
+            let timeout = self.pause_time();
             core.send(node.link, Purpose::Pause, Command::PauseWrites { timeout });
             self.selection
                 .note_pause(node.link, core.out.last_command());
             self.ask_info_now(core, &Who::Master);
         }
+    }
+
+    pub(super) fn pause_time(&self) -> Duration {
+        PAUSE_MAX.min(self.settings.down_after / 2)
     }
 
     /// Ends that pause once the failover has promoted a replica or was aborted. A paused replica

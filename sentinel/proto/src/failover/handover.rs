@@ -40,10 +40,12 @@ const PAUSE_MIN: Duration = Duration::from_millis(2300);
 
 impl Master {
     /// Returns true if a hello published on the master might block: we are running a hand-over, or
-    /// we voted for a sentinel that may be running one.
+    /// we voted for a sentinel that may be running one, or that has left one unfinished.
     pub(crate) fn may_hold_writes_back(&self, core: &Core) -> bool {
         let has_voted = self.votes.is_for_peer_within(core, LEAD_TIME_MAX);
-        self.course.hands_over() || (has_voted && self.election_is_open())
+        self.course.hands_over()
+            || (has_voted && self.election_is_open())
+            || self.unpublished_master(core).is_some()
     }
 
     /// Returns until when a hanging write is not held against the master. A leader may have started

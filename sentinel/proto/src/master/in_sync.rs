@@ -167,6 +167,10 @@ impl InSync {
         self.last_known = set;
     }
 
+    pub(crate) const fn is_fenced(&self) -> bool {
+        self.is_fenced
+    }
+
     pub(crate) const fn set_fenced(&mut self, is_fenced: bool) {
         self.is_fenced = is_fenced;
     }
@@ -294,6 +298,10 @@ impl InSync {
     pub(crate) const fn count_attempt(&mut self) {
         self.planned = None;
         self.attempts += 1;
+    }
+
+    pub(crate) const fn attempts(&self) -> u32 {
+        self.attempts
     }
 
     pub(crate) const fn clear_attempts(&mut self) {

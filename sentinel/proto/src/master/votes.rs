@@ -12,7 +12,7 @@ use crate::rules::epochs::may_withdraw;
 
 /// How long a voter refuses all other candidates. A leader promotes within this time. It is short
 /// because the voters of a split vote must be free for the next attempt.
-const BOUND_AFTER_VOTE: Duration = Duration::from_millis(250);
+pub(crate) const BOUND_AFTER_VOTE: Duration = Duration::from_millis(250);
 
 /// The last vote, and what earlier ones still imply.
 #[derive(Debug, Default)]

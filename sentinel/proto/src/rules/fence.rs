@@ -8,7 +8,7 @@ use codis_core::epoch::Epoch;
 use codis_core::orders::{Promise, is_cleared};
 
 use super::epochs::Voter;
-use super::sets::{Report, Set, has_stream, is_previous_master};
+use super::sets::{Report, Set, has_stream, is_previous_master, may_keep_master};
 use super::{AnyRule, Objections};
 
 /// Returns a sentinel's answer to `SENTINEL PROMISE`.
@@ -72,4 +72,14 @@ pub fn is_reopened<Id: Copy + Eq + Default>(
     let has_data = !master.is_loading && has_stream(intact, master).is_empty();
     let is_same = master.run_id == set.master();
     Objections::NONE.require_any(AnyRule::MasterIntact, is_same && has_data)
+}
+
+/// Returns true if the master that a switchover replaces is a member of the new set. An earlier
+/// leader may already have pointed it at the new master.
+pub fn may_keep_previous<Id: Copy + Eq + Default>(
+    set: impl Set<Id>,
+    old: Report<Id>,
+    follows_new: bool,
+) -> bool {
+    may_keep_master(set, old) || (follows_new && is_intact(set, old).is_empty())
 }

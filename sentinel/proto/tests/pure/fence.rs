@@ -45,9 +45,8 @@ fn report_late(world: &mut World, n: usize) {
     world.lease(n, PROXY, Claim::Late(world.config_epoch(n), index));
 }
 
-/// The leader of a switchover vanishes before its hellos, and the others re-elect the old master.
-fn lose_the_result_of_a_switchover(world: &mut World, has_reached_proxy: bool) {
-    let epoch = world.config_epoch(1);
+/// The leader of a switchover vanishes before its hellos.
+fn lose_the_leader_of_a_switchover(world: &mut World) {
     start_switchover(world);
     world.until(ms(2000), "a switch", |it| it.master_at(0) == server(2));
     world
@@ -58,6 +57,13 @@ fn lose_the_result_of_a_switchover(world: &mut World, has_reached_proxy: bool) {
     });
     world.cut.insert((sentinel(0), server(1)));
     world.crash(0);
+}
+
+/// The others then re-elect the old master, because the new one is no longer promotable.
+fn lose_the_result_of_a_switchover(world: &mut World, has_reached_proxy: bool) {
+    let epoch = world.config_epoch(1);
+    lose_the_leader_of_a_switchover(world);
+    edit(world, 2).priority = 0;
     world.run(ms(100));
     let applied = if has_reached_proxy {
         epoch.next()
@@ -67,6 +73,23 @@ fn lose_the_result_of_a_switchover(world: &mut World, has_reached_proxy: bool) {
     world.lease(1, PROXY, Claim::Applied(applied));
     world.until(ms(5000), "a re-election", |it| it.config_epoch(1) > epoch);
     assert_eq!(world.master_at(1), server(1));
+    edit(world, 2).priority = 100;
+}
+
+#[test]
+fn a_voter_completes_an_interrupted_switchover_within_the_pause_and_keeps_both_copies() {
+    for held_at in [None, Some(server(1))] {
+        let mut world = in_sync(2);
+        world.clients.hold_next = held_at;
+        lose_the_leader_of_a_switchover(&mut world);
+        world.until(ms(2000), "a switch", |it| it.master_at(1) == server(2));
+        assert_eq!(members(&world), [server(1)], "{}", world.log());
+        world.run(ms(100));
+        world.kill(2);
+        world.until(ms(2000), "a failover", |it| it.master_at(1) == server(1));
+        assert!(!world.release_order());
+        assert_eq!(world.count("+failover-loss"), 0, "{}", world.log());
+    }
 }
 
 #[test]

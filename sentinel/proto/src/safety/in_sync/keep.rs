@@ -12,13 +12,14 @@ use codis_core::time::Time;
 
 use super::change::{ASK_PERIOD, empty_set};
 use crate::core::Core;
+use crate::failover::interrupted::can_follow;
 use crate::failover::steps::Next;
 use crate::info::{Info, Role};
 use crate::instance::Replica;
 use crate::master::Master;
 use crate::master::course::{Keep, Stage};
 use crate::master::probe::Probe;
-use crate::rules::{epochs, sets};
+use crate::rules::{epochs, fence, sets};
 use crate::schedule::Who;
 
 /// How long a replica may take to follow the new master, besides round trips.
@@ -155,17 +156,22 @@ impl Master {
         is_running.then_some(info)
     }
 
-    /// Returns the master that a switchover replaces by `new`, if it needs no full sync.
-    fn kept_master(&self, core: &Core, new: &Info) -> Option<Member> {
+    /// Returns the master's last report, if it may be a member under the master `to`.
+    pub(crate) fn keepable_master(&self, core: &Core, to: &Addr) -> Option<&Info> {
+        let (set, info) = self.in_sync.set().zip(self.in_sync.report(&self.server))?;
+        let may_stay = fence::may_keep_previous(set, info.report(), self.follows(to));
+        (may_stay && !self.server.node.is_lost(core)).then_some(info)
+    }
+
+    /// Returns the master that a switchover replaces by `to`, if it needs no full sync.
+    fn kept_master(&self, core: &Core, to: &Addr, new: &Info) -> Option<Member> {
         self.server.info_after(self.selection.paused_by()?)?;
-        let old = self.running_master(core)?;
-        let can_follow = self.server.orders.refusal.is_none()
+        let old = self.keepable_master(core, to)?;
+        let stays = self.server.orders.refusal.is_none()
             && self.is_fenced(core, &self.server)
-            && !old.data.history.is_empty()
-            && old.data.history == new.data.history_before
-            && old.offset <= new.data.offset_before
+            && can_follow(old, new)
             && old.abilities.defect(new.abilities).is_none();
-        can_follow.then(|| Member {
+        stays.then(|| Member {
             run_id: old.run_id.clone(),
             addr: self.server.node.shown.clone(),
         })
@@ -181,7 +187,7 @@ impl Master {
         let master = self.replicas.get(to)?.info()?;
         let mut set = self.with_members(empty_set(self.next_min()?, master)?, kept);
         if self.is_chosen_member(to) && set.members.len() < MEMBERS_MAX {
-            set.members.extend(self.kept_master(core, master));
+            set.members.extend(self.kept_master(core, to, master));
         }
         Some(set)
     }

@@ -97,3 +97,14 @@ fn a_reopened_master_continues_the_stream_that_was_intact() {
         check(is_reopened(&set, "next", master), &[MasterIntact]);
     }
 }
+
+#[test]
+fn a_demoted_master_stays_only_intact_and_behind_its_successor() {
+    let (set, demoted) = (first_set(), changed(MASTER, |it| it.is_master = false));
+    assert!(may_keep_previous(&set, MASTER, false));
+    assert!(may_keep_previous(&set, demoted, true));
+    assert!(!may_keep_previous(&set, demoted, false));
+    for loss in LOSSES {
+        assert!(!may_keep_previous(&set, changed(demoted, loss), true));
+    }
+}
