@@ -1,31 +1,28 @@
-//! Runs the commands that call a dashboard.
+//! The client of a dashboard, and the commands that only call its routes.
 
 mod actions;
-mod addresses;
-mod apply;
-mod backup;
-mod clients;
-mod databases;
-mod failovers;
-mod groups;
-mod hosts;
-mod import;
-mod keys;
-mod listings;
-mod logs;
+pub(crate) mod addresses;
+pub(crate) mod clients;
+pub(crate) mod databases;
+pub(crate) mod failovers;
+pub(crate) mod groups;
+pub(crate) mod hosts;
+pub(crate) mod keys;
+pub(crate) mod listings;
+pub(crate) mod logs;
 mod problems;
-mod proxies;
+pub(crate) mod proxies;
 mod rebalance;
-mod records;
-mod sentinels;
-mod servers;
-mod slots;
-mod spares;
+pub(crate) mod records;
+pub(crate) mod sentinels;
+pub(crate) mod servers;
+pub(crate) mod slots;
+pub(crate) mod spares;
 mod standard;
-mod status;
+pub(crate) mod status;
 mod views;
-mod wait;
-mod write_ack;
+pub(crate) mod wait;
+pub(crate) mod write_ack;
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -39,7 +36,6 @@ use codis_runtime::http::{ClientError, percent_encoded};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::command::{Common, DashboardCommand, Format, ImportCommand, Listing};
 use crate::output::Answer;
 use crate::verbose_client::{VerboseClient, is_locked};
 
@@ -55,109 +51,12 @@ const NEW_TERM_POLL: Duration = Duration::from_millis(100);
 /// certainly had no effect; a read is also retried if its response was lost.
 #[derive(Clone)]
 pub struct Dashboard {
-    client: VerboseClient,
-    addrs: Vec<String>,
-    current: Cell<usize>,
-    xauth: String,
+    pub(crate) client: VerboseClient,
+    pub(crate) addrs: Vec<String>,
+    pub(crate) current: Cell<usize>,
+    pub(crate) xauth: String,
     /// A change that would harm the product needs `--force`. Otherwise it causes a warning.
-    is_checked: bool,
-}
-
-/// Runs one command on a dashboard.
-///
-/// # Errors
-/// The dashboard refused the command or cannot be reached.
-pub async fn run(
-    client: VerboseClient,
-    command: &DashboardCommand,
-    common: &Common,
-) -> anyhow::Result<Answer> {
-    use DashboardCommand as Cmd;
-    let addrs = addresses::parse(common.dashboard.as_deref().unwrap_or_default());
-    if let Cmd::Backup(command) = command {
-        let connect = async || Dashboard::connect(client, addrs?).await;
-        return Box::pin(backup::run(connect, command)).await;
-    }
-    let addrs = addrs?;
-    let as_json = common.output == Format::Json;
-    match command {
-        Cmd::Apply(it) => return Box::pin(apply::run(client, addrs, it, as_json)).await,
-        Cmd::RollOut(it) => return Box::pin(apply::roll_out::run(client, addrs, it)).await,
-        _ => {}
-    }
-    let connected = Dashboard::connect(client, addrs).await.map(|it| Dashboard {
-        is_checked: !common.has_old_flags,
-        ..it
-    });
-    match command {
-        Cmd::Apply(_) | Cmd::Backup(_) | Cmd::RollOut(_) => {
-            unreachable!("they connect by themselves")
-        }
-        Cmd::Status => status::run(connected, common.watch.is_none(), as_json).await,
-        Cmd::Ack {
-            finding,
-            note,
-            undo,
-        } => {
-            let verb = if *undo { "unack" } else { "ack" };
-            let (call, note) = (format!("findings/{verb}"), note.as_deref());
-            connected?.put_with_note(&call, &[finding], note).await
-        }
-        Cmd::Failovers { group, has_header } => {
-            failovers::run(&connected?, *group, *has_header).await
-        }
-        Cmd::Audit(filter) => logs::audit(&connected?, filter).await,
-        Cmd::Slowlog { limit } => logs::slow(&connected?, *limit).await,
-        Cmd::Keys(command) => keys::run(&connected?, command).await,
-        Cmd::Client(command) => clients::run(&connected?, command).await,
-        Cmd::Monitor(command) => clients::monitor(&connected?, command, as_json).await,
-        Cmd::Server(command) => servers::run(connected, command).await,
-        Cmd::Host(command) => hosts::run(&connected?, command).await,
-        Cmd::Spare(command) => spares::run(&connected?, command).await,
-        Cmd::Group(command) => groups::run(&connected?, command, as_json).await,
-        Cmd::Slots(command) => slots::run(&connected?, command, as_json).await,
-        Cmd::Db(command) => databases::run(&connected?, command).await,
-        Cmd::Proxy(command) => proxies::run(&connected?, command, as_json).await,
-        Cmd::Sentinel(command) => sentinels::run(&connected?, command).await,
-        Cmd::Import(command) => run_import(&connected?, command, as_json).await,
-        Cmd::Records(command) => records::run(&connected?, command).await,
-        Cmd::WriteAck { mode } => write_ack::run(&connected?, mode).await,
-        Cmd::Overview(part) => connected?.overview(part.as_deref()).await,
-        Cmd::Listing(Listing::GroupRecords) => {
-            Answer::json(&connected?.stats().await?.group.models)
-        }
-        Cmd::Listing(Listing::ProxyRecords) => {
-            Answer::json(&connected?.stats().await?.proxy.models)
-        }
-        Cmd::Listing(Listing::Servers) => listings::groups(&connected?).await,
-        Cmd::Listing(Listing::Proxies) => listings::proxies(&connected?).await,
-        Cmd::Listing(Listing::Slots) => slots::status(&connected?).await,
-        Cmd::Shutdown => connected?.put("shutdown", &[]).await,
-        Cmd::Reload => connected?.reload().await,
-        Cmd::LogLevel(level) => connected?.put("loglevel", &[level]).await,
-    }
-}
-
-async fn run_import(
-    dashboard: &Dashboard,
-    command: &ImportCommand,
-    as_json: bool,
-) -> anyhow::Result<Answer> {
-    match *command {
-        ImportCommand::Verify(ref source) => import::verify(dashboard, source).await,
-        ImportCommand::Run {
-            ref source,
-            cut_over,
-            dry_run,
-        } => {
-            let options = import::Options {
-                cut_over,
-                dry_run,
-                as_json,
-            };
-            import::run(dashboard, source, options).await
-        }
-    }
+    pub(crate) is_checked: bool,
 }
 
 /// Formats a boolean as a path parameter.
@@ -168,7 +67,7 @@ const fn flag(value: bool) -> &'static str {
 impl Dashboard {
     /// Connects to the first dashboard that answers and accepts our `xauth`, which is derived from
     /// the product name that the dashboard reports.
-    async fn connect(client: VerboseClient, addrs: Vec<String>) -> anyhow::Result<Self> {
+    pub(crate) async fn connect(client: VerboseClient, addrs: Vec<String>) -> anyhow::Result<Self> {
         let mut failures = Vec::new();
         for (index, addr) in addrs.iter().enumerate() {
             match handshake(&client, addr).await {
@@ -197,8 +96,13 @@ impl Dashboard {
         Err(anyhow!(failures).context(context))
     }
 
+    /// Sets whether a harmful change needs `--force`.
+    pub(crate) fn with_checks(self, is_checked: bool) -> Self {
+        Self { is_checked, ..self }
+    }
+
     /// Calls the current dashboard, then the others in turn while `should_retry` accepts the error.
-    async fn call_with_retry<T>(
+    pub(crate) async fn call_with_retry<T>(
         &self,
         call: impl AsyncFn(&str) -> Result<T, ClientError>,
         should_retry: fn(&ClientError) -> bool,
@@ -220,7 +124,7 @@ impl Dashboard {
         outcome
     }
 
-    async fn get_path<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+    pub(crate) async fn get_path<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
         self.call_with_retry(
             async |addr: &str| self.client.get(addr, path).await,
             can_retry_read,
@@ -228,14 +132,14 @@ impl Dashboard {
         .await
     }
 
-    async fn get_json<T: DeserializeOwned>(&self, what: &str) -> anyhow::Result<T> {
+    pub(crate) async fn get_json<T: DeserializeOwned>(&self, what: &str) -> anyhow::Result<T> {
         let path = format!("/api/topom/{what}/{}", self.xauth);
         let answer = self.get_path(&path).await;
         answer.with_context(|| format!("cannot read {what}"))
     }
 
     /// Sends a query about keys or clients.
-    async fn query<T: DeserializeOwned>(
+    pub(crate) async fn query<T: DeserializeOwned>(
         &self,
         call: &str,
         body: &(impl serde::Serialize + Sync),
@@ -250,7 +154,7 @@ impl Dashboard {
     }
 
     /// Builds the path of a call: its name, the `xauth`, then the parameters.
-    fn path(&self, call: &str, parameters: &[&str]) -> String {
+    pub(crate) fn path(&self, call: &str, parameters: &[&str]) -> String {
         let mut path = format!("/api/topom/{call}/{}", self.xauth);
         for parameter in parameters {
             path.push('/');
@@ -260,13 +164,13 @@ impl Dashboard {
     }
 
     /// Sends a change to `path` and returns the dashboard's response.
-    async fn put_path<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+    pub(crate) async fn put_path<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
         let put = async |addr: &str| self.client.put(addr, path).await;
         self.call_with_retry(put, had_no_effect).await
     }
 
     /// Sends a change.
-    async fn put(&self, call: &str, parameters: &[&str]) -> anyhow::Result<Answer> {
+    pub(crate) async fn put(&self, call: &str, parameters: &[&str]) -> anyhow::Result<Answer> {
         self.put_with_note(call, parameters, None).await
     }
 
@@ -279,7 +183,7 @@ impl Dashboard {
     }
 
     /// Sends a change that the dashboard judges first.
-    async fn put_judged(
+    pub(crate) async fn put_judged(
         &self,
         call: &str,
         parameters: &[&str],
@@ -290,7 +194,7 @@ impl Dashboard {
     }
 
     /// Sends a change, with an optional note for other operators.
-    async fn put_with_note(
+    pub(crate) async fn put_with_note(
         &self,
         call: &str,
         parameters: &[&str],
@@ -301,7 +205,7 @@ impl Dashboard {
             .await
     }
 
-    async fn put_with_query(
+    pub(crate) async fn put_with_query(
         &self,
         call: &str,
         parameters: &[&str],
@@ -318,7 +222,7 @@ impl Dashboard {
 
     /// A restore raises the leader's term, so the first reload after it makes the leader step down.
     /// The next leader reads the restored records.
-    async fn reload(&self) -> anyhow::Result<Answer> {
+    pub(crate) async fn reload(&self) -> anyhow::Result<Answer> {
         let mut outcome = self.put("reload", &[]).await;
         let is_deposed = |error: &anyhow::Error| {
             let text = format!("{error:#}");
@@ -334,13 +238,13 @@ impl Dashboard {
         outcome
     }
 
-    async fn stats(&self) -> anyhow::Result<Stats> {
+    pub(crate) async fn stats(&self) -> anyhow::Result<Stats> {
         self.get_json("stats").await
     }
 
     /// Returns the leader's statistics. Without a leader, a standby would answer with records that
     /// are some seconds old and miss the latest changes.
-    async fn fresh_stats(&self) -> anyhow::Result<Stats> {
+    pub(crate) async fn fresh_stats(&self) -> anyhow::Result<Stats> {
         let path = format!("/api/topom/stats/{}", self.xauth);
         let client = self.client.fresh_only();
         let get = async |addr: &str| client.get(addr, &path).await;
@@ -351,7 +255,7 @@ impl Dashboard {
 
     /// Returns the overview, or a part of it, as raw JSON, which preserves the fields of other
     /// versions.
-    async fn overview(&self, part: Option<&str>) -> anyhow::Result<Answer> {
+    pub(crate) async fn overview(&self, part: Option<&str>) -> anyhow::Result<Answer> {
         let overview: Value = self
             .get_path("/topom")
             .await
@@ -385,7 +289,7 @@ fn had_no_effect(error: &ClientError) -> bool {
 }
 
 /// Returns true if a failed read may succeed on another dashboard.
-fn can_retry_read(error: &ClientError) -> bool {
+pub(crate) fn can_retry_read(error: &ClientError) -> bool {
     had_no_effect(error)
         || matches!(
             error,

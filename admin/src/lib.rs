@@ -7,10 +7,15 @@
 #![forbid(unsafe_code)]
 
 pub mod actions;
+mod apply;
+mod backup;
 pub mod cli;
 pub mod command;
 mod dashboard;
+mod dispatch;
 pub mod host_variables;
+mod import;
+mod kubernetes;
 mod output;
 mod progress;
 mod proxy;
@@ -89,7 +94,7 @@ fn install_tls(request: &Request) -> anyhow::Result<()> {
 async fn answer(request: &Request, client: VerboseClient) -> anyhow::Result<Answer> {
     let printed = |bytes: &[u8]| output::print(bytes).map(|()| Answer::Printed);
     match &request.command {
-        Command::Dashboard(command) => dashboard::run(client, command, &request.common).await,
+        Command::Dashboard(command) => dispatch::run(client, command, &request.common).await,
         Command::Proxy(call) => proxy::run(client, call).await,
         Command::Store(named, action) => {
             store::run(client, named, action, request.common.verbose).await

@@ -5,14 +5,15 @@ use std::time::Duration;
 use anyhow::Context;
 use tokio::time::{Instant, sleep};
 
-use super::{Dashboard, apply, flag, hosts, listings, views, with_advice};
+use super::{Dashboard, flag, hosts, listings, views, with_advice};
+use crate::apply;
 use crate::command::GroupCommand;
 use crate::output::Answer;
 
 /// How long the proxies may take to confirm the new master after a promotion.
 const CONFIRM_MAX: Duration = Duration::from_secs(5);
 /// Makes a call wait that long for the proxies. Dashboards before 0.4 ignore it.
-pub(super) const WAIT: &str = "wait=5";
+pub(crate) const WAIT: &str = "wait=5";
 const RESYNC_PAUSE: Duration = Duration::from_millis(300);
 
 /// Runs a command for groups.
@@ -170,7 +171,7 @@ async fn remove_server(
 }
 
 /// Sends a change, with or without `--force`.
-pub(super) async fn put_forced(
+pub(crate) async fn put_forced(
     dashboard: &Dashboard,
     force: bool,
     call: &str,

@@ -43,7 +43,7 @@ fn now() -> i64 {
 impl Dashboard {
     /// Reads the status. That of an older dashboard is computed here, from two reads, so that it
     /// shows whether requests are failing.
-    pub(super) async fn status(&self) -> anyhow::Result<Status> {
+    pub(crate) async fn status(&self) -> anyhow::Result<Status> {
         let client = self.client.within(READ_MAX);
         let get = async |addr: &str| client.get(addr, "/topom/status").await;
         match self.call_with_retry(get, super::can_retry_read).await {

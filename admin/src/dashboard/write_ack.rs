@@ -91,7 +91,7 @@ fn pending(stats: &Stats) -> Vec<String> {
 }
 
 /// Returns the groups whose in-sync set is empty.
-pub(super) fn alone(stats: &Stats) -> impl Iterator<Item = &Group> {
+pub(crate) fn alone(stats: &Stats) -> impl Iterator<Item = &Group> {
     stats.group.models.iter().filter(|group| {
         let set = stats.write_ack.sets.get(&group.id.to_string());
         set.is_some_and(|set| set.members.is_empty())

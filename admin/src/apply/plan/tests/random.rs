@@ -10,9 +10,9 @@ use proptest::sample::{Index, select};
 use proptest::test_runner::{Config, RngSeed, TestRunner};
 
 use super::model;
-use crate::dashboard::apply::file::{Description, Place};
-use crate::dashboard::apply::plan::{Permits, plan};
-use crate::dashboard::apply::state::State;
+use crate::apply::file::{Description, Place};
+use crate::apply::plan::{Permits, plan};
+use crate::apply::state::State;
 
 const SEED: u64 = 1024;
 

@@ -17,11 +17,11 @@ use super::super::{report, unless};
 use super::clean::Sent;
 use super::select::Selected;
 use super::{Job, Restore, meter};
-use crate::dashboard::import::evictions::Evictions;
-use crate::dashboard::import::masters::Masters;
-use crate::dashboard::import::running::{Purpose, Running};
-use crate::dashboard::import::sources::Source;
-use crate::dashboard::import::{is_permanent, members, watch};
+use crate::import::evictions::Evictions;
+use crate::import::masters::Masters;
+use crate::import::running::{Purpose, Running};
+use crate::import::sources::Source;
+use crate::import::{is_permanent, members, watch};
 
 const TRIES_MAX: u32 = 20;
 const RETRY: Duration = Duration::from_secs(1);

@@ -6,12 +6,11 @@
 
 mod drain;
 mod execute;
-mod file;
-mod observe;
-mod plan;
-pub mod roll_out;
-mod state;
-mod step;
+pub(crate) mod file;
+pub(crate) mod observe;
+pub(crate) mod plan;
+pub(crate) mod state;
+pub(crate) mod step;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,8 +26,8 @@ use self::file::Description;
 use self::plan::{Permits, Plan};
 use self::state::State;
 use self::step::Step;
-use super::Dashboard;
 use crate::command::Apply;
+use crate::dashboard::Dashboard;
 use crate::output::{self, Answer, printable};
 use crate::verbose_client::{VerboseClient, is_locked};
 
@@ -45,19 +44,19 @@ const POLL: Duration = Duration::from_millis(300);
 const UNCHANGED: &str = "nothing was changed";
 
 /// One run of the command.
-struct Run<'a> {
-    dashboard: &'a Dashboard,
-    wanted: &'a Description,
-    permits: Permits,
+pub(crate) struct Run<'a> {
+    pub(crate) dashboard: &'a Dashboard,
+    pub(crate) wanted: &'a Description,
+    pub(crate) permits: Permits,
     /// The login at servers that the product does not have yet.
-    login: Login,
-    waiting: Waiting,
+    pub(crate) login: Login,
+    pub(crate) waiting: Waiting,
 }
 
 /// The limit of `--wait`, and the reasons for waiting that have been printed.
 #[derive(Clone)]
-struct Waiting {
-    end: Option<Instant>,
+pub(crate) struct Waiting {
+    pub(crate) end: Option<Instant>,
     printed: BTreeSet<String>,
 }
 
@@ -122,7 +121,7 @@ pub async fn run(
     Answer::lines_and_notes(String::new(), notes, &report)
 }
 
-async fn connect(
+pub(crate) async fn connect(
     client: &VerboseClient,
     addrs: &[String],
     waiting: &mut Waiting,
@@ -139,19 +138,19 @@ async fn connect(
 
 impl Run<'_> {
     /// Reads the product and its future members, and plans.
-    async fn plan(&self) -> anyhow::Result<(Plan, State)> {
+    pub(crate) async fn plan(&self) -> anyhow::Result<(Plan, State)> {
         let mut state = self.state().await?;
         let wanted = self.wanted.after_replacements(&state);
         observe::probe_new(&mut state, &wanted, &self.login).await;
         Ok((plan::plan(&wanted, &state, self.permits), state))
     }
 
-    async fn state(&self) -> anyhow::Result<State> {
+    pub(crate) async fn state(&self) -> anyhow::Result<State> {
         Ok(observe::state(&self.dashboard.fresh_stats().await?))
     }
 
     /// Returns a plan without obstacles.
-    async fn check(&mut self) -> anyhow::Result<Plan> {
+    pub(crate) async fn check(&mut self) -> anyhow::Result<Plan> {
         let deadline = self.waiting.deadline(CHECK_MIN);
         loop {
             let reasons = match self.plan().await {
@@ -167,7 +166,7 @@ impl Run<'_> {
         }
     }
 
-    async fn execute_all(&mut self, steps: &[Step]) -> anyhow::Result<()> {
+    pub(crate) async fn execute_all(&mut self, steps: &[Step]) -> anyhow::Result<()> {
         for (done, step) in steps.iter().enumerate() {
             if done > 0 && matches!(step, Step::RemoveSentinel { force: false, .. }) {
                 sleep(ELECTIONS_END).await;
@@ -184,7 +183,7 @@ impl Run<'_> {
 
     /// Waits until nothing differs, and returns the notes. Without `--wait`, work that the product
     /// completes by itself is a note.
-    async fn verify(&mut self, has_changed: bool) -> anyhow::Result<Vec<String>> {
+    pub(crate) async fn verify(&mut self, has_changed: bool) -> anyhow::Result<Vec<String>> {
         const UNVERIFIED: &str = "all changes were made, but the product does not match yet";
         let is_patient = self.waiting.end.is_some();
         let mut deadline = self.waiting.deadline(STEP_MIN);
@@ -225,7 +224,7 @@ impl Run<'_> {
 }
 
 impl Waiting {
-    fn new(limit: Option<Duration>) -> Self {
+    pub(crate) fn new(limit: Option<Duration>) -> Self {
         Self {
             end: limit.map(|limit| Instant::now() + limit.min(WAIT_MAX)),
             printed: BTreeSet::new(),
@@ -233,14 +232,18 @@ impl Waiting {
     }
 
     /// Returns the end of `--wait`, but at least `least` from now.
-    fn deadline(&self, least: Duration) -> Instant {
+    pub(crate) fn deadline(&self, least: Duration) -> Instant {
         let least = Instant::now() + least;
         self.end.map_or(least, |end| end.max(least))
     }
 
     /// Sleeps before a retry, or fails with the reasons after the deadline. With `--wait`, it
     /// prints each reason once.
-    async fn pause(&mut self, deadline: Instant, reasons: &[String]) -> anyhow::Result<()> {
+    pub(crate) async fn pause(
+        &mut self,
+        deadline: Instant,
+        reasons: &[String],
+    ) -> anyhow::Result<()> {
         if Instant::now() >= deadline {
             return Err(match self.end {
                 Some(_) => anyhow!(list(reasons)).context("the time of --wait is over"),
@@ -274,14 +277,14 @@ fn is_permanent(error: &anyhow::Error) -> bool {
     })
 }
 
-fn lines(steps: &[Step]) -> String {
+pub(crate) fn lines(steps: &[Step]) -> String {
     match steps {
         [] => "nothing changes\n".to_owned(),
         steps => steps.iter().map(|step| format!("{step}\n")).collect(),
     }
 }
 
-fn note_line(text: &str) -> String {
+pub(crate) fn note_line(text: &str) -> String {
     format!("codis-admin: {}\n", printable(text))
 }
 

@@ -29,9 +29,9 @@ use anyhow::{Context as _, anyhow};
 use codis_runtime::signals;
 use tokio_util::sync::CancellationToken;
 
-use super::Dashboard;
-use super::import::stop_signals;
 use crate::command::{BackupCommand, Writing};
+use crate::dashboard::Dashboard;
+use crate::import::stop_signals;
 use crate::output::{Answer, note};
 use product::Product;
 use target::Target;

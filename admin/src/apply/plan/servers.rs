@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::Planner;
-use crate::dashboard::apply::file::Description;
-use crate::dashboard::apply::state::{Info, State};
-use crate::dashboard::apply::step::{self, Step};
+use crate::apply::file::Description;
+use crate::apply::state::{Info, State};
+use crate::apply::step::{self, Step};
 
 /// Returns the master of each group. That of a new group is its first server, unless that one
 /// already replicates another of them, as after a failover in an earlier life of the group.

@@ -36,7 +36,7 @@ fn keys_remain(master: &str, unchanged: Duration) -> String {
 impl Run<'_> {
     /// Repeats a step until it succeeds or the records show its effect, since a call may fail after
     /// it has made its change.
-    pub(super) async fn execute(&mut self, step: &Step) -> anyhow::Result<()> {
+    pub(crate) async fn execute(&mut self, step: &Step) -> anyhow::Result<()> {
         let mut deadline = self.waiting.deadline(STEP_MIN);
         let (mut keys_least, mut failure) = (u64::MAX, None::<String>);
         let (mut delay, mut retry_at, mut fell_at) = (POLL, Instant::now(), Instant::now());
@@ -85,7 +85,7 @@ impl Run<'_> {
     }
 
     /// Waits for the migrations that `state` has, until the end of `--wait`.
-    pub(super) async fn await_migrations(&self, state: &State) -> anyhow::Result<()> {
+    pub(crate) async fn await_migrations(&self, state: &State) -> anyhow::Result<()> {
         let Some(end) = self.waiting.end else {
             bail!("{}: add --wait, or run it later", state.migration_text());
         };

@@ -2,8 +2,8 @@ mod model;
 mod random;
 
 use super::*;
-use crate::dashboard::apply::file;
-use crate::dashboard::apply::step::Blocker;
+use crate::apply::file;
+use crate::apply::step::Blocker;
 
 const NONE: Permits = Permits {
     prune: false,

@@ -12,8 +12,8 @@ use redis::{Value, cmd};
 
 use super::Restore;
 use super::select::{Pages, connect, databases, existing};
-use crate::dashboard::import::masters::Masters;
-use crate::dashboard::import::sources::Source;
+use crate::import::masters::Masters;
+use crate::import::sources::Source;
 
 /// A staged key is not deleted at once: a piece in flight would create it again, without a TTL.
 const STAGED_FOR: Duration = Duration::from_millis(500);

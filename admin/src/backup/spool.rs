@@ -15,7 +15,7 @@ use codis_runtime::usage;
 use tempfile::{NamedTempFile, TempDir, TempPath};
 
 use super::target::Target;
-use crate::dashboard::import::files::private_folder;
+use crate::import::files::private_folder;
 
 /// The names of spools, and those of the timer of version 0.3.
 const PREFIXES: [&str; 2] = [".incomplete.codis-", ".incomplete.timer-"];

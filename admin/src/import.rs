@@ -10,14 +10,14 @@
 mod claim;
 mod comparison;
 mod confirm;
-pub(super) mod evictions;
-pub(super) mod files;
-pub(super) mod masters;
-pub(super) mod members;
+pub(crate) mod evictions;
+pub(crate) mod files;
+pub(crate) mod masters;
+pub(crate) mod members;
 mod pause;
 mod preflight;
-pub(super) mod running;
-pub(super) mod sources;
+pub(crate) mod running;
+pub(crate) mod sources;
 mod unfinished;
 
 use std::io::IsTerminal as _;
@@ -40,8 +40,8 @@ use sources::Source;
 use tokio::task::JoinSet;
 use unfinished::{Leftovers, Unfinished};
 
-use super::Dashboard;
 use crate::command;
+use crate::dashboard::Dashboard;
 use crate::output::{Answer, note};
 use crate::progress::Bar;
 
@@ -81,7 +81,7 @@ pub async fn run(
 }
 
 /// Catches the signals that would end the process. Ignored ones stay ignored, as under `nohup`.
-pub(super) fn stop_signals() -> std::io::Result<Signals> {
+pub(crate) fn stop_signals() -> std::io::Result<Signals> {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = mask.and_then(|it| u64::from_str_radix(it.trim(), 16).ok());
@@ -174,7 +174,7 @@ async fn open(source: &command::Source) -> anyhow::Result<(Vec<Source>, Login)> 
 )]
 struct Incomplete;
 
-pub(super) fn is_permanent(error: &anyhow::Error) -> bool {
+pub(crate) fn is_permanent(error: &anyhow::Error) -> bool {
     let is_obstacle = |error: &Error| error.obstacle().is_some();
     let is_denied = |error: &peer::Error| is_obstacle(&Error::of_peer("", error.clone()));
     error.is::<Incomplete>()
@@ -375,7 +375,7 @@ async fn product_keys(masters: &Masters, login: &Login) -> anyhow::Result<usize>
 }
 
 /// Checks the masters until they change.
-pub(super) async fn watch(
+pub(crate) async fn watch(
     dashboard: &Dashboard,
     masters: &Masters,
     mut each: impl FnMut(),

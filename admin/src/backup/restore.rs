@@ -30,7 +30,7 @@ use super::target::Target;
 use super::{now_ms, product, report, unless};
 use crate::command::Restoring;
 use crate::dashboard::Dashboard;
-use crate::dashboard::import::masters::Masters;
+use crate::import::masters::Masters;
 use crate::output::Answer;
 
 pub const INCOMPLETE: &str = "the restore is incomplete: repeat this command. Cause";

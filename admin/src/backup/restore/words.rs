@@ -11,7 +11,7 @@ use super::super::report;
 use super::super::target::{Target, quoted};
 use crate::cli::DASHBOARD_VARIABLE;
 use crate::command::Restoring;
-use crate::dashboard::import::evictions;
+use crate::import::evictions;
 use crate::output::{elapsed, printable, zoned_time};
 
 /// What a restore has done, or would do.

@@ -2,10 +2,10 @@
 
 use codis_core::slot::SLOTS;
 
-use crate::dashboard::apply::file::{Description, Place};
-use crate::dashboard::apply::plan::{Permits, plan};
-use crate::dashboard::apply::state::{Answer, Group, Info, Slot, State};
-use crate::dashboard::apply::step::{self, Blocker, Step};
+use crate::apply::file::{Description, Place};
+use crate::apply::plan::{Permits, plan};
+use crate::apply::state::{Answer, Group, Info, Slot, State};
+use crate::apply::step::{self, Blocker, Step};
 
 /// Returns a product without records.
 pub fn empty() -> State {

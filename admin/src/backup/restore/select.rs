@@ -14,8 +14,8 @@ use super::super::load::{Group, Loading};
 use super::super::report;
 use super::copy::{Final, retry};
 use super::{Job, Restore, meter};
-use crate::dashboard::import::masters::Masters;
-use crate::dashboard::import::sources::{self, Source};
+use crate::import::masters::Masters;
+use crate::import::sources::{self, Source};
 
 const SKEW_SECONDS_MAX: u64 = 60;
 const PAGE_KEYS: u32 = 1000;

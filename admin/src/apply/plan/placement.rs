@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use codis_core::addr::host_of;
 
 use super::Planner;
-use crate::dashboard::apply::file::Description;
-use crate::dashboard::apply::state::{Info, State};
-use crate::dashboard::apply::step::Step;
+use crate::apply::file::Description;
+use crate::apply::state::{Info, State};
+use crate::apply::step::Step;
 
 impl Description {
     /// Returns the description in which spares stand in for the servers that they have replaced.

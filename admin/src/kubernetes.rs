@@ -26,10 +26,11 @@ use self::api::{Api, Kind};
 use self::decide::Next;
 use self::release::{Release, Set};
 use self::turns::Turn;
-use super::file::{self, Description};
-use super::plan::Permits;
-use super::{Dashboard, Run, Waiting, lines, note_line};
+use crate::apply::file::{self, Description};
+use crate::apply::plan::Permits;
+use crate::apply::{Run, Waiting, lines, note_line};
 use crate::command::RollOut;
+use crate::dashboard::Dashboard;
 use crate::output::{self, Answer};
 use crate::verbose_client::VerboseClient;
 

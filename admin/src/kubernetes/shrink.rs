@@ -3,13 +3,14 @@
 use anyhow::{Context as _, ensure};
 use codis_core::addr::host_of;
 
-use super::super::file::Description;
-use super::super::state::{Answer, State};
-use super::super::step::Step;
-use super::super::{Dashboard, lines, observe};
 use super::api::Kind;
 use super::release::{KEPT_FROM, Object, Release, Set};
 use super::{Job, decide, say};
+use crate::apply::file::Description;
+use crate::apply::state::{Answer, State};
+use crate::apply::step::Step;
+use crate::apply::{lines, observe};
+use crate::dashboard::Dashboard;
 use crate::output;
 
 /// The port of each server in the chart.

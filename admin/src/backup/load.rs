@@ -23,8 +23,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::reader::{self, Reader};
 use super::spool;
-use crate::dashboard::import::files::{self, Loaded, private_folder};
-use crate::dashboard::import::sources::{self, Source};
+use crate::import::files::{self, Loaded, private_folder};
+use crate::import::sources::{self, Source};
 
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 /// The start of a snapshot of Valkey 9 and later, whose hash fields can expire.

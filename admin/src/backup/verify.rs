@@ -14,7 +14,7 @@ use super::catalog::{self, Damaged, Depth};
 use super::load::Loading;
 use super::reader::{self, Reader};
 use super::target::Target;
-use crate::dashboard::import::sources::keys_at;
+use crate::import::sources::keys_at;
 use crate::output::Answer;
 use crate::progress::Bar;
 

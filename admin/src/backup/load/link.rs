@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use super::ANSWER_MAX;
-use crate::dashboard::import::files::Loaded;
+use crate::import::files::Loaded;
 
 /// A replica sends only short commands.
 const INPUT_BYTES_MAX: usize = 1 << 20;
