@@ -33,12 +33,12 @@ use codis_runtime::http::{ApiError, ok};
 use codis_runtime::shutdown::Shutdown;
 use codis_runtime::telemetry;
 
-use crate::audit::AuditLog;
-use crate::context::Context;
-use crate::counters::Counters;
-use crate::failure::Failure;
-use crate::standby::Standby;
-use crate::state::Audit;
+use crate::base::counters::Counters;
+use crate::base::failure::Failure;
+use crate::term::audit::AuditLog;
+use crate::term::context::Context;
+use crate::term::standby::Standby;
+use crate::term::state::Audit;
 use call::{Authorized, Call};
 pub use guard::guard;
 
@@ -235,7 +235,7 @@ async fn write_ack(call: Call) -> Reply {
                 .map_err(|why| ApiError::new(format!("invalid mode: {why}, or \"file\"")))?,
         ),
     };
-    done(crate::write_ack::store(call.context.clone(), call.audit(), mode).await)
+    done(crate::peers::write_ack::store(call.context.clone(), call.audit(), mode).await)
 }
 
 async fn loglevel(authorized: Authorized) -> Reply {

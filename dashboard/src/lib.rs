@@ -9,6 +9,9 @@
 //! Of several dashboards one leads, under a term that every write and every call to a proxy carries
 //! ([`lease`], [`store`]); the others pass calls on to it ([`standby`]).
 //!
+//! The source has layers: `base`, `term`, `peers`, `watchers`, `operations`, `api` and `daemon`.
+//! Each imports only those before it, and no modules of a layer import each other in a cycle.
+//!
 //! Invariants: no lock is held across a network call; a change is stored before it takes effect;
 //! the epoch of a group never falls; nothing of a term outlives it; no API call waits for a peer
 //! longer than its stated limit.
@@ -16,56 +19,12 @@
 #![forbid(unsafe_code)]
 
 pub mod api;
-pub mod audit;
-mod backups;
-pub mod calls;
-pub mod claims;
-pub mod cli;
-pub mod config;
-pub mod context;
-pub mod copies;
-mod counters;
-mod deprecated;
-pub mod failure;
-mod findings;
-pub mod groups;
-pub mod health;
-mod hosts;
-mod identities;
-mod inspect;
-pub mod keyed;
-mod keys;
-pub mod keyspace;
-pub mod lease;
-pub mod lock;
-mod maintenance;
-mod membership;
-pub mod metrics;
-pub mod mover;
-pub mod names;
-mod options;
-pub mod orders;
-pub mod owner;
-mod parking;
-mod pins;
-pub mod pollers;
-pub mod polls;
-pub mod promote;
-pub mod proxies;
-pub mod rebalance;
-mod recover;
-mod replaced;
-mod replication;
-pub mod resync;
-mod run;
-pub mod sentinels;
-mod server_settings;
-pub mod servers;
-mod spares;
-pub mod standby;
-pub mod state;
-pub mod stats;
-pub mod store;
-pub mod timer;
-mod witnesses;
-mod write_ack;
+mod base;
+mod daemon;
+mod operations;
+mod peers;
+mod released;
+mod term;
+mod watchers;
+
+pub use released::*;

@@ -1,5 +1,7 @@
 //! The layers of the proxy's data path: a module imports only its own layer and those below.
 
+mod dashboard;
+
 use super::files::{Tree, fail_if_any};
 
 const DATA: &str = "proxy/src/data/";
@@ -40,15 +42,20 @@ fn segments<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
     found
 }
 
+/// Returns a file without its comments and its unit tests.
+fn code_of(text: &str) -> String {
+    let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+    let lines = code.lines().filter(|it| !it.trim_start().starts_with("//"));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
 /// Returns what the file at `path` below [`DATA`] uses but must not.
 fn violations(path: &str, text: &str) -> Vec<String> {
     let layer = path.split(['/', '.']).next().unwrap();
     let Some(rank) = LAYERS.iter().position(|it| *it == layer) else {
         return vec![format!("{layer} is not in the list of layers")];
     };
-    let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-    let lines = code.lines().filter(|it| !it.trim_start().starts_with("//"));
-    let code = lines.collect::<Vec<_>>().join("\n");
+    let code = code_of(text);
     let mut used = segments(&code, "crate::data::");
     used.extend(segments(&code, &"super::".repeat(path.split('/').count())));
     let is_allowed = |name: &&str| {

@@ -9,7 +9,7 @@ use codis_topom::edit::{self, Edit};
 
 use super::call::Call;
 use super::{App, Reply};
-use crate::rebalance::{self, By, Goal};
+use crate::operations::rebalance::{self, By, Goal};
 
 /// Returns the routes of migrations.
 pub fn routes() -> Router<App> {

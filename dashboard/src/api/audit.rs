@@ -9,7 +9,7 @@ use codis_runtime::http::{ApiError, json};
 
 use super::call::Authorized;
 use super::{App, Reply};
-use crate::audit::{Entry, Of, RECENT_MAX};
+use crate::term::audit::{Entry, Of, RECENT_MAX};
 
 /// The default number of entries returned.
 const SHOWN: usize = 100;

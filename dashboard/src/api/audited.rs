@@ -12,8 +12,8 @@ use codis_core::server_settings;
 use codis_runtime::http::{ApiError, Cause, percent_decoded};
 
 use super::App;
-use crate::audit::Origin;
-use crate::state::Audit;
+use crate::term::audit::Origin;
+use crate::term::state::Audit;
 
 /// Maximum number of characters recorded of a request's description or of its caller.
 const WORDS_MAX: usize = 256;

@@ -8,7 +8,7 @@ use codis_topom::edit;
 
 use super::call::Call;
 use super::{App, Reply, done};
-use crate::backups::{self, targets};
+use crate::watchers::backups::{self, targets};
 
 /// Returns the routes that a backup calls all the time, and so are not audited.
 pub fn queries() -> Router<App> {
@@ -55,7 +55,7 @@ async fn restore(call: Call, JsonBody(restored): JsonBody<Option<Restored>>) -> 
 }
 
 fn check_name(name: &str) -> Result<(), ApiError> {
-    let max = targets::TEXT_BYTES_MAX;
+    let max = crate::term::cuts::TEXT_BYTES_MAX;
     match (1..=max).contains(&name.len()) {
         true => Ok(()),
         false => Err(ApiError::new(format!("a name must have 1 to {max} bytes"))),

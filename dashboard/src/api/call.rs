@@ -12,8 +12,8 @@ use codis_topom::dashboard::Trust;
 use codis_topom::judge::Product;
 
 use super::{App, audited};
-use crate::context::Context;
-use crate::state::Audit;
+use crate::term::context::Context;
+use crate::term::state::Audit;
 
 /// The largest `?wait=SECONDS`.
 const WAIT_SECONDS_MAX: u64 = 10;
@@ -42,7 +42,7 @@ impl Authorized {
         let value = self.parameters.get(name).map(String::as_str);
         value
             .filter(|_| name == "addr")
-            .map_or(Ok(()), crate::names::check_length)?;
+            .map_or(Ok(()), crate::peers::names::check_length)?;
         value
             .filter(|value| !value.is_empty())
             .ok_or_else(|| ApiError::new(format!("missing {name}")))
@@ -77,7 +77,7 @@ impl Call {
     /// Returns warnings about what a change would break. With `?check=1` that is an error instead;
     /// the tools of Codis 3.2 do not send it.
     pub fn judge(&self, change: impl FnOnce(&mut Product)) -> Result<Vec<String>, ApiError> {
-        self.accept(crate::hosts::harms(&self.context, change))
+        self.accept(crate::operations::hosts::harms(&self.context, change))
     }
 
     /// Like [`Self::judge`], for harms that are known.
@@ -145,7 +145,7 @@ impl FromRequestParts<App> for Call {
         let mut query = parts.uri.query().unwrap_or_default().split('&');
         let wait = query.clone().find_map(|it| it.strip_prefix("wait="));
         let patience = match wait.map(str::parse) {
-            None => crate::groups::WAIT_MAX,
+            None => crate::operations::groups::WAIT_MAX,
             Some(Ok(seconds @ 1..=WAIT_SECONDS_MAX)) => Duration::from_secs(seconds),
             Some(_) => {
                 let text = format!("invalid wait: expected 1 to {WAIT_SECONDS_MAX} seconds");

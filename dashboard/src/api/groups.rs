@@ -12,8 +12,8 @@ use codis_topom::{Cluster, Refusal, edit};
 use super::audited::is_forced;
 use super::call::Call;
 use super::{App, Reply, done};
-use crate::groups::{self, NewServer};
-use crate::{maintenance, promote};
+use crate::operations::groups::{self, NewServer};
+use crate::operations::{maintenance, promote};
 
 /// How long a server may take to answer INFO.
 const INFO_MAX: Duration = Duration::from_secs(1);
@@ -80,7 +80,8 @@ async fn del(call: Call) -> Reply {
     let context = call.context.clone();
     let reply = call.edit_judged(|it| it.remove(&removed), decide).await?;
     // It may have been a spare. One that is down drops the mark at its start.
-    let release = async move { crate::spares::owner::release(&context, &removed, false).await };
+    let release =
+        async move { crate::peers::spare_marks::release(&context, &removed, false).await };
     drop(tokio::spawn(release));
     Ok(reply)
 }
@@ -89,12 +90,15 @@ async fn del(call: Call) -> Reply {
 async fn promote(call: Call, RawQuery(query): RawQuery) -> Reply {
     let whom = (call.group()?, call.text("addr")?.to_owned());
     maintenance::check_promotion(&call.context, &call.audit(), whom.0)?;
-    crate::hosts::check_promotion(&call.context, &whom)?;
+    crate::operations::hosts::check_promotion(&call.context, &whom)?;
     let silent = match is_forced(query.as_deref())? {
         true => Silent::IsDead,
         false => Silent::MayLive,
     };
-    let warnings = call.accept(crate::hosts::harms_of_promotion(&call.context, &whom))?;
+    let warnings = call.accept(crate::operations::hosts::harms_of_promotion(
+        &call.context,
+        &whom,
+    ))?;
     done(promote::promote(&call.context, call.audit(), whom, silent).await)?;
     Ok(super::warned(warnings))
 }
@@ -120,7 +124,7 @@ async fn create_sync(call: Call, RawQuery(query): RawQuery) -> Reply {
     let (context, is_forced) = (call.context.clone(), is_forced(query.as_deref())?);
     if !is_forced {
         edit::create_sync(&context.state.cluster(), &addr)?;
-        crate::witnesses::confirm_master(&context, &addr).await?;
+        crate::peers::witnesses::confirm_master(&context, &addr).await?;
     }
     call.edit(move |cluster| {
         let changes = edit::create_sync(cluster, &addr)?;

@@ -5,7 +5,7 @@ use codis_runtime::http::Guard;
 use codis_topom::Cluster;
 
 use super::{App, Role};
-use crate::config::Settings;
+use crate::base::config::Settings;
 
 /// Returns the guard of the API. Host names in the records are allowed, because the operator chose
 /// them.

@@ -15,8 +15,8 @@ use serde::Deserialize;
 
 use super::call::Call;
 use super::{App, Reply, done};
-use crate::maintenance::{self, PAUSE_MAX};
-use crate::stats;
+use crate::operations::maintenance::{self, PAUSE_MAX};
+use crate::watchers::stats;
 
 /// The maximum length of a note, in characters.
 const NOTE_MAX: usize = 200;

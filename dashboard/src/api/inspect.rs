@@ -8,7 +8,7 @@ use codis_runtime::http::{ApiError, JsonBody, json, ok};
 
 use super::call::Call;
 use super::{App, Reply};
-use crate::{inspect, keys};
+use crate::operations::{inspect, key_search};
 
 /// Returns the routes that change nothing, and so are not audited.
 pub fn queries() -> Router<App> {
@@ -33,7 +33,7 @@ async fn hot_keys(call: Call, JsonBody(query): JsonBody<HotQuery>) -> Reply {
 }
 
 async fn find_key(call: Call, JsonBody(query): JsonBody<KeyQuery>) -> Reply {
-    Ok(json(&keys::find(&call.context, &query).await?))
+    Ok(json(&key_search::find(&call.context, &query).await?))
 }
 
 async fn big_keys(call: Call) -> Reply {
@@ -56,7 +56,7 @@ async fn scan(call: Call, RawQuery(query): RawQuery) -> Reply {
             .split('&')
             .any(|it| it == "masters=1"),
     };
-    Ok(json(&call.context.scanner.start(&call.context, query)?))
+    Ok(json(&key_search::start_scan(&call.context, query)?))
 }
 
 async fn cancel_scan(call: Call) -> Reply {

@@ -10,7 +10,7 @@ use codis_core::api::STATUS_ERROR;
 use codis_runtime::http::{ApiError, json};
 
 use super::{App, Reply, Role};
-use crate::standby::{LEADER_PATH, STANDBY_HEADER, Who};
+use crate::term::standby::{LEADER_PATH, STANDBY_HEADER, Who};
 
 /// Returns the routes of leadership.
 pub fn routes() -> Router<App> {

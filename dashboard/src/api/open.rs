@@ -7,7 +7,7 @@ use codis_topom::form;
 
 use super::call::{Authorized, Call};
 use super::{App, Reply};
-use crate::{sentinels, stats};
+use crate::watchers::{sentinels, stats};
 
 /// Pages below the root.
 pub fn pages() -> Router<App> {

@@ -13,7 +13,7 @@ use super::audited::is_forced;
 use super::call::Call;
 use super::health::{Given, options};
 use super::{App, Reply, warned};
-use crate::{hosts, server_settings};
+use crate::operations::{hosts, server_settings};
 
 /// Returns these routes.
 pub fn routes() -> Router<App> {

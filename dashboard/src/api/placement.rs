@@ -8,7 +8,7 @@ use codis_topom::edit;
 use super::audited::is_forced;
 use super::call::Call;
 use super::{App, Reply, warned};
-use crate::{hosts, spares};
+use crate::operations::{hosts, spares};
 
 /// Returns these routes.
 pub fn routes() -> Router<App> {
@@ -40,7 +40,7 @@ async fn remove(call: Call) -> Reply {
     let addr = call.text("addr")?.to_owned();
     let (context, name) = (call.context.clone(), addr.clone());
     call.edit(move |it| edit::remove_spare(it, &name)).await?;
-    let released = crate::spares::owner::release(&context, &addr, false).await;
+    let released = crate::peers::spare_marks::release(&context, &addr, false).await;
     if let Err(error) = released {
         tracing::info!(server = addr, %error, "another cluster will need --force to add it");
     }

@@ -7,7 +7,8 @@ use codis_runtime::http::{ApiError, JsonBody, json, ok};
 
 use super::call::Call;
 use super::{App, Reply};
-use crate::{recover, witnesses};
+use crate::operations::recover;
+use crate::peers::witnesses;
 
 /// The routes below `/api/topom` that change the records.
 pub fn routes() -> Router<App> {

@@ -9,8 +9,8 @@ use codis_topom::Refusal;
 
 use super::call::Call;
 use super::{App, Reply, done};
-use crate::pollers::monitored;
-use crate::sentinels;
+use crate::watchers::pollers::monitored;
+use crate::watchers::sentinels;
 use codis_runtime::peer::Peer;
 
 /// How long a sentinel may take to answer.
@@ -34,7 +34,7 @@ async fn add(call: Call) -> Reply {
 async fn del(call: Call) -> Reply {
     let (addr, force) = (call.text("addr")?.to_owned(), call.flag("force")?);
     let mut warnings = call.judge(|it| it.remove(&addr))?;
-    warnings.extend(sentinels::withheld::check_removal(&call.context).await?);
+    warnings.extend(crate::peers::withheld::check_removal(&call.context).await?);
     if !call.context.lease.is_witnessed() {
         let text = "the sentinels have not confirmed the records; if those were restored from a \
                     copy, or the status shows records-unconfirmed, check them with codis-admin \

@@ -10,7 +10,7 @@ use codis_topom::edit::{self, Edit};
 use super::call::Call;
 use super::mappings::Mappings;
 use super::{App, Reply};
-use crate::{copies, groups};
+use crate::operations::{groups, slot_copies};
 
 /// Returns the routes of slots.
 pub fn routes() -> Router<App> {
@@ -53,7 +53,7 @@ async fn change(
         .state
         .edit(call.audit(), move |cluster| decide(cluster, &slots));
     let revision = stored.await?.revision;
-    copies::spread_libraries(context, &before);
+    slot_copies::spread_libraries(context, &before);
     groups::settled_within(context, &ids, revision, call.patience).await?;
     Ok(super::warned(warnings))
 }

@@ -1,0 +1,14 @@
+//! What an operator requests: changes of several steps, migrations, and searches.
+
+pub(crate) mod groups;
+pub(crate) mod hosts;
+pub(crate) mod inspect;
+pub(crate) mod key_search;
+pub(crate) mod maintenance;
+pub(crate) mod pins;
+pub(crate) mod promote;
+pub mod rebalance;
+pub(crate) mod recover;
+pub(crate) mod server_settings;
+pub mod slot_copies;
+pub(crate) mod spares;

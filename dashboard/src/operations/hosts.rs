@@ -1,0 +1,281 @@
+//! Drains hosts, keeps masters off them, and balances masters. [`codis_topom::hosts`] decides.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use codis_core::addr::host_of;
+use codis_core::api::{Overview, Stats, Status, Switchover};
+use codis_core::records::Drain;
+use codis_runtime::peer::Error;
+use codis_topom::edit::{self, Lent};
+use codis_topom::hosts::{self, Hosts, Others};
+use codis_topom::inquiry::Silent;
+use codis_topom::judge::{self, Product};
+use codis_topom::{Cluster, Refusal};
+use futures_util::{StreamExt as _, stream};
+use tokio::time::{Instant, sleep};
+
+use crate::base::failure::Failure;
+use crate::operations::{groups, promote};
+use crate::peers::identities::setting;
+use crate::peers::servers;
+use crate::term::context::Context;
+use crate::term::polls::unixtime;
+use crate::term::state::Audit;
+use crate::watchers::placement::others;
+use crate::watchers::stats;
+
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// The pause after a switchover has failed, since each attempt may hold writes.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+/// How long a drain waits for its effects.
+const DRAIN_MAX: Duration = Duration::from_secs(45);
+/// How long the proxies may take to confirm a new master.
+const CONFIRM_MAX: Duration = Duration::from_secs(5);
+const SWITCHOVERS_AT_ONCE: usize = 4;
+
+/// The product as of the last polls.
+struct Polled(Status, Stats);
+
+impl Polled {
+    fn read(context: &Context) -> Self {
+        let overview: Overview = stats::overview(context);
+        let stats = overview.stats.clone();
+        Self(Status::of(overview, unixtime()), stats)
+    }
+
+    fn hosts<'a>(&'a self, cluster: &'a Cluster) -> Hosts<'a> {
+        Hosts {
+            status: &self.0,
+            stats: &self.1,
+            drained: cluster
+                .maintenance()
+                .drained
+                .keys()
+                .map(String::as_str)
+                .collect(),
+        }
+    }
+
+    /// Returns what still keeps a drained host in use.
+    fn remaining(&self, host: &str) -> Vec<String> {
+        let product = Product::observed(&self.0, &self.1);
+        let groups = self.0.groups.iter();
+        let groups = groups.filter(|it| product.groups[&it.id].is_used);
+        let masters = groups.filter_map(|it| Some((it.id, it.servers.first()?)));
+        let masters = masters.filter(|it| host_of(&it.1.addr) == host);
+        let masters = masters.map(|(id, it)| format!("{} is the master of group {id}", it.addr));
+        let proxies = self
+            .0
+            .proxies
+            .iter()
+            .filter(|it| host_of(&it.admin_addr) == host);
+        let ready = proxies.filter_map(|proxy| {
+            let figures = self.1.proxy.stats.get(&proxy.token)?.stats.as_ref()?;
+            let advice = figures
+                .membership
+                .map_or(", and too old to change that", |_| "");
+            let text = format!("proxy {} is ready{advice}", proxy.admin_addr);
+            (figures.ready != Some(false)).then_some(text)
+        });
+        let unsaved = self.1.unsaved_beside(host).into_iter();
+        let unsaved = unsaved.map(|it| format!("{it} is still writing its append-only file"));
+        masters.chain(ready).chain(unsaved).collect()
+    }
+}
+
+/// Returns what a change would break, as of the last polls.
+pub(crate) fn harms(context: &Context, change: impl FnOnce(&mut Product)) -> Vec<String> {
+    let (polled, cluster) = (Polled::read(context), context.state.cluster());
+    let hosts = polled.hosts(&cluster);
+    let mut before = hosts.product(&Others::default(), None);
+    hosts
+        .evacuations()
+        .iter()
+        .for_each(|it| before.promote(&it.to));
+    let mut after = before.clone();
+    change(&mut after);
+    let harms = judge::harms(&before, &after);
+    harms.iter().map(ToString::to_string).collect()
+}
+
+/// Checks and records a drain, and waits for its effects. Returns warnings.
+pub async fn drain(
+    context: &Context,
+    audit: Audit,
+    (host, note): (String, String),
+    is_forced: bool,
+) -> Result<Vec<String>, Failure> {
+    crate::watchers::pollers::coordinators::check(context).await;
+    let (others, polled) = (others(context), Polled::read(context));
+    let drain = Drain {
+        by: audit.who.name().to_owned(),
+        at: unixtime(),
+        note,
+    };
+    let name = host.clone();
+    let decide = move |cluster: &Cluster| {
+        let mut hosts = polled.hosts(cluster);
+        let known = hosts.known(&others);
+        let mut retired = cluster.placement().retired.keys();
+        if !known.contains(name.as_str()) && !retired.any(|it| host_of(it) == name) {
+            return Err(Refusal::HostMissing(Vec::from_iter(known).join(", ")));
+        }
+        hosts.drained.insert(&name);
+        let obstacles = hosts.obstacles(&name, &others);
+        if !obstacles.is_empty() && !is_forced {
+            return Err(Refusal::HostNeeded(obstacles.join("; ")));
+        }
+        Ok(edit::drain_host(cluster, name.clone(), Some(drain)))
+    };
+    context.state.edit(audit, decide).await?;
+    let deadline = Instant::now() + DRAIN_MAX;
+    loop {
+        sleep(CHECK_EVERY).await;
+        let (polled, cluster) = (Polled::read(context), context.state.cluster());
+        let remaining = polled.remaining(&host);
+        let is_stuck = is_forced && polled.hosts(&cluster).evacuations().is_empty();
+        if remaining.is_empty() || is_stuck {
+            return Ok(remaining);
+        }
+        if Instant::now() >= deadline {
+            return Err(Failure::new(format!(
+                "do not stop {host} yet: {}. The drain continues; see codis-admin status, and \
+                 repeat this command",
+                remaining.join("; ")
+            )));
+        }
+    }
+}
+
+/// Returns true if a process of the product is on this host.
+pub(crate) fn is_known(context: &Context, host: &str) -> bool {
+    let hosts = stats::status(context).hosts;
+    hosts.iter().any(|it| it.host == host)
+}
+
+/// Refuses to move a master that answers to a drained host.
+pub fn check_promotion(context: &Context, (group, server): &(u32, String)) -> Result<(), Failure> {
+    let cluster = context.state.cluster();
+    let is_drained = |addr| cluster.maintenance().drained.contains_key(host_of(addr));
+    let (master, host) = (cluster.master(*group), host_of(server));
+    if is_drained(server) && !is_drained(master) && context.polls.server(master).is_some() {
+        return Err(Failure::new(format!(
+            "host {host} is drained, so it gets no master: run codis-admin host resume {host} first"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns why a promotion would do harm. A newer version is no reason: upgrades need that.
+pub fn harms_of_promotion(context: &Context, (group, server): &(u32, String)) -> Vec<String> {
+    let (Polled(_, stats), cluster) = (Polled::read(context), context.state.cluster());
+    let [old, new] = [cluster.master(*group), server].map(|it| judge::Server::polled(it, &stats));
+    Vec::from_iter(judge::of_successor(&old, &new).map(|it| it.1))
+}
+
+/// Returns the switchovers that would spread the masters evenly.
+pub fn plan_balance(context: &Context) -> Vec<Switchover> {
+    Polled::read(context)
+        .hosts(&context.state.cluster())
+        .balance()
+}
+
+/// Runs switchovers. Fails with the first error, after all have ended.
+pub async fn switch(
+    context: &Arc<Context>,
+    audit: &Audit,
+    moves: Vec<Switchover>,
+) -> Result<(), Failure> {
+    let switch = |it: Switchover| async move {
+        let whom = (it.group, it.to.clone());
+        let mut outcome = promote::promote(context, audit.clone(), whom, Silent::MayLive).await;
+        let view = context.state.view();
+        let is_promoted =
+            view.cluster.master(it.group) == it.to && !view.cluster.is_promoting(it.group);
+        if outcome.is_err() && is_promoted {
+            // A promotion waits less than a second, which can be too short for a busy proxy.
+            let slots = view.cluster.slot_ids(it.group);
+            outcome = groups::settled_within(context, &slots, view.revision, CONFIRM_MAX).await;
+        }
+        outcome.map_err(|error| Failure::new(format!("cannot promote {}: {error}", it.to)))
+    };
+    let switched = stream::iter(moves)
+        .map(switch)
+        .buffer_unordered(SWITCHOVERS_AT_ONCE);
+    switched.collect::<Vec<_>>().await.into_iter().collect()
+}
+
+/// Moves the masters off drained hosts until the term ends.
+pub async fn evacuate(context: Arc<Context>) {
+    loop {
+        sleep(CHECK_EVERY).await;
+        let cluster = context.state.cluster();
+        let drained = &cluster.maintenance().drained;
+        let mut masters = cluster.groups().map(|it| cluster.master(it.id));
+        if !masters.any(|it| drained.contains_key(host_of(it))) {
+            continue;
+        }
+        let moves = Polled::read(&context).hosts(&cluster).evacuations();
+        if let Err(error) = switch(&context, &Audit::own("host/drain"), moves).await {
+            tracing::warn!(%error, "a master stays on a drained host; retrying");
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+/// Makes the replicas of drained hosts the last choice of a failover, until the term ends.
+pub async fn rank_replicas(context: Arc<Context>) {
+    let mut tried: BTreeMap<String, (bool, Instant)> = BTreeMap::new();
+    // A master's INFO has no priority, so that of a promoted replica is remembered.
+    let mut last: BTreeMap<String, u32> = BTreeMap::new();
+    loop {
+        sleep(CHECK_EVERY).await;
+        tried.retain(|_, (_, at)| at.elapsed() < RETRY_PAUSE);
+        let cluster = context.state.cluster();
+        // A promotion through stock sentinels restores the priorities that it has found.
+        let groups = cluster.groups();
+        let groups = groups.filter(|it| edit::lent(&cluster, it.id, Lent::Promotion).is_empty());
+        let addrs: Vec<&String> = groups
+            .flat_map(|it| &it.servers)
+            .map(|it| &it.addr)
+            .collect();
+        last.retain(|addr, _| cluster.find_server(addr).is_some());
+        for addr in addrs {
+            let is_drained = cluster.maintenance().drained.contains_key(host_of(addr));
+            last.extend(context.polls.priority(addr).map(|it| (addr.clone(), it)));
+            let polled = last.get(addr).copied();
+            if polled.is_none_or(|it| hosts::priority(it, is_drained) == it)
+                || tried.get(addr).is_some_and(|it| it.0 == is_drained)
+            {
+                continue;
+            }
+            tried.insert(addr.clone(), (is_drained, Instant::now()));
+            match rank(&context, addr, is_drained).await {
+                Ok(wanted) => drop(last.insert(addr.clone(), wanted)),
+                Err(error) => {
+                    tracing::warn!(server = addr, %error, "cannot set its priority; retrying");
+                }
+            }
+        }
+    }
+}
+
+/// Corrects the priority of a server, and returns it.
+async fn rank(context: &Context, addr: &str, is_drained: bool) -> Result<u32, Error> {
+    let mut peer = context.connect(addr, servers::ANSWER_MAX).await?;
+    let present = setting(&mut peer, "slave-priority").await?;
+    let present = present.and_then(|it| it.parse().ok()).unwrap_or(0);
+    let wanted = hosts::priority(present, is_drained);
+    if wanted == present {
+        return Ok(wanted);
+    }
+    let what = if is_drained {
+        "host/drain"
+    } else {
+        "host/resume"
+    };
+    servers::set_priority(context, &Audit::own(what), addr, wanted).await?;
+    Ok(wanted)
+}

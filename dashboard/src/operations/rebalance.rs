@@ -1,0 +1,136 @@
+//! Collects the weights for a rebalance from the servers, and queues its plan.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use codis_runtime::peer::{self, Peer};
+use codis_topom::goal::{Counted, Weights};
+use codis_topom::rebalance::Plan;
+use codis_topom::{Cluster, edit};
+use tokio::task::JoinSet;
+
+use crate::base::failure::Failure;
+use crate::peers::keyspace;
+use crate::term::context::Context;
+use crate::term::state::Audit;
+
+pub use codis_topom::goal::{By, Goal};
+
+/// How long a server may take to count the keys of its slots.
+const COUNT_MAX: Duration = Duration::from_secs(3);
+/// How long it may take to say how many keys there are in all: one that hangs is given up by then.
+const GREET_MAX: Duration = Duration::from_millis(700);
+
+/// The slots that should move.
+///
+/// # Errors
+/// There is nothing to level, or a server does not tell what must be known.
+pub async fn plan(context: &Context, goal: impl Into<Goal>) -> Result<Plan, Failure> {
+    let Goal { by, moves_pinned } = goal.into();
+    let weights = weights(context, by).await?;
+    Ok(weights.plan(&context.state.cluster(), moves_pinned)?)
+}
+
+/// Queues the current plan and returns it.
+///
+/// # Errors
+/// As [`plan`], or the store refused.
+pub async fn carry_out(
+    context: &Context,
+    audit: Audit,
+    goal: impl Into<Goal>,
+) -> Result<Plan, Failure> {
+    let Goal { by, moves_pinned } = goal.into();
+    let weights = weights(context, by).await?;
+    let made = Arc::new(Mutex::new(Plan::new()));
+    let kept = made.clone();
+    let queue = move |cluster: &Cluster| {
+        let plan = weights.plan(cluster, moves_pinned)?;
+        let queued = edit::queue_all(cluster, &plan);
+        *kept.lock().unwrap_or_else(PoisonError::into_inner) = plan;
+        queued
+    };
+    context.state.edit(audit, queue).await?;
+    let mut made = made.lock().unwrap_or_else(PoisonError::into_inner);
+    Ok(std::mem::take(&mut *made))
+}
+
+async fn weights(context: &Context, by: By) -> Result<Weights, Failure> {
+    match by {
+        By::Slots => Ok(Weights::None),
+        By::Memory => Ok(Weights::Memory(maxmemory(context))),
+        By::Keys => count_all(context).await.map(Weights::Keys),
+    }
+}
+
+/// Returns the memory limits that the masters last reported, also of those that hang.
+fn maxmemory(context: &Context) -> BTreeMap<u32, u64> {
+    let of_master = |group: &codis_core::model::Group| {
+        let master = &group.servers.first()?.addr;
+        Some((group.id, context.polls.maxmemory(master)?))
+    };
+    context
+        .state
+        .cluster()
+        .groups()
+        .filter_map(of_master)
+        .collect()
+}
+
+/// Counts the keys of each slot at the master that owns it.
+async fn count_all(context: &Context) -> Result<BTreeMap<u16, u64>, Failure> {
+    let cluster = context.state.cluster();
+    let mut counting = JoinSet::new();
+    for group in cluster.groups() {
+        let Some(master) = group.servers.first() else {
+            continue;
+        };
+        let (id, addr) = (group.id, master.addr.clone());
+        let login = context.settings.server_login();
+        counting.spawn(async move {
+            let counted = tokio::time::timeout(COUNT_MAX, count(&addr, &login)).await;
+            let late = peer::Error::TimedOut { addr };
+            (id, counted.unwrap_or(Err(late)))
+        });
+    }
+    let mut keys: BTreeMap<u16, u64> = BTreeMap::new();
+    while let Some(counted) = counting.join_next().await {
+        let (group, counted) = counted.map_err(|error| Failure::new(error.to_string()))?;
+        counted?.add_to(&mut keys, &cluster, group);
+    }
+    Ok(keys)
+}
+
+async fn count(addr: &str, login: &peer::Login) -> Result<Counted, peer::Error> {
+    let greeted = async {
+        let mut peer = Peer::connect_as(addr, login, COUNT_MAX).await?;
+        let dbs = keyspace::read(&mut peer).await?;
+        Ok((peer, dbs))
+    };
+    let late = |_| peer::Error::TimedOut {
+        addr: addr.to_owned(),
+    };
+    let greeted: Result<_, peer::Error> = tokio::time::timeout(GREET_MAX, greeted)
+        .await
+        .map_err(late)?;
+    let (mut peer, dbs) = greeted?;
+    let mut slots = BTreeMap::new();
+    for db in dbs.keys() {
+        let () = peer.call(redis::cmd("SELECT").arg(db)).await?;
+        let pairs: Result<Vec<(u16, u64)>, _> = peer.call(&redis::cmd("SLOTSINFO")).await;
+        match pairs {
+            Ok(pairs) => {
+                for (slot, keys) in pairs {
+                    *slots.entry(slot).or_default() += keys;
+                }
+            }
+            // A stock server does not know its slots.
+            Err(error) if error.is_refusal() && !error.is_state() => {
+                return Ok(Counted::ByDatabase(dbs));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(Counted::BySlot(slots))
+}

@@ -1,0 +1,210 @@
+//! The dashboard's side of the order fence. [`codis_topom::orders`] decides.
+//!
+//! A [`Peer`] never reconnects, and closes its connection when it is dropped. So an order on the
+//! connection from [`open`] runs before the next leader reads the server's state, or never.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use codis_core::epoch::Epoch;
+use codis_core::orders::{MARK, Promise, is_unsupported};
+use codis_core::paths::monitor_name;
+use codis_runtime::peer::{Error, Fields, Peer};
+use codis_runtime::{beat, sentinels, timers};
+use codis_topom::orders::{Clearance, Objection, Order, Reply, Report, clear, guarded_group};
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use redis::cmd;
+
+use crate::peers::servers::{self, ANSWER_MAX};
+use crate::term::context::Context;
+
+/// How often the dashboard tries its rights.
+const PROBE_EVERY: Duration = Duration::from_secs(10);
+
+/// Why an attempt to change a role has failed.
+#[derive(Debug)]
+pub(crate) enum Setback {
+    /// An election may be the cause, so a new attempt may succeed.
+    Passing(Error),
+    /// The server is unreachable, or has refused.
+    Lasting(Error),
+}
+
+impl From<Error> for Setback {
+    fn from(error: Error) -> Self {
+        match error {
+            // Each leader closes marked connections, even if it only changes the set.
+            Error::Broken { .. } => Self::Passing(error),
+            _ => Self::Lasting(error),
+        }
+    }
+}
+
+impl From<Objection> for Setback {
+    fn from(why: Objection) -> Self {
+        let text = format!("{why}. Repeat the command when the group accepts writes again");
+        Self::Passing(Error::Refused(text))
+    }
+}
+
+impl From<Setback> for Error {
+    fn from(setback: Setback) -> Self {
+        let (Setback::Passing(error) | Setback::Lasting(error)) = setback;
+        error
+    }
+}
+
+/// Returns the only connection on which `order` may be sent to `server`. `master` is the server
+/// that it would replicate. `order` is `None` if it contradicts the records.
+pub(crate) async fn open(
+    context: &Context,
+    server: &str,
+    order: Option<Order>,
+    master: Option<&str>,
+    limit: Duration,
+) -> Result<Peer, Setback> {
+    let guarded = || guarded_group(&context.state.cluster(), server);
+    let group = guarded();
+    let mut peer = context
+        .connect(server, limit)
+        .await
+        .map_err(Setback::Lasting)?;
+    // Always marked, because the group may get its first set while the order is in flight.
+    let marked = mark(context, &mut peer).await;
+    let Some(group) = guarded().or(group) else {
+        return match marked {
+            Err(error) if !error.is_refusal() => Err(error.into()),
+            _ => Ok(peer),
+        };
+    };
+    marked?;
+    let order = order.ok_or(Objection::Outdated)?;
+    let clearance = clearance(context, group, server).await?;
+    let of_master = match master.filter(|_| clearance.needs_master(order)) {
+        Some(master) => servers::info(context, master).await.ok(),
+        None => None,
+    };
+    let of_server = peer.info().await?;
+    clearance.check(order, report(&of_server), of_master.as_ref().map(report))?;
+    Ok(peer)
+}
+
+fn report(info: &Fields) -> Report<'_> {
+    Report::read(|name| info.get(name).map(String::as_str))
+}
+
+/// Names the connection. A server that lacks or denies the command counts as marked.
+async fn mark(context: &Context, peer: &mut Peer) -> Result<(), Error> {
+    let name = format!("codis-dashboard{MARK}");
+    let is_supported = match peer.call(cmd("CLIENT").arg("SETNAME").arg(name)).await {
+        Ok(()) => true,
+        Err(Error::Refused(why)) if is_unsupported(&why) => false,
+        Err(error) => return Err(error),
+    };
+    note_support(context, peer.addr(), is_supported);
+    Ok(())
+}
+
+/// Asks all sentinels, and returns as soon as a majority agrees.
+async fn clearance(context: &Context, group: u32, server: &str) -> Result<Clearance, Objection> {
+    let (cluster, name) = (
+        context.state.cluster(),
+        monitor_name(&context.settings.product_name, group),
+    );
+    let sentinels = cluster.sentinel().servers.iter();
+    let mut pending =
+        FuturesUnordered::from_iter(sentinels.map(|it| ask(context, it, &name, server)));
+    let mut replies = Vec::new();
+    while let Some(reply) = pending.next().await {
+        replies.extend(reply);
+        if let Some(clearance) = clear(&cluster, group, &replies) {
+            return Ok(clearance);
+        }
+    }
+    Err(Objection::NoMajority)
+}
+
+/// Returns `None` if the sentinel does not answer, or its answer is malformed.
+async fn ask(context: &Context, sentinel: &str, name: &str, server: &str) -> Option<Reply> {
+    let mut peer = connect(context, sentinel).await?;
+    let promise = promise(context, &mut peer, name).await?;
+    let mut monitors = peer.masters().await.ok()?.into_iter();
+    let Some(monitor) = monitors.find(|it| it.get("name").is_some_and(|it| it == name)) else {
+        return Some(Reply::UNMONITORED);
+    };
+    let epoch = Epoch(monitor.get("config-epoch")?.parse().ok()?);
+    let set = monitor
+        .get("in-sync-set")
+        .map(|it| it.parse())
+        .transpose()
+        .ok()?;
+    Some(Reply::new(
+        promise,
+        epoch,
+        set,
+        context.polls.is_about(&monitor, server),
+    ))
+}
+
+async fn connect(context: &Context, sentinel: &str) -> Option<Peer> {
+    let login = context.settings.sentinel_login();
+    sentinels::connect(sentinel, &login, ANSWER_MAX).await.ok()
+}
+
+async fn promise(context: &Context, peer: &mut Peer, name: &str) -> Option<Promise> {
+    let promise = match peer.call(cmd("SENTINEL").arg("PROMISE").arg(name)).await {
+        Ok(epoch) => Promise::Epoch(Epoch(epoch)),
+        Err(Error::Refused(why)) => Promise::of_error(&why),
+        Err(_) => return None,
+    };
+    note_support(context, peer.addr(), promise != Promise::Unsupported);
+    Some(promise)
+}
+
+fn note_support(context: &Context, addr: &str, is_supported: bool) {
+    let unfenced = &mut context.polls.notes().unfenced;
+    match is_supported {
+        true => unfenced.remove(addr),
+        false => unfenced.insert(addr.to_owned()),
+    };
+}
+
+/// Tries the commands of the fence until the task is aborted, so that the status shows a missing
+/// right before an order needs it.
+pub(crate) async fn probe(context: Arc<Context>) {
+    let context = &*context;
+    loop {
+        beat::next(timers::scaled("fence-probe", PROBE_EVERY)).await;
+        let cluster = context.state.cluster();
+        if !(cluster.fence().sync && cluster.has_sentinels()) {
+            continue;
+        }
+        let sentinels = &cluster.sentinel().servers;
+        let servers = cluster.groups().flat_map(|it| &it.servers);
+        let servers: BTreeSet<&String> = servers.map(|it| &it.addr).collect();
+        context
+            .polls
+            .notes()
+            .unfenced
+            .retain(|it| servers.contains(it) || sentinels.contains(it));
+        join_all(sentinels.iter().map(|it| probe_sentinel(context, it))).await;
+        for server in servers {
+            probe_server(context, server).await;
+        }
+    }
+}
+
+async fn probe_sentinel(context: &Context, addr: &str) -> Option<Promise> {
+    // No monitor has this name, so the question starts no election.
+    promise(context, &mut connect(context, addr).await?, "").await
+}
+
+async fn probe_server(context: &Context, addr: &str) -> Option<()> {
+    // One that fails its polls would delay the others.
+    context.polls.server(addr)?;
+    let mut peer = context.connect(addr, ANSWER_MAX).await.ok()?;
+    mark(context, &mut peer).await.ok()
+}

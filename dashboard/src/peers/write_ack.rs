@@ -1,0 +1,158 @@
+//! Brings the acknowledgement mode of the product into force. [`codis_topom::write_ack`] decides.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use codis_core::api::SentinelStats;
+use codis_core::epoch::Epoch;
+use codis_core::lease::Claim;
+use codis_core::model::Proxy;
+use codis_core::write_ack::WriteAck;
+use codis_runtime::beat;
+use codis_runtime::peer::{Error, Peer};
+use codis_topom::Cluster;
+use codis_topom::write_ack::{Observed, set_sync, unsupported};
+use futures_util::future::join_all;
+
+use crate::base::failure::Failure;
+use crate::term::context::Context;
+use crate::term::state::Audit;
+
+/// The pause between two checks of the polls.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// Failovers change the view in bursts, and each check copies the statistics of all groups.
+const COALESCE: Duration = Duration::from_millis(50);
+
+/// Calls `ask` with the last polls.
+pub fn observe<T>(context: &Context, cluster: &Cluster, ask: impl FnOnce(Observed<'_>) -> T) -> T {
+    observe_with(context, cluster, &context.polls.sentinels(), ask)
+}
+
+fn observe_with<T>(
+    context: &Context,
+    cluster: &Cluster,
+    sentinels: &BTreeMap<String, SentinelStats>,
+    ask: impl FnOnce(Observed<'_>) -> T,
+) -> T {
+    let settings = &context.settings;
+    ask(Observed {
+        product: &settings.product_name,
+        file: settings.write_ack(),
+        has_leases: !settings.ha_lease.duration().is_zero(),
+        cluster,
+        sentinels,
+        proxies: &context.polls.proxies(),
+        aliases: &context.polls.aliases(),
+    })
+}
+
+/// Stores the mode with the product; `None` returns to `dashboard.toml`.
+pub async fn store(
+    context: Arc<Context>,
+    audit: Audit,
+    mode: Option<WriteAck>,
+) -> Result<(), Failure> {
+    let shared = context.clone();
+    let decide = move |cluster: &Cluster| observe(&shared, cluster, |seen| seen.store(mode));
+    context.state.edit(audit, decide).await?;
+    Ok(())
+}
+
+/// Turns the sets on and off, and sends the mode to proxies that report another one.
+pub async fn manage(context: Arc<Context>) {
+    let mut views = context.state.subscribe();
+    let mut failing = BTreeSet::new();
+    loop {
+        let cluster = views.borrow_and_update().cluster.clone();
+        // The sentinels' statistics are large, and matter only while the mode changes.
+        let mut sentinels = BTreeMap::new();
+        if observe_with(&context, &cluster, &sentinels, |seen| seen.is_changing()) {
+            sentinels = context.polls.sentinels();
+        }
+        let (wants_sets, outdated) = observe_with(&context, &cluster, &sentinels, |seen| {
+            let outdated = seen.outdated_proxies().into_iter().cloned();
+            (seen.wants_sets(), outdated.collect::<Vec<_>>())
+        });
+        if wants_sets != cluster.fence().sync {
+            switch_sets(&context).await;
+        }
+        let mode = context.write_ack();
+        let sent = join_all(
+            outdated
+                .iter()
+                .map(|it| context.proxies.write_ack(it, mode)),
+        )
+        .await;
+        let known = std::mem::take(&mut failing);
+        for (proxy, outcome) in outdated.into_iter().zip(sent) {
+            let Err(error) = outcome else { continue };
+            if !known.contains(&proxy.token) {
+                let proxy = &proxy.admin_addr;
+                tracing::warn!(proxy, %error, "proxy does not accept proxy_write_ack; retrying");
+            }
+            failing.insert(proxy.token);
+        }
+        tokio::select! {
+            () = beat::next(CHECK_EVERY) => {}
+            changed = views.changed() => match changed {
+                Ok(()) => tokio::time::sleep(COALESCE).await,
+                Err(_) => return,
+            }
+        }
+    }
+}
+
+async fn switch_sets(context: &Arc<Context>) {
+    let shared = context.clone();
+    // Decided again, because a proxy or a sentinel may have been added meanwhile.
+    let decide = move |cluster: &Cluster| {
+        set_sync(cluster, observe(&shared, cluster, |seen| seen.wants_sets()))
+    };
+    match context.state.edit(Audit::own("write-ack"), decide).await {
+        Ok(view) => tracing::info!(on = view.cluster.fence().sync, "in-sync sets"),
+        Err(error) => tracing::warn!(%error, "cannot store the mode; retrying"),
+    }
+}
+
+/// Returns why a sentinel cannot keep the sets of the product, if the product has sets.
+pub async fn check_sentinel(context: &Context, peer: &mut Peer) -> Result<Option<String>, Error> {
+    if !context.state.cluster().fence().sync {
+        return Ok(None);
+    }
+    // It may have no monitors yet. A report on a name without one changes nothing.
+    let claim = (
+        context.settings.product_name.clone(),
+        Claim::Late(Epoch(0), 0),
+    );
+    // Another refusal, such as that of an ACL, says nothing about its version.
+    let is_unknown = |text: &str| {
+        ["syntax error", "subcommand"]
+            .iter()
+            .any(|it| text.contains(it))
+    };
+    match peer.lease(("dashboard", 0), &[claim]).await {
+        Err(Error::Refused(text)) => {
+            let is_older = is_unknown(&text) && !text.contains("NOPERM");
+            Ok(is_older.then(|| refusal("sentinel", peer.addr())))
+        }
+        answered => answered.map(|_| None),
+    }
+}
+
+/// Refuses a proxy that would acknowledge writes without the sets of the product.
+pub async fn check_proxy(context: &Context, proxy: &Proxy) -> Result<(), String> {
+    if !context.state.cluster().fence().sync {
+        return Ok(());
+    }
+    let stats = context.proxies.stats_line(proxy).ask().await;
+    let reported = stats.map_err(|error| error.to_string())?.write_ack;
+    reported
+        .map(drop)
+        .ok_or_else(|| refusal("proxy", &proxy.admin_addr))
+}
+
+fn refusal(kind: &str, addr: &str) -> String {
+    let why = unsupported(kind, addr);
+    format!("proxy_write_ack is \"sync\", and {why}, or change the mode (codis-admin write-ack 0)")
+}

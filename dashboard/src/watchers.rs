@@ -1,0 +1,16 @@
+//! Tasks that run for a whole term, and the status that follows from what they see.
+//!
+//! The [`pollers`] only read. The others keep one property of the peers in line with the records.
+
+pub(crate) mod backups;
+pub mod health;
+pub(crate) mod membership;
+pub mod migrations;
+pub(crate) mod parking;
+pub(crate) mod placement;
+pub mod pollers;
+pub(crate) mod replaced;
+pub(crate) mod replication;
+pub mod resync;
+pub(crate) mod sentinels;
+pub mod stats;

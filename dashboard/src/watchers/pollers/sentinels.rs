@@ -1,0 +1,74 @@
+//! One sentinel: `INFO`, and the masters and replicas of this product.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use codis_core::api::{SentinelMonitored, SentinelStats};
+use codis_core::findings::SENTINEL_ID;
+use codis_topom::dashboard::Witness;
+use codis_topom::watchlist::{self, stamps};
+
+use super::ANSWER_MAX;
+use crate::term::context::Context;
+use crate::term::polls::aged::Failure;
+use crate::watchers::sentinels::id_of;
+use codis_runtime::peer::{Error, Peer, diagnose};
+use codis_runtime::sentinels;
+
+/// Polls the sentinel until the task is aborted.
+pub async fn poll(context: Arc<Context>, addr: String) {
+    let turn = context.polls.pace().turn();
+    let mut connection = None;
+    loop {
+        let asked = tokio::time::timeout(ANSWER_MAX, ask(&context, &addr, &mut connection)).await;
+        let asked = asked.unwrap_or(Err(Error::TimedOut { addr: addr.clone() }));
+        let outcome = diagnose(asked).await.map_err(Failure::from);
+        let own = context.state.cluster().stamp().id;
+        let shown = outcome
+            .as_ref()
+            .ok()
+            .map(|stats| stamps::of_monitors(stats.sentinel.values().map(|it| &it.master), own));
+        context.polls.handle_sentinel(&addr, outcome);
+        if let Some(shown) = shown {
+            crate::peers::witnesses::testify(&context, Witness::Sentinel(addr.clone()), shown)
+                .await;
+        }
+        context.polls.pace().next(turn).await;
+    }
+}
+
+async fn ask(
+    context: &Context,
+    addr: &str,
+    connection: &mut Option<(Peer, Option<String>)>,
+) -> Result<SentinelStats, Error> {
+    let (mut peer, id) = match connection.take() {
+        Some(known) => known,
+        None => {
+            let login = context.settings.sentinel_login();
+            let mut peer = sentinels::connect(addr, &login, ANSWER_MAX).await?;
+            let id = id_of(&mut peer).await?;
+            (peer, id)
+        }
+    };
+    let mut stats = peer.info().await?;
+    stats.extend(id.clone().map(|id| (SENTINEL_ID.to_owned(), id)));
+    let sentinel = monitored(&mut peer, &context.settings.product_name).await?;
+    *connection = Some((peer, id));
+    Ok(SentinelStats {
+        stats,
+        sentinel,
+        ..SentinelStats::default()
+    })
+}
+
+/// What a sentinel monitors of a product, by name.
+pub async fn monitored(
+    peer: &mut Peer,
+    product: &str,
+) -> Result<BTreeMap<String, SentinelMonitored>, Error> {
+    let masters = watchlist::of_product(product, peer.masters().await?);
+    let slaves = peer.slaves_of_each(masters.keys()).await?;
+    let monitor = |((name, master), slaves)| (name, SentinelMonitored { master, slaves });
+    Ok(masters.into_iter().zip(slaves).map(monitor).collect())
+}

@@ -1,0 +1,26 @@
+//! The sentinels: their reports about masters, and the configuration of their monitors.
+
+mod command;
+mod control;
+mod ensure;
+mod epoch;
+mod failovers;
+mod listen;
+mod sync;
+mod wanted;
+
+pub use control::{add, quiet, remove, resync_all};
+pub use ensure::forget;
+pub use failovers::failovers;
+pub use listen::listen_all;
+pub use sync::Reconciler;
+
+use codis_runtime::peer::{Error, Peer};
+
+/// Returns the id of a sentinel; `None` if it does not show it.
+pub(crate) async fn id_of(peer: &mut Peer) -> Result<Option<String>, Error> {
+    match peer.call(redis::cmd("SENTINEL").arg("MYID")).await {
+        Err(error) if error.is_refusal() => Ok(None),
+        id => id,
+    }
+}

@@ -1,0 +1,183 @@
+//! The overview, the statistics and the status, with their findings.
+
+use std::collections::BTreeMap;
+
+use codis_core::api::{
+    Blocked, GroupSection, Overview, ProxyReport, ProxySection, SentinelSection, SentinelStats,
+    ServerStats, SlotRange, Stats, Status, Usage,
+};
+use codis_core::findings::{Facts, Judge};
+use codis_core::model::SlotMapping;
+use codis_runtime::build;
+use codis_topom::Cluster;
+use codis_topom::blocked::{self, ObservedProduct};
+
+use crate::peers::write_ack;
+use crate::term::context::Context;
+use crate::term::polls::unixtime;
+use crate::watchers::{migrations, placement, replication};
+
+/// `GET /topom`.
+pub fn overview(context: &Context) -> Overview {
+    Overview {
+        version: build::version(),
+        compile: build::compile(),
+        config: context.settings.shown(),
+        model: context.model.clone(),
+        stats: stats(context),
+    }
+}
+
+/// `GET /topom/status`.
+pub fn status(context: &Context) -> Status {
+    let overview = overview(context);
+    let stats = overview.stats.clone();
+    let mut status = Status::of(overview, unixtime());
+    (status.hosts, status.zones) = placement::if_lost(context, &status, &stats);
+    status.backups = crate::watchers::backups::targets::status(context);
+    context.health.series().set_rates(&mut status);
+    status
+}
+
+/// `GET /topom/stats`, from the newest snapshot and the last answers.
+pub fn stats(context: &Context) -> Stats {
+    with_servers(context, context.polls.servers())
+}
+
+/// Like [`stats`], with these polls of the servers.
+pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -> Stats {
+    // Taken first, so that the judge sees the records and the counters of proxies in order.
+    let mut judge = context.health.judge();
+    let (cluster, now) = (context.state.cluster(), unixtime());
+    let paused = cluster.maintenance().paused.iter();
+    let paused = paused.filter(|(_, pause)| now < pause.until);
+    let mut proxies: Vec<_> = cluster.proxies().cloned().collect();
+    proxies.sort_by_key(|proxy| proxy.id);
+    let masters = context.state.shown().sentinels.masters.clone();
+    let sentinels = context.polls.sentinels();
+    let blocked = blocked_by(context, &servers, &sentinels);
+    let (spares, replacements) = match cluster.placement().uses_spares() {
+        true => placement::survey(context, &cluster, |it| (it.spares(), it.replacements())),
+        false => Default::default(),
+    };
+    let mut stats = Stats {
+        placement: cluster.placement().clone(),
+        spares,
+        replacements,
+        closed: false,
+        findings: None,
+        problems: Vec::new(),
+        write_ack: write_ack::observe(context, &cluster, |seen| seen.section()),
+        pins: cluster.pins().clone(),
+        drained: cluster.maintenance().drained.clone(),
+        server_settings: cluster.server_settings().clone(),
+        slots: cluster.slots().to_vec(),
+        group: GroupSection {
+            models: cluster.groups().cloned().collect(),
+            stats: servers,
+            blocked,
+            syncs: replication::progress(context),
+            ids: cluster
+                .server_ids()
+                .map(|(addr, id)| (addr.clone(), id))
+                .collect(),
+            paused: paused
+                .map(|(gid, it)| (gid.to_string(), it.clone()))
+                .collect(),
+        },
+        proxy: ProxySection {
+            models: proxies,
+            stats: proxy_reports(context),
+        },
+        slot_action: migrations::section(context, &cluster),
+        sentinels: SentinelSection {
+            model: cluster.sentinel().clone(),
+            stats: sentinels,
+            masters: masters
+                .into_iter()
+                .map(|(group, master)| (group.to_string(), master))
+                .collect::<BTreeMap<_, _>>(),
+        },
+    };
+    add_findings(context, &cluster, &mut judge, &mut stats);
+    stats
+}
+
+fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: &mut Stats) {
+    // An assignment ends the doubt by removing the slot's mark.
+    let mut doubted = context.copying.doubted();
+    doubted.retain(|slot| cluster.slot_actions().mark(*slot).is_some());
+    let objection = context.lease.objection();
+    let unconfirmed = crate::peers::witnesses::unconfirmed(context, cluster);
+    let (store, usage) = (context.store.health().clone(), usage(context));
+    let notes = context.polls.notes().clone();
+    judge.note_unfenced(notes.unfenced);
+    let facts = Facts {
+        is_quota_unknown: store.is_usage_hidden() && context.settings.coordinator_name == "etcd",
+        dashboards: &placement::dashboards(context),
+        rival: notes.rival.as_deref(),
+        are_records_unconfirmed: context.lease.awaits_operator(),
+        unlisted_proxies: &notes.unlisted_proxies,
+        slow: &Vec::from_iter(notes.slow),
+        store_error: store.error.as_deref(),
+        store_usage: store.usage,
+        usage: &usage,
+        followers: &crate::watchers::backups::targets::followers(context, cluster),
+        coordinators: &context.polls.coordinators(),
+        objection: objection.as_ref(),
+        unconfirmed: &Vec::from_iter(unconfirmed.into_keys()),
+        product: &context.settings.product_name,
+        now: unixtime(),
+        acknowledged: Some(&cluster.maintenance().acknowledged),
+        doubted_slots: doubted.len(),
+        losses: &context.polls.losses(),
+        unbound: &context.polls.unbound(),
+        settings: &context.polls.setting_differences(),
+        certificates: &context.polls.certificates(),
+    };
+    let mut probes = notes.probes;
+    probes.reply_limits = replication::reply_limits(context);
+    let verdict = judge.judge_with(stats, &facts, &probes);
+    (stats.findings, stats.problems) = (Some(verdict.findings), verdict.problems);
+}
+
+/// Returns the use of limited resources by the servers and this dashboard.
+fn usage(context: &Context) -> Vec<(String, Usage)> {
+    let own = codis_runtime::usage::last().into_iter();
+    let own = own.map(|it| (context.model.admin_addr.clone(), it));
+    own.chain(replication::usage(context)).collect()
+}
+
+/// The last poll of each proxy, with the error of one that answers but does not accept slots.
+fn proxy_reports(context: &Context) -> BTreeMap<String, ProxyReport> {
+    let (mut reports, shown) = (context.polls.proxies(), context.state.shown());
+    for (token, report) in reports.iter_mut().filter(|(_, it)| it.stats.is_some()) {
+        let state = shown.proxies.get(token);
+        let failing = state.and_then(|state| state.status.failing.clone());
+        report.slots_error = failing.unwrap_or_default();
+    }
+    reports
+}
+
+/// The groups whose master could not be replaced now, with the reasons.
+fn blocked_by(
+    context: &Context,
+    servers: &BTreeMap<String, ServerStats>,
+    sentinels: &BTreeMap<String, SentinelStats>,
+) -> BTreeMap<String, Vec<Blocked>> {
+    blocked::judge(&ObservedProduct {
+        product: &context.settings.product_name,
+        cluster: &context.state.cluster(),
+        servers,
+        sentinels,
+        aliases: &context.polls.aliases(),
+        lacks: &context.polls.lacks(),
+        told: &context.state.shown().sentinels.blocked,
+        has_supervisor: context.polls.has_supervisor(),
+    })
+}
+
+/// `GET /topom/slots/ranges`: neighbours with the same group and action are one.
+pub fn ranges(slots: &[SlotMapping]) -> Vec<SlotRange> {
+    SlotRange::of(slots)
+}
