@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use codis_runtime::http::ClientError;
+use codis_runtime::http::change::Code;
 use codis_runtime::peer::Login;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -26,6 +27,7 @@ use self::file::Description;
 use self::plan::{Permits, Plan};
 use self::state::State;
 use self::step::Step;
+use crate::changes::{Failed, has_code};
 use crate::command::Apply;
 use crate::dashboard::Dashboard;
 use crate::output::{self, Answer, printable};
@@ -108,6 +110,10 @@ pub async fn run(
             run.verify(!steps.is_empty()).await?
         }
     };
+    client
+        .changes
+        .update_behind(dashboard.get_json("confirm"))
+        .await;
     let change = |step| Change {
         step,
         text: Step::to_string(step),
@@ -202,6 +208,9 @@ impl Run<'_> {
                     let pending = plan::pending(&self.wanted.after_replacements(&state), &state);
                     let is_over = !has_changed || Instant::now() >= deadline;
                     if pending.is_empty() || (is_over && !is_patient) {
+                        if pending.is_empty() && !migrates {
+                            self.dashboard.client.changes.note_finished();
+                        }
                         let migration = migrates.then(|| state.migration_text());
                         return Ok([plan.notes, pending, Vec::from_iter(migration)].concat());
                     }
@@ -260,21 +269,17 @@ impl Waiting {
     }
 }
 
-/// Returns true if repeating the call cannot help. The dashboard's refusals have no codes.
+/// Returns true if repeating the call cannot help.
 fn is_permanent(error: &anyhow::Error) -> bool {
-    error.downcast_ref().is_some_and(|error| match error {
-        ClientError::Remote(text) => {
-            let is_temporary = text.contains("try again") || text.contains("does not answer");
-            let is_refusal = text.contains("can't be added:") || text.contains("can't be sync");
-            is_refusal && !is_temporary
-        }
-        ClientError::Status { code, .. } => is_locked(error) || *code == 404,
-        ClientError::Url(_) | ClientError::Withheld(_) => true,
-        ClientError::Connect { .. }
-        | ClientError::Timeout { .. }
-        | ClientError::Broken { .. }
-        | ClientError::Answer { .. } => false,
-    })
+    let failed = error.downcast_ref::<Failed>().map(|failed| &failed.error);
+    let is_misdirected = failed.or(error.downcast_ref()).is_some_and(|error| {
+        is_locked(error)
+            || matches!(
+                error,
+                ClientError::Status { code: 404, .. } | ClientError::Url(_)
+            )
+    });
+    is_misdirected || has_code(error, Code::Unfit)
 }
 
 pub(crate) fn lines(steps: &[Step]) -> String {

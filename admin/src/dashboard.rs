@@ -32,10 +32,12 @@ use codis_core::api::Stats;
 use codis_core::findings::is_tls_failure;
 use codis_core::model::Topom;
 use codis_core::xauth;
-use codis_runtime::http::{ClientError, percent_encoded};
+use codis_runtime::http::change::{Change, Code, has_no_leader};
+use codis_runtime::http::{ClientError, percent_decoded, percent_encoded};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::changes::{Failed, has_code};
 use crate::output::Answer;
 use crate::verbose_client::{VerboseClient, is_locked};
 
@@ -164,9 +166,48 @@ impl Dashboard {
     }
 
     /// Sends a change to `path` and returns the dashboard's response.
-    pub(crate) async fn put_path<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        let put = async |addr: &str| self.client.put(addr, path).await;
-        self.call_with_retry(put, had_no_effect).await
+    pub(crate) async fn put_path<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
+        Ok(serde_json::from_value(self.change(path, None).await?)?)
+    }
+
+    /// Sends a change, waits for the proxies, and records the outcome. Every change takes this way.
+    async fn change(&self, path: &str, body: Option<&Value>) -> anyhow::Result<Value> {
+        let send = async |addr: &str| match self.client.change(addr, &self.xauth, path, body).await
+        {
+            Change {
+                code: Some(Code::NoLeader),
+                answer: Err(error),
+                ..
+            } => Err(error),
+            change => Ok(change),
+        };
+        let change = self.call_with_retry(send, |_| true).await?;
+        self.client.changes.add(self.name_of(path), &change);
+        let (outcome, code) = (change.outcome, change.code);
+        change.answer.map_err(|error| {
+            advised(
+                advice(&error),
+                Failed {
+                    outcome,
+                    code,
+                    error,
+                },
+            )
+        })
+    }
+
+    /// Returns the name and the parameters of the call at `path`.
+    fn name_of(&self, path: &str) -> String {
+        let route = path
+            .split('?')
+            .next()
+            .unwrap_or_default()
+            .trim_start_matches("/api/topom/");
+        let (call, parameters) = route
+            .split_once(&format!("/{}", self.xauth))
+            .unwrap_or((route, ""));
+        let parameters = percent_decoded(&parameters.replace('/', " "));
+        format!("{call}{}", parameters.unwrap_or_default())
     }
 
     /// Sends a change.
@@ -213,10 +254,8 @@ impl Dashboard {
     ) -> anyhow::Result<Answer> {
         let query = query.map(|it| format!("?{it}"));
         let path = self.path(call, parameters) + &query.unwrap_or_default();
-        let _: Value = with_advice(self.put_path(&path).await).with_context(|| {
-            let parameters = parameters.join(" ");
-            format!("{call} {parameters}").trim_end().to_owned()
-        })?;
+        let changed = self.change(&path, None).await;
+        changed.with_context(|| self.name_of(&path))?;
         Ok(Answer::Done)
     }
 
@@ -224,11 +263,10 @@ impl Dashboard {
     /// The next leader reads the restored records.
     pub(crate) async fn reload(&self) -> anyhow::Result<Answer> {
         let mut outcome = self.put("reload", &[]).await;
-        let is_deposed = |error: &anyhow::Error| {
-            let text = format!("{error:#}");
-            text.contains("load leader failed") || text.contains("lost the leadership")
-        };
-        if outcome.as_ref().is_err_and(is_deposed) {
+        if outcome
+            .as_ref()
+            .is_err_and(|error| has_code(error, Code::Deposed))
+        {
             let deadline = Instant::now() + NEW_TERM_MAX;
             while outcome.is_err() && Instant::now() < deadline {
                 tokio::time::sleep(NEW_TERM_POLL).await;
@@ -279,43 +317,37 @@ async fn handshake(client: &VerboseClient, addr: &str) -> Result<String, ClientE
     Ok(xauth)
 }
 
-/// Returns true if a call certainly changed nothing: it was not sent, or it reached a dashboard
-/// that is not the leader.
-fn had_no_effect(error: &ClientError) -> bool {
-    let idle = |text: &str| {
-        text.starts_with("topom is not online") || text.starts_with("use of closed topom")
-    };
-    error.is_unsent() || matches!(error, ClientError::Remote(text) if idle(text))
-}
-
 /// Returns true if a failed read may succeed on another dashboard.
 pub(crate) fn can_retry_read(error: &ClientError) -> bool {
-    had_no_effect(error)
+    has_no_leader(error)
         || matches!(
             error,
             ClientError::Timeout { .. } | ClientError::Broken { .. }
         )
 }
 
-/// Adds advice to those errors of a change that have none.
+/// Adds advice to those errors that have none.
 fn with_advice<T>(outcome: Result<T, ClientError>) -> anyhow::Result<T> {
-    outcome.map_err(|error| {
-        let advice = match &error {
-            ClientError::Status { code: 404, .. } => {
-                "the dashboard does not support this call; it may be Codis 3.2 or an older version"
-            }
-            ClientError::Timeout { .. } | ClientError::Broken { .. } => {
-                "no answer received, the change may have been applied: check before you try again"
-            }
-            ClientError::Url(_)
-            | ClientError::Withheld(_)
-            | ClientError::Connect { .. }
-            | ClientError::Remote(_)
-            | ClientError::Status { .. }
-            | ClientError::Answer { .. } => return anyhow!(error),
-        };
-        anyhow!(error).context(advice)
-    })
+    outcome.map_err(|error| advised(advice(&error), error))
+}
+
+fn advised(advice: Option<&'static str>, error: impl Into<anyhow::Error>) -> anyhow::Error {
+    match advice {
+        Some(advice) => error.into().context(advice),
+        None => error.into(),
+    }
+}
+
+const fn advice(error: &ClientError) -> Option<&'static str> {
+    match error {
+        ClientError::Status { code: 404, .. } => Some(
+            "the dashboard does not support this call; it may be Codis 3.2 or an older version",
+        ),
+        ClientError::Timeout { .. } | ClientError::Broken { .. } => {
+            Some("no answer received, the change may have been applied: check before you try again")
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -331,13 +363,13 @@ mod tests {
     #[test]
     fn a_change_is_tried_elsewhere_only_when_it_was_not_done() {
         let remote = |text: &str| ClientError::Remote(text.to_owned());
-        assert!(had_no_effect(&remote("topom is not online, no leader")));
-        assert!(!had_no_effect(&remote("group-[1] already exists")));
+        assert!(has_no_leader(&remote("topom is not online, no leader")));
+        assert!(!has_no_leader(&remote("group-[1] already exists")));
         let lost = ClientError::Broken {
             reason: "reset".to_owned(),
             url: String::new(),
         };
-        assert!(!had_no_effect(&lost) && can_retry_read(&lost));
+        assert!(!has_no_leader(&lost) && can_retry_read(&lost));
         let text = format!("{:#}", with_advice::<()>(Err(lost)).unwrap_err());
         assert!(text.contains("check before you try again"), "{text}");
     }

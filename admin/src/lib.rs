@@ -9,6 +9,7 @@
 pub mod actions;
 mod apply;
 mod backup;
+mod changes;
 pub mod cli;
 pub mod command;
 mod dashboard;
@@ -26,10 +27,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use codis_core::audit::USER_HEADER;
+use codis_runtime::http::change::Outcome;
 use codis_runtime::http::{Client, percent_encoded};
 use codis_runtime::secret::{Secret, check_address};
 use codis_runtime::tls::Role;
 
+use crate::changes::Changes;
 use crate::cli::Invocation;
 use crate::command::{Command, Format, Request};
 use crate::output::Answer;
@@ -54,6 +57,25 @@ pub async fn run(invocation: &Invocation) -> anyhow::Result<()> {
 /// # Errors
 /// The command was refused or failed; the message includes advice if there is any.
 pub async fn execute(request: &Request) -> anyhow::Result<ExitCode> {
+    execute_with(request, &Changes::default()).await
+}
+
+/// Like [`execute`], but also prints an error, with what the command has changed before it.
+pub async fn execute_and_report(request: &Request) -> ExitCode {
+    let changes = Changes::default();
+    let result = execute_with(request, &changes).await;
+    let summary = changes.summary(result.is_err());
+    let is_shown = match result {
+        Ok(_) => summary.is_warning(),
+        Err(_) => request.command.has_outcome() || summary.is_warning(),
+    };
+    let summary = is_shown.then_some(summary);
+    let error = result.as_ref().err().map(|error| format!("{error:#}"));
+    output::report(error, summary, request.common.output == Format::Json);
+    result.unwrap_or(ExitCode::FAILURE)
+}
+
+async fn execute_with(request: &Request, changes: &Changes) -> anyhow::Result<ExitCode> {
     let common = &request.common;
     let as_json = common.output == Format::Json;
     install_tls(request)?;
@@ -65,9 +87,13 @@ pub async fn execute(request: &Request) -> anyhow::Result<ExitCode> {
         .with_header(USER_HEADER, &percent_encoded(&user.unwrap_or_default()))
         .with_password(&password.unwrap_or_default())
         .with_warnings(|text| eprintln!("codis-admin: warning: {text}"));
-    let client = VerboseClient::new(client, common.verbose);
+    let client = VerboseClient::new(client, common.verbose, changes.clone());
     let Some(seconds) = common.watch else {
-        let answer = answer(request, client).await?;
+        let mut answer = answer(request, client).await?;
+        let outcome = changes.summary(matches!(answer, Answer::Unwell(_))).outcome;
+        if request.command.prints_outcome() && outcome != Outcome::Refused {
+            answer.add_outcome(outcome);
+        }
         answer.show(as_json)?;
         return Ok(answer.exit_code());
     };

@@ -6,7 +6,6 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use codis_admin::cli::{self, DASHBOARD_VARIABLE, Refusal};
-use codis_admin::command::Format;
 use codis_admin::host_variables;
 
 fn main() -> ExitCode {
@@ -39,20 +38,13 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
     };
-    let outcome = tokio::runtime::Builder::new_current_thread()
+    match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(anyhow::Error::from)
-        .and_then(|runtime| runtime.block_on(codis_admin::execute(&request)));
-    match outcome {
-        Ok(code) => code,
+    {
+        Ok(runtime) => runtime.block_on(codis_admin::execute_and_report(&request)),
         Err(error) => {
-            let text = format!("{error:#}");
-            if request.common.output == Format::Json {
-                eprintln!("{}", serde_json::json!({ "error": text }));
-            } else {
-                eprintln!("codis-admin: {text}");
-            }
+            eprintln!("codis-admin: cannot start: {error}");
             ExitCode::FAILURE
         }
     }

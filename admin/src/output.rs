@@ -4,10 +4,13 @@ use std::io::{ErrorKind, IsTerminal as _, Write};
 use std::process::ExitCode;
 
 use codis_core::json;
+use codis_runtime::http::change::Outcome;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
+
+use crate::changes::Summary;
 
 /// The result of a command that has finished.
 #[derive(Debug)]
@@ -70,6 +73,17 @@ impl Answer {
         Ok(Self::Lines { text, notes, value })
     }
 
+    /// Adds the key `outcome` to a JSON object.
+    pub fn add_outcome(&mut self, outcome: Outcome) {
+        match self {
+            Self::Json(value) | Self::Lines { value, .. } if value.is_object() => {
+                value["outcome"] = json!(outcome);
+            }
+            Self::Unwell(answer) => answer.add_outcome(outcome),
+            _ => {}
+        }
+    }
+
     /// Prints the result.
     ///
     /// # Errors
@@ -107,7 +121,7 @@ pub fn refresh(answer: anyhow::Result<Answer>, as_json: bool) -> anyhow::Result<
         Ok(Answer::Done | Answer::Printed) => return Ok(true),
         Err(error) => {
             let text = format!("{error:#}");
-            (format!("{text}\n"), serde_json::json!({ "error": text }))
+            (format!("{text}\n"), json!({ "error": text }))
         }
     };
     let mut stdout = std::io::stdout().lock();
@@ -119,6 +133,30 @@ pub fn refresh(answer: anyhow::Result<Answer>, as_json: bool) -> anyhow::Result<
     match written.and_then(|()| stdout.flush()) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
         other => Ok(other.map(|()| true)?),
+    }
+}
+
+/// Prints the error of a command to stderr, and what the command has changed.
+pub(crate) fn report(error: Option<String>, summary: Option<Summary>, as_json: bool) {
+    if !as_json {
+        note(
+            &error
+                .map(|text| format!("codis-admin: {text}\n"))
+                .unwrap_or_default(),
+        );
+        return note(
+            &summary
+                .filter(Summary::has_calls)
+                .map(|sent| sent.lines())
+                .unwrap_or_default(),
+        );
+    }
+    let mut object = serde_json::Map::from_iter(error.map(|text| ("error".into(), text.into())));
+    if let Value::Object(summary) = json!(summary) {
+        object.extend(summary);
+    }
+    if !object.is_empty() {
+        note(&format!("{}\n", Value::Object(object)));
     }
 }
 

@@ -2,9 +2,13 @@
 
 use std::time::Duration;
 
+use codis_runtime::http::change::Change;
 use codis_runtime::http::{Client, ClientError, masked, scheme};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::changes::Changes;
 
 /// Returns true if the port rejected the call for a missing or wrong password.
 pub const fn is_locked(error: &ClientError) -> bool {
@@ -16,12 +20,17 @@ pub const fn is_locked(error: &ClientError) -> bool {
 pub struct VerboseClient {
     client: Client,
     verbose: bool,
+    pub changes: Changes,
 }
 
 impl VerboseClient {
     /// Calls through `client`; `verbose` logs each call to stderr.
-    pub const fn new(client: Client, verbose: bool) -> Self {
-        Self { client, verbose }
+    pub const fn new(client: Client, verbose: bool, changes: Changes) -> Self {
+        Self {
+            client,
+            verbose,
+            changes,
+        }
     }
 
     /// Returns a client with another timeout for a whole call.
@@ -29,7 +38,7 @@ impl VerboseClient {
     pub fn within(&self, limit: Duration) -> Self {
         Self {
             client: self.client.with_total_timeout(limit),
-            verbose: self.verbose,
+            ..self.clone()
         }
     }
 
@@ -38,7 +47,7 @@ impl VerboseClient {
     pub fn fresh_only(&self) -> Self {
         Self {
             client: self.client.fresh_only(),
-            verbose: self.verbose,
+            ..self.clone()
         }
     }
 
@@ -74,6 +83,19 @@ impl VerboseClient {
             path,
             self.client.put_json(addr, path, body).await,
         )
+    }
+
+    /// Sends a change to a dashboard, and waits for the proxies.
+    pub async fn change(
+        &self,
+        addr: &str,
+        xauth: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Change {
+        let mut change = Box::pin(self.client.change(addr, xauth, path, body)).await;
+        change.answer = self.log("PUT", addr, path, change.answer);
+        change
     }
 
     /// `POST` with a JSON body.

@@ -13,6 +13,7 @@ mod leader;
 mod mappings;
 mod open;
 mod operations;
+mod outcome;
 mod pins;
 mod placement;
 mod proxies;
@@ -29,12 +30,12 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{any, get, put};
 use codis_core::model::Topom;
 use codis_core::xauth;
-use codis_runtime::http::{ApiError, ok};
+use codis_runtime::http::ok;
 use codis_runtime::shutdown::Shutdown;
 use codis_runtime::telemetry;
 
 use crate::base::counters::Counters;
-use crate::base::failure::Failure;
+use crate::base::failure::{Failure, Kind, with_warnings};
 use crate::term::audit::AuditLog;
 use crate::term::context::Context;
 use crate::term::standby::Standby;
@@ -139,12 +140,11 @@ impl App {
     fn context(&self) -> Result<Arc<Context>, Failure> {
         match &*self.role() {
             Role::Leading(context) => Ok(context.clone()),
-            Role::Closed => Err(Failure::new("use of closed topom")),
-            Role::Starting => Err(Failure::new("topom is not online")),
+            Role::Closed => Err(Kind::NoLeader.failure("use of closed topom")),
+            Role::Starting => Err(Kind::NoLeader.failure("topom is not online")),
             // The call arrived while this dashboard was still the leader.
-            Role::Standby(_) => Err(Failure::new(
-                "topom is not online: this dashboard is no longer the leader; try again",
-            )),
+            Role::Standby(_) => Err(Kind::NoLeader
+                .failure("topom is not online: this dashboard is no longer the leader; try again")),
         }
     }
 
@@ -158,7 +158,7 @@ impl App {
 }
 
 /// The result of a handler.
-type Reply = Result<Response, ApiError>;
+type Reply = Result<Response, Failure>;
 
 /// Builds the router with all routes.
 pub fn router(app: App) -> Router {
@@ -174,6 +174,7 @@ pub fn router(app: App) -> Router {
         .merge(sentinels::routes())
         .merge(slots::routes())
         .merge(actions::routes())
+        .merge(outcome::routes())
         .merge(pins::routes())
         .merge(audit::routes())
         .merge(health::routes())
@@ -214,8 +215,15 @@ fn found(to: &str) -> Response {
 }
 
 async fn reload(call: Call) -> Reply {
-    call.context.state.reload().await?;
-    Ok(ok())
+    let reloaded = call.context.state.reload().await;
+    done(
+        reloaded
+            .map(drop)
+            .map_err(|error| match call.context.lease.is_denied() {
+                true => Kind::Deposed.failure(error.to_string()),
+                false => error.into(),
+            }),
+    )
 }
 
 async fn shutdown(authorized: Authorized) -> Reply {
@@ -232,7 +240,7 @@ async fn write_ack(call: Call) -> Reply {
         "file" => None,
         mode => Some(
             mode.parse()
-                .map_err(|why| ApiError::new(format!("invalid mode: {why}, or \"file\"")))?,
+                .map_err(|why| Failure::new(format!("invalid mode: {why}, or \"file\"")))?,
         ),
     };
     done(crate::peers::write_ack::store(call.context.clone(), call.audit(), mode).await)
@@ -243,23 +251,21 @@ async fn loglevel(authorized: Authorized) -> Reply {
         .app
         .inner
         .log
-        .set_level(authorized.text("value")?.parse()?);
+        .set_level(authorized.text("value")?.parse().map_err(Failure::of)?);
     Ok(ok())
 }
 
-/// Confirms a change. Warnings go into headers, because the tools of Codis 3.2 compare the body
-/// with `"OK"`.
+/// Confirms a change, with warnings.
 fn warned(warnings: Vec<String>) -> Response {
     with_warnings(ok(), warnings)
 }
 
-fn with_warnings(mut response: Response, warnings: Vec<String>) -> Response {
-    for value in warnings.into_iter().filter_map(|it| it.try_into().ok()) {
-        response
-            .headers_mut()
-            .append(codis_runtime::http::WARNING, value);
+/// Like [`done`], with warnings that apply if the change is stored.
+fn done_with(outcome: Result<(), Failure>, warnings: Vec<String>) -> Reply {
+    match outcome {
+        Err(late) if late.kind() == Kind::ProxiesBehind => Err(late.with_warnings(warnings)),
+        outcome => outcome.map(|()| warned(warnings)),
     }
-    response
 }
 
 /// Converts the outcome of a change into a response.

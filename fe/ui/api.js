@@ -5,6 +5,7 @@ import { sha256 } from "./sha256.js";
 
 const CHANGE_MAX_MS = 70_000;
 const READ_MAX_MS = 10_000;
+const CONFIRM_SECONDS = 10;
 
 /** The error of a dashboard or of codis-fe. */
 export class CallError extends Error {
@@ -14,27 +15,33 @@ export class CallError extends Error {
     this.status = status;
     /** The browser has shown its own dialog for a password. */
     this.asksBrowser = asksBrowser;
+    /** What has become of a change. Without the dashboard's word, only a 4xx status shows that it was refused. */
+    this.outcome = status >= 400 && status < 500 ? "refused" : "unknown";
+    this.code = "";
+    this.warning = "";
   }
 }
 
 /**
- * @param {string} method @param {string} path @param {object} [body]
- * @returns {Promise<{answer: any, warning: string}>}
+ * @param {string} method @param {string} path @param {object} [body] @param {number} [limit] in milliseconds
+ * @returns {Promise<{answer: any, warning: string, code: string}>}
  */
-function call(method, path, body) {
+function call(method, path, body, limit = method === "GET" ? READ_MAX_MS : CHANGE_MAX_MS) {
   // fetch() does not accept the status 800 of an application error in every browser.
   return new Promise((resolve, reject) => {
     const request = new XMLHttpRequest();
     request.open(method, path);
-    request.timeout = method === "GET" ? READ_MAX_MS : CHANGE_MAX_MS;
+    request.timeout = limit;
     request.onload = () => {
       const { status, responseText } = request;
+      const [outcome, code, warning] = ["outcome", "code", "warning"].map((name) => request.getResponseHeader(`x-codis-${name}`) ?? "");
       if (status !== 200) {
         const asksBrowser = request.getResponseHeader("www-authenticate") !== null;
-        return reject(new CallError(status, reason(status, responseText), asksBrowser));
+        const error = new CallError(status, reason(status, responseText), asksBrowser);
+        return reject(Object.assign(error, { outcome: outcome || error.outcome, code, warning }));
       }
       try {
-        resolve({ answer: JSON.parse(responseText), warning: request.getResponseHeader("x-codis-warning") ?? "" });
+        resolve({ answer: JSON.parse(responseText), warning, code });
       } catch {
         reject(new CallError(status, t("The answer is not JSON.")));
       }
@@ -104,6 +111,29 @@ export const read = (product, path) => get(on(product, `/api/topom/${path}`));
 
 /** @param {string} product @param {Call} change */
 export const put = (product, change) => call("PUT", url(product, change));
+
+/**
+ * Makes a change, and waits for the proxies. Returns its warnings, which name those that are behind.
+ * @param {string} product @param {Call} step @returns {Promise<string[]>}
+ */
+export async function change(product, step) {
+  const result = await put(product, step).catch((/** @type {CallError} */ error) => {
+    if (error.code === "proxies-behind") return error;
+    throw error;
+  });
+  if (result.code !== "proxies-behind") return [result.warning];
+  const wait = url(product, { route: "confirm", query: { wait: String(CONFIRM_SECONDS) } });
+  /** @type {{admin_addr: string, may_serve: boolean}[] | null} */
+  const behind = await call("GET", wait, undefined, CHANGE_MAX_MS).then(({ answer }) => answer.behind, () => null);
+  const proxies = behind?.map((proxy) => proxy.admin_addr).join(", ");
+  const unconfirmed = proxies === undefined ? t("The change is stored, but the proxies have not confirmed it.")
+    : proxies && t("The change is stored, but these proxies have not confirmed it: {proxies}", { proxies });
+  if (result instanceof CallError && (!behind || behind.some((proxy) => proxy.may_serve))) {
+    throw Object.assign(result, { warning: `${result.warning}\n${unconfirmed}`.trim() });
+  }
+  return [result.warning, unconfirmed];
+}
+
 /** Sends a query that only operators may send. @param {string} product @param {string} route @param {object} body */
 export const query = async (product, route, body) => (await call("POST", url(product, { route }), body)).answer;
 /** @param {string} product @returns {Promise<Record<string, string>>} the values of each setting that a product can store */

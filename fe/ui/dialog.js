@@ -20,6 +20,17 @@ function open(content) {
 /** @param {unknown} error */
 export const message = (error) => (error instanceof Error ? error.message : String(error));
 
+/** Describes what a failed action has changed. @param {unknown} error @param {string[]} stored its earlier steps */
+function effectsOf(error, stored) {
+  const { outcome, code, warning } = error instanceof api.CallError ? error : { outcome: "refused", code: "", warning: "" };
+  return [
+    warning,
+    stored.length > 0 ? t("These steps are stored: {steps}", { steps: stored.join(", ") }) : "",
+    outcome === "stored" && !code ? t("The change is stored, but it is not complete.") : "",
+    outcome === "unknown" ? t("The change may have been made. Check the page before you repeat it.") : "",
+  ].filter(Boolean);
+}
+
 /** @param {string} title @param {string} text */
 function show(title, text) {
   open(h("div", {}, h("h2", { id: "dialog-title" }, title), h("pre", { tabindex: 0 }, text),
@@ -96,16 +107,23 @@ export function ask(action, status, done) {
     event.preventDefault();
     confirm.disabled = true;
     alert.textContent = "";
+    /** @type {string[]} */
+    const stored = [];
     try {
       const warnings = [];
       const steps = action.steps(values);
       if (steps.length === 0) throw new Error(t("Nothing would change."));
-      for (const step of steps) warnings.push((await api.put(product, step)).warning);
-      if (warnings.some(Boolean)) show(t("Done, with a warning"), warnings.join("\n").trim());
+      for (const step of steps) {
+        warnings.push(...await api.change(product, step));
+        stored.push([step.route, ...step.parameters ?? []].join(" "));
+      }
+      if (warnings.some(Boolean)) show(t("Done, with a warning"), [...new Set(warnings)].filter(Boolean).join("\n"));
       else close();
     } catch (error) {
-      alert.textContent = message(error);
-      confirm.disabled = false;
+      const effects = effectsOf(error, stored);
+      alert.textContent = [message(error), ...effects].join("\n");
+      // A new dialog starts from the records as they are now.
+      confirm.disabled = effects.length > 0;
     }
     done();
   }

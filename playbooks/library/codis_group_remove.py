@@ -37,7 +37,7 @@ options:
 
 class Removal:
     def __init__(self, module: Any) -> None:
-        self.admin = Admin(take_secrets(module)["env"])
+        self.admin = Admin(take_secrets(module)["env"], module.warn)
         self.group: int = module.params["group"]
         self.hosts: list[str] = module.params["hosts"]
         self.listed = {int(group): servers for group, servers in module.params["inventory"].items()}

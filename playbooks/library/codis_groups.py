@@ -73,7 +73,7 @@ def main() -> None:
         },
         supports_check_mode=True,
     )
-    admin = Admin(take_secrets(module)["env"])
+    admin = Admin(take_secrets(module)["env"], module.warn)
     servers: list[dict[str, Any]] = []
     wait_for(module, "not all groups are ready", lambda: find_faults(admin, module.params, servers))
     module.exit_json(changed=False, servers=servers)

@@ -147,7 +147,7 @@ def main() -> None:
         },
         supports_check_mode=True,
     )
-    admin = Admin(take_secrets(module)["env"])
+    admin = Admin(take_secrets(module)["env"], module.warn)
     acts: list[str] = []
     try:
         converge(module, admin, acts)

@@ -129,15 +129,23 @@ def http_get(address: str, path: str, password: str = "", timeout: float = 30) -
     return get(http.client.HTTPConnection(address, timeout=timeout))
 
 
+def proxies_behind(stderr: bytes) -> list[str]:
+    """Returns the proxies that have not confirmed a change, from the last line of `codis-admin --output=json`."""
+    with suppress(ValueError, LookupError, TypeError):
+        return [proxy["admin_addr"] for proxy in json.loads(stderr.splitlines()[-1])["behind"]]
+    return []
+
+
 class Admin:
     """Runs codis-admin with passwords in its environment."""
 
-    def __init__(self, environment: dict[str, Any]) -> None:
+    def __init__(self, environment: dict[str, Any], warn: Callable[[str], None] | None = None) -> None:
         self.environment = text_values(environment)
+        self.warn = warn
 
     def run(self, *arguments: str, text: str = "") -> subprocess.CompletedProcess[bytes]:
         try:
-            return subprocess.run(
+            done = subprocess.run(
                 ["codis-admin", *arguments, "--output=json"],
                 env=os.environ | tls_environment() | self.environment,
                 input=text.encode(),
@@ -146,6 +154,9 @@ class Admin:
             )
         except FileNotFoundError:
             raise CodisError("codis-admin is not installed on this host: run site.yml") from None
+        if self.warn and (behind := ", ".join(proxies_behind(done.stderr))):
+            self.warn(f"codis-admin {arguments[0]}: the change is stored, but these proxies are behind: {behind}")
+        return done
 
     def __call__(self, *arguments: str, text: str = "") -> Any:
         done = self.run(*arguments, text=text)

@@ -51,6 +51,7 @@ impl Run<'_> {
                 }
             };
             if step.is_done(&state) {
+                self.dashboard.client.changes.note_stored();
                 output::note(&failure.as_deref().map(note_line).unwrap_or_default());
                 return Ok(());
             }

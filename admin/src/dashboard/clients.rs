@@ -8,8 +8,8 @@ use codis_core::api::{
     MonitorReport,
 };
 
+use super::Dashboard;
 use super::keys::{escaped, missing_notes};
-use super::{Dashboard, with_advice};
 use crate::command::{ClientCommand, Clients, Monitor};
 use crate::output::{self, Answer, bytes, elapsed, printable, table};
 
@@ -80,7 +80,7 @@ async fn kill(dashboard: &Dashboard, clients: &Clients) -> anyhow::Result<Answer
         .into_iter()
         .filter_map(|(by, it)| Some([by, it.as_deref()?]));
     let path = dashboard.path("clients/kill", &given.next().context("name the clients")?);
-    let closed: Vec<ClientInfo> = with_advice(dashboard.put_path(&path).await)?;
+    let closed: Vec<ClientInfo> = dashboard.put_path(&path).await?;
     Answer::lines(format!("closed {} connections\n", closed.len()), &closed)
 }
 

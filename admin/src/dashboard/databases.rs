@@ -2,10 +2,10 @@
 
 use anyhow::Context as _;
 use codis_core::api::DatabaseStatus;
-use serde_json::Value;
 
+use super::Dashboard;
 use super::actions::queue;
-use super::{Dashboard, with_advice};
+use crate::changes::failed_to;
 use crate::command::{Databases, DbCommand};
 use crate::output::{Answer, table};
 
@@ -53,8 +53,8 @@ async fn change(
     let dbs: Vec<&str> = dbs.iter().map(Databases::as_str).collect();
     let dbs = dbs.join(",");
     let path = dashboard.path(&format!("db/{verb}"), &[&dbs]) + query;
-    let outcome = with_advice::<Value>(dashboard.put_path(&path).await);
-    outcome.with_context(|| format!("cannot {verb} database {dbs}"))?;
+    let outcome = dashboard.change(&path, None).await;
+    outcome.map_err(failed_to(format!("{verb} database {dbs}")))?;
     Ok(Answer::Done)
 }
 

@@ -1,20 +1,13 @@
 //! Groups and their servers.
 
-use std::time::Duration;
-
 use anyhow::Context;
-use tokio::time::{Instant, sleep};
+use codis_runtime::http::change::{Code, Outcome};
 
-use super::{Dashboard, flag, hosts, listings, views, with_advice};
+use super::{Dashboard, flag, hosts, listings, views};
 use crate::apply;
+use crate::changes::Failed;
 use crate::command::GroupCommand;
 use crate::output::Answer;
-
-/// How long the proxies may take to confirm the new master after a promotion.
-const CONFIRM_MAX: Duration = Duration::from_secs(5);
-/// Makes a call wait that long for the proxies. Dashboards before 0.4 ignore it.
-pub(crate) const WAIT: &str = "wait=5";
-const RESYNC_PAUSE: Duration = Duration::from_millis(300);
 
 /// Runs a command for groups.
 pub async fn run(
@@ -117,34 +110,16 @@ async fn promote(
                 .await
         }
     };
-    // This is the message of Codis 3.2, which does not say that the promotion has taken place.
-    if let Err(error) = &outcome
-        && format!("{error:#}").ends_with("resync slots failed")
-        && is_master(dashboard, server).await
-    {
-        // The route responds within a second, which can be too short for a busy proxy.
-        let deadline = Instant::now() + CONFIRM_MAX;
-        while Instant::now() < deadline {
-            sleep(RESYNC_PAUSE).await;
-            let resync = dashboard.put_with_query("group/resync", &parameters[..1], Some(WAIT));
-            if let Ok(answer) = resync.await {
-                return Ok(answer);
-            }
+    // The route has the text of Codis 3.2, which does not say that the promotion has taken place.
+    outcome.map_err(|error| match error.downcast_ref() {
+        Some(Failed {
+            outcome: Outcome::Stored,
+            code: Some(Code::ProxiesBehind),
+            ..
+        }) => {
+            error.context("the server was promoted, but a proxy has not confirmed the new master")
         }
-        return outcome.context(
-            "the server was promoted, but a proxy has not confirmed the new master \
-             (codis-admin status)",
-        );
-    }
-    outcome
-}
-
-/// Whether the dashboard lists `addr` as the master of a group.
-async fn is_master(dashboard: &Dashboard, addr: &str) -> bool {
-    dashboard.stats().await.is_ok_and(|stats| {
-        let groups = stats.group.models.iter();
-        let mut masters = groups.filter_map(|group| group.servers.first());
-        masters.any(|master| master.addr == addr)
+        _ => error,
     })
 }
 
@@ -181,7 +156,9 @@ pub(crate) async fn put_forced(
         return dashboard.put(call, parameters).await;
     }
     let path = format!("{}?force=1", dashboard.path(call, parameters));
-    let _: serde_json::Value = with_advice(dashboard.put_path(&path).await)
+    dashboard
+        .change(&path, None)
+        .await
         .with_context(|| format!("{call} {} with force", parameters.join(" ")))?;
     Ok(Answer::Done)
 }

@@ -10,6 +10,7 @@ use codis_runtime::http::percent_encoded;
 use serde::Serialize;
 
 use super::{Dashboard, flag, with_advice};
+use crate::changes::failed_to;
 use crate::command::HostCommand;
 use crate::output::{Answer, table};
 
@@ -45,7 +46,7 @@ pub async fn run(dashboard: &Dashboard, command: &HostCommand) -> anyhow::Result
             let drained = dashboard
                 .put_path(&format!("{path}?force={force}&note={note}"))
                 .await;
-            let _: String = with_advice(drained).with_context(|| format!("cannot drain {host}"))?;
+            let _: String = drained.map_err(failed_to(format!("drain {host}")))?;
         }
     }
     list(&dashboard.status().await?)
@@ -123,10 +124,10 @@ pub fn or_dash(text: &str) -> String {
 pub async fn balance(dashboard: &Dashboard, is_dry_run: bool) -> anyhow::Result<Answer> {
     let path = dashboard.path("group/balance", &[]);
     let moves = match is_dry_run {
-        true => dashboard.get_path(&path).await,
+        true => with_advice(dashboard.get_path(&path).await),
         false => dashboard.put_path(&path).await,
     };
-    let moves: Vec<Switchover> = with_advice(moves).context("cannot balance the masters")?;
+    let moves: Vec<Switchover> = moves.map_err(failed_to("balance the masters"))?;
     let row = |it: &Switchover| vec![it.group.to_string(), it.from.clone(), it.to.clone()];
     let text = match moves.is_empty() {
         true => "no switchover to a replica in sync would spread the masters better\n".to_owned(),

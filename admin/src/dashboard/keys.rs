@@ -9,7 +9,7 @@ use codis_core::api::{BigKeys, Finding, HotKeys, HotQuery, KeyInfo, KeyLoad, Key
 use codis_core::escape::{escape, unescape};
 use codis_core::findings::Code;
 
-use super::{Dashboard, with_advice};
+use super::Dashboard;
 use crate::command::{Big, KeysCommand};
 use crate::output::{self, Answer, bytes, elapsed, printable, table};
 use crate::progress::Bar;
@@ -115,7 +115,7 @@ pub async fn name_hottest(dashboard: &Dashboard, findings: &mut [Finding]) {
 async fn big(dashboard: &Dashboard, command: &Big) -> anyhow::Result<Answer> {
     let path = dashboard.path("keys/scan", &[&command.group.unwrap_or(0).to_string()]);
     let path = path + if command.masters { "?masters=1" } else { "" };
-    let started: i64 = with_advice(dashboard.put_path(&path).await).context("cannot scan")?;
+    let started: i64 = dashboard.put_path(&path).await.context("cannot scan")?;
     let (mut bar, mut noted) = (None, Instant::now());
     let mut big = loop {
         let big: BigKeys = dashboard.query("keys/big", &()).await?;

@@ -6,7 +6,8 @@ use anyhow::{Context, bail};
 use codis_runtime::http::ClientError;
 use serde_json::Value;
 
-use super::{Dashboard, flag, wait, with_advice};
+use super::{Dashboard, flag, wait};
+use crate::changes::failed_to;
 use crate::output::Answer;
 
 /// How far a rebalance goes, and how its plan is printed.
@@ -40,8 +41,10 @@ pub async fn run(
     for (index, pair) in [by.as_deref(), pinned, check].iter().flatten().enumerate() {
         path.extend([if index == 0 { "?" } else { "&" }, pair]);
     }
-    let plan: BTreeMap<u16, u32> =
-        with_advice(dashboard.put_path(&path).await).context("cannot rebalance the slots")?;
+    let plan: BTreeMap<u16, u32> = dashboard
+        .put_path(&path)
+        .await
+        .map_err(failed_to("rebalance the slots"))?;
     if !confirm && !plan.is_empty() {
         eprintln!(
             "codis-admin: nothing was changed; add --confirm to migrate these {} slots",

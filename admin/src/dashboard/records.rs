@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use codis_core::api::{Recovery, RecoveryRequest};
 
-use super::{Dashboard, had_no_effect, with_advice};
+use super::Dashboard;
+use crate::changes::failed_to;
 use crate::command::RecordsCommand;
 use crate::output::{Answer, printable};
 
@@ -57,13 +58,15 @@ async fn call(
     call: &str,
     request: &RecoveryRequest,
 ) -> anyhow::Result<Recovery> {
-    let (client, path) = (
-        dashboard.client.within(RECOVER_MAX),
-        dashboard.path(call, &[]),
-    );
-    let put = async |addr: &str| client.put_json(addr, &path, request).await;
-    let answer = dashboard.call_with_retry(put, had_no_effect).await;
-    with_advice(answer).context("cannot repair the records")
+    let patient = Dashboard {
+        client: dashboard.client.within(RECOVER_MAX),
+        ..dashboard.clone()
+    };
+    let (path, body) = (dashboard.path(call, &[]), serde_json::to_value(request)?);
+    let answer = patient.change(&path, Some(&body)).await;
+    Ok(serde_json::from_value(
+        answer.map_err(failed_to("repair the records"))?,
+    )?)
 }
 
 fn describe(report: &Recovery) -> String {

@@ -7,7 +7,8 @@ use codis_core::api::Slot;
 use codis_core::model::SlotMapping;
 
 use super::actions::{put, queue};
-use super::{Dashboard, had_no_effect, rebalance, views, with_advice};
+use super::{Dashboard, rebalance, views};
+use crate::changes::failed_to;
 use crate::command::{Slots, SlotsCommand};
 use crate::output::Answer;
 use crate::progress::Bar;
@@ -112,19 +113,14 @@ async fn assign(
     };
     send(dashboard, &path, &slots)
         .await
-        .with_context(|| format!("cannot assign slots {beg} to {end}"))?;
+        .map_err(failed_to(format!("assign slots {beg} to {end}")))?;
     Ok(Answer::Done)
 }
 
 /// Sends the mapping in one call, which the dashboard applies as a whole. On a terminal, polls the
 /// owners of the slots meanwhile to show the progress.
 pub async fn send(dashboard: &Dashboard, path: &str, slots: &[SlotMapping]) -> anyhow::Result<()> {
-    let path = match dashboard.is_checked {
-        true => format!("{path}?{}", super::groups::WAIT),
-        false => path.to_owned(),
-    };
-    let put = async |addr: &str| dashboard.client.put_json(addr, &path, slots).await;
-    let call = dashboard.call_with_retry(put, had_no_effect);
+    let body = serde_json::to_value(slots)?;
     let bar = Bar::new("slots assigned", slots.len());
     let watch = async {
         loop {
@@ -139,10 +135,7 @@ pub async fn send(dashboard: &Dashboard, path: &str, slots: &[SlotMapping]) -> a
         }
     };
     tokio::select! {
-        outcome = call => {
-            let _: serde_json::Value = with_advice(outcome)?;
-            Ok(())
-        }
+        answer = dashboard.change(path, Some(&body)) => answer.map(drop),
         () = watch, if bar.is_seen() => Ok(()),
     }
 }

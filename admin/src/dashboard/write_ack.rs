@@ -32,6 +32,7 @@ pub async fn run(dashboard: &Dashboard, mode: &str) -> anyhow::Result<Answer> {
             pending.join("; ")
         );
     }
+    dashboard.client.changes.note_finished();
     let has_no_joiner = |stats: &Stats| alone(stats).all(|group| group.servers.len() < 2);
     let stats = until(dashboard, JOIN_MAX, has_no_joiner).await?;
     let note = |group: &Group| format!("group-{}: no replica is in sync yet\n", group.id);

@@ -13,6 +13,7 @@ mod import;
 mod legacy;
 mod life;
 mod mock_dashboard;
+mod outcomes;
 mod password;
 mod records;
 mod rights;

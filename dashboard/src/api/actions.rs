@@ -3,12 +3,13 @@
 use axum::Router;
 use axum::http::Uri;
 use axum::routing::put;
-use codis_runtime::http::{ApiError, json};
+use codis_runtime::http::json;
 use codis_topom::Cluster;
 use codis_topom::edit::{self, Edit};
 
 use super::call::Call;
 use super::{App, Reply};
+use crate::base::failure::Failure;
 use crate::operations::rebalance::{self, By, Goal};
 
 /// Returns the routes of migrations.
@@ -108,7 +109,7 @@ async fn rebalance(call: Call, uri: Uri) -> Reply {
         moves_pinned: match pairs.find_map(|pair| pair.strip_prefix("pinned=")) {
             None | Some("0") => false,
             Some("1") => true,
-            Some(_) => return Err(ApiError::new("invalid pinned, expected 0 or 1")),
+            Some(_) => return Err(Failure::new("invalid pinned, expected 0 or 1")),
         },
     };
     let mut warnings = Vec::new();
@@ -123,13 +124,13 @@ async fn rebalance(call: Call, uri: Uri) -> Reply {
 }
 
 /// Parses `?by=`. The default is the number of slots, as in Codis 3.2.
-fn by(uri: &Uri) -> Result<By, ApiError> {
+fn by(uri: &Uri) -> Result<By, Failure> {
     let mut pairs = uri.query().unwrap_or_default().split('&');
     let value = pairs.find_map(|pair| pair.strip_prefix("by="));
     match value.unwrap_or("slots") {
         "slots" => Ok(By::Slots),
         "memory" => Ok(By::Memory),
         "keys" => Ok(By::Keys),
-        _ => Err(ApiError::new("invalid by, expected slots, memory or keys")),
+        _ => Err(Failure::new("invalid by, expected slots, memory or keys")),
     }
 }

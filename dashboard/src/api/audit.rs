@@ -5,10 +5,11 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::RawQuery;
 use axum::routing::get;
-use codis_runtime::http::{ApiError, json};
+use codis_runtime::http::json;
 
 use super::call::Authorized;
 use super::{App, Reply};
+use crate::base::failure::Failure;
 use crate::term::audit::{Entry, Of, RECENT_MAX};
 
 /// The default number of entries returned.
@@ -30,7 +31,7 @@ async fn newest(authorized: Authorized, RawQuery(query): RawQuery) -> Reply {
             let most = RECENT_MAX as i64;
             if !(1..=most).contains(&n) {
                 let text = format!("invalid n = {n}, expected 1 to {most}");
-                return Err(ApiError::new(text));
+                return Err(Failure::new(text));
             }
             usize::try_from(n).unwrap_or(SHOWN)
         }
@@ -48,12 +49,12 @@ async fn newest(authorized: Authorized, RawQuery(query): RawQuery) -> Reply {
 }
 
 /// Parses the filter: `of=acts`, `of=steps`, or both by default.
-fn of(query: Option<&str>) -> Result<Option<Of>, ApiError> {
+fn of(query: Option<&str>) -> Result<Option<Of>, Failure> {
     let mut pairs = query.unwrap_or_default().split('&');
     match pairs.find_map(|pair| pair.strip_prefix("of=")) {
         None => Ok(None),
         Some("acts") => Ok(Some(Of::Acts)),
         Some("steps") => Ok(Some(Of::Steps)),
-        Some(_) => Err(ApiError::new("invalid of, expected acts or steps")),
+        Some(_) => Err(Failure::new("invalid of, expected acts or steps")),
     }
 }

@@ -9,9 +9,10 @@ use axum::middleware::Next;
 use axum::response::Response;
 use codis_core::audit::USER_HEADER;
 use codis_core::server_settings;
-use codis_runtime::http::{ApiError, Cause, percent_decoded};
+use codis_runtime::http::{Cause, percent_decoded};
 
-use super::App;
+use super::{App, outcome};
+use crate::base::failure::{Failure, Kind};
 use crate::term::audit::Origin;
 use crate::term::state::Audit;
 
@@ -26,7 +27,7 @@ pub async fn counted(State(app): State<App>, request: Request, next: Next) -> Re
     response
 }
 
-/// Records a request that may change something, with its result.
+/// Records a request that may change something, with its result. Adds the outcome to the response.
 pub async fn audited(State(app): State<App>, request: Request, next: Next) -> Response {
     let reads = matches!(*request.method(), Method::GET | Method::HEAD);
     if reads || request.extensions().get::<MatchedPath>().is_none() {
@@ -35,8 +36,9 @@ pub async fn audited(State(app): State<App>, request: Request, next: Next) -> Re
     let (mut parts, body) = request.into_parts();
     let audit = audit_of(&parts);
     parts.extensions.insert(audit.clone());
-    let call = app.audit().begin(audit);
-    let response = next.run(Request::from_parts(parts, body)).await;
+    let call = app.audit().begin(audit.clone());
+    let mut response = next.run(Request::from_parts(parts, body)).await;
+    let traces = call.traces();
     match response.status() {
         StatusCode::OK => call.end(None),
         // The route exists only for another method, so no handler ran.
@@ -49,6 +51,12 @@ pub async fn audited(State(app): State<App>, request: Request, next: Next) -> Re
             )));
         }
     }
+    let kind = response.extensions().get::<Kind>().copied();
+    let (outcome, code) = match response.status() {
+        StatusCode::OK => outcome::of_success(&app, &audit.what, traces).await,
+        _ => kind.unwrap_or_default().outcome(traces),
+    };
+    outcome.write(code, response.headers_mut());
     response
 }
 
@@ -122,7 +130,7 @@ fn shortened(text: &str) -> String {
 }
 
 /// Returns true if the query sets `force` to a non-zero integer.
-pub fn is_forced(query: Option<&str>) -> Result<bool, ApiError> {
+pub fn is_forced(query: Option<&str>) -> Result<bool, Failure> {
     let pairs = query.unwrap_or_default().split('&');
     let mut pairs = pairs.filter_map(|pair| pair.split_once('='));
     let Some((_, value)) = pairs.find(|(name, _)| *name == "force") else {
@@ -130,7 +138,7 @@ pub fn is_forced(query: Option<&str>) -> Result<bool, ApiError> {
     };
     match value.parse::<i64>() {
         Ok(value) => Ok(value != 0),
-        Err(_) => Err(ApiError::new("invalid force".to_owned())),
+        Err(_) => Err(Failure::new("invalid force".to_owned())),
     }
 }
 

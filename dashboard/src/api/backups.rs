@@ -3,11 +3,12 @@
 use axum::Router;
 use axum::routing::{post, put};
 use codis_core::api::{BackupStatus, CutQuery, CutsQuery, Restored};
-use codis_runtime::http::{ApiError, JsonBody, json};
+use codis_runtime::http::{JsonBody, json};
 use codis_topom::edit;
 
 use super::call::Call;
 use super::{App, Reply, done};
+use crate::base::failure::Failure;
 use crate::watchers::backups::{self, targets};
 
 /// Returns the routes that a backup calls all the time, and so are not audited.
@@ -54,10 +55,10 @@ async fn restore(call: Call, JsonBody(restored): JsonBody<Option<Restored>>) -> 
         .await
 }
 
-fn check_name(name: &str) -> Result<(), ApiError> {
+fn check_name(name: &str) -> Result<(), Failure> {
     let max = crate::term::cuts::TEXT_BYTES_MAX;
     match (1..=max).contains(&name.len()) {
         true => Ok(()),
-        false => Err(ApiError::new(format!("a name must have 1 to {max} bytes"))),
+        false => Err(Failure::new(format!("a name must have 1 to {max} bytes"))),
     }
 }

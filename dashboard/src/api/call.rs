@@ -7,16 +7,14 @@ use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
-use codis_runtime::http::ApiError;
+use codis_runtime::http::change::WAIT_SECONDS_MAX;
 use codis_topom::dashboard::Trust;
 use codis_topom::judge::Product;
 
 use super::{App, audited};
+use crate::base::failure::Failure;
 use crate::term::context::Context;
 use crate::term::state::Audit;
-
-/// The largest `?wait=SECONDS`.
-const WAIT_SECONDS_MAX: u64 = 10;
 
 /// A call with a valid `xauth`, if its route requires one.
 #[derive(Debug)]
@@ -38,37 +36,37 @@ pub struct Call {
 
 impl Authorized {
     /// Returns a parameter as text.
-    pub fn text(&self, name: &str) -> Result<&str, ApiError> {
+    pub fn text(&self, name: &str) -> Result<&str, Failure> {
         let value = self.parameters.get(name).map(String::as_str);
         value
             .filter(|_| name == "addr")
             .map_or(Ok(()), crate::peers::names::check_length)?;
         value
             .filter(|value| !value.is_empty())
-            .ok_or_else(|| ApiError::new(format!("missing {name}")))
+            .ok_or_else(|| Failure::new(format!("missing {name}")))
     }
 
     /// Returns a parameter as an integer.
-    pub fn integer(&self, name: &str) -> Result<i64, ApiError> {
+    pub fn integer(&self, name: &str) -> Result<i64, Failure> {
         self.text(name)?
             .parse()
-            .map_err(|_| ApiError::new(format!("invalid {name}")))
+            .map_err(|_| Failure::new(format!("invalid {name}")))
     }
 
     /// Returns a parameter as a boolean: any non-zero integer is true.
-    pub fn flag(&self, name: &str) -> Result<bool, ApiError> {
+    pub fn flag(&self, name: &str) -> Result<bool, Failure> {
         Ok(self.integer(name)? != 0)
     }
 }
 
 impl Call {
     /// Returns the id of a group that should exist.
-    pub fn group(&self) -> Result<u32, ApiError> {
+    pub fn group(&self) -> Result<u32, Failure> {
         Ok(codis_topom::edit::group_id(self.integer("gid")?)?)
     }
 
     /// Like [`Self::group`]; 0 stands for all groups.
-    pub fn group_or_all(&self) -> Result<Option<u32>, ApiError> {
+    pub fn group_or_all(&self) -> Result<Option<u32>, Failure> {
         (self.integer("gid")? != 0)
             .then(|| self.group())
             .transpose()
@@ -76,15 +74,15 @@ impl Call {
 
     /// Returns warnings about what a change would break. With `?check=1` that is an error instead;
     /// the tools of Codis 3.2 do not send it.
-    pub fn judge(&self, change: impl FnOnce(&mut Product)) -> Result<Vec<String>, ApiError> {
+    pub fn judge(&self, change: impl FnOnce(&mut Product)) -> Result<Vec<String>, Failure> {
         self.accept(crate::operations::hosts::harms(&self.context, change))
     }
 
     /// Like [`Self::judge`], for harms that are known.
-    pub fn accept(&self, harms: Vec<String>) -> Result<Vec<String>, ApiError> {
+    pub fn accept(&self, harms: Vec<String>) -> Result<Vec<String>, Failure> {
         match self.is_checked && !harms.is_empty() {
             false => Ok(harms),
-            true => Err(ApiError::new(format!(
+            true => Err(Failure::new(format!(
                 "nothing was changed, because {}; --force accepts that",
                 harms.join("; ")
             ))),
@@ -106,11 +104,11 @@ impl Deref for Call {
 }
 
 impl FromRequestParts<App> for Authorized {
-    type Rejection = ApiError;
+    type Rejection = Failure;
 
-    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, ApiError> {
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Failure> {
         let parameters = Path::<BTreeMap<String, String>>::from_request_parts(parts, app).await;
-        let Path(parameters) = parameters.map_err(|error| ApiError::new(error.body_text()))?;
+        let Path(parameters) = parameters.map_err(|error| Failure::new(error.body_text()))?;
         if let Some(xauth) = parameters.get("xauth") {
             app.check(xauth)?;
         }
@@ -125,9 +123,9 @@ impl FromRequestParts<App> for Authorized {
 }
 
 impl FromRequestParts<App> for Call {
-    type Rejection = ApiError;
+    type Rejection = Failure;
 
-    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, ApiError> {
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Failure> {
         let authorized = Authorized::from_request_parts(parts, app).await?;
         let context = app.context()?;
         if parts.method == axum::http::Method::PUT {
@@ -139,7 +137,7 @@ impl FromRequestParts<App> for Call {
                 .iter()
                 .any(|it| path.starts_with(it));
             if let Some(objection) = context.lease.objection().filter(|_| !repairs) {
-                return Err(ApiError::new(objection.to_string()));
+                return Err(Failure::new(objection.to_string()));
             }
         }
         let mut query = parts.uri.query().unwrap_or_default().split('&');
@@ -149,7 +147,7 @@ impl FromRequestParts<App> for Call {
             Some(Ok(seconds @ 1..=WAIT_SECONDS_MAX)) => Duration::from_secs(seconds),
             Some(_) => {
                 let text = format!("invalid wait: expected 1 to {WAIT_SECONDS_MAX} seconds");
-                return Err(ApiError::new(text));
+                return Err(Failure::new(text));
             }
         };
         Ok(Self {

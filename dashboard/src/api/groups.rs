@@ -5,13 +5,14 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::RawQuery;
 use axum::routing::{get, put};
-use codis_runtime::http::{ApiError, json};
+use codis_runtime::http::json;
 use codis_topom::inquiry::Silent;
 use codis_topom::{Cluster, Refusal, edit};
 
 use super::audited::is_forced;
 use super::call::Call;
 use super::{App, Reply, done};
+use crate::base::failure::Failure;
 use crate::operations::groups::{self, NewServer};
 use crate::operations::{maintenance, promote};
 
@@ -55,7 +56,15 @@ async fn remove(call: Call) -> Reply {
 }
 
 async fn resync(call: Call) -> Reply {
-    done(groups::resync_within(&call.context, call.audit(), call.group()?, call.patience).await)
+    done(
+        groups::resync_within(
+            &call.context,
+            call.audit(),
+            vec![call.group()?],
+            call.patience,
+        )
+        .await,
+    )
 }
 
 async fn resync_all(call: Call) -> Reply {
@@ -99,8 +108,8 @@ async fn promote(call: Call, RawQuery(query): RawQuery) -> Reply {
         &call.context,
         &whom,
     ))?;
-    done(promote::promote(&call.context, call.audit(), whom, silent).await)?;
-    Ok(super::warned(warnings))
+    let promoted = promote::promote(&call.context, call.audit(), whom, silent).await;
+    super::done_with(promoted, warnings)
 }
 
 async fn replica_groups(call: Call) -> Reply {
@@ -159,8 +168,6 @@ async fn info(call: Call) -> Reply {
             .full_info()
             .await
     };
-    let info = asked
-        .await
-        .map_err(|error| ApiError::new(error.to_string()))?;
+    let info = asked.await.map_err(Failure::of)?;
     Ok(json(&info.fields()))
 }

@@ -8,13 +8,14 @@ use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use axum::routing::{get, put};
 use codis_core::api::SlowLog;
-use codis_runtime::http::{ApiError, json};
+use codis_runtime::http::json;
 use codis_topom::edit;
 use futures_util::future::join_all;
 use serde::Deserialize;
 
 use super::call::Call;
 use super::{App, Reply, done};
+use crate::base::failure::Failure;
 use crate::operations::maintenance::{self, PAUSE_MAX};
 use crate::watchers::stats;
 
@@ -50,12 +51,12 @@ pub fn routes() -> Router<App> {
         .route("/group/resume/{xauth}/{gid}", put(resume))
 }
 
-pub(super) fn options(given: Given) -> Result<Options, ApiError> {
-    let Query(options) = given.map_err(|error| ApiError::new(error.body_text()))?;
+pub(super) fn options(given: Given) -> Result<Options, Failure> {
+    let Query(options) = given.map_err(|error| Failure::new(error.body_text()))?;
     let note = &options.note;
     if note.chars().count() > NOTE_MAX || note.contains(char::is_control) {
         let text = format!("invalid note: expected one line of at most {NOTE_MAX} characters");
-        return Err(ApiError::new(text));
+        return Err(Failure::new(text));
     }
     Ok(options)
 }
@@ -98,7 +99,7 @@ async fn unacknowledge(call: Call) -> Reply {
     let id = call.text("id")?.to_owned();
     let cluster = call.context.state.cluster();
     if !cluster.maintenance().acknowledged.contains_key(&id) {
-        return Err(ApiError::new(format!("finding `{id}` is not acknowledged")));
+        return Err(Failure::new(format!("finding `{id}` is not acknowledged")));
     }
     call.edit(move |cluster| Ok(edit::acknowledge(cluster, id, None)))
         .await
@@ -108,7 +109,7 @@ async fn pause(call: Call, given: Given) -> Reply {
     let (group, seconds) = (call.group()?, call.integer("seconds")?);
     if seconds < 1 || seconds.unsigned_abs() > PAUSE_MAX.as_secs() {
         let text = format!("invalid seconds = {seconds}: a pause lasts from 1 s to 24 h");
-        return Err(ApiError::new(text));
+        return Err(Failure::new(text));
     }
     let pause = Some((seconds, options(given)?.note));
     done(maintenance::pause(&call.context, call.audit(), group, pause).await)

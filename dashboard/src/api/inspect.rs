@@ -4,10 +4,11 @@ use axum::Router;
 use axum::extract::RawQuery;
 use axum::routing::{post, put};
 use codis_core::api::{ClientFilter, ClientQuery, HotQuery, KeyQuery, MonitorQuery, ScanQuery};
-use codis_runtime::http::{ApiError, JsonBody, json, ok};
+use codis_runtime::http::{JsonBody, json, ok};
 
 use super::call::Call;
 use super::{App, Reply};
+use crate::base::failure::Failure;
 use crate::operations::{inspect, key_search};
 
 /// Returns the routes that change nothing, and so are not audited.
@@ -73,7 +74,7 @@ async fn kill(call: Call) -> Reply {
         "name" => filter.name = value,
         "user" => filter.user = value,
         _ => {
-            return Err(ApiError::new(
+            return Err(Failure::new(
                 "invalid by: expected id, addr, host, name or user",
             ));
         }

@@ -7,9 +7,10 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use codis_core::api::STATUS_ERROR;
-use codis_runtime::http::{ApiError, json};
+use codis_runtime::http::json;
 
 use super::{App, Reply, Role};
+use crate::base::failure::Kind;
 use crate::term::standby::{LEADER_PATH, STANDBY_HEADER, Who};
 
 /// Returns the routes of leadership.
@@ -64,7 +65,7 @@ pub async fn by_role(State(app): State<App>, request: Request, next: Next) -> Re
 fn stopped_leading() -> Response {
     let text = "this dashboard lost the leadership before it answered: the call may or may not \
                 have been carried out; check before you repeat it";
-    ApiError::new(text).into_response()
+    Kind::Deposed.failure(text).into_response()
 }
 
 /// Returns true if a call concerns the process that receives it.

@@ -6,13 +6,14 @@ use axum::Router;
 use axum::extract::RawQuery;
 use axum::routing::{get, put};
 use codis_core::server_settings::ALLOWED;
-use codis_runtime::http::{ApiError, json};
+use codis_runtime::http::json;
 use codis_topom::edit;
 
 use super::audited::is_forced;
 use super::call::Call;
 use super::health::{Given, options};
 use super::{App, Reply, warned};
+use crate::base::failure::Failure;
 use crate::operations::{hosts, server_settings};
 
 /// Returns these routes.
@@ -67,7 +68,7 @@ async fn resume(call: Call) -> Reply {
         .contains_key(&host)
     {
         let text = format!("host `{host}` is not drained: see codis-admin host list");
-        return Err(ApiError::new(text));
+        return Err(Failure::new(text));
     }
     call.edit(move |cluster| Ok(edit::drain_host(cluster, host, None)))
         .await

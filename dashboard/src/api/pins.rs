@@ -3,11 +3,11 @@
 use axum::Router;
 use axum::extract::RawQuery;
 use axum::routing::put;
-use codis_runtime::http::ApiError;
 use codis_topom::pins::{PinChange, Place, parse_databases};
 
 use super::call::Call;
 use super::{App, Reply, done};
+use crate::base::failure::Failure;
 
 /// Returns the routes of pins.
 pub fn routes() -> Router<App> {
@@ -23,13 +23,13 @@ async fn pin(call: Call, RawQuery(query): RawQuery) -> Reply {
         let value = pairs.find(|(key, _)| *key == name).map(|it| it.1.parse());
         value
             .transpose()
-            .map_err(|_| ApiError::new(format!("invalid {name}")))
+            .map_err(|_| Failure::new(format!("invalid {name}")))
     };
     let place = match (number("slot")?, number("group")?) {
         (None, None) => Place::Anywhere,
         (Some(slot), None) => Place::Slot(slot),
         (None, Some(group)) => Place::Group(group),
-        (Some(_), Some(_)) => return Err(ApiError::new("expected slot or group, not both")),
+        (Some(_), Some(_)) => return Err(Failure::new("expected slot or group, not both")),
     };
     change(call, place).await
 }

@@ -5,6 +5,7 @@ use axum::routing::put;
 
 use super::call::Call;
 use super::{App, Reply, done};
+use crate::base::failure::Kind;
 
 /// Returns the routes of proxies.
 pub fn routes() -> Router<App> {
@@ -27,7 +28,14 @@ async fn online(call: Call) -> Reply {
 
 async fn reinit(call: Call) -> Reply {
     let token = call.text("token")?;
-    done(call.context.state.start(call.audit(), token).await)
+    let started = call.context.state.start(call.audit(), token).await;
+    // A proxy on record still gets its slots when it answers.
+    done(
+        started.map_err(|failure| match call.context.state.cluster().proxy(token) {
+            Ok(_) => failure.or_kind(Kind::Unanswered),
+            Err(_) => failure,
+        }),
+    )
 }
 
 async fn remove(call: Call) -> Reply {
@@ -36,6 +44,9 @@ async fn remove(call: Call) -> Reply {
     let (state, cluster) = (&call.context.state, call.context.state.cluster());
     let removed = cluster.proxies().find(|it| it.token == token);
     let warnings = call.judge(|it| it.remove(removed.map_or("", |it| &it.admin_addr)))?;
-    done(state.remove_proxy(call.audit(), token, force).await)?;
+    let removed = state.remove_proxy(call.audit(), token, force).await;
+    let after = state.cluster();
+    let stays = after.proxy(token).is_ok() && !after.leaving_proxies().proxies.contains_key(token);
+    removed.map_err(|failure| failure.or_kind(Kind::undone_if(stays)))?;
     Ok(super::warned(warnings))
 }

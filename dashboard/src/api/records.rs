@@ -3,10 +3,11 @@
 use axum::Router;
 use axum::routing::{post, put};
 use codis_core::api::RecoveryRequest;
-use codis_runtime::http::{ApiError, JsonBody, json, ok};
+use codis_runtime::http::{JsonBody, json, ok};
 
 use super::call::Call;
 use super::{App, Reply};
+use crate::base::failure::Failure;
 use crate::operations::recover;
 use crate::peers::witnesses;
 
@@ -36,8 +37,8 @@ async fn keep(call: Call, JsonBody(request): JsonBody<RecoveryRequest>) -> Reply
 
 async fn witness(call: Call) -> Reply {
     let met = call.context.proxies.meet(call.text("addr")?).await;
-    met.map_err(|it| ApiError::new(it.to_string()))?;
+    met.map_err(|it| Failure::new(it.to_string()))?;
     let examined = witnesses::examine_proxy(&call.context, call.text("addr")?).await;
-    examined.map_err(ApiError::new)?;
+    examined.map_err(Failure::new)?;
     Ok(ok())
 }

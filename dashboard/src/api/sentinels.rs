@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::routing::{get, put};
-use codis_runtime::http::{ApiError, json};
+use codis_runtime::http::json;
 use codis_topom::Refusal;
 
 use super::call::Call;
 use super::{App, Reply, done};
+use crate::base::failure::{Failure, Kind};
 use crate::watchers::pollers::monitored;
 use crate::watchers::sentinels;
 use codis_runtime::peer::Peer;
@@ -41,7 +42,15 @@ async fn del(call: Call) -> Reply {
                     records recover";
         warnings.push(text.to_owned());
     }
-    sentinels::remove(&call.context, call.audit(), addr, force).await?;
+    let removed = sentinels::remove(&call.context, call.audit(), addr.clone(), force).await;
+    let stays = call
+        .context
+        .state
+        .cluster()
+        .sentinel()
+        .servers
+        .contains(&addr);
+    removed.map_err(|failure| failure.or_kind(Kind::undone_if(stays)))?;
     Ok(super::warned(warnings))
 }
 
@@ -51,23 +60,18 @@ async fn resync_all(call: Call) -> Reply {
 
 async fn info(call: Call) -> Reply {
     let mut peer = connect(&call).await?;
-    let fields = peer
-        .info()
-        .await
-        .map_err(|error| ApiError::new(error.to_string()))?;
+    let fields = peer.info().await.map_err(Failure::of)?;
     Ok(json(&fields))
 }
 
 async fn watched(call: Call) -> Reply {
     let mut peer = connect(&call).await?;
     let found = monitored(&mut peer, &call.context.settings.product_name).await;
-    Ok(json(
-        &found.map_err(|error| ApiError::new(error.to_string()))?,
-    ))
+    Ok(json(&found.map_err(Failure::of)?))
 }
 
 /// Connects to one of the product's sentinels. Any other address is refused.
-async fn connect(call: &Call) -> Result<Peer, ApiError> {
+async fn connect(call: &Call) -> Result<Peer, Failure> {
     let addr = call.text("addr")?;
     if !call
         .context
@@ -81,5 +85,5 @@ async fn connect(call: &Call) -> Result<Peer, ApiError> {
         return Err(Refusal::SentinelMissing(addr.to_owned()).into());
     }
     let connected = Peer::connect_as(addr, &call.context.settings.sentinel_login(), INFO_MAX).await;
-    connected.map_err(|error| ApiError::new(error.to_string()))
+    connected.map_err(Failure::of)
 }

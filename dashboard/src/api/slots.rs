@@ -54,6 +54,6 @@ async fn change(
         .edit(call.audit(), move |cluster| decide(cluster, &slots));
     let revision = stored.await?.revision;
     slot_copies::spread_libraries(context, &before);
-    groups::settled_within(context, &ids, revision, call.patience).await?;
-    Ok(super::warned(warnings))
+    let settled = groups::settled_within(context, &ids, revision, call.patience).await;
+    super::done_with(settled, warnings)
 }

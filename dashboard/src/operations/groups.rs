@@ -9,15 +9,19 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::stamp::UNWITNESSED;
 use codis_runtime::host;
+use codis_runtime::http::change::WAIT_SECONDS_MAX;
+use codis_topom::admission::Finding;
 use codis_topom::{Cluster, Refusal, edit, identities};
 
-use crate::base::failure::Failure;
+use crate::base::failure::{Failure, Kind};
 use crate::term::context::Context;
-use crate::term::state::{Audit, Behind};
+use crate::term::state::{Audit, Behind, State};
 
 /// How long an API call waits for proxies that may serve clients. An operator's call ends within a
 /// second, whatever hangs.
 pub const WAIT_MAX: Duration = codis_topom::dashboard::PUSH_MAX;
+/// How long a resync continues after its answer. That outlasts the wait of its caller.
+const LATE_MAX: Duration = Duration::from_secs(2 * WAIT_SECONDS_MAX);
 
 /// A server and where it goes.
 #[derive(Clone, Debug)]
@@ -60,14 +64,15 @@ pub async fn add_server(
             "server-[{addr}] has the disk of server-[{owner}]: remove that one first (group/del)"
         )));
     }
-    let warnings = probe.judge(&addr, group, force).map_err(Failure::new)?;
+    let judged = probe.judge(&addr, group, force);
+    let warnings = judged.map_err(|why| kind_of_refusal(&probe.findings).failure(why))?;
     for warning in &warnings {
         tracing::warn!(who = %audit.who, group, force, "{warning}");
     }
     if probe
         .findings
         .iter()
-        .any(|it| matches!(it, codis_topom::admission::Finding::Owned { .. }))
+        .any(|it| matches!(it, Finding::Owned { .. }))
     {
         crate::peers::spare_marks::release(context, &addr, true).await?;
     }
@@ -84,41 +89,63 @@ pub async fn add_server(
     Ok(warnings)
 }
 
+/// Returns the kind of failure for a server that these findings rule out.
+pub(crate) fn kind_of_refusal(findings: &[Finding]) -> Kind {
+    let is_temporary = |finding: &Finding| matches!(finding, Finding::ProductsUnknown { .. });
+    match findings.iter().any(is_temporary) {
+        true => Kind::Other,
+        false => Kind::Unfit,
+    }
+}
+
 /// Sends every proxy the slots of a group again, then clears its mark.
 pub async fn resync(context: &Context, audit: Audit, group: u32) -> Result<(), Failure> {
-    resync_within(context, audit, group, WAIT_MAX).await
+    resync_within(context, audit, vec![group], WAIT_MAX).await
+}
+
+/// Like [`resync`], for all groups at once.
+pub async fn resync_all(context: &Context, audit: Audit) -> Result<(), Failure> {
+    let groups = context
+        .state
+        .cluster()
+        .groups()
+        .map(|group| group.id)
+        .collect();
+    resync_within(context, audit, groups, WAIT_MAX).await
 }
 
 /// Like [`resync`], with a time limit for the proxies.
 pub(crate) async fn resync_within(
     context: &Context,
     audit: Audit,
-    group: u32,
+    groups: Vec<u32>,
     limit: Duration,
 ) -> Result<(), Failure> {
-    let view = context.state.view();
-    view.cluster.group(group)?;
-    let slots = view.cluster.slot_ids(group);
-    context.state.refill(slots.clone()).await?;
-    settled_within(context, &slots, view.revision, limit).await?;
-    context
-        .state
-        .edit(audit, move |cluster| edit::mark_synced(cluster, group))
-        .await?;
-    Ok(())
+    let (state, view) = (context.state.clone(), context.state.view());
+    let mut slots = Vec::new();
+    for group in &groups {
+        view.cluster.group(*group)?;
+        slots.extend(view.cluster.slot_ids(*group));
+    }
+    state.refill(slots.clone()).await?;
+    let Err(late) = settled_within(context, &slots, view.revision, limit).await else {
+        return mark_synced(&state, audit, groups).await;
+    };
+    // The caller may wait longer, and only a resync clears the mark of a group that has drifted.
+    context.lease.spawn(async move {
+        let behind = state.try_push(slots, view.revision, LATE_MAX).await;
+        if behind.is_ok_and(|all| !all.iter().any(|proxy| proxy.peer.blocks()))
+            && let Err(error) = mark_synced(&state, audit, groups).await
+        {
+            tracing::warn!(%error, "group not marked as in sync");
+        }
+    });
+    Err(late)
 }
 
-/// Like [`resync`], for all groups at once.
-pub async fn resync_all(context: &Context, audit: Audit) -> Result<(), Failure> {
-    let view = context.state.view();
-    let groups: Vec<u32> = view.cluster.groups().map(|group| group.id).collect();
-    let slots = groups.iter().flat_map(|id| view.cluster.slot_ids(*id));
-    let slots: Vec<u16> = slots.collect();
-    context.state.refill(slots.clone()).await?;
-    settled(context, &slots, view.revision).await?;
+async fn mark_synced(state: &State, audit: Audit, groups: Vec<u32>) -> Result<(), Failure> {
     for group in groups {
-        context
-            .state
+        state
             .edit(audit.clone(), move |cluster| {
                 edit::mark_synced(cluster, group)
             })
@@ -145,14 +172,18 @@ pub async fn settled_within(
     revision: u64,
     limit: Duration,
 ) -> Result<(), Failure> {
-    let behind = context.state.push(slots.to_vec(), revision, limit).await;
+    let behind = context
+        .state
+        .try_push(slots.to_vec(), revision, limit)
+        .await?;
     match behind.iter().find(|behind| behind.peer.blocks()) {
         None => Ok(()),
-        Some(Behind { token, .. }) if !context.lease.is_witnessed() => Err(Failure::new(format!(
-            "proxy-[{token}] resync slots failed: {UNWITNESSED}"
-        ))),
+        Some(Behind { token, .. }) if !context.lease.is_witnessed() => Err(Kind::ProxiesBehind
+            .failure(format!(
+                "proxy-[{token}] resync slots failed: {UNWITNESSED}"
+            ))),
         Some(Behind { token, .. }) => {
-            Err(Failure::new(format!("proxy-[{token}] resync slots failed")))
+            Err(Kind::ProxiesBehind.failure(format!("proxy-[{token}] resync slots failed")))
         }
     }
 }

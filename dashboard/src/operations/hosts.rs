@@ -16,7 +16,7 @@ use codis_topom::{Cluster, Refusal};
 use futures_util::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 
-use crate::base::failure::Failure;
+use crate::base::failure::{Failure, Kind};
 use crate::operations::{groups, promote};
 use crate::peers::identities::setting;
 use crate::peers::servers;
@@ -140,7 +140,7 @@ pub async fn drain(
             return Ok(remaining);
         }
         if Instant::now() >= deadline {
-            return Err(Failure::new(format!(
+            return Err(Kind::Partial.failure(format!(
                 "do not stop {host} yet: {}. The drain continues; see codis-admin status, and \
                  repeat this command",
                 remaining.join("; ")
@@ -188,23 +188,44 @@ pub async fn switch(
     audit: &Audit,
     moves: Vec<Switchover>,
 ) -> Result<(), Failure> {
-    let switch = |it: Switchover| async move {
-        let whom = (it.group, it.to.clone());
+    let switch = |Switchover { group, to, .. }: Switchover| async move {
+        let whom = (group, to.clone());
         let mut outcome = promote::promote(context, audit.clone(), whom, Silent::MayLive).await;
-        let view = context.state.view();
-        let is_promoted =
-            view.cluster.master(it.group) == it.to && !view.cluster.is_promoting(it.group);
-        if outcome.is_err() && is_promoted {
-            // A promotion waits less than a second, which can be too short for a busy proxy.
-            let slots = view.cluster.slot_ids(it.group);
+        if outcome
+            .as_ref()
+            .is_err_and(|late| late.kind() == Kind::ProxiesBehind)
+        {
+            // The route returns its switchovers only if it succeeds, so its caller cannot wait.
+            let view = context.state.view();
+            let slots = view.cluster.slot_ids(group);
             outcome = groups::settled_within(context, &slots, view.revision, CONFIRM_MAX).await;
         }
-        outcome.map_err(|error| Failure::new(format!("cannot promote {}: {error}", it.to)))
+        outcome.map_err(|error| {
+            error
+                .kind()
+                .failure(format!("cannot promote {to}: {error}"))
+        })
     };
-    let switched = stream::iter(moves)
+    let switched = stream::iter(moves.clone())
         .map(switch)
         .buffer_unordered(SWITCHOVERS_AT_ONCE);
-    switched.collect::<Vec<_>>().await.into_iter().collect()
+    let outcomes: Vec<_> = switched.collect().await;
+    let Some(failure) = outcomes.into_iter().find_map(Result::err) else {
+        return Ok(());
+    };
+    let cluster = context.state.cluster();
+    let made = moves
+        .iter()
+        .filter(|one| cluster.master(one.group) == one.to);
+    let made =
+        Vec::from_iter(made.map(|one| format!("{} was promoted in group {}", one.to, one.group)));
+    // The traces of the request do not tell its switchovers apart.
+    let kind = match made.len() {
+        0 => failure.kind(),
+        count if count == moves.len() => Kind::Partial,
+        _ => Kind::Unanswered,
+    };
+    Err(kind.failure(failure.to_string()).with_warnings(made))
 }
 
 /// Moves the masters off drained hosts until the term ends.

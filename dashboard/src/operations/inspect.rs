@@ -12,7 +12,7 @@ use codis_runtime::http::ClientError;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use crate::base::failure::Failure;
+use crate::base::failure::{Failure, Kind};
 use crate::term::context::Context;
 
 /// The time over which the load of clients is measured.
@@ -111,7 +111,7 @@ pub async fn kill(context: &Context, filter: &ClientFilter) -> Result<Vec<Client
     let closed: Vec<ClientInfo> = answers.into_iter().flat_map(|it| it.1).collect();
     let has_all = !filter.ids.is_empty() && closed.len() == filter.ids.len();
     match (closed.len(), missing.first_key_value()) {
-        (count, Some((proxy, why))) if !has_all => Err(Failure::new(format!(
+        (count, Some((proxy, why))) if !has_all => Err(Kind::Unanswered.failure(format!(
             "closed {count} connections, but others may match at proxy {proxy}: {why}"
         ))),
         (0, _) => Err(Failure::new(

@@ -20,7 +20,7 @@ use codis_topom::promote::Promotion;
 use codis_topom::{Cluster, Refusal, adopt};
 use tokio::time::Instant;
 
-use crate::base::failure::Failure;
+use crate::base::failure::{Failure, Kind};
 use crate::peers::withheld;
 use crate::term::context::Context;
 use crate::term::state::Audit;
@@ -50,27 +50,40 @@ pub async fn promote(
     let work = lease.spawn(async move {
         let may_record = silent == Silent::IsDead && is_withheld(&context, group, &candidate);
         let outcome = if may_record && is_master(&context, &candidate).await {
-            record(&context, audit, group, candidate).await
+            record(&context, audit, group, candidate.clone()).await
         } else if through_sentinels {
             through(&context, &audit, group, &candidate, silent).await
         } else {
-            alone(&context, &audit, (group, candidate), silent).await
+            alone(&context, &audit, (group, candidate.clone()), silent).await
         };
         if outcome.is_ok() {
             let deadline = (begun + SETTLED_MAX).max(Instant::now() + SETTLE_MIN);
             pollers::settle(&context, group, deadline).await;
         }
+        let kind = kind_of_failure(&cluster, &context.state.cluster(), group, &candidate);
         drop(guard);
-        outcome
+        outcome.map_err(|failure| failure.or_kind(kind))
     });
     let cut_short = || {
-        Err(Failure::new(
-            "the promotion was interrupted: check the group before you repeat it",
-        ))
+        Err(Kind::Unanswered
+            .failure("the promotion was interrupted: check the group before you repeat it"))
     };
     work.await
         .unwrap_or_else(|_| Some(cut_short()))
         .unwrap_or_else(cut_short)
+}
+
+/// Judges a failed promotion by the records before and after it.
+fn kind_of_failure(before: &Cluster, after: &Cluster, group: u32, candidate: &str) -> Kind {
+    let is_promoted =
+        |cluster: &Cluster| cluster.master(group) == candidate && !cluster.is_promoting(group);
+    if after.is_promoting(group) {
+        Kind::Other
+    } else if is_promoted(after) && !is_promoted(before) {
+        Kind::ProxiesBehind
+    } else {
+        Kind::Undone
+    }
 }
 
 /// Returns true if no majority of the sentinels serves the candidate's group.

@@ -22,7 +22,7 @@ use redis::{Value, cmd};
 use tokio::time::Instant;
 
 use self::left::left_over;
-use crate::base::failure::Failure;
+use crate::base::failure::{Failure, Kind};
 use crate::peers::identities::setting;
 use crate::peers::{orders, servers};
 use crate::term::context::Context;
@@ -302,7 +302,7 @@ async fn apply_all(
     for warning in applied.into_iter().flat_map(|it| it.0) {
         match warning {
             Unapplied::Later(text) => warnings.push(text),
-            Unapplied::Refused(text) => return Err(Failure::new(text)),
+            Unapplied::Refused(text) => return Err(Kind::Partial.failure(text)),
         }
     }
     let differences = context.polls.setting_differences().into_iter();
@@ -313,7 +313,7 @@ async fn apply_all(
         let (server, name) = (it.server, it.name);
         if it.actual.is_some() {
             let why = it.obstacle;
-            return Err(Failure::new(format!(
+            return Err(Kind::Partial.failure(format!(
                 "the product has {name} {}, but {server} has not accepted it: {why}; set another \
                  value, or remove it with codis-admin server unset",
                 it.wanted

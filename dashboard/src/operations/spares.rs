@@ -12,7 +12,7 @@ use codis_topom::edit;
 use redis::{Value, cmd};
 use tokio::time::{Instant, sleep};
 
-use crate::base::failure::Failure;
+use crate::base::failure::{Failure, Kind};
 use crate::operations::groups;
 use crate::peers::identities::{self, setting};
 use crate::peers::{orders, spare_marks};
@@ -36,7 +36,8 @@ pub(crate) async fn add(
 ) -> Result<Vec<String>, Failure> {
     let cluster = context.state.cluster();
     edit::add_spare(&cluster, addr)?;
-    let refuse = |why: &str| Failure::new(format!("server-[{addr}] can't be added: {why}"));
+    let text = |why: &str| format!("server-[{addr}] can't be added: {why}");
+    let refuse = |why: &str| Kind::Unfit.failure(text(why));
     let (probe, id) = groups::probe(context, 0, addr).await?;
     // The role and the keys are checked below.
     let is_fatal = |it: &&Finding| match it {
@@ -45,7 +46,7 @@ pub(crate) async fn add(
         _ => it.weight() > Weight::Warn,
     };
     if let Some(finding) = probe.findings.iter().find(is_fatal) {
-        return Err(refuse(&finding.text(0)));
+        return Err(groups::kind_of_refusal(&probe.findings).failure(text(&finding.text(0))));
     }
     let mut peer = connect(context, addr).await?;
     let server = read(&context.polls, &peer.full_info().await?);
@@ -64,7 +65,12 @@ pub(crate) async fn add(
         _ if server.is_blank() => release(context, addr, id).await?,
         None => return Err(refuse(NOT_BLANK)),
         Some(retired) => {
-            check_emptying(context, addr, retired, force).map_err(|why| refuse(&why))?;
+            check_emptying(context, addr, retired).map_err(|why| Failure::new(text(&why)))?;
+            if !force {
+                let group = retired.group;
+                let why = format!("it has its copy of group-[{group}]; --force deletes those keys");
+                return Err(refuse(&why));
+            }
             empty(context, &audit, addr).await?;
         }
     }
@@ -86,12 +92,7 @@ pub(crate) async fn add(
 const NOT_BLANK: &str = "it has keys, a master or replicas. If nothing needs it, run REPLICAOF NO \
                          ONE and FLUSHALL there";
 
-fn check_emptying(
-    context: &Context,
-    addr: &str,
-    retired: &Retired,
-    force: bool,
-) -> Result<(), String> {
+fn check_emptying(context: &Context, addr: &str, retired: &Retired) -> Result<(), String> {
     let (cluster, group) = (context.state.cluster(), retired.group);
     let checked = survey(context, &cluster, |it| it.check_emptying(addr, retired));
     checked.map_err(|why| {
@@ -99,9 +100,7 @@ fn check_emptying(
             "it may have the last copy of group-[{group}], because {why}; try again when \
              codis-admin status shows that group as well"
         )
-    })?;
-    let text = || format!("it has its copy of group-[{group}]; --force deletes those keys");
-    force.then_some(()).ok_or_else(text)
+    })
 }
 
 async fn connect(context: &Context, addr: &str) -> Result<Peer, Error> {

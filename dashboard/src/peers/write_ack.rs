@@ -12,12 +12,14 @@ use codis_core::write_ack::WriteAck;
 use codis_runtime::beat;
 use codis_runtime::peer::{Error, Peer};
 use codis_topom::Cluster;
+use codis_topom::Refusal;
+use codis_topom::dashboard::EditError;
 use codis_topom::write_ack::{Observed, set_sync, unsupported};
 use futures_util::future::join_all;
 
-use crate::base::failure::Failure;
+use crate::base::failure::{Failure, Kind};
 use crate::term::context::Context;
-use crate::term::state::Audit;
+use crate::term::state::{self, Audit};
 
 /// The pause between two checks of the polls.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -55,8 +57,15 @@ pub async fn store(
 ) -> Result<(), Failure> {
     let shared = context.clone();
     let decide = move |cluster: &Cluster| observe(&shared, cluster, |seen| seen.store(mode));
-    context.state.edit(audit, decide).await?;
-    Ok(())
+    let is_unfit = observe(&context, &context.state.cluster(), |seen| {
+        seen.excludes_sets()
+    });
+    match context.state.edit(audit, decide).await {
+        Err(state::Error::Edit(EditError::Refused(
+            refusal @ Refusal::WriteAck(WriteAck::Sync, _),
+        ))) if is_unfit => Err(Kind::Unfit.failure(refusal.to_string())),
+        stored => Ok(stored.map(drop)?),
+    }
 }
 
 /// Turns the sets on and off, and sends the mode to proxies that report another one.

@@ -38,6 +38,7 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{Notify, watch};
 
 use crate::base::counters::Counters;
+use crate::base::failure::Traces;
 use crate::term::state::Audit;
 pub use codis_core::audit::Origin;
 pub use entry::{Changed, Entry, Kind, Ordered, Outcome};
@@ -64,8 +65,8 @@ struct Inner {
     wake: Notify,
     /// Whether the acts of earlier leaders have been read.
     read: watch::Sender<bool>,
-    /// Requests in progress, with the number of changes recorded for each.
-    calls: Mutex<BTreeMap<(Origin, String), usize>>,
+    /// Requests in progress, with what each has done.
+    calls: Mutex<BTreeMap<(Origin, String), Traces>>,
     repeats: Mutex<order::Repeats>,
     file: Option<file::Writer>,
     entries: Counter,
@@ -142,10 +143,10 @@ impl AuditLog {
         took: Duration,
         failure: Option<&str>,
     ) {
-        let key = (audit.who.clone(), audit.what.clone());
-        if let Some(count) = held(&self.inner.calls).get_mut(&key) {
-            *count += 1;
-        }
+        self.trace(audit, |traces| match failure {
+            None => traces.has_stored = true,
+            Some(_) => traces.may_have_stored = true,
+        });
         self.record(Entry {
             kind: Kind::Change,
             records,
@@ -197,10 +198,18 @@ impl AuditLog {
             || held(&self.inner.repeats).is_news(Instant::now(), key, &outcome)
     }
 
+    /// Updates the traces of a request, if that is in progress.
+    fn trace(&self, audit: &Audit, update: impl FnOnce(&mut Traces)) {
+        let key = (audit.who.clone(), audit.what.clone());
+        if let Some(traces) = held(&self.inner.calls).get_mut(&key) {
+            update(traces);
+        }
+    }
+
     /// Tracks a request until [`Call::end`].
     pub fn begin(&self, audit: Audit) -> Call {
         let key = (audit.who.clone(), audit.what.clone());
-        held(&self.inner.calls).insert(key, 0);
+        held(&self.inner.calls).insert(key, Traces::default());
         Call {
             log: self.clone(),
             audit,
@@ -228,13 +237,22 @@ pub struct Call {
 }
 
 impl Call {
+    /// Returns what the request has done so far.
+    pub(crate) fn traces(&self) -> Traces {
+        let mut found = Traces::default();
+        self.log.trace(&self.audit, |traces| found = *traces);
+        found
+    }
+
     /// Records the end of the request; `cause` is its error, if any. An error counts as a refusal
     /// if no change was recorded before it, and as a failure otherwise.
     pub fn end(mut self, cause: Option<String>) {
-        let changes = self.taken();
+        let traces = self.taken();
         self.write(match cause {
             None => Outcome::Done,
-            Some(cause) if changes == 0 => Outcome::Refused(cause),
+            Some(cause) if !(traces.has_stored || traces.may_have_stored) => {
+                Outcome::Refused(cause)
+            }
             Some(cause) => Outcome::Failed(cause),
         });
     }
@@ -251,8 +269,8 @@ impl Call {
         self.log.record(entry);
     }
 
-    /// Stops counting the request's changes, and returns their number.
-    fn taken(&self) -> usize {
+    /// Stops tracking the request, and returns its traces.
+    fn taken(&self) -> Traces {
         let key = (self.audit.who.clone(), self.audit.what.clone());
         held(&self.log.inner.calls).remove(&key).unwrap_or_default()
     }

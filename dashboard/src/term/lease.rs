@@ -177,7 +177,7 @@ impl Lease {
         self.inner.over.cancelled().await;
     }
 
-    fn is_denied(&self) -> bool {
+    pub(crate) fn is_denied(&self) -> bool {
         self.inner.denied.load(Ordering::Acquire)
     }
 

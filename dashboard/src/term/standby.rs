@@ -20,14 +20,14 @@ use codis_core::records::Term;
 use codis_core::write_ack::WriteAck;
 use codis_runtime::build;
 use codis_runtime::http::forward::{ForwardError, Forwarder, Hop};
-use codis_runtime::http::{self, ApiError, json};
+use codis_runtime::http::{self, json};
 use codis_topom::{Cluster, form};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::base::config::Settings;
 use crate::base::counters::{Forwarded, Forwards};
-use crate::base::failure::Failure;
+use crate::base::failure::{Failure, Kind};
 use crate::base::store::Store;
 use crate::term::polls::unixtime;
 use proof::Proof;
@@ -209,14 +209,14 @@ impl Standby {
         let leader = self.known.borrow().leader.clone();
         let Some(leader) = leader else {
             let own = self.own(request.method(), request.uri().path());
-            return own.unwrap_or_else(|| ApiError::new(self.nobody()).into_response());
+            return own.unwrap_or_else(|| Kind::NoLeader.failure(self.nobody()).into_response());
         };
         if request.headers().contains_key(FORWARDED) {
             let text = format!(
                 "topom is not online: another dashboard forwarded the call here, but the leader is \
                  {leader}; try again"
             );
-            return ApiError::new(text).into_response();
+            return Kind::NoLeader.failure(text).into_response();
         }
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         let begun = Instant::now();
@@ -261,7 +261,7 @@ impl Standby {
                     "the dashboard at {leader} lost the leadership before it answered: the call \
                      may or may not have been carried out; check before you repeat it"
                 );
-                return (ApiError::new(text).into_response(), Forwarded::Unknown);
+                return (Kind::Deposed.failure(text).into_response(), Forwarded::Unknown);
             }
             () = tokio::time::sleep(CALL_MAX) => {
                 let text = format!(
@@ -269,7 +269,7 @@ impl Standby {
                      have been carried out; check before you repeat it",
                     CALL_MAX.as_secs()
                 );
-                return (ApiError::new(text).into_response(), Forwarded::Unknown);
+                return (Kind::Unanswered.failure(text).into_response(), Forwarded::Unknown);
             }
         };
         match answered {
@@ -290,7 +290,7 @@ impl Standby {
         let (view, xauth) = view(method, path)?;
         let known = codis_core::xauth::dashboard(&self.model.product_name);
         if xauth.is_some_and(|xauth| xauth != known) {
-            return Some(ApiError::from(Failure::wrong_xauth()).into_response());
+            return Some(Failure::wrong_xauth().into_response());
         }
         let records = self.lock().clone()?;
         let cluster = &records.cluster;
@@ -423,21 +423,21 @@ fn hop() -> Hop {
     }
 }
 
-fn silent(leader: &str) -> ApiError {
-    ApiError::new(format!(
+fn silent(leader: &str) -> Failure {
+    Failure::new(format!(
         "topom is not online: the leader at {leader} does not answer, and this standby cannot read \
          the records; a standby takes over when the leader's lease expires"
     ))
 }
 
-fn unreached(error: &ForwardError, leader: &str) -> ApiError {
+fn unreached(error: &ForwardError, leader: &str) -> Failure {
     if error.is_unsent() {
-        return ApiError::new(format!(
+        return Kind::NoLeader.failure(format!(
             "topom is not online: cannot reach the leader at {leader} ({error}), nothing was \
              changed; try again when its lease has expired and a standby has taken over"
         ));
     }
-    ApiError::new(format!(
+    Kind::Unanswered.failure(format!(
         "lost the connection to the leader at {leader} before it answered ({error}): the call may \
          or may not have been carried out; check before you repeat it"
     ))

@@ -17,7 +17,7 @@ use codis_topom::inquiry::Silent;
 use codis_topom::pins::PinChange;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::base::failure::Failure;
+use crate::base::failure::{Failure, Kind};
 
 pub use codis_topom::dashboard::{Audit, Behind, View};
 
@@ -37,7 +37,11 @@ pub enum Error {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self::new(error.to_string())
+        match error {
+            Error::Edit(EditError::Refused(refusal)) => refusal.into(),
+            Error::Edit(EditError::Store(text)) => Self::new(text),
+            Error::Closed => Kind::Deposed.failure(error.to_string()),
+        }
     }
 }
 
@@ -156,15 +160,26 @@ impl State {
     /// Waits at most `limit` until every proxy that may serve clients holds these slots as of
     /// `revision`. Returns the proxies that are behind.
     pub async fn push(&self, slots: Vec<u16>, revision: u64, limit: Duration) -> Vec<Behind> {
+        self.try_push(slots, revision, limit)
+            .await
+            .unwrap_or_default()
+    }
+
+    /// Like [`Self::push`], but fails if the dashboard stops.
+    pub(crate) async fn try_push(
+        &self,
+        slots: Vec<u16>,
+        revision: u64,
+        limit: Duration,
+    ) -> Result<Vec<Behind>, Error> {
         let push = Push {
             slots,
             revision,
             limit,
         };
         match self.ask(Request::Push(push)).await {
-            Some(Reply::Pushed(behind)) => behind,
-            // The dashboard stops, and the call is answered by that.
-            Some(Reply::Edited(_) | Reply::Done(_)) | None => Vec::new(),
+            Some(Reply::Pushed(behind)) => Ok(behind),
+            Some(Reply::Edited(_) | Reply::Done(_)) | None => Err(Error::Closed),
         }
     }
 

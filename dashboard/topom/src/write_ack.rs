@@ -78,6 +78,11 @@ impl Observed<'_> {
         Ok(vec![Change::PutFence(Fence { write_ack, ..fence })])
     }
 
+    /// Returns true if `"sync"` is impossible even once all peers answer.
+    pub fn excludes_sets(&self) -> bool {
+        !(self.has_leases && self.cluster.has_sentinels() && self.unsupported().is_empty())
+    }
+
     /// Returns true unless the records and all proxies have the mode. The sentinels do not count.
     pub fn is_changing(&self) -> bool {
         let mode = self.mode();

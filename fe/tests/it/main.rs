@@ -11,6 +11,7 @@ mod inspect;
 mod lists;
 mod login;
 mod migration;
+mod outcomes;
 mod page;
 mod still;
 mod users;

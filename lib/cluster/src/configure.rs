@@ -21,8 +21,6 @@ pub const AGREE_MAX: Duration = Duration::from_secs(60);
 /// How long a change may be refused: a machine that has just started all of this is busy, and a
 /// proxy or a server may be too late to be counted on.
 const CHANGE_MAX: Duration = Duration::from_secs(45);
-/// What a change that is asked for again is refused with when the first one was carried out.
-const DONE: &str = "already exist";
 /// The databases that a new product pins.
 const PINNED: &str = "1-15";
 /// How long a sync action may take.
@@ -40,7 +38,7 @@ pub async fn run(cluster: &Cluster, progress: &Progress) -> anyhow::Result<()> {
     follow_masters(control, &stats, layout).await?;
     progress.step("bringing proxies online");
     for proxy in layout.proxies() {
-        let done = insist(async || control.online_proxy(&proxy.admin).await).await;
+        let done = resend(control, async || control.online_proxy(&proxy.admin).await).await;
         done.with_context(|| format!("bring {} online", proxy.name()))?;
     }
     progress.step("assigning slots");
@@ -48,7 +46,8 @@ pub async fn run(cluster: &Cluster, progress: &Progress) -> anyhow::Result<()> {
     let is_new = stats.slots.iter().all(|slot| slot.group_id == 0);
     if is_new && cluster.planner().settings().pins_databases {
         progress.step("pinning databases");
-        let done = insist(async || control.pin(PINNED).await).await;
+        let is_stored = |stats: &Stats| stats.pins.slot(1).is_some();
+        let done = ensure(control, is_stored, async || control.pin(PINNED).await).await;
         done.context("pin databases")?;
     }
     progress.step("registering sentinels");
@@ -88,19 +87,35 @@ pub async fn run_with_new_sentinels(cluster: &Cluster, progress: &Progress) -> a
     Ok(())
 }
 
-/// Makes a change, again while it is refused: as an operator would who reads why.
-async fn insist(change: impl AsyncFn() -> Result<(), ClientError>) -> Result<(), ClientError> {
+/// Makes a change. After an error it reads the records, and repeats the change unless they have it.
+async fn ensure(
+    control: &Control,
+    is_stored: impl Fn(&Stats) -> bool,
+    change: impl AsyncFn() -> Result<(), ClientError>,
+) -> Result<(), ClientError> {
     let deadline = Instant::now() + CHANGE_MAX;
-    let mut again = false;
-    loop {
-        match change().await {
-            Err(error) if again && error.to_string().contains(DONE) => return Ok(()),
-            Err(_) if Instant::now() < deadline => {}
-            done => return done,
-        }
-        again = true;
+    while let Err(error) = change().await {
         tokio::time::sleep(Duration::from_millis(100)).await;
+        if is_stored(&read(control).await?) {
+            break;
+        } else if Instant::now() >= deadline {
+            return Err(error);
+        }
     }
+    Ok(())
+}
+
+/// Like [`ensure`], for a call that only sends the records to the peers again.
+async fn resend(
+    control: &Control,
+    call: impl AsyncFn() -> Result<(), ClientError>,
+) -> Result<(), ClientError> {
+    ensure(control, |_| false, call).await
+}
+
+fn listed<'a>(stats: &'a Stats, addr: &Addr) -> Option<&'a model::GroupServer> {
+    let mut servers = stats.group.models.iter().flat_map(|group| &group.servers);
+    servers.find(|server| server.addr == addr.to_string())
 }
 
 /// The dashboard's records, from the first answer.
@@ -120,7 +135,7 @@ pub async fn add_group(control: &Control, group: &Group) -> anyhow::Result<()> {
     let stats = read(control).await.context("read the dashboard")?;
     create_group(control, &stats, group).await?;
     follow(control, &stats, group).await?;
-    let done = insist(async || control.resync_sentinels().await).await;
+    let done = resend(control, async || control.resync_sentinels().await).await;
     done.context("resync sentinels")
 }
 
@@ -131,13 +146,21 @@ fn record(stats: &Stats, id: u32) -> Option<&model::Group> {
 async fn create_group(control: &Control, stats: &Stats, group: &Group) -> anyhow::Result<()> {
     let known = record(stats, group.id);
     if known.is_none() {
-        let done = insist(async || control.create_group(group.id).await).await;
+        let is_stored = |stats: &Stats| record(stats, group.id).is_some();
+        let done = ensure(control, is_stored, async || {
+            control.create_group(group.id).await
+        })
+        .await;
         done.with_context(|| format!("create group {}", group.id))?;
     }
     for server in &group.servers {
         let text = server.to_string();
         if !known.is_some_and(|known| known.servers.iter().any(|s| s.addr == text)) {
-            let done = insist(async || control.add_server(group.id, server).await).await;
+            let is_stored = |stats: &Stats| listed(stats, server).is_some();
+            let done = ensure(control, is_stored, async || {
+                control.add_server(group.id, server).await
+            })
+            .await;
             done.with_context(|| format!("add {server} to group {}", group.id))?;
         }
     }
@@ -159,7 +182,13 @@ async fn follow(control: &Control, stats: &Stats, group: &Group) -> anyhow::Resu
         return Ok(());
     }
     for replica in &group.servers[known.max(1)..] {
-        let done = insist(async || control.sync_server(replica).await).await;
+        let is_stored = |stats: &Stats| {
+            listed(stats, replica).is_some_and(|server| server.action != Default::default())
+        };
+        let done = ensure(control, is_stored, async || {
+            control.sync_server(replica).await
+        })
+        .await;
         done.with_context(|| format!("make {replica} follow"))?;
         wait_following(replica, &group.servers[0]).await?;
     }
@@ -208,10 +237,14 @@ async fn assign_slots(control: &Control, stats: &Stats, layout: &Layout) -> anyh
         }));
     }
     if !wanted.is_empty() {
-        let done = insist(async || control.assign_slots(&wanted).await).await;
+        let is_stored = |stats: &Stats| wanted.iter().all(|slot| stats.slots.contains(slot));
+        let done = ensure(control, is_stored, async || {
+            control.assign_slots(&wanted).await
+        })
+        .await;
         done.context("assign slots")?;
     }
-    let done = insist(async || control.resync_groups().await).await;
+    let done = resend(control, async || control.resync_groups().await).await;
     done.context("resync groups")
 }
 
@@ -221,14 +254,18 @@ async fn register_sentinels(cluster: &Cluster, stats: &Stats) -> anyhow::Result<
         let text = sentinel.addr.to_string();
         if !stats.sentinels.model.servers.contains(&text) {
             let add = async || cluster.control().add_sentinel(&sentinel.addr).await;
-            let done = insist(add).await;
+            let is_stored = |stats: &Stats| stats.sentinels.model.servers.contains(&text);
+            let done = ensure(cluster.control(), is_stored, add).await;
             done.with_context(|| format!("add {}", sentinel.name()))?;
             changed = true;
         }
         changed |= !watches_as_wanted(cluster, &sentinel.addr).await;
     }
     if changed {
-        let done = insist(async || cluster.control().resync_sentinels().await).await;
+        let done = resend(cluster.control(), async || {
+            cluster.control().resync_sentinels().await
+        })
+        .await;
         done.context("resync sentinels")?;
     }
     Ok(())

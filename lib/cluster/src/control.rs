@@ -10,6 +10,7 @@ use codis_core::audit::Origin;
 use codis_core::model::{self, SlotMapping};
 use codis_core::records::Term;
 use codis_core::xauth;
+use codis_runtime::http::change::{Code, has_no_leader};
 use codis_runtime::http::{Client, ClientError};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -140,9 +141,7 @@ impl Control {
     /// `slots-assign`.
     pub async fn assign_slots(&self, slots: &[SlotMapping]) -> Answer<()> {
         let path = format!("/api/topom/slots/assign/{}", self.xauth);
-        let put = async |addr: &str| self.http.put_json(addr, &path, slots).await;
-        let done: Answer<serde_json::Value> = self.first(put).await;
-        done.map(drop)
+        self.change(&path, Some(&serde_json::json!(slots))).await
     }
 
     /// `slot-action --create-range`.
@@ -215,9 +214,19 @@ impl Control {
     }
 
     async fn put(&self, path: &str) -> Answer<()> {
-        let put = async |addr: &str| self.http.put(addr, path).await;
-        let done: Answer<serde_json::Value> = self.first(put).await;
-        done.map(drop)
+        self.change(path, None).await
+    }
+
+    /// Sends a change to the first dashboard that has a leader, and waits for the proxies.
+    async fn change(&self, path: &str, body: Option<&serde_json::Value>) -> Answer<()> {
+        let send = async |addr: &str| {
+            let change = self.http.change(addr, &self.xauth, path, body).await;
+            match change.code {
+                Some(Code::NoLeader) => change.answer.map(Ok),
+                _ => Ok(change.answer),
+            }
+        };
+        self.first(send).await?.map(drop)
     }
 
     /// Calls one dashboard after the other until one is able to answer, and returns that one's
@@ -226,16 +235,10 @@ impl Control {
         let mut answer = Err(ClientError::Url("no dashboard".to_owned()));
         for addr in &self.dashboards {
             answer = call(addr).await;
-            if !answer.as_ref().is_err_and(is_unable) {
+            if !answer.as_ref().is_err_and(has_no_leader) {
                 break;
             }
         }
         answer
     }
-}
-
-/// Whether the call surely changed nothing, because no dashboard accepted it.
-fn is_unable(error: &ClientError) -> bool {
-    let idle = |text: &str| text.starts_with("topom is not online");
-    error.is_unsent() || matches!(error, ClientError::Remote(text) if idle(text))
 }

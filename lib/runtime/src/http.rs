@@ -10,6 +10,7 @@
 //! application errors, which have status 800. [`Connection`] is for polling one peer.
 //! [`forward::Forwarder`] forwards a request to another server.
 
+pub mod change;
 mod client;
 mod connection;
 mod dial;

@@ -51,6 +51,8 @@ impl AuditLog {
         order: impl Into<String>,
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
+        // The request may end before this order does.
+        self.trace(audit, |traces| traces.orders += 1);
         let order = Order {
             log: self,
             audit,
@@ -61,6 +63,11 @@ impl AuditLog {
             begun: Instant::now(),
         };
         let outcome = work.await;
+        if outcome.as_ref().is_err_and(Fault::is_no) {
+            self.trace(audit, |traces| {
+                traces.orders = traces.orders.saturating_sub(1)
+            });
+        }
         order.end(match &outcome {
             Ok(_) => Outcome::Done,
             Err(fault) if fault.is_no() => Outcome::Refused(fault.to_string()),

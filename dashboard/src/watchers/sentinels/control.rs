@@ -12,7 +12,7 @@ use codis_topom::{Cluster, edit, watchlist};
 use futures_util::future::join_all;
 
 use super::ensure::{self, SentinelSync};
-use crate::base::failure::Failure;
+use crate::base::failure::{Failure, Kind};
 use crate::peers::orders::{self, may_order};
 use crate::term::context::Context;
 use crate::term::state::Audit;
@@ -35,7 +35,7 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
     // Every sentinel receives the password of the servers.
     let (mut met, info) = match peer::first_login(&addr, &login, limit).await {
         Err(error @ Error::WrongPassword { .. }) => {
-            return Err(Failure::new(format!(
+            return Err(Kind::Unfit.failure(format!(
                 "sentinel-[{addr}] can't be added: it refuses the password of the sentinels \
                  ({error}): set its requirepass to sentinel_auth_pass of dashboard.toml, or leave \
                  both empty"
@@ -45,7 +45,7 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
     };
     let mode = info.get("redis_mode").or_else(|| info.get("server_mode"));
     if mode.is_some_and(|mode| mode != "sentinel") {
-        return Err(Failure::new(format!(
+        return Err(Kind::Unfit.failure(format!(
             "sentinel-[{addr}] can't be added: it is a server, not a sentinel; add it to a group \
              (group/add, codis-admin group add-server)"
         )));
@@ -54,7 +54,8 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
         return Err(Failure::new(why));
     }
     let checked = check_identity(context, &mut met, &info).await?;
-    checked.map_err(|why| Failure::new(format!("sentinel-[{addr}] can't be added: {why}")))?;
+    checked
+        .map_err(|why| Kind::Unfit.failure(format!("sentinel-[{addr}] can't be added: {why}")))?;
     check_no_majority_is_silent(context, &addr).await?;
     let peer = (addr.as_str(), &login);
     orders::send::<redis::Value>(context, &audit, peer, limit, &command).await?;
@@ -187,7 +188,8 @@ pub async fn resync_all(context: &Arc<Context>, audit: Audit) -> Result<(), Fail
     let told = first_error(sentinels.map(|addr| resync_sentinel(context, &audit, addr, &cluster)));
     let pushed = resync_proxies(context, &audit, &view);
     let (told, pushed) = tokio::join!(told, pushed);
-    told.and(pushed)?;
+    told?;
+    pushed.map_err(|late| late.or_kind(Kind::ProxiesBehind))?;
     let synced = move |cluster: &Cluster| {
         // A list that changed meanwhile is not in sync yet.
         if cluster.sentinel().servers != servers {

@@ -109,7 +109,7 @@ impl<'a> Calls<'a> {
             let answer = self.timed("POST", &path, r#"{"db": 0}"#).await;
             assert_eq!(answer.status, 200, "{query}: {}", answer.body);
         }
-        for page in ["server/allowed", "group/balance"] {
+        for page in ["confirm", "server/allowed", "group/balance"] {
             self.get(&format!("/api/topom/{page}/{secret}"), End::Well)
                 .await;
         }

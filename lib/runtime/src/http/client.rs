@@ -312,13 +312,26 @@ impl Client {
         path: &str,
         body: Bytes,
     ) -> Result<T, ClientError> {
+        self.call_with_headers(method, addr, path, body, &mut HeaderMap::new())
+            .await
+    }
+
+    /// Makes a call, and puts the headers of its response into `headers`.
+    pub(super) async fn call_with_headers<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        addr: &str,
+        path: &str,
+        body: Bytes,
+        headers: &mut HeaderMap,
+    ) -> Result<T, ClientError> {
         let addr = &*to_dial(addr);
         let shown = dial::shown(addr, path);
         let request = Request::builder()
             .method(method)
             .uri(format!("http://{addr}{path}"))
             .header(header::CONTENT_TYPE, "application/json");
-        let (status, reason, body) = self.exchange(request, body, addr, &shown).await?;
+        let (status, reason, body) = self.exchange(request, body, addr, &shown, headers).await?;
         decode(status, reason, &body, || shown.clone())
     }
 
@@ -329,9 +342,10 @@ impl Client {
         body: Bytes,
         addr: &str,
         shown: &str,
+        headers: &mut HeaderMap,
     ) -> Result<(StatusCode, String, Bytes), ClientError> {
         let exchange = async {
-            let response = self.send(request, body, addr, shown).await?;
+            let mut response = self.send(request, body, addr, shown).await?;
             let age = response.headers().get(STALE).filter(|_| self.fresh_only);
             if let Some(age) = age.map(|age| age.to_str().unwrap_or("?")) {
                 let text = format!("topom is not online, the records at {addr} are {age} s old");
@@ -343,6 +357,7 @@ impl Client {
                     .filter_map(|text| text.to_str().ok())
                     .for_each(on_warning);
             }
+            *headers = std::mem::take(response.headers_mut());
             read(response, || shown.to_owned()).await
         };
         self.within_timeout(shown, exchange).await

@@ -30,13 +30,10 @@
       failed_when: restart_status is failed and not ansible_check_mode
 
     - name: Hand over to a replica
-      codis_run:
-        cmd: codis-admin --promote-server --gid={{ restart_group[0] }} --addr={{ restart_others[0] }}
+      codis_promote:
+        group: "{{ restart_group[0] }}"
+        server: "{{ restart_others[0] }}"
         env: "{{ codis_environment }}"
-      register: restart_promotion
-      until: restart_promotion.rc == 0
-      retries: 5
-      delay: 2
       # A spare may have joined a group since its role was read.
       when: restart_role == 'master' and restart_others | length > 0 and restart_peers[0].server == restart_address
 

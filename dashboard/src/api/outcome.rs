@@ -1,0 +1,110 @@
+//! The outcome of a change that has succeeded, and the route that waits for the proxies
+//! (`docs/design/0048-outcomes-of-changes.md`).
+
+use std::time::Duration;
+
+use axum::Router;
+use axum::routing::get;
+use codis_runtime::http::change::{Code, Confirmation, Outcome, ProxyBehind};
+use codis_runtime::http::json;
+use codis_topom::pulse::Liveness;
+use tokio::time::{Instant, sleep};
+
+use super::{App, Call, Reply};
+use crate::base::failure::{Failure, Traces};
+use crate::term::context::Context;
+
+/// The beginnings of the routes whose changes each proxy must confirm.
+const FOR_PROXIES: &[&str] = &[
+    "db/",
+    "group/balance",
+    "group/del/",
+    "group/promote/",
+    "group/replica-groups",
+    "group/resync",
+    "records/",
+    "reload",
+    "sentinels/resync-all",
+    "slots/assign",
+];
+/// Those that store work which the dashboard does after its answer.
+const QUEUED: &[&str] = &[
+    "group/action/create/",
+    "host/drain/",
+    "host/resume/",
+    "sentinels/add/",
+    "sentinels/del/",
+    "server/",
+    "slots/action/cancel",
+    "slots/action/create",
+    "slots/action/discard",
+    "slots/rebalance/",
+    "write-ack/",
+];
+/// Those that also succeed if they only return a plan.
+const PLANS: &[&str] = &["records/", "slots/rebalance/0"];
+const POLL: Duration = Duration::from_millis(50);
+
+/// Returns the route that waits for the proxies.
+pub fn routes() -> Router<App> {
+    Router::new().route("/confirm/{xauth}", get(confirm))
+}
+
+/// Returns the outcome of the request `what`, which has succeeded.
+pub async fn of_success(app: &App, what: &str, traces: Traces) -> (Outcome, Option<Code>) {
+    let is_among = |routes: &[&str]| routes.iter().any(|route| what.starts_with(route));
+    let have_all = async || {
+        let context = app.leading()?;
+        let behind = behind(&context, Duration::ZERO).await.ok()?;
+        behind.is_empty().then_some(())
+    };
+    if is_among(PLANS) && !traces.has_stored && traces.orders == 0 {
+        (Outcome::Refused, None)
+    } else if is_among(QUEUED) {
+        (Outcome::Stored, None)
+    } else if is_among(FOR_PROXIES) && have_all().await.is_none() {
+        (Outcome::Stored, Some(Code::ProxiesBehind))
+    } else {
+        (Outcome::Confirmed, None)
+    }
+}
+
+async fn confirm(call: Call) -> Reply {
+    let deadline = Instant::now() + call.patience;
+    let mut answer = Confirmation::default();
+    loop {
+        answer.behind = behind(&call.context, deadline - Instant::now()).await?;
+        if !answer.behind.iter().any(|proxy| proxy.may_serve) || Instant::now() >= deadline {
+            return Ok(json(&answer));
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// Returns the running proxies that lack the present routes after at most `limit`, or that lack the
+/// list of sentinels.
+async fn behind(context: &Context, limit: Duration) -> Result<Vec<ProxyBehind>, Failure> {
+    let view = context.state.view();
+    let slots = view.cluster.slots().iter().map(|slot| slot.id).collect();
+    let unfilled = context.state.try_push(slots, view.revision, limit).await?;
+    let (cluster, shown) = (context.state.cluster(), context.state.shown());
+    let lacks_sentinels = |token: &str| {
+        let (wanted, polled) = (cluster.sentinel(), context.polls.proxy_masters(token));
+        polled.map_or(wanted.out_of_sync, |polled| {
+            polled.servers != wanted.servers
+        })
+    };
+    let behind = cluster.proxies().filter_map(|proxy| {
+        let liveness = match unfilled.iter().find(|other| other.token == proxy.token) {
+            Some(unfilled) => unfilled.peer,
+            None if lacks_sentinels(&proxy.token) => shown.proxies.get(&proxy.token)?.peer,
+            None => return None,
+        };
+        let mut behind = ProxyBehind::default();
+        behind.token.clone_from(&proxy.token);
+        behind.admin_addr.clone_from(&proxy.admin_addr);
+        behind.may_serve = liveness.blocks();
+        (liveness != Liveness::Gone).then_some(behind)
+    });
+    Ok(behind.collect())
+}
