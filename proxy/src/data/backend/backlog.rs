@@ -151,23 +151,34 @@ fn keeps_place(request: &Request) -> bool {
         || (has_left && request.access == Access::Write)
 }
 
-/// Returns true if a request must wait until a probe shows that its client still reads. If no probe
-/// is possible, it ends the interest of a client that seems to have given up.
+/// Returns true if the `line` that begins with `request` must wait until a probe shows that its
+/// client still reads. If no probe is possible, a client with few requests counts as gone.
 #[cold]
-fn awaits_probe(request: &Request, session: &Session) -> bool {
-    if !request.is_droppable() || request.is_unwanted() {
-        return false;
-    }
+fn awaits_probe<'a>(
+    session: &Session,
+    request: &Request,
+    mut line: impl Iterator<Item = &'a Waiting>,
+) -> bool {
     if session.is_closed() {
         session.end_interest();
         return false;
     }
-    let can_probe = session.can_probe_before(request.place());
-    // Otherwise this request is sent, and its reply is the probe.
-    if !can_probe && request.access == Access::Write && session.pending() <= PENDING_MAX {
-        session.abandon_if_unserved();
+    if !session.can_probe_before(request.place()) {
+        // Otherwise this request is sent, and its reply is the probe.
+        if request.access == Access::Write
+            && request.is_droppable()
+            && session.pending() <= PENDING_MAX
+        {
+            session.end_interest();
+        }
+        return false;
     }
-    can_probe
+    // A write that will run in any case must keep its place.
+    let may_wait = |Waiting { request, .. }: &Waiting| {
+        (request.is_droppable() || request.access != Access::Write)
+            && session.can_probe_before(request.place())
+    };
+    request.is_droppable() && !request.is_unwanted() && line.all(may_wait)
 }
 
 /// What decides whether a request fits, for one write of the link.
@@ -333,14 +344,15 @@ impl State {
                 Some(_) | None => estimate,
             }
         };
-        let Waiting { request, .. } = match is_rushing {
+        match is_rushing {
             true => turns.peek_pinned(),
             false => turns.peek(|head| estimate_of(&head.request).weight()),
         }?;
+        let Waiting { request, .. } = turns.line().next()?;
         let estimate = estimate_of(request);
         if let Some(session) = request.session().filter(|own| own.is_in_doubt())
             && has_lines
-            && awaits_probe(request, session)
+            && awaits_probe(session, request, turns.line())
         {
             turns.suspend();
             return Some(ControlFlow::Continue(()));

@@ -211,7 +211,9 @@ impl Client {
     #[inline]
     fn flush(&mut self) -> io::Result<()> {
         let session = &self.io.session;
-        if !(self.io.ended && session.needs_probe()) || session.is_answered() {
+        let is_done =
+            |io: &Io| session.is_answered() && io.buf.is_empty() && !io.stream.has_input();
+        if !(self.io.ended && session.needs_probe()) || is_done(&self.io) {
             return self.io.flush();
         }
         self.io.bound_holes();

@@ -29,7 +29,8 @@ pub(super) enum Interest {
 impl Session {
     /// Records input that has been in the kernel for `age`, while no request was waiting.
     pub(crate) fn note_arrival(&self, age: Duration) {
-        self.has_waited.set(false);
+        self.has_waited
+            .update(|has_waited| has_waited && self.has_hung_up());
         self.progress_at
             .set(self.local.now().saturating_sub(age.as_micros() as u64));
     }

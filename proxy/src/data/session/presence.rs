@@ -60,7 +60,7 @@ impl Session {
     pub(crate) fn can_probe_before(&self, place: Option<u64>) -> bool {
         self.presence.get() == Presence::Probed
             || self.unread() > 0
-            || place.is_some_and(|place| self.places().start < place)
+            || place.map_or(self.pending() > 1, |place| self.places().start < place)
     }
 
     /// Sends the next byte of output, if there is one. The probe's time counts as no delay.

@@ -183,6 +183,13 @@ impl<T> Turns<T> {
         self.list(key);
     }
 
+    /// Iterates over the line of the entry that [`Self::peek`] has returned.
+    #[inline]
+    pub fn line(&self) -> impl Iterator<Item = &T> {
+        let entries = self.turn.map(|turn| self.lines[turn.line].entries.iter());
+        entries.unwrap_or_default().map(|entry| &entry.item)
+    }
+
     /// Suspends the line of the entry that [`Self::peek`] has returned.
     pub fn suspend(&mut self) {
         if let Some(turn) = self.turn {
