@@ -450,6 +450,13 @@ impl Safety {
             "-sdown" => {
                 watched.down.remove(&group);
             }
+            // It needs no quorum if an elected leader has already promoted that server.
+            "+failover-resumed" => {
+                let mut promoted = self.promotions.values().map(|(_, to)| format!("#{to}"));
+                if promoted.any(|to| event.payload.ends_with(&to)) {
+                    watched.forced.insert(group);
+                }
+            }
             "+try-failover" => self.on_try(at, who, group, &format!("{host}:{port}")),
             "+elected-leader" => self.on_elected(at, who, group, confirmed),
             "-failover-abort-not-elected"

@@ -313,6 +313,11 @@ impl Master {
         if self.course.chosen() == Some(addr) {
             return;
         }
+        let raised = self.replicas.get(addr).and_then(|it| it.server.raised);
+        if raised == Some(core.now) && self.in_sync.is_fenced() && self.may_hold_writes_back(core) {
+            // If its leader has stopped, both reports decide whether we complete the promotion.
+            self.ask_info_now(core, &Who::Master);
+        }
         self.judge_returned(core, addr);
     }
 }

@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
@@ -15,22 +16,49 @@ use crate::info::{Info, Role};
 use crate::instance::Replica;
 use crate::master::Master;
 use crate::master::votes::BOUND_AFTER_VOTE;
+use crate::schedule::Who;
 
 /// The longest wait for the result of a promotion, besides round trips and slow disks.
 const PATIENCE_MAX: Duration = Duration::from_millis(750);
 /// The round trips that a working leader may need after its promotion.
 const ROUND_TRIPS: u32 = 8;
 /// After this many elections without a result, the master is re-elected instead.
-const ATTEMPTS_MAX: u32 = 3;
+const ATTEMPTS_MAX: usize = 3;
 
-/// Returns true if the `old` master can follow the `new` one without a full sync.
+/// Returns true if the server `old` can follow the `new` master without a full sync.
 pub(crate) fn can_follow(old: &Info, new: &Info) -> bool {
     let (history, new) = (&old.data.history, &new.data);
     let ends_at_fork = *history == new.history_before && old.offset <= new.offset_before;
     !history.is_empty() && (ends_at_fork || *history == new.history)
 }
 
+/// Returns true if a member is promoted, and both servers still have the same data. During an
+/// election, only the keys show that a member was detached and flushed by hand instead.
+fn is_successor(old: &Info, new: &Info) -> bool {
+    let lasting_keys = |info: &Info| {
+        info.data
+            .keys
+            .map(|all| all.saturating_sub(info.data.expires))
+    };
+    let is_promoted = new.role == Role::Master && !new.is_detached;
+    is_promoted && can_follow(old, new) && lasting_keys(old) == lasting_keys(new)
+}
+
 impl Master {
+    /// Returns true if our failover completes the promotion of another leader.
+    pub(crate) fn is_completing(&self) -> bool {
+        let epoch = self.failover().map(|failover| failover.epoch);
+        epoch.is_some_and(|epoch| self.in_sync.completions().contains(&epoch))
+    }
+
+    /// Returns true if the reports after the votes no longer justify that completion.
+    pub(crate) fn is_completion_void(&self, core: &Core, to: &Addr) -> bool {
+        let member = self.unpublished_master(core);
+        self.is_completing()
+            && !self.server.node.is_lost(core)
+            && member.is_none_or(|member| member.server.node.addr != *to)
+    }
+
     /// Returns the member that an election without a result has promoted, if the master can still
     /// follow it.
     pub(crate) fn unpublished_master(&self, core: &Core) -> Option<&Replica> {
@@ -40,9 +68,8 @@ impl Master {
         }
         self.members().find(|member| {
             let old = self.keepable_master(core, &member.server.node.addr);
-            old.zip(member.info()).is_some_and(|(old, new)| {
-                new.role == Role::Master && !new.is_detached && can_follow(old, new)
-            })
+            old.zip(member.info())
+                .is_some_and(|(old, new)| is_successor(old, new))
         })
     }
 
@@ -50,7 +77,7 @@ impl Master {
     /// elections may start.
     pub(crate) fn complete_promotion(&mut self, core: &mut Core) -> Option<Time> {
         let member = self.unpublished_master(core)?;
-        let can_succeed = self.in_sync.attempts() < ATTEMPTS_MAX
+        let can_succeed = self.in_sync.completions().len() < ATTEMPTS_MAX
             && self.server.node.s_down.is_none()
             && self.peers.reachable_voters(core) >= self.votes_needed()
             && self.refusal(core, member).is_none();
@@ -68,7 +95,9 @@ impl Master {
         let at = free_at.max(self.candidacy.yields_until())
             + self.peers.candidacy_delay(core, &self.name);
         if at <= core.now {
-            self.in_sync.count_attempt();
+            let payload = format!("{} #{to}", self.describe(&Who::Master));
+            self.emit(core, "+failover-resumed", payload);
+            self.in_sync.note_completion(core.current_epoch.next());
             self.start_election(core, true, Some(to));
         }
         Some(at)

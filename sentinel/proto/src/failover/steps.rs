@@ -218,6 +218,9 @@ impl Master {
                 }
             }
         }
+        if self.is_completion_void(core, &to) {
+            return self.resign(core);
+        }
         let replica = self.replicas.get(&to);
         let loss = replica.and_then(|it| self.loss(core, it));
         let has_acks_on_disk = replica.is_some_and(|it| self.has_acks_on_disk(it));

@@ -55,6 +55,8 @@ pub(crate) struct InSync {
     planned: Option<PlannedChange>,
     /// Elections that this sentinel has opened since the adoption.
     attempts: u32,
+    /// The elections that it has opened to complete the promotion of another leader.
+    completions: Vec<Epoch>,
     /// The election in which this sentinel has ordered the master to take that role.
     opened_at: Option<Epoch>,
     /// The master's replication id before that order, if it had all acknowledged writes.
@@ -300,8 +302,12 @@ impl InSync {
         self.attempts += 1;
     }
 
-    pub(crate) const fn attempts(&self) -> u32 {
-        self.attempts
+    pub(crate) fn completions(&self) -> &[Epoch] {
+        &self.completions
+    }
+
+    pub(crate) fn note_completion(&mut self, epoch: Epoch) {
+        self.completions.push(epoch);
     }
 
     pub(crate) const fn clear_attempts(&mut self) {

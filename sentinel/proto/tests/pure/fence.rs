@@ -309,3 +309,19 @@ fn a_swap_with_a_member_is_adopted_and_not_undone() {
         0
     );
 }
+
+#[test]
+fn a_member_that_is_flushed_during_an_open_election_replaces_no_master() {
+    for flushed_after in [0, 700] {
+        let mut world = in_sync(2);
+        let epoch = world.config_epoch(1);
+        world.clients.hold_next = Some(server(1));
+        lose_the_leader_of_a_switchover(&mut world);
+        world.run(ms(flushed_after));
+        edit(&mut world, 2).data.keys = 0;
+        world.run(ms(2000));
+        world.lease(1, PROXY, Claim::Applied(epoch));
+        world.until(ms(5000), "a re-election", |it| it.config_epoch(1) > epoch);
+        assert_eq!(world.master_at(1), server(1), "{}", world.log());
+    }
+}

@@ -96,8 +96,8 @@ impl Master {
         let fork = master.data.offset_before;
         self.failover().is_some_and(|it| *at >= it.started)
             && (info.role == Role::Replica && !info.loading && info.run_id != master.run_id)
-            && (!info.data.history.is_empty() && info.data.history == master.data.history_before)
-            && (info.offset == fork || (info.offset < fork && self.in_sync.is_member(replica)))
+            && can_follow(info, master)
+            && (info.offset >= fork || self.in_sync.is_member(replica))
             && (self.in_sync.is_member(replica) || !self.awaits_file(replica))
             && info.abilities.defect(master.abilities).is_none()
             && self.is_eligible(core, replica)
