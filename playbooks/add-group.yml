@@ -10,5 +10,5 @@
   hosts: dashboards[0]
   roles: [codis, {role: product, product_rebalance: true, when: not codis_is_bare | default(false)}]
 
-- name: Check that the product serves
+- name: Check that the cluster serves
   ansible.builtin.import_playbook: verify.yml

@@ -4,7 +4,7 @@
   gather_facts: false
   tags: always
   tasks:
-    - name: Check that the inventory has a product
+    - name: Check that the inventory has a cluster
       ansible.builtin.assert:
         that: groups.dashboards | default([]) | length > 0
         fail_msg: The inventory has no host in the group `dashboards`. Run the play in the folder with your

@@ -12,7 +12,7 @@
   vars_files: [vars/drill.yml]
   roles: [codis]
   tasks:
-    - name: Check that the product is healthy
+    - name: Check that the cluster is healthy
       codis_groups: {require: healthy, seconds: 0, env: "{{ codis_environment }}"}
       register: drill_status
 
@@ -108,9 +108,9 @@
         success_msg: no acknowledged write lost, no write for {{ drill_result.pause_ms }} ms at most
       when: not ansible_check_mode
 
-    - name: Wait until the product is healthy again
+    - name: Wait until the cluster is healthy again
       codis_groups: {require: healthy, sync_seconds: "{{ codis_sync_seconds }}", env: "{{ codis_environment }}"}
       when: not ansible_check_mode
 
-- name: Check that the product serves
+- name: Check that the cluster serves
   ansible.builtin.import_playbook: verify.yml

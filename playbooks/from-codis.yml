@@ -53,7 +53,7 @@
   tags: always
   roles: [codis]
   tasks:
-    - name: Check that the whole product works
+    - name: Check that the whole cluster works
       codis_works:
         dashboards: "{{ codis_dashboard_addresses }}"
         session_auth: "{{ codis_session_auth | codis_text | string }}"

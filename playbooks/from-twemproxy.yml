@@ -6,7 +6,7 @@
 #
 # If it stops, run it again: it continues with the first server that has not been imported. Read
 # docs/moving-from-twemproxy.md first.
-- name: Check that the whole product works
+- name: Check that the whole cluster works
   hosts: dashboards[0]
   roles: [codis]
   tasks:
@@ -51,7 +51,7 @@
           - pool.redis_auth | default('') == codis_session_auth | codis_text
           - pool.servers | select('match', '(127[.]|localhost|/)') | list | length == 0
         fail_msg: "The pool {{ twemproxy_pool }} needs `redis: true`, no `auto_eject_hosts`, no `sentinels`,
-          the password of the product's proxies (codis_session_auth) as `redis_auth`, and servers with
+          the password of the cluster's proxies (codis_session_auth) as `redis_auth`, and servers with
           addresses that other hosts can reach."
         quiet: true
       vars:
@@ -62,5 +62,5 @@
       loop: "{{ twemproxy_servers }}"
       loop_control: {loop_var: twemproxy_server}
 
-- name: Check that the product serves
+- name: Check that the cluster serves
   ansible.builtin.import_playbook: verify.yml

@@ -52,5 +52,5 @@
         msg: Delete group {{ group }} from codis_groups, or site.yml adds it again.
       run_once: true
 
-- name: Check that the product serves
+- name: Check that the cluster serves
   ansible.builtin.import_playbook: verify.yml

@@ -79,5 +79,5 @@
       ansible.builtin.include_role: {name: restart, tasks_from: service}
       vars: {restart_unit: codis-fe, restart_port: 18090}
 
-- name: Check that the product serves
+- name: Check that the cluster serves
   ansible.builtin.import_playbook: verify.yml

@@ -58,5 +58,5 @@
       ansible.builtin.include_tasks: tasks/restore-data.yml
       when: what == 'data'
 
-- name: Check that the product serves
+- name: Check that the cluster serves
   ansible.builtin.import_playbook: verify.yml

@@ -142,7 +142,7 @@
   any_errors_fatal: true
   roles: [codis]
   tasks:
-    - name: Apply them to the running product
+    - name: Apply them to the running cluster
       ansible.builtin.import_tasks: tasks/store-settings.yml
 
 # Before the servers, which ask them for their role.
@@ -158,7 +158,7 @@
   hosts: dashboards
   roles: [codis, {role: dashboard, when: not codis_is_bare | default(false)}]
 
-- name: Groups, slots and sentinels of the product
+- name: Groups, slots and sentinels of the cluster
   hosts: dashboards[0]
   roles: [codis, {role: product, when: not codis_is_bare | default(false)}]
 

@@ -5,7 +5,7 @@
 #
 # For a program at another path, set codis_server_program in the inventory. Omit `packages` if you
 # have installed it yourself.
-- name: Check that the product can lose a process
+- name: Check that the cluster can lose a process
   hosts: dashboards[0]
   any_errors_fatal: true
   roles: [codis]

@@ -2,7 +2,7 @@
 # error: sentinels, replicas, masters after a switchover, dashboards, proxies.
 #
 #   make packages && ansible-playbook upgrade.yml [--check]
-- name: Check that the passwords are those of the product
+- name: Check that the passwords are those of the cluster
   hosts: servers:sentinels:proxies:dashboards:web
   roles: [codis]
   tasks:
@@ -12,12 +12,12 @@
     - name: Stop if they differ
       ansible.builtin.assert:
         that: passwords_differ | length == 0
-        fail_msg: "Nothing was changed. The product runs with a different {{ passwords_differ | join(', ') }}:
+        fail_msg: "Nothing was changed. The cluster runs with a different {{ passwords_differ | join(', ') }}:
           restore the old value, or change it with site.yml first."
         quiet: true
       run_once: true
 
-- name: Check that the product can lose a process
+- name: Check that the cluster can lose a process
   hosts: dashboards[0]
   roles: [codis]
   tasks:

@@ -4,7 +4,7 @@
 - name: Check the inventory
   ansible.builtin.import_playbook: check-inventory.yml
 
-- name: Check that the product serves
+- name: Check that the cluster serves
   hosts: servers:sentinels:proxies:dashboards:web
   roles: [codis]
   tasks:

@@ -190,7 +190,7 @@ impl Run<'_> {
     /// Waits until nothing differs, and returns the notes. Without `--wait`, work that the product
     /// completes by itself is a note.
     pub(crate) async fn verify(&mut self, has_changed: bool) -> anyhow::Result<Vec<String>> {
-        const UNVERIFIED: &str = "all changes were made, but the product does not match yet";
+        const UNVERIFIED: &str = "all changes were made, but the cluster does not match yet";
         let is_patient = self.waiting.end.is_some();
         let mut deadline = self.waiting.deadline(STEP_MIN);
         loop {

@@ -210,7 +210,7 @@ pub enum DashboardCommand {
     /// List, add and remove the servers that replace lost ones
     #[command(subcommand, alias = "spares", after_help = operations::SPARE_EXAMPLES)]
     Spare(SpareCommand),
-    /// Make the product match a file that lists its groups, sentinels, pins and write mode
+    /// Make the cluster match a file that lists its groups, sentinels, pins and write mode
     #[command(after_help = APPLY_HELP)]
     Apply(Apply),
     /// Make a release of the Helm chart match its revision; the chart's jobs run this
@@ -231,7 +231,7 @@ pub enum DashboardCommand {
     /// List, add and remove sentinels
     #[command(subcommand, alias = "sentinels", after_help = objects::SENTINEL_EXAMPLES)]
     Sentinel(SentinelCommand),
-    /// Import the data of other servers into the product, or compare it
+    /// Import the data of other servers into the cluster, or compare it
     #[command(subcommand, after_help = objects::IMPORT_EXAMPLES)]
     Import(ImportCommand),
     /// Save, list and restore backups
@@ -266,7 +266,7 @@ pub enum DashboardCommand {
 /// The arguments of `apply`.
 #[derive(Args, Debug)]
 pub struct Apply {
-    /// The description of the product; - is standard input
+    /// The description of the cluster; - is standard input
     pub file: String,
     /// Check and print the differences, and change nothing
     #[arg(long)]
@@ -286,7 +286,7 @@ pub struct Apply {
 /// The arguments of `roll-out`.
 #[derive(Args, Debug)]
 pub struct RollOut {
-    /// The description of the product
+    /// The description of the cluster
     pub file: String,
     /// The name of the release
     #[arg(long, value_name = "NAME")]
@@ -387,10 +387,10 @@ pub enum ProxyAction {
     },
 }
 
-/// An action on the records in a coordinator. The strings are product names.
+/// An action on the records in a coordinator. The strings are cluster names.
 #[derive(Debug)]
 pub enum StoreAction {
-    /// List the products.
+    /// List the clusters.
     List,
     /// Delete the lock of a dead dashboard.
     RemoveLock(String),
@@ -405,7 +405,7 @@ pub enum StoreAction {
 /// The arguments of a restore.
 #[derive(Debug)]
 pub struct Restore {
-    /// The product to write to.
+    /// The cluster to write to.
     pub product: String,
     /// The dump; `-` is standard input.
     pub file: String,

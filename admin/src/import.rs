@@ -168,8 +168,8 @@ async fn open(source: &command::Source) -> anyhow::Result<(Vec<Source>, Login)> 
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the import is incomplete: keep the clients at the source, which takes writes. The next \
-     import fails if copied keys are deleted there meanwhile, so if the source is intact and the \
-     product has no data of its own, first run FLUSHALL on its masters. Keys that were being \
+     import fails if copied keys are deleted there meanwhile, so if the source is intact and this \
+     cluster has no data of its own, first run FLUSHALL on its masters. Keys that were being \
      copied may be partial. Cause"
 )]
 struct Incomplete;

@@ -104,7 +104,7 @@ pub async fn run(
         }
         let prepared = job.retry(async || job.prepare().await).await;
         prepared.context(
-            "the release cannot change to this revision: repair the product, or keep the present \
+            "the release cannot change to this revision: repair the cluster, or keep the present \
              numbers of pods",
         )?;
         return Ok(Answer::Done);

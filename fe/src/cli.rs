@@ -21,7 +21,7 @@ const PASSWORD: Secret = Secret::of("CODIS_ADMIN_AUTH");
 /// `--make-hash` stops reading here; a password is much shorter.
 const INPUT_BYTES_MAX: usize = 4096;
 
-/// Serves a web page with all products, and forwards its calls to their dashboards
+/// Serves a web page with all clusters, and forwards its calls to their dashboards
 #[derive(Parser, Clone, Debug, Default)]
 #[command(
     name = "codis-fe",
@@ -39,7 +39,7 @@ pub struct Options {
     /// Address to listen on, such as 0.0.0.0:18090
     #[arg(long, value_name = "ADDR", required_unless_present_any = ["version", "make_hash"])]
     pub listen: Option<String>,
-    /// File with the list of products: the output of `codis-admin --dashboard-list`
+    /// File with the list of clusters: the output of `codis-admin --dashboard-list`
     #[arg(short, long, value_name = "FILE")]
     pub dashboard_list: Option<PathBuf>,
     /// Where the products are, when no file lists them

@@ -174,7 +174,7 @@ impl Directory {
         match read {
             Ok(List { dashboards, doubts }) => {
                 if table.trouble.take().is_some() {
-                    tracing::info!(products = %self.source, "list of products is readable again");
+                    tracing::info!(products = %self.source, "list of clusters is readable again");
                 }
                 // The file is read every few seconds, so only changes are logged.
                 if table.doubts != doubts {
@@ -194,7 +194,7 @@ impl Directory {
                     let kept = table.dashboards.len();
                     tracing::warn!(
                         kept,
-                        "cannot read the list of products, using the last one: {trouble}"
+                        "cannot read the list of clusters, using the last one: {trouble}"
                     );
                 }
                 table.trouble = Some(trouble);

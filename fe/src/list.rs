@@ -57,7 +57,7 @@ fn parse(text: &str) -> anyhow::Result<List> {
                 }
                 let (name, dashboard) = (name.trim().to_owned(), dashboard.trim().to_owned());
                 if list.dashboards.contains_key(&name) {
-                    let doubt = format!("product {name} is listed twice: using entry {number}");
+                    let doubt = format!("cluster {name} is listed twice: using entry {number}");
                     list.doubts.push(doubt);
                 }
                 list.dashboards.insert(name, dashboard);
@@ -103,6 +103,6 @@ mod tests {
             doubts[0],
             "entry 2 does not have the form {name, dashboard}: missing field `name`"
         );
-        assert_eq!(doubts[3], "product a is listed twice: using entry 5");
+        assert_eq!(doubts[3], "cluster a is listed twice: using entry 5");
     }
 }

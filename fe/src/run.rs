@@ -61,7 +61,7 @@ async fn source(options: &Options) -> anyhow::Result<Source> {
         return Ok(Source::Store { store, shown });
     }
     anyhow::bail!(
-        "no list of products given: add one of --dashboard-list=FILE, {}",
+        "no list of clusters given: add one of --dashboard-list=FILE, {}",
         codis_coordinator::usage()
     )
 }

@@ -96,7 +96,7 @@ export const addServer = ({ id, servers: [master] }) => ({
     { name: "addr", label: t("Address (host:port)") },
     { name: "dc", label: t("Data center"), optional: true },
     ...(master ? [/** @type {Field} */ ({ name: "replicate", kind: "checkbox", value: true, label: t("Make it a replica immediately") })] : []),
-    force(t("Add it even if it has data or seems to belong to another product")),
+    force(t("Add it even if it has data or seems to belong to another cluster")),
   ],
   danger: forced,
   steps: (v) => [
@@ -311,7 +311,7 @@ export const removeSentinel = ({ addr }) => ({
   fields: [force(t("Remove it even if it does not answer; safe only if it has stopped"))],
   danger: forced,
   steps: (v) => [step("sentinels/del", [addr, v.force ? 1 : 0], ["sentinel", "remove", addr, v.force && "--force"], checkQuery(v))],
-  effect: (_, status) => [t("{addr} stops monitoring this product. Sentinels left: {n}.", { addr, n: status.sentinels.length - 1 })],
+  effect: (_, status) => [t("{addr} stops monitoring this cluster. Sentinels left: {n}.", { addr, n: status.sentinels.length - 1 })],
 });
 
 /** @returns {Action} */

@@ -54,7 +54,7 @@ function call(method, path, body, limit = method === "GET" ? READ_MAX_MS : CHANG
 
 /** Returns the text of an error. @param {number} status @param {string} body */
 export function reason(status, body) {
-  if (status === 403 && !body.trim()) return t("codis-fe does not list this product.");
+  if (status === 403 && !body.trim()) return t("codis-fe does not list this cluster.");
   if (status === 404) return t("This dashboard is too old for that.");
   try {
     const { Cause } = JSON.parse(body);

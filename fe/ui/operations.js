@@ -54,7 +54,7 @@ export const unsetSetting = (gid, name) => ({
   fields: [force(t("Remove it even if keys may be evicted or writes refused"))],
   danger: forced,
   steps: (v) => [step("server/unset", [gid, name], ["server", "unset", name, groupFlag(gid), v.force && "--force"], forceQuery(v))],
-  effect: () => [t("Unless the product has another {name}, each server uses its file at its next start.", { name })],
+  effect: () => [t("Unless the cluster has another {name}, each server uses its file at its next start.", { name })],
 });
 
 /** @param {string} host @returns {Action} */
@@ -140,5 +140,5 @@ export const reuseServer = (addr) => ({
 export const removeSpare = (addr) => ({
   title: t("Remove spare"),
   steps: () => [step("spare/remove", [addr], ["spare", "remove", addr])],
-  effect: () => [t("The product forgets {addr}. Its process keeps running.", { addr })],
+  effect: () => [t("The cluster forgets {addr}. Its process keeps running.", { addr })],
 });

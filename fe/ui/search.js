@@ -15,7 +15,7 @@ const RESULTS_MAX = 10;
 export function search(text, products, status, seesKeys = false) {
   const wanted = text.trim();
   if (!wanted) return [];
-  const all = products.map((name) => ({ name, kind: t("Product"), href: href(name) }));
+  const all = products.map((name) => ({ name, kind: t("Cluster"), href: href(name) }));
   /** @type {typeof all} */
   const exact = [];
   if (status) {

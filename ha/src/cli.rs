@@ -11,7 +11,7 @@ use codis_runtime::tls::{self, Role};
 
 use crate::{watch, watchdog};
 
-/// Promotes a replica in place of a dead master, for a product without sentinels.
+/// Promotes a replica in place of a dead master, for a cluster without sentinels.
 #[derive(Parser, Clone, Debug, Default)]
 #[command(
     name = "codis-ha",

@@ -111,7 +111,7 @@ impl Judge {
             return Judgement::default();
         }
         if !stats.sentinels.model.servers.is_empty() {
-            why_not.push("the product has sentinels: they fail over, codis-ha does nothing".into());
+            why_not.push("the cluster has sentinels: they fail over, codis-ha does nothing".into());
             return Judgement { act: None, why_not };
         }
         let act = self

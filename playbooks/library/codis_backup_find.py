@@ -47,7 +47,7 @@ def check_newest(folder: Path, dated: list[Path]) -> None:
         if owner == own["product_id"] and end(manifest) > end(own):
             raise ValueError(f"{other.name} may be newer than {folder.name}: name one in backup_folder")
         if owner and owner not in {own["product_id"], *restored} and (own["peak"] or {"keys": 1})["keys"]:
-            raise ValueError(f"{other.name} is of a former product, and was not restored: name one in backup_folder")
+            raise ValueError(f"{other.name} is of a former cluster, and was not restored: name one in backup_folder")
 
 
 def find(module: Any) -> None:

@@ -59,7 +59,7 @@ class Removal:
 
     def check(self) -> None:
         if self.group not in self.groups and self.group not in self.inventory:
-            raise CodisError(f"there is no such group. The product has {sorted(self.groups)}")
+            raise CodisError(f"there is no such group. The cluster has {sorted(self.groups)}")
         if not self.others():
             raise CodisError("it is the last group with servers, so its keys have no other place. Add a group first")
         for server in self.servers():

@@ -70,7 +70,7 @@ def main() -> None:
         faults = [fault for fault in pool.map(fault_of, module.params["reach"]) if fault]
     if faults:
         module.fail_json(
-            msg="This host cannot open connections to other hosts of the product. Add its source address to "
+            msg="This host cannot open connections to other hosts of the cluster. Add its source address to "
             "codis_firewall_trusted, check other firewalls, or run site.yml with -e codis_firewall=false.",
             faults=faults,
         )

@@ -103,17 +103,17 @@ def converge(module: Any, admin: Admin, acts: list[str]) -> None:
     params, stats = module.params, admin("stats")
     if params["has_served"] and not servers_in(stats):
         raise CodisError(
-            "Proxies are running, but the product has no groups: the coordinators may have lost the records. "
+            "Proxies are running, but the cluster has no groups: the coordinators may have lost the records. "
             "New records could assign slots to the wrong groups. Run codis-admin records recover, or restore.yml "
-            "-e what=records. For a new product, run codis-admin records keep --force, stop codis-proxy.socket "
+            "-e what=records. For a new cluster, run codis-admin records keep --force, stop codis-proxy.socket "
             "and codis-proxy on all hosts, and run site.yml again"
         )
     missing = missing_from(stats, params)
     text = describe_inventory(params, stats)
     if not admin.can_apply():
         if missing or params["rebalance"] or params["remove_host"]:
-            raise CodisError("These packages are too old to change the product: run upgrade.yml first")
-        module.warn("These packages are too old to compare the product with the inventory. Run upgrade.yml.")
+            raise CodisError("These packages are too old to change the cluster: run upgrade.yml first")
+        module.warn("These packages are too old to compare the cluster with the inventory. Run upgrade.yml.")
         return
     # First, so that a dead sentinel does not count towards the majority when the new one joins.
     for command in removals(admin, stats, params["remove_host"]) if params["remove_host"] else []:

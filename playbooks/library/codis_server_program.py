@@ -78,7 +78,7 @@ def main() -> None:
         if not can_follow(new, old):
             module.fail_json(
                 msg=f"No server was restarted. {shown(new)} cannot read the data of {server.address}, which runs "
-                f"{shown(old)}. Restore codis_server_program, or import the data into a new product."
+                f"{shown(old)}. Restore codis_server_program, or import the data into a new cluster."
             )
         outdated += [server.address] if old != new else []
     module.exit_json(changed=False, version=shown(new), outdated=outdated)

@@ -133,7 +133,7 @@ def main() -> None:
         },
         supports_check_mode=True,
     )
-    wait_for(module, "the product does not serve", Host(module).find_faults)
+    wait_for(module, "the cluster does not serve", Host(module).find_faults)
     module.exit_json(changed=False)
 
 

@@ -137,7 +137,7 @@ def main():
     deadline = time.monotonic() + module.params["seconds"]
     while product.find_faults():
         if time.monotonic() > deadline:
-            module.fail_json(msg="the product does not work", faults=product.faults)
+            module.fail_json(msg="the cluster does not work", faults=product.faults)
         time.sleep(1)
     module.exit_json(changed=False, notes=product.notes)
 

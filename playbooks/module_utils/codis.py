@@ -298,7 +298,7 @@ def wait_for_moves(admin: Admin) -> None:
                 left, since = moving, time.monotonic()
         if errors and time.monotonic() - since > STALL_SECONDS:
             raise CodisError(
-                f"slots are not migrating: {'; '.join(errors[:3])}. The product serves, and the dashboard keeps "
+                f"slots are not migrating: {'; '.join(errors[:3])}. The cluster serves, and the dashboard keeps "
                 "retrying. Fix the cause, and run the play again"
             )
         time.sleep(1)

@@ -14,7 +14,7 @@
     validate: nutcracker --test-conf --conf-file=%s
   diff: false
 
-- name: Copy into the product, compare, and hold the writes of {{ twemproxy_server }}
+- name: Copy into the cluster, compare, and hold the writes of {{ twemproxy_server }}
   codis_run:
     cmd: sh -c {{ twemproxy_script | quote }} from-twemproxy copy {{ twemproxy_server }}
     env: "{{ codis_environment | combine(twemproxy_environment) }}"

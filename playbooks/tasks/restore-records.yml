@@ -33,7 +33,7 @@
   check_mode: false
 
 # After an interrupted restore there are records, but no dashboard leads.
-- name: Check that the product has lost its records
+- name: Check that the cluster has lost its records
   ansible.builtin.assert:
     that: not (present.group | default([]) or present.proxy | default([])) or leaders | length == 0
     fail_msg: Nothing was changed. The coordinators have records of {{ codis_product }}, and a dashboard

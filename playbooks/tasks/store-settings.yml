@@ -1,4 +1,4 @@
-- name: Store the settings with the product
+- name: Store the settings with the cluster
   codis_server_settings:
     lines: "{{ dict(groups.servers | zip(groups.servers | map('extract', hostvars)
       | map(attribute='codis_server_settings', default={}) | map('codis_redis_lines'))) }}"

@@ -326,7 +326,7 @@ impl Control {
             .swap(replicas, Ordering::Relaxed);
         if before != replicas {
             let now = self.shared.write_ack();
-            tracing::info!(replicas, now, "the product's proxy_write_ack changed");
+            tracing::info!(replicas, now, "the cluster's proxy_write_ack changed");
             self.shared.wake_workers();
             self.changed.notify_one();
         }

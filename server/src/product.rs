@@ -86,7 +86,7 @@ fn render(mut noted: Values, own: &str, version: (u32, u32)) -> String {
     noted.retain(|name, _| {
         let is_known = Setting::find(name).is_ok_and(|it| it.since <= version);
         if !is_known {
-            tracing::warn!("the product's setting {name} is skipped: this server is too old");
+            tracing::warn!("the cluster's setting {name} is skipped: this server is too old");
         }
         is_known
     });

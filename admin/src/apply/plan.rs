@@ -273,7 +273,7 @@ impl<'a> Planner<'a> {
             if keys > 0 && !is_sole && !self.may.force {
                 self.refuse(format!(
                     "{master} has {keys} keys, which new slots would make unreachable: if the \
-                     product has lost its records, restore them; otherwise empty the server, or \
+                     cluster has lost its records, restore them; otherwise empty the server, or \
                      use --force"
                 ));
             }

@@ -26,22 +26,22 @@ pub async fn check(product: &Product, writing: &Writing) -> anyhow::Result<Catal
         ensure!(
             writing.adopt || catalog.unusable.iter().all(|it| it.is_released),
             "none of its backups can be read, so its owner is unknown: choose another target, \
-             or add --adopt if it belongs to this product"
+             or add --adopt if it belongs to this cluster"
         );
         return Ok(catalog);
     };
     let name = &newest.manifest.product;
     ensure!(
         *name == product.name,
-        "it has backups of product {name}: choose another target"
+        "it has backups of cluster {name}: choose another target"
     );
     if newest.owner() == product.id {
         return Ok(catalog);
     }
     ensure!(
         writing.adopt,
-        "it has backups of another product with this name: choose another target, or add \
-         --adopt if this product replaces that one"
+        "it has backups of another cluster with this name: choose another target, or add \
+         --adopt if this cluster replaces that one"
     );
     if !writing.force
         && catalog
@@ -58,7 +58,7 @@ pub async fn check(product: &Product, writing: &Writing) -> anyhow::Result<Catal
             let now = catalog::read(&product.target, Depth::Newest).await?;
             if let Some(live) = now.grown_since(&catalog, &product.id) {
                 bail!(
-                    "the product with the id {} is still writing {}: choose another target for \
+                    "the cluster with the id {} is still writing {}: choose another target for \
                      a rehearsal, stop its follower, or add --force to take the target from it",
                     live.owner(),
                     live.id

@@ -186,7 +186,7 @@ impl Product {
         ensure!(!answer.is_taken, Taken);
         ensure!(
             answer.product_id == self.id,
-            "the dashboard has the records of another product now"
+            "the dashboard has the records of another cluster now"
         );
         codis_runtime::identity::expect(answer.ids);
         self.shared.groups.send_replace(answer.groups);
@@ -323,7 +323,7 @@ async fn first_answer(dashboard: &Dashboard, follower: Option<Follower>) -> anyh
     loop {
         let error = match ask(dashboard, &query).await {
             Ok(answer) if answer.is_taken => anyhow!(Taken),
-            Ok(answer) if answer.groups.is_empty() => bail!("the product has no servers"),
+            Ok(answer) if answer.groups.is_empty() => bail!("the cluster has no servers"),
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };

@@ -36,7 +36,7 @@ const VALUES: &[(&str, Option<char>, &str, &str)] = &[
         "address of a server, proxy (admin address) or sentinel",
     ),
     ("token", Some('t'), "TOKEN", "a proxy's token"),
-    ("product", None, "NAME", "name of the product"),
+    ("product", None, "NAME", "name of the cluster"),
     (
         "from",
         None,
@@ -64,7 +64,7 @@ const VALUES: &[(&str, Option<char>, &str, &str)] = &[
         None,
         "MODE",
         "acknowledge a write when the in-sync set has it (sync), or when this number of replicas \
-         has it (0, 1, ...); stored with the product. `file`: use proxy_write_ack from \
+         has it (0, 1, ...); stored with the cluster. `file`: use proxy_write_ack from \
          dashboard.toml again",
     ),
     (
@@ -84,7 +84,7 @@ const VALUES: &[(&str, Option<char>, &str, &str)] = &[
         "config-restore",
         None,
         "FILE",
-        "write a dump into a product that has no groups and no proxies (`-`: standard input)",
+        "write a dump into a cluster that has no groups and no proxies (`-`: standard input)",
     ),
 ];
 
@@ -148,7 +148,7 @@ const SWITCHES: &[(&str, &str)] = &[
     ),
     (
         "remove-proxy",
-        "stop a proxy and remove it from the product",
+        "stop a proxy and remove it from the cluster",
     ),
     ("reinit-proxy", "send all slots to a proxy again"),
     ("proxy-status", "one line for each proxy"),
@@ -214,7 +214,7 @@ const SWITCHES: &[(&str, &str)] = &[
     ),
     (
         "import",
-        "import the data of other servers into the product while they keep serving clients",
+        "import the data of other servers into the cluster while they keep serving clients",
     ),
     (
         "cut-over",
@@ -222,11 +222,11 @@ const SWITCHES: &[(&str, &str)] = &[
     ),
     (
         "dry-run",
-        "with --import: check the source and the product, report, and change nothing",
+        "with --import: check the source and the cluster, report, and change nothing",
     ),
     (
         "verify",
-        "compare the data of other servers with that of the product",
+        "compare the data of other servers with that of the cluster",
     ),
     ("sentinel-add", "add a sentinel"),
     ("sentinel-del", "remove a sentinel"),
@@ -240,11 +240,11 @@ const SWITCHES: &[(&str, &str)] = &[
     ),
     (
         "config-dump",
-        "all records of a product, as JSON that --config-restore accepts",
+        "all records of a cluster, as JSON that --config-restore accepts",
     ),
     (
         "dashboard-list",
-        "all products and their dashboards, as JSON",
+        "all clusters and their dashboards, as JSON",
     ),
     ("all", "every group, or every proxy"),
     ("force", "skip the safety checks"),

@@ -51,7 +51,7 @@ pub enum BackupCommand {
         #[arg(long)]
         id: Option<String>,
     },
-    /// Copy the keys of a backup into the product; other keys stay
+    /// Copy the keys of a backup into the cluster; other keys stay
     Restore(Restoring),
     /// Delete old backups
     Prune {
@@ -85,10 +85,10 @@ pub enum BackupCommand {
 pub struct Writing {
     /// A folder, or s3://BUCKET/PREFIX
     pub target: String,
-    /// Accept a target whose backups are of a lost product with the same name
+    /// Accept a target whose backups are of a lost cluster with the same name
     #[arg(long)]
     pub adopt: bool,
-    /// Adopt it even while that product still writes to it
+    /// Adopt it even while that cluster still writes to it
     #[arg(long, requires = "adopt")]
     pub force: bool,
     /// The local disk space for writes that are not in the target yet
@@ -122,7 +122,7 @@ pub struct Restoring {
     /// Only the keys that match this pattern, as in SCAN
     #[arg(long = "match", value_name = "PATTERN")]
     pub pattern: Option<String>,
-    /// Only the keys that the product lacks
+    /// Only the keys that the cluster lacks
     #[arg(long)]
     pub missing: bool,
     /// Write the keys [default: only count them]

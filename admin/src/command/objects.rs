@@ -56,7 +56,7 @@ pub enum GroupCommand {
         /// Its data center
         #[arg(long, value_name = "NAME")]
         datacenter: Option<String>,
-        /// Add it even if it has data or seems to belong to another product
+        /// Add it even if it has data or seems to belong to another cluster
         #[arg(long)]
         force: bool,
     },
@@ -303,7 +303,7 @@ pub enum ProxyCommand {
         /// Its admin address
         addr: String,
     },
-    /// Stop a proxy and remove it from the product
+    /// Stop a proxy and remove it from the cluster
     Remove {
         /// Its id, admin address or token
         proxy: ProxyName,
@@ -354,11 +354,11 @@ pub enum ImportCommand {
         /// Stop writes at the source as soon as everything is copied, without asking
         #[arg(long)]
         cut_over: bool,
-        /// Check the source and the product, report, and change nothing
+        /// Check the source and the cluster, report, and change nothing
         #[arg(long)]
         dry_run: bool,
     },
-    /// Compare the data of the source with that of the product
+    /// Compare the data of the source with that of the cluster
     Verify(Source),
 }
 
@@ -372,7 +372,7 @@ pub struct Source {
     /// PASSWORD or USER:PASSWORD of the source; prefer CODIS_FROM_AUTH or CODIS_FROM_AUTH_FILE
     #[arg(long, value_name = "AUTH")]
     pub from_auth: Option<String>,
-    /// Password of the product's servers; prefer CODIS_PRODUCT_AUTH or CODIS_PRODUCT_AUTH_FILE.
+    /// Password of the cluster's servers; prefer CODIS_PRODUCT_AUTH or CODIS_PRODUCT_AUTH_FILE.
     /// For an ACL user, set CODIS_PRODUCT_AUTH_USER and CODIS_PRODUCT_AUTH_PASS
     #[arg(long, value_name = "AUTH")]
     pub auth: Option<String>,

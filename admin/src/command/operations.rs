@@ -142,13 +142,13 @@ pub struct Monitor {
 /// A command for the settings of servers.
 #[derive(Debug, Subcommand)]
 pub enum ServerCommand {
-    /// List the settings that are stored with the product
+    /// List the settings that are stored with the cluster
     Settings {
         /// List those that can be stored instead, with their values
         #[arg(long)]
         allowed: bool,
     },
-    /// Change a setting at masters and replicas without a restart, and store it with the product
+    /// Change a setting at masters and replicas without a restart, and store it with the cluster
     Set {
         /// The name in redis.conf
         name: String,
@@ -162,7 +162,7 @@ pub enum ServerCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Remove a setting from the product; the servers' files apply at their next start
+    /// Remove a setting from the cluster; the servers' files apply at their next start
     Unset {
         /// The name in redis.conf
         name: String,
@@ -231,10 +231,10 @@ pub enum SpareCommand {
     },
 }
 
-/// Commands for records that the running product contradicts.
+/// Commands for records that the running cluster contradicts.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum RecordsCommand {
-    /// Compare the records with the running product, and adopt its newer state
+    /// Compare the records with the running cluster, and adopt its newer state
     #[command(after_help = "Example:\n  codis-admin records recover --from 10.0.10.23:11080")]
     Recover {
         /// A proxy's admin address or a sentinel, if the records name none
@@ -252,7 +252,7 @@ pub enum RecordsCommand {
     },
     /// Declare the records right, although proxies or sentinels have seen others
     Keep {
-        /// A proxy's admin address or a sentinel whose product this one replaces
+        /// A proxy's admin address or a sentinel whose cluster this one replaces
         #[arg(long, value_name = "ADDR")]
         from: Option<String>,
         /// Accept that keys which have migrated since are hidden or deleted

@@ -111,7 +111,7 @@ pub fn loss_table(status: &Status) -> String {
 fn harms(all: &[String]) -> String {
     let (shown, more) = all.split_at(all.len().min(HARMS_SHOWN));
     match (shown.join("; "), more.len()) {
-        (text, _) if text.is_empty() => "the product survives".to_owned(),
+        (text, _) if text.is_empty() => "the cluster survives".to_owned(),
         (text, 0) => text,
         (text, more) => format!("{text}; and {more} more"),
     }

@@ -60,7 +60,7 @@ impl Claim {
     /// Fails if a connection was lost: another import may have run meanwhile.
     pub fn check(&mut self) -> anyhow::Result<()> {
         let is_held = self.0.try_join_next().is_none();
-        ensure!(is_held, "a connection to the product was lost");
+        ensure!(is_held, "a connection to this cluster was lost");
         Ok(())
     }
 }

@@ -45,7 +45,7 @@ pub async fn report(
         copies_evicted += evicted;
         is_same &= found.found + evicted == found.keys && found.different == 0;
         lines.push_str(&format!(
-            "{}: {} of {} keys are in the product; {} values compared, {} differ\n",
+            "{}: {} of {} keys are in this cluster; {} values compared, {} differ\n",
             source.name, found.found, found.keys, found.compared, found.different
         ));
         for key in found.named.iter().filter(|_| !is_same) {
@@ -58,6 +58,6 @@ pub async fn report(
     }
     drop(bar);
     lines.extend(evictions::describe(all_evicted, copies_evicted).map(|it| it + "\n"));
-    ensure!(is_same, "the product lacks data of the source:\n{lines}");
+    ensure!(is_same, "this cluster lacks data of the source:\n{lines}");
     Answer::lines(lines, &values)
 }

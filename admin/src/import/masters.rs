@@ -21,7 +21,7 @@ pub struct Masters {
 
 /// The keys that were copied so far may be at other groups than proxies expect, so no retry helps.
 #[derive(Debug, thiserror::Error)]
-#[error("a database of the product was pinned or unpinned during the import")]
+#[error("a database of this cluster was pinned or unpinned during the import")]
 pub struct PinsChanged;
 
 impl Masters {
@@ -73,7 +73,7 @@ impl Masters {
             self.by_slot
                 .iter()
                 .all(|(slot, addr)| now.get(slot) == Some(addr)),
-            "a master of the product was replaced, or slots have migrated"
+            "a master of this cluster was replaced, or slots have migrated"
         );
         Ok(())
     }

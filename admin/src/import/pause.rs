@@ -24,7 +24,7 @@ pub enum Leak {
     )]
     Unpausable(String),
     #[error(
-        "the pause at {0} ended during the cut-over, so the product may lack its last writes: \
+        "the pause at {0} ended during the cut-over, so this cluster may lack its last writes: \
          make sure that no other client runs `CLIENT UNPAUSE`, and import again"
     )]
     Ended(String),

@@ -57,7 +57,7 @@ pub async fn check_roles(
     for Source { addr, login, .. } in sources {
         let info = sources::info(addr, login).await?;
         if let Some(server) = info.get("run_id").and_then(|id| own.get(id)) {
-            bail!("{addr} is a server of this product: {server}");
+            bail!("{addr} is a server of this cluster: {server}");
         }
         let field = |name: &str| info.get(name).map_or("?", String::as_str);
         ensure!(
@@ -147,7 +147,7 @@ pub async fn collisions(sources: &[Source]) -> anyhow::Result<Option<String>> {
     }
     Ok((found.count > 0).then(|| {
         format!(
-            "{} keys are in more than one source, and the product can keep only one value of \
+            "{} keys are in more than one source, and this cluster can keep only one value of \
              each: delete or rename the outdated ones, or import the sources one by one, the \
              newest last\n  {named}",
             found.count

@@ -53,7 +53,7 @@ pub struct Writes {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{0} has restarted, or has another role or other slots of its cluster: check its data and \
-     import again; the product keeps the keys that were copied"
+     import again; this cluster keeps the keys that were copied"
 )]
 pub struct Changed(String);
 

@@ -65,9 +65,9 @@ impl Unfinished {
         }
         Ok((self.keys_before > 0 && others > 0).then(|| {
             format!(
-                "codis-admin: warning: the product also has {others} keys that no source has. If \
+                "codis-admin: warning: this cluster also has {others} keys that no source has. If \
                  an earlier import of these sources left them, they are deleted data: run \
-                 FLUSHALL on the product's masters, and import again\n"
+                 FLUSHALL on this cluster's masters, and import again\n"
             )
         }))
     }
@@ -80,7 +80,7 @@ impl Unfinished {
         }
         let warning = "codis-admin: warning: the cache was not empty. If an earlier import of \
                        these sources has failed, it may have left deleted keys: run FLUSHALL on \
-                       the product's masters, and import again\n";
+                       this cluster's masters, and import again\n";
         Ok((self.keys_before > 0).then(|| warning.to_owned()))
     }
 
@@ -97,10 +97,10 @@ impl Unfinished {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the import is incomplete: keep the clients at the source, which takes writes. An earlier \
-     import did not finish, and the product has gained {count} keys since then that no source has: \
-     probably copies of deleted keys. If the source is intact and the product has no data of its \
-     own, run FLUSHALL on its masters. To keep these keys, send `DEL {markers}` to a proxy. Then \
-     import again"
+     import did not finish, and this cluster has gained {count} keys since then that no source \
+     has: probably copies of deleted keys. If the source is intact and this cluster has no data \
+     of its own, run FLUSHALL on its masters. To keep these keys, send `DEL {markers}` to a proxy. \
+     Then import again"
 )]
 pub struct Leftovers {
     count: String,

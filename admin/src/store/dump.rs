@@ -48,7 +48,7 @@ pub async fn run(records: &Records, product: &str) -> anyhow::Result<Answer> {
     let (mut dump, is_steady) = read_steadily(records, product).await?;
     if dump.ha.contains_key(EDIT) {
         bail!(
-            "product {product} has an unfinished edit because its dashboard has stopped or is \
+            "cluster {product} has an unfinished edit because its dashboard has stopped or is \
              slow: start codis-dashboard, which completes the edit, then dump again"
         );
     }

@@ -131,7 +131,7 @@ fn notes(dump: &Dump, product: &str) -> Vec<String> {
     let mut names = dump.proxy.iter().map(|proxy| proxy.product_name.as_str());
     if let Some(other) = names.find(foreign) {
         notes.push(format!(
-            "the dump has proxies of product {other}, which will refuse the dashboard of {product}"
+            "the dump has proxies of cluster {other}, which will refuse the dashboard of {product}"
         ));
     }
     notes
@@ -205,7 +205,7 @@ impl<'a> Restore<'a> {
                 let begun = records.write_if(&path, Expected::Missing, Some(&value));
                 begun
                     .await
-                    .context("another restore of this product has just begun")?;
+                    .context("another restore of this cluster has just begun")?;
             }
             Some(held) if *held == value => {
                 eprintln!("codis-admin: continuing the interrupted restore");
@@ -213,7 +213,7 @@ impl<'a> Restore<'a> {
             Some(held) => {
                 ensure!(
                     force,
-                    "product {product} contains part of another dump, whose restore was \
+                    "cluster {product} contains part of another dump, whose restore was \
                      interrupted: restore that file again to complete it, or add --force to \
                      replace it with this one"
                 );

@@ -43,12 +43,12 @@ async fn a_running_server_is_imported_and_compared() {
 
     let own = format!("--from={}", servers[0].addr);
     let message = refusal(&admin(&[&to, "--import", &own]));
-    assert!(message.contains("is a server of this product"), "{message}");
+    assert!(message.contains("is a server of this cluster"), "{message}");
 
     let (_, port) = servers[0].addr.rsplit_once(':').unwrap();
     let alias = format!("--from=localhost:{port}");
     let message = refusal(&admin(&[&to, "--import", &alias]));
-    assert!(message.contains("is a server of this product"), "{message}");
+    assert!(message.contains("is a server of this cluster"), "{message}");
     let replica = Server::start(&[]);
     replica.follow(&source);
     let message = refusal(&admin(&[

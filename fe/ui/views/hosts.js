@@ -8,7 +8,7 @@ import { badge, empty, filter, matches, mono, numeric, paged, section, table } f
 import { ownFindings } from "./findings.js";
 
 /** What the loss of a host or zone would break; nothing if the dashboard does not say. @param {string[] | undefined} harms */
-const ifLost = (harms) => harms && (harms.length === 0 ? badge("good", t("The product survives")) : harms.map((harm) => h("div", {}, harm)));
+const ifLost = (harms) => harms && (harms.length === 0 ? badge("good", t("The cluster survives")) : harms.map((harm) => h("div", {}, harm)));
 
 /** @param {View} view */
 export function hosts(view) {

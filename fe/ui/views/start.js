@@ -22,7 +22,7 @@ function row({ product, findings, groups, requests, memory }) {
 }
 
 /** @param {Pick<View, "query" | "replace">} view @param {Summary[]} products */
-export const start = (view, products) => section("products", t("Products"), null, products.length
+export const start = (view, products) => section("products", t("Clusters"), null, products.length
   ? paged(view, products, (some) =>
-    table([t("Product"), t("Worst finding"), numeric(t("Groups")), numeric(t("Requests/s")), numeric(t("Memory"))], some.map(row)))
-  : empty(t("There is no product yet. Start codis-dashboard.")));
+    table([t("Cluster"), t("Worst finding"), numeric(t("Groups")), numeric(t("Requests/s")), numeric(t("Memory"))], some.map(row)))
+  : empty(t("There is no cluster yet. Start codis-dashboard.")));

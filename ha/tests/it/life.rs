@@ -106,7 +106,7 @@ async fn nothing_is_done_for_a_product_with_sentinels() {
     let ha = bed.ha(&[]);
     sees(&ha, &format!("[ ] group-1 [0] {}", master.addr), 2).await;
     master.process.kill();
-    says(&ha, "the product has sentinels").await;
+    says(&ha, "the cluster has sentinels").await;
     sees(&ha, &format!("[E] group-1 [0] {}", master.addr), 3).await;
     assert_eq!(bed.order().await[0], master.addr);
     assert_eq!(replica.info("role").await.as_deref(), Some("slave"));

@@ -87,7 +87,7 @@ pub enum Reason {
     #[error("an older codis-admin has written {0}, so the newest backup is unknown")]
     Unordered(String),
     /// Several products may have the wanted data.
-    #[error("the target has backups of several products with this name")]
+    #[error("the target has backups of several clusters with this name")]
     Owners,
     /// No span has the time.
     #[error("no backup has that time")]
@@ -95,7 +95,7 @@ pub enum Reason {
     /// The time is ambiguous, or has fewer occurrences.
     #[error(
         "the number of occurrences of that time is {0}: a clock that steps back, or another \
-         product, adds one"
+         cluster, adds one"
     )]
     Occurrences(usize),
     /// These slots are missing at the time.

@@ -126,13 +126,13 @@ pub enum Obstacle {
     /// Writes are paused at the source.
     #[error(
         "writes are paused at {0}, as after the cut-over of an earlier import: if its clients \
-         have not moved to the product, run `CLIENT UNPAUSE` there and import again"
+         have not moved to this cluster, run `CLIENT UNPAUSE` there and import again"
     )]
     Paused(String),
     /// Sentinels would replace a source whose writes are paused.
     #[error(
         "sentinels watch {server}: {}. They would take the pause of the cut-over for a failure \
-         and promote a replica, whose writes never reach the product: run `SENTINEL REMOVE` for \
+         and promote a replica, whose writes never reach this cluster: run `SENTINEL REMOVE` for \
          this master on each of them, or stop them, and import again",
         .sentinels.join(", ")
     )]

@@ -49,7 +49,7 @@ pub fn load(path: &Path, product: &str) -> anyhow::Result<Option<Snapshot>> {
         let snapshot = decode(&fs::read(path)?)?;
         ensure!(
             snapshot.product == product,
-            "the file belongs to product {}, this proxy to {product}",
+            "the file belongs to cluster {}, this proxy to {product}",
             snapshot.product
         );
         Ok(snapshot)
@@ -226,7 +226,7 @@ mod tests {
         assert_eq!(read, snapshot());
         assert_eq!(read.owners(), [3].into());
         let error = format!("{:#}", load(&path, "other").unwrap_err());
-        assert!(error.contains("belongs to product demo"), "{error}");
+        assert!(error.contains("belongs to cluster demo"), "{error}");
     }
 
     #[test]

@@ -65,7 +65,7 @@ pub async fn bring_online(
         let error = match attempt_once(&client, dashboard, settings, admin_addr).await {
             Ok(Asked::Online) => return Ok(()),
             Ok(Asked::OtherProduct(other)) => bail!(
-                "the dashboard belongs to product {other}, this proxy to {}: check product_name",
+                "the dashboard belongs to cluster {other}, this proxy to {}: check product_name",
                 settings.product_name
             ),
             Err(error) => error,
@@ -121,7 +121,7 @@ pub async fn refresh_when_stale(control: &Control, dashboard: Option<&Dashboard>
         };
         let why = match outcome {
             Ok(Asked::Online) => continue,
-            Ok(Asked::OtherProduct(other)) => format!("the dashboard belongs to product {other}"),
+            Ok(Asked::OtherProduct(other)) => format!("the dashboard belongs to cluster {other}"),
             Err(error) => format!("{error:#}"),
         };
         tracing::error!(
@@ -225,7 +225,7 @@ async fn find(name: &str, addr: &str, auth: &str, product: &str) -> anyhow::Resu
     let path = paths::topom(product);
     let record = store.read(&path).await?;
     let record = record
-        .with_context(|| format!("no dashboard of product {product} is registered at {path}"))?;
+        .with_context(|| format!("no dashboard of cluster {product} is registered at {path}"))?;
     let topom: Topom = json::decode(&record).with_context(|| format!("read {path}"))?;
     Ok(topom.admin_addr)
 }

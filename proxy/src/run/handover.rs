@@ -104,7 +104,7 @@ fn receive(stream: UnixStream, settings: &Settings) -> anyhow::Result<(Inherited
     let snapshot: Snapshot = json::decode(&state)?;
     ensure!(
         snapshot.product == settings.product_name,
-        "it serves product {}, this proxy {}",
+        "it serves cluster {}, this proxy {}",
         snapshot.product,
         settings.product_name
     );

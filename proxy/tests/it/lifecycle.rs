@@ -128,7 +128,7 @@ fn a_successor_that_fails_leaves_everything_as_it_was() {
     let other = other.unwrap();
     assert_eq!(other.status.code(), Some(1));
     let told = String::from_utf8_lossy(&other.stderr).into_owned();
-    assert!(told.contains("serves product t"), "{told}");
+    assert!(told.contains("serves cluster t"), "{told}");
     assert!(place.is_served() && running.is_running());
     let mut next = place.start(&["--takeover"]);
     assert_eq!(running.wait(), Some(0), "it can still be followed");

@@ -55,7 +55,7 @@ impl Current<'_> {
                 .filter(|it| it.owner() != product.id)
             {
                 report(format_args!(
-                    "warning: the product with the id {} has adopted this target, so a restore \
+                    "warning: the cluster with the id {} has adopted this target, so a restore \
                      needs --time",
                     other.owner()
                 ));

@@ -285,7 +285,7 @@ impl Restore<'_> {
             for (name, code) in libraries(&mut connect((addr, &self.login), 0).await?).await {
                 if own.get(&name).is_some_and(|it| *it != code) {
                     report(format_args!(
-                        "warning: the product keeps its own code of the library {name}"
+                        "warning: the cluster keeps its own code of the library {name}"
                     ));
                     peer.call::<()>(cmd("FUNCTION").arg("DELETE").arg(&name))
                         .await?;

@@ -211,7 +211,7 @@ pub fn refusal(
         text += &match (lost, occurrence) {
             (Some(slots), _) => format!("\nFor the keys that slots {slots} had before"),
             _ if matches!(*refusal.reason, Reason::Emptied(_)) => {
-                "\nThen, if the product lacks the other keys and the later writes too".to_owned()
+                "\nThen, if the cluster lacks the other keys and the later writes too".to_owned()
             }
             (None, Some(1)) => format!("\nFor its earliest occurrence, in {id} of {owner}{note}"),
             (None, Some(_)) => format!("\nFor a later occurrence, in {id} of {owner}{note}"),

@@ -66,11 +66,11 @@ async fn copies_are_spread_over_hosts_and_then_over_zones() {
     );
     assert_eq!(
         row(&status, &["west", "127.0.0.3"]),
-        "west 127.0.0.3 the product survives"
+        "west 127.0.0.3 the cluster survives"
     );
     assert_eq!(
         row(&admin(board, "host list"), &["127.0.0.3"]),
-        "127.0.0.3 0 0 0 0 0 - west the product survives"
+        "127.0.0.3 0 0 0 0 0 - west the cluster survives"
     );
     move_copy(&product, &crowded, &second, &third).await;
     until_absent(board, "shared-zone").await;

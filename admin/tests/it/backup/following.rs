@@ -109,7 +109,7 @@ async fn a_live_target_is_not_adopted_and_a_lost_site_is_not_hidden_by_its_succe
     assert_eq!(target.json(board, "restore")["present"], 4);
 
     // The first product returns, and takes its target back.
-    assert!(refusal(&target.run(&lost.board, "restore")).contains("several products"));
+    assert!(refusal(&target.run(&lost.board, "restore")).contains("several clusters"));
     target.json(&lost.board, "create --adopt --force");
     let warning = stderr(&target.run(&lost.board, "prune --keep 1 --confirm"));
     run(

@@ -108,7 +108,7 @@ pub fn import(life: &Life) {
     let from = format!("--from={}", life.servers[0].addr);
     let told = stdout(&life.on_board(&["--verify", &from]));
     assert!(told.contains(" 0 differ"), "{told}");
-    life.refused(&["--import", &from], "is a server of this product");
+    life.refused(&["--import", &from], "is a server of this cluster");
 }
 
 /// The plan is shown, carried out, and then there is nothing left to do.

@@ -194,7 +194,7 @@ impl Watchers {
                 peer.ask_at = cx.now + RETRY_MAX;
                 tracing::info!(
                     sentinel = addr,
-                    "removed sentinel no longer monitors this product"
+                    "removed sentinel no longer monitors this cluster"
                 );
                 let (audit, left) = (format!("sentinels/del {addr}"), addr.to_owned());
                 let leave = move |cluster: &Cluster| edit::sentinel_left(cluster, &left);
@@ -205,7 +205,7 @@ impl Watchers {
                     tracing::warn!(
                         sentinel = addr,
                         why,
-                        "removed sentinel still monitors this product; retrying SENTINEL REMOVE"
+                        "removed sentinel still monitors this cluster; retrying SENTINEL REMOVE"
                     );
                 }
                 peer.end(cx.now, SyncStatus::Unreachable, Vec::new());

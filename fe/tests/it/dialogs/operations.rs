@@ -133,7 +133,7 @@ pub(super) async fn spares(operator: &mut Operator<'_>, bed: &Bed) {
 async fn zones(operator: &mut Operator<'_>) {
     let [first, second] = [1, 2].map(|row| format!("#hosts tbody tr:nth-child({row})"));
     operator.page.shows(&second, "127.0.0.2").await;
-    operator.page.shows(&second, "The product survives").await;
+    operator.page.shows(&second, "The cluster survives").await;
     operator.open(&first, "Set zone", &[("zone", "east")]).await;
     operator.submit(|it| it.zones.len() == 1).await;
     let harm = "group 1 has no replica in sync on another host";

@@ -208,7 +208,7 @@ impl Guarded {
         if self.guard.guards_changes && self.guard.password.is_empty() {
             tracing::warn!(
                 %addr,
-                "no admin_auth is set: anyone who can connect to this port can change the product"
+                "no admin_auth is set: anyone who can connect to this port can change the cluster"
             );
         }
     }

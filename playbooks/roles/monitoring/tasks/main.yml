@@ -3,7 +3,7 @@
   vars:
     package_debian: [prometheus, prometheus-alertmanager]
 
-- name: Write the CA of the product
+- name: Write the CA of the cluster
   ansible.builtin.copy:
     dest: /etc/prometheus/codis-ca.pem
     content: "{{ codis_tls_ca_text }}"

@@ -15,7 +15,7 @@
   delay: 1
   when: takeover_program == 'codis-dashboard' and not takeover_back and not ansible_check_mode
 
-- name: Wait until the page lists the product
+- name: Wait until the page lists the cluster
   ansible.builtin.uri:
     url: http://{{ takeover_listen | regex_replace('^(0\.0\.0\.0)?:', codis_address ~ ':') }}/list
     return_content: true
@@ -27,7 +27,7 @@
   delay: 1
   when: takeover_program == 'codis-fe' and not ansible_check_mode
 
-- name: Wait until the whole product works
+- name: Wait until the whole cluster works
   codis_works:
     dashboards: "{{ codis_dashboard_addresses }}"
     session_auth: "{{ codis_session_auth | codis_text | string }}"

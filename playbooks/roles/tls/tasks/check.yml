@@ -35,7 +35,7 @@
   run_once: true
   when: (codis_tls_only | bool if codis_tls | bool else tls_converts)
 
-- name: Check that the product can be converted
+- name: Check that the cluster can be converted
   when: tls_converts
   run_once: true
   block:

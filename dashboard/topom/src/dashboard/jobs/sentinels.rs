@@ -104,7 +104,7 @@ impl Job for KeepInSync {
                     tracing::info!(
                         sentinel = self.addr,
                         %error,
-                        "cannot make the removed sentinel stop monitoring this product"
+                        "cannot make the removed sentinel stop monitoring this cluster"
                     );
                 }
                 Step::End(Ok(()))
@@ -171,7 +171,7 @@ impl Job for Remove {
                     sentinel = self.addr,
                     %cause,
                     force = self.force,
-                    "cannot make the sentinel stop monitoring this product"
+                    "cannot make the sentinel stop monitoring this cluster"
                 );
                 if self.force {
                     return self.store(Stage::Ending, edit::sentinel_left);
