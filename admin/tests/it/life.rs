@@ -53,6 +53,7 @@ async fn a_cluster_lives_on_etcd() {
 }
 
 #[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-slow"]
 async fn a_cluster_lives_on_zookeeper() {
     let server = Store::start(Kind::ZooKeeper);
     live(Life::begin("zookeeper", server.addr()).await).await;

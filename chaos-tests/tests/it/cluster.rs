@@ -95,6 +95,7 @@ async fn it_serves_through_both_proxies_and_a_second_start_continues() {
 }
 
 #[codis_bed::test]
+#[ignore = "make test-slow"]
 async fn a_start_after_a_failover_and_a_stop_keeps_the_new_master() {
     let _turn = ONE_AT_A_TIME.lock().await;
     let state = tempfile::tempdir().unwrap();

@@ -221,6 +221,7 @@ async fn a_standby_goes_on_with_a_move_on_etcd() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make test-slow"]
 async fn a_standby_goes_on_with_a_move_on_zookeeper() {
     moves::one_slot(Plan::sample(&Arc::new(Store::start(Kind::ZooKeeper)))).await;
 }

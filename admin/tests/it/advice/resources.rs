@@ -167,6 +167,7 @@ async fn the_quota_of_etcd_is_reported_before_it_is_reached() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make test-slow"]
 async fn each_full_disk_is_the_only_finding_and_reads_continue() {
     let product = Product::groups(&[1]).server_setting("appendonly", "yes");
     let mut product = product.proxies(1).start().await;

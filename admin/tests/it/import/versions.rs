@@ -133,6 +133,7 @@ fn assert_method(from: &str, to: &str, target: &Server) {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make test-slow"]
 async fn all_types_are_imported_into_an_older_server() {
     if !is_missing(&["redis-8"]) {
         imports("redis-8", DEBIAN).await;
@@ -140,6 +141,7 @@ async fn all_types_are_imported_into_an_older_server() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make test-slow"]
 async fn all_types_move_from_valkey_to_redis() {
     if !is_missing(&["valkey-9", "redis-8"]) {
         moves("valkey-9", "redis-8").await;
@@ -181,6 +183,7 @@ async fn valkey_9_gives_to_all_versions() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make test-slow"]
 async fn a_key_that_the_target_cannot_store_is_named() {
     if is_missing(&["redis-8", "redis-6.2"]) {
         return;
@@ -220,6 +223,7 @@ async fn a_key_that_the_target_cannot_store_is_named() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make test-slow"]
 async fn a_move_stops_at_a_key_that_the_target_cannot_store() {
     if is_missing(&["valkey-9"]) {
         return;
@@ -248,6 +252,7 @@ async fn a_move_stops_at_a_key_that_the_target_cannot_store() {
 
 /// Debian's `redis-server` cannot read the file, so it takes the `valkey-server` in `PATH`.
 #[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make test-slow"]
 async fn a_file_of_a_newer_version_is_imported_into_an_older_server() {
     let Some(program) = peer("valkey-9") else {
         return;

@@ -23,6 +23,7 @@ fn plan(state: &Path) -> Plan {
 
 /// Every contender answers every shape rightly, and every figure is there.
 #[codis_bed::test]
+#[ignore = "make test-slow"]
 async fn every_shape_gives_its_figures() {
     let state = tempfile::tempdir().unwrap();
     let plan = plan(state.path());

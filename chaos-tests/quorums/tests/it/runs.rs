@@ -115,6 +115,7 @@ async fn a_storm_on_the_ports_does_not_keep_a_failover_up() {
 
 /// Sentinels of another version are replaced by ours one by one, on the same files, and back.
 #[codis_bed::test]
+#[ignore = "make test-slow"]
 async fn sentinels_are_replaced_one_by_one_and_back() {
     need_others();
     let state = tempfile::tempdir().unwrap();

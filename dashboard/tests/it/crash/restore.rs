@@ -22,6 +22,7 @@ use codis_bed::stores::{Kind, Store};
 const GIVEN: usize = SERVED as usize;
 
 #[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make test-slow"]
 async fn a_restore_that_was_killed_is_finished_on_a_directory() {
     let plan = Plan {
         points: &[BEFORE],
@@ -31,6 +32,7 @@ async fn a_restore_that_was_killed_is_finished_on_a_directory() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make test-slow"]
 async fn a_restore_that_was_killed_is_finished_on_etcd() {
     let plan = Plan {
         ground: Ground::server(&Arc::new(Store::start(Kind::Etcd))),

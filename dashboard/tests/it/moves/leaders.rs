@@ -44,6 +44,7 @@ async fn slots_move_on_under_the_next_leader() {
 const ONE_OF: usize = 4;
 
 #[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make test-slow"]
 async fn many_slots_move_by_one_command_though_the_leader_dies() {
     by_one_command(256).await;
 }

@@ -48,6 +48,7 @@ fn a_transaction_with_a_large_reply_gets_an_error() {
 }
 
 #[codis_bed::test]
+#[ignore = "make test-slow"]
 fn a_giant_reply_of_six_gib_takes_no_more_memory() {
     transaction_with_large_reply(64, 6000);
 }
@@ -133,6 +134,7 @@ fn the_largest_holder_is_ended_and_not_the_client_that_needs_room() {
 }
 
 #[codis_bed::test]
+#[ignore = "make test-slow"]
 fn a_giant_holder_of_630_mib_is_ended() {
     largest_holder_is_ended(10);
 }

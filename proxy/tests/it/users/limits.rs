@@ -11,6 +11,7 @@ fn resident_mib() -> u64 {
 }
 
 #[codis_bed::test]
+#[ignore = "make test-slow"]
 fn waits_on_long_names_cost_a_master_nothing_and_still_end() {
     let proxy = WithUsers::start(READER);
     let mut readers = Vec::from_iter((0..60).map(|_| proxy.login("reader")));
