@@ -1,6 +1,7 @@
 //! The command line: sub-commands, or the flags of Codis 3.2, long ones also by unique prefix.
 
 mod grammar;
+mod sections;
 mod subcommands;
 mod translate;
 

@@ -136,7 +136,7 @@ pub enum Command {
         /// The shell
         shell: clap_complete::Shell,
     },
-    /// List the flags in the style of Codis 3.2; dumps of records and calls to one proxy need them
+    /// List the flags of Codis 3.2; dumps of records and calls to one proxy need them
     Flags,
     /// A call to the admin port of one proxy.
     #[command(skip)]

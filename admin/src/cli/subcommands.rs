@@ -2,7 +2,7 @@
 
 use clap::{Arg, ArgAction, CommandFactory as _, FromArgMatches as _};
 
-use super::{Refusal, grammar};
+use super::{Refusal, grammar, sections};
 use crate::actions::ACTIONS;
 use crate::command::{Command, DashboardCommand, Request};
 
@@ -59,7 +59,7 @@ fn command() -> clap::Command {
 
 /// Parses the command line; `dashboard` is the default for `--dashboard`.
 pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Refusal> {
-    let matches = command().try_get_matches_from(words);
+    let matches = sections::grouped(command()).try_get_matches_from(words);
     let request = matches.and_then(|matches| Request::from_arg_matches(&matches));
     let mut request = request.map_err(Refusal::Grammar)?;
     let common = &mut request.common;
@@ -138,6 +138,27 @@ mod tests {
         ] {
             assert!(is_meant(&words(line)), "{line}");
         }
+    }
+
+    fn printed(line: &str) -> String {
+        match parse(words(line), None) {
+            Err(Refusal::Grammar(text)) => text.to_string(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn the_help_lists_each_visible_command_once_and_common_ones_first() {
+        let help = printed("codis-admin --help");
+        let start = "<COMMAND>\n\nCommon commands:\n  status ";
+        assert!(help.contains(start), "{help}");
+        for sub in command().get_subcommands() {
+            let rows = help.matches(&format!("\n  {} ", sub.get_name())).count();
+            assert_eq!(rows, usize::from(!sub.is_hide_set()), "{sub}: {help}");
+        }
+        assert!(help.lines().all(|line| line.len() <= 100), "{help}");
+        assert!(printed("codis-admin stauts").contains("'status'"));
+        assert!(printed("codis-admin help group").contains("\n  promote "));
     }
 
     #[test]
