@@ -21,56 +21,70 @@ build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell 
 
 .PHONY: help setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
 
+define HELP
+Common targets:
+  make up               start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it
+  make drill            kill a master under load: timeline, errors, lost writes, PASS or FAIL
+  make test             run the short suite, which needs only what `make up` needs
+  make check            quick checks while you edit: format, lints, unit tests, tests of the pure crates
+  make build            build the optimised programs in target/release
+
+Development:
+  make test-all         run `make test`, rustfmt, clippy and all other tests that a change must pass; some need root
+  make test-rest        the same without `make test`
+  make lint             check the documentation, scripts, workflows, playbooks and packages; a change must pass this too
+  make fmt              format the code
+  make sim              simulate failovers and slot migrations under random faults
+  make chart            check the templates and the roles of the Helm chart at an API server; needs root
+  make build-dev        build the unoptimised programs of `make up` in target/debug
+  make setup            install what `make test-all` needs; each target also installs what it needs
+
+Packaging:
+  make packages         build .deb files, RPMs and a tarball in target/packages, for glibc 2.17 and newer
+  make image            build the container image in target/containers; needs root
+  make install          install what `make build` built below DESTDIR, for PREFIX (/usr/local)
+  make release          with TAG=v1.2.3: check the tag and the changelog, and build the files of that release
+
+Benchmarks:
+  make bench            measure the cost of a request: the proxy against twemproxy, haproxy and a direct connection
+  make bench-quick      the same in two minutes, less exact
+  make bench-page       measure all figures of docs/reference/benchmarks.md; it continues after an interruption
+  make bench-cluster    measure failovers and CPU time beside Redis Cluster, with 3 and 30 groups
+  make bench-compare    compare CPU time and pauses with the last release and Redis Cluster, in alternating rounds
+  make bench-overload   measure how a hot key and a batch delay other clients, beside one Redis and twemproxy
+  make bench-size       measure 200 groups with 100 simulated proxies
+  make bench-large      measure how long a group of 3 GB under load has one copy after a fault
+  make bench-backups    measure the backups and the restore of a group of 3 GB, and of a day in S3
+  make bench-dashboard  measure the cost of a dashboard with 400 servers and 100 proxies
+  make bench-slots      measure a migration of 512 slots between two servers under load
+  make quorums          compare the failover times of codis-sentinel and Redis Sentinel, and test mixed quorums
+
+Long tests, which take hours together:
+  make test-long        run all of the following; PARTS="upgrade kills" selects some
+  make fresh            run the commands of the README on a minimal Debian 12; needs root
+  make api              compare the public items of the libraries with the last release
+  make test-slow        run the slowest integration tests, such as the playbooks on six booted systems
+  make sim-long         simulate 20,000 seeds, and search for the fault without each safeguard
+  make model-long       check the safety rules of the sentinel exhaustively, in the large bounds
+  make lintian          build the packages, and check them with lintian
+  make old-hosts        run the packaged programs on glibc 2.17, and install and remove the RPMs; needs root
+  make upgrade          test a rolling upgrade from each of the last releases under load
+  make versions         import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9
+  make backups          test backups and restores under faults, in folders and in S3
+  make caches           migrate a full cache under each eviction policy, with a failover
+  make failovers        count the errors of writes in flight, and check that none runs twice
+  make applications     run Celery, BullMQ, Sidekiq and others through a failover and migrations
+  make crashes          kill a dashboard at each store write while sentinels are added, removed and promote a replica
+  make kills            move all slots there and back under checked clients, and kill each kind of process, 20 times
+  make drills           run each single fault and each combination of faults, random ones, crash loops, old disks and spares; needs root
+  make soak             check that groups stay redundant under a hard load for 30 minutes, or DURATION=2h; needs root
+  make linearizable     check that confirmed reads are linearizable under 200 seeds of faults, or SEEDS="1 2"; needs root
+  make drill-hosts      run the playbooks on six systems that boot on this machine, and break them; needs root
+  make containers       run the compose file and the Helm chart under checked clients; needs root
+endef
+
 help:
-	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
-	@echo 'make drill  kill a master under load: timeline, errors, lost writes, PASS or FAIL'
-	@echo 'make bench  measure the cost of a request: the proxy against twemproxy, haproxy and a direct connection'
-	@echo 'make bench-quick  the same in two minutes, less exact'
-	@echo 'make bench-page  measure all figures of docs/reference/benchmarks.md; it continues after an interruption'
-	@echo 'make bench-cluster  measure failovers and CPU time beside Redis Cluster, with 3 and 30 groups'
-	@echo 'make bench-compare  compare CPU time and pauses with the last release and Redis Cluster, in alternating rounds'
-	@echo 'make bench-overload  measure how a hot key and a batch delay other clients, beside one Redis and twemproxy'
-	@echo 'make bench-size  measure 200 groups with 100 simulated proxies'
-	@echo 'make bench-large  measure how long a group of 3 GB under load has one copy after a fault'
-	@echo 'make bench-backups  measure the backups and the restore of a group of 3 GB, and of a day in S3'
-	@echo 'make bench-dashboard  measure the cost of a dashboard with 400 servers and 100 proxies'
-	@echo 'make bench-slots  measure a migration of 512 slots between two servers under load'
-	@echo 'make quorums  compare the failover times of codis-sentinel and Redis Sentinel, and test mixed quorums'
-	@echo 'make drill-hosts  run the playbooks on six systems that boot on this machine, and break them; needs root'
-	@echo 'make sim    simulate failovers and slot migrations under random faults'
-	@echo 'make check  quick checks while you edit: format, lints, unit tests, tests of the pure crates'
-	@echo 'make test   run the short suite, which needs only what `make up` needs'
-	@echo 'make test-all  run `make test`, rustfmt, clippy and all other tests that a change must pass; some need root'
-	@echo 'make test-rest  the same without `make test`'
-	@echo 'make lint   check the documentation, scripts, workflows, playbooks and packages; a change must pass this too'
-	@echo 'make test-long  run the tests that take hours, some as root; PARTS="$(PARTS)"'
-	@echo 'make fresh  run the commands of the README on a minimal Debian 12; needs root'
-	@echo 'make api    compare the public items of the libraries with the last release'
-	@echo 'make test-slow  run the slowest integration tests, such as the playbooks on six booted systems'
-	@echo 'make sim-long  simulate 20,000 seeds, and search for the fault without each safeguard'
-	@echo 'make model-long  check the safety rules of the sentinel exhaustively, in the large bounds'
-	@echo 'make lintian  build the packages, and check them with lintian'
-	@echo 'make old-hosts  run the packaged programs on glibc 2.17, and install and remove the RPMs; needs root'
-	@echo 'make chart  check the templates and the roles of the Helm chart at an API server; needs root'
-	@echo 'make containers  run the compose file and the Helm chart under checked clients; needs root'
-	@echo 'make upgrade  test a rolling upgrade from each of the last releases under load'
-	@echo 'make versions  import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9'
-	@echo 'make backups  test backups and restores under faults, in folders and in S3'
-	@echo 'make caches  migrate a full cache under each eviction policy, with a failover'
-	@echo 'make failovers  count the errors of writes in flight, and check that none runs twice'
-	@echo 'make applications  run Celery, BullMQ, Sidekiq and others through a failover and migrations'
-	@echo 'make drills  run each single fault and each combination of faults, random ones, crash loops, old disks and spares; needs root'
-	@echo 'make soak   check that groups stay redundant under a hard load for 30 minutes, or DURATION=2h; needs root'
-	@echo 'make linearizable  check that confirmed reads are linearizable under 200 seeds of faults, or SEEDS="1 2"; needs root'
-	@echo 'make crashes  kill a dashboard at each store write while sentinels are added, removed and promote a replica'
-	@echo 'make kills  move all slots there and back under checked clients, and kill each kind of process, 20 times'
-	@echo 'make fmt    format the code'
-	@echo 'make build  build the optimised programs in target/release'
-	@echo 'make release TAG=v1.2.3  check the tag and the changelog, and build the files of that release'
-	@echo 'make packages  build .deb files, RPMs and a tarball in target/packages, for glibc 2.17 and newer'
-	@echo 'make image  build the container image in target/containers; needs root'
-	@echo 'make install   install what `make build` built below DESTDIR, for PREFIX (/usr/local)'
-	@echo 'make setup  install what `make test-all` needs; each target also installs what it needs'
+	@:$(info $(HELP))
 
 setup:
 	@scripts/setup
