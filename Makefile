@@ -11,7 +11,7 @@ caches: SEEDS ?= $(shell seq 21)
 linearizable: SEEDS ?= 1-200
 soak: DURATION ?= 30m
 # What `make test-long` runs; each part is a target too.
-PARTS ?= fresh api test-slow sim-long model-long lintian old-hosts upgrade versions backups caches failovers applications crashes kills drills soak linearizable drill-hosts containers
+PARTS ?= fresh api audit test-slow sim-long model-long lintian old-hosts upgrade versions backups caches failovers applications crashes kills drills soak linearizable drill-hosts containers
 # The last release, and all from which `make upgrade` tests an upgrade.
 RELEASED = bb76ac30
 UPGRADED ?= $(RELEASED) 17f3b154 8b7686d1 949c9f39 8342883
@@ -19,7 +19,7 @@ UPGRADED ?= $(RELEASED) 17f3b154 8b7686d1 949c9f39 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
+.PHONY: help setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api audit backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
 
 define HELP
 Common targets:
@@ -63,6 +63,7 @@ Long tests, which take hours together:
   make test-long        run all of the following; PARTS="upgrade kills" selects some
   make fresh            run the commands of the README on a minimal Debian 12; needs root
   make api              compare the public items of the libraries with the last release
+  make audit            check the advisories, licences and sources of the dependencies; needs the internet
   make test-slow        run the slowest integration tests, such as the playbooks on six booted systems
   make sim-long         simulate 20,000 seeds, and search for the fault without each safeguard
   make model-long       check the safety rules of the sentinel exhaustively, in the large bounds
@@ -214,6 +215,10 @@ fresh:
 api:
 	@scripts/setup api
 	@scripts/api $(RELEASED)
+
+audit:
+	@scripts/setup audit
+	@scripts/audit $(CHECKS)
 
 test-slow: setup
 	@scripts/test-run --slow
