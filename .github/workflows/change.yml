@@ -29,4 +29,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/prepare
+        with:
+          cache: ${{ matrix.target }}
+          save: "true"
       - run: make ${{ matrix.target }}

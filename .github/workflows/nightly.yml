@@ -41,6 +41,9 @@ jobs:
         with:
           fetch-depth: 0
       - uses: ./.github/actions/prepare
+        with:
+          # A cache for each part would evict those of the changes.
+          cache: test-rest
       - if: matrix.part == 'containers'
         run: containers/delegate-cgroups
       - run: make test-long PARTS=${{ matrix.part }}
