@@ -10,7 +10,9 @@ import { t } from "./i18n.js";
  * @typedef {{points: Point[], now: number, marks: {time: number, text: string}[], width: number, height: number}} Data
  */
 
-const [LEFT, RIGHT, TOP, BOTTOM] = [46, 6, 8, 20];
+const [LEFT_MIN, RIGHT, TOP, BOTTOM] = [46, 6, 8, 20];
+/** The width of a digit on an axis, and the space between a label and its line. */
+const [DIGIT, SPACE] = [7, 6];
 /** Points that are further apart are not joined, in seconds. */
 const GAP = 12;
 
@@ -41,22 +43,23 @@ export function path(points, line, x, y) {
 }
 
 /** @param {Chart} chart @param {Data} data */
-function scales({ lines }, { points, now, width, height }) {
+function scales({ lines, tick }, { points, now, width, height }) {
   const span = Math.min(3600, Math.max(120, now - (points[0]?.time ?? now)));
   const top = ceiling(Math.max(0, ...lines.flatMap((line) => points.map((point) => line.value(point) ?? 0))));
-  const [wide, high] = [width - LEFT - RIGHT, height - TOP - BOTTOM];
+  const left = Math.max(LEFT_MIN, ...[top / 2, top].map((value) => SPACE + DIGIT * tick(value).length));
+  const [wide, high] = [width - left - RIGHT, height - TOP - BOTTOM];
   return {
-    span, top, high,
-    x: (/** @type {number} */ time) => LEFT + wide * Math.max(0, 1 - (now - time) / span),
+    span, top, left, high,
+    x: (/** @type {number} */ time) => left + wide * Math.max(0, 1 - (now - time) / span),
     y: (/** @type {number} */ value) => TOP + high * (1 - value / top),
-    time: (/** @type {number} */ x) => now - span * (1 - (x - LEFT) / wide),
+    time: (/** @type {number} */ x) => now - span * (1 - (x - left) / wide),
   };
 }
 
 /** @param {Chart} chart @param {Data} data */
 function content(chart, data) {
   const { points, now, marks, width, height } = data;
-  const { span, top, high, x, y } = scales(chart, data);
+  const { span, top, left, high, x, y } = scales(chart, data);
   const at = pointed.get(chart.title);
   const shown = at === undefined ? points.at(-1) : points.find((point) => point.time >= at) ?? points.at(-1);
   const every = [60, 120, 300, 600, 900, 1200].find((seconds) => span / seconds <= width / 70) ?? 1800;
@@ -73,8 +76,8 @@ function content(chart, data) {
     svg("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": t("{title}, at most {top}", { title: chart.title, top: chart.tick(top) }) },
       svg("path", { class: "band", d: bands.join("") }, svg("title", {}, t("Migration"))),
       [0, top / 2, top].map((value) => svg("g", { class: "axis" },
-        svg("line", { x1: LEFT, x2: width - RIGHT, y1: y(value), y2: y(value) }),
-        svg("text", { x: LEFT - 6, y: y(value) + 4, "text-anchor": "end" }, value ? chart.tick(value) : 0))),
+        svg("line", { x1: left, x2: width - RIGHT, y1: y(value), y2: y(value) }),
+        svg("text", { x: left - SPACE, y: y(value) + 4, "text-anchor": "end" }, value ? chart.tick(value) : 0))),
       svg("g", { class: "axis" }, times.filter((time) => time >= now - span && x(time) < width - 16).map((time) =>
         svg("text", { x: x(time), y: height - 4, "text-anchor": "middle" }, clock(time).slice(0, 5)))),
       svg("g", {}, marks.filter(({ time }) => time >= now - span).map(({ time, text }) => upright(time, "mark", svg("title", {}, text)))),

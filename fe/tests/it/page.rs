@@ -38,6 +38,7 @@ async fn a_failover_is_shown_from_the_start_page_to_its_timeline() {
         .await;
     page.click("#products a", PRODUCT).await;
     page.shows(".card", "In sync").await;
+    no_label_of_an_axis_is_clipped(&mut page).await;
 
     servers[0].process.kill();
     let [old, new] = [&servers[0].addr, &servers[1].addr];
@@ -75,6 +76,15 @@ async fn a_failover_is_shown_from_the_start_page_to_its_timeline() {
         .await;
     every_view_fits_a_phone(&mut page).await;
     page.check();
+}
+
+/// An idle cluster has the longest labels, such as `0.002 ms`.
+async fn no_label_of_an_axis_is_clipped(page: &mut Browser) {
+    let labels = "[...document.querySelectorAll('.axis text')]";
+    let is_drawn = format!("{labels}.some((label) => label.textContent.endsWith(' ms'))");
+    page.until("the latency axis", &is_drawn).await;
+    let clipped = format!("{labels}.filter((label) => label.getBBox().x < 0).length");
+    assert_eq!(page.eval(&clipped).await, 0);
 }
 
 async fn every_view_fits_a_phone(page: &mut Browser) {

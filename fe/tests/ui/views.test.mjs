@@ -8,7 +8,7 @@ import { pageOf } from "../../ui/parts.js";
 import { href, parse } from "../../ui/route.js";
 import { parseRange, progress } from "../../ui/slots.js";
 import { fromAudit, known } from "../../ui/views/failovers.js";
-import { rated } from "../../ui/views/groups.js";
+import { gauges, rated } from "../../ui/views/groups.js";
 import { describe, folded, who } from "../../ui/views/history.js";
 
 test("any name survives an address", () => {
@@ -65,6 +65,14 @@ test("a group stands out at twice the median, unless it is nearly idle", () => {
   const hot = (...rates) => rated({ findings: [], groups: rates.map((requests, id) => ({ id, slots: 1, servers: [{ requests }] })) }).map((group) => group.hot);
   assert.deepEqual(hot(1000, 1100, 2200), [false, false, true]);
   assert.deepEqual(hot(1, 1, 50), [false, false, false]);
+});
+
+test("the bars of empty and idle groups are not full", () => {
+  const group = (keys, mib, requests) => ({ keys, memory: mib * 1024 ** 2, requests });
+  const bars = (...groups) => groups.map(gauges(groups)).map(({ memory, requests }) => [memory, requests]);
+  assert.deepEqual(bars(group(0, 2, 5), group(1, 2, 5)), [[0, 0.05], [0.125, 0.05]]);
+  assert.deepEqual(bars(group(0, 66, 0)), [[0, 0]], "only a replication backlog");
+  assert.deepEqual(bars(group(9, 100, 4000), group(9, 400, 2000)), [[0.25, 1], [1, 0.5]]);
 });
 
 test("an action is one row with its records", () => {

@@ -83,6 +83,17 @@ const ORDERS = {
   keys: (group) => group.keys, requests: (group) => group.requests, state: (group) => RANKS[group.level],
 };
 
+/**
+ * Returns how full the bars of a group are, relative to the largest group. An empty server also uses memory and
+ * answers polls, so the scales have a minimum.
+ * @param {Rated[]} all
+ */
+export function gauges(all) {
+  const memoryMax = Math.max(LARGE_MIN, ...all.map((group) => group.memory));
+  const requestsMax = Math.max(HOT_MIN, ...all.map((group) => group.requests));
+  return (/** @type {Rated} */ group) => ({ memory: group.keys ? group.memory / memoryMax : 0, requests: group.requests / requestsMax });
+}
+
 /** @param {View} view */
 function allGroups(view) {
   const { status, product, query, action } = view;
@@ -93,7 +104,7 @@ function allGroups(view) {
   /** @param {string} label @param {string} by @param {boolean} [isNumber] */
   const head = (label, by, isNumber = true) => ({ label, numeric: isNumber,
     content: h("a", { href: href(product, "groups", "", { ...query, page: "", sort: by }), "aria-current": by === sort && "true" }, label) });
-  const most = { memory: Math.max(...all.map((group) => group.memory)), requests: Math.max(...all.map((group) => group.requests)) };
+  const filled = gauges(all);
   const server = (/** @type {Server} */ one) => h("div", { class: "server" }, mono(one.addr), healthBadge(one, status.time));
   return [ownFindings(view), section("groups", t("Groups"),
     [filter(view, t("Filter by group or address")), action(actions.allReads()), action(actions.createGroup(status))],
@@ -103,8 +114,8 @@ function allGroups(view) {
       some.map((group) => ({ key: group.id, cells: [
         h("a", { class: "name", href: href(product, "groups", group.id) }, sign(group.level), groupName(group.id), marks(group)),
         group.servers.slice(0, 1).map(server), h("div", {}, group.servers.slice(1).map(server)), group.slots, count(group.keys),
-        h("span", { class: "gauge" }, bytes(group.memory), bar(group.memory / most.memory, group.large ? "hot" : "")),
-        h("span", { class: "gauge" }, count(group.requests), bar(group.requests / most.requests, group.hot ? "hot" : "")),
+        h("span", { class: "gauge" }, bytes(group.memory), bar(filled(group).memory, group.large ? "hot" : "")),
+        h("span", { class: "gauge" }, count(group.requests), bar(filled(group).requests, group.hot ? "hot" : "")),
       ] }))), { size: PAGE_SIZE })), serverSettings(view)];
 }
 
