@@ -21,7 +21,7 @@ use codis_core::table::Revision;
 use codis_core::write_ack::WriteAck;
 
 use crate::watchlist::{Fields, Leasing, WRITE_ACK_SYNC, stamps};
-use crate::{Change, Cluster, edit};
+use crate::{Change, Cluster, edit, stamp};
 
 pub use keys::gaps;
 pub use slots::misplaced;
@@ -199,11 +199,12 @@ impl Evidence {
 
     /// Returns true if most sentinels of `cluster` have answered with a version from their disks.
     fn has_stored_majority(&self, cluster: &Cluster) -> bool {
-        let all = &cluster.sentinel().servers;
-        let stored = self.sentinels.iter().filter(|it| {
-            all.contains(&it.addr) && stamps::of_monitors(it.monitors.values(), None).1 > Some(0)
-        });
-        stored.count() > all.len() / 2
+        stamp::is_majority(&cluster.sentinel().servers, |addr| {
+            let answers = self.sentinels.iter().filter(|found| found.addr == addr);
+            let monitors = answers.flat_map(|found| found.monitors.values());
+            let (_, stored) = stamps::of_monitors(monitors, None);
+            stored > Some(0)
+        })
     }
 
     fn newest_sentinel(&self) -> Option<&SentinelEvidence> {

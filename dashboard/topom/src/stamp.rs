@@ -2,6 +2,7 @@
 //!
 //! No edit raises the version itself. It is derived from each commit, and stored as part of it.
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use codis_core::json;
@@ -39,6 +40,11 @@ pub(crate) fn follow_doubts(before: &Cluster, after: &Cluster, is_waiting: bool)
 /// Returns the change that ends the wait for witnesses.
 pub(crate) fn end_wait(cluster: &Cluster) -> Option<Change> {
     (!cluster.maintenance().witnesses.is_empty()).then(|| put_witnesses(cluster, Vec::new()))
+}
+
+/// Returns true if more than half of the `sentinels` count as witnesses, each at most once.
+pub(crate) fn is_majority(sentinels: &[String], counts: impl Fn(&str) -> bool) -> bool {
+    BTreeSet::from_iter(sentinels.iter().filter(|addr| counts(addr))).len() > sentinels.len() / 2
 }
 
 fn put_witnesses(cluster: &Cluster, witnesses: Vec<String>) -> Change {

@@ -75,7 +75,7 @@ impl Batch {
     /// Returns true if a decision repairs the records. It chooses their version itself.
     fn has_recovery(&self) -> bool {
         let mut members = self.members.iter();
-        members.any(|it| matches!(it.caller, Caller::Recovery(..)) && it.decided.is_ok())
+        members.any(|it| it.caller.repairs() && it.decided.is_ok())
     }
 
     /// What is to be stored.

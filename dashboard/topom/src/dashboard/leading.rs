@@ -25,7 +25,7 @@ use super::sentinels::Sentinels;
 use super::slots::Slots;
 use super::starts::{Starts, Wisher};
 use super::syncs::Syncs;
-use super::trust::{Repair, Trust, Witnesses};
+use super::trust::{Trust, Witnesses};
 use super::watchers::Watchers;
 use crate::Records;
 use crate::spares::Policy;
@@ -301,12 +301,10 @@ impl Leading {
                 cx.records.ask(Caller::Ticket(ticket), audit, decide);
             }
             Request::Recover(audit, decide) => {
-                let caller = Caller::Recovery(ticket, Repair::ByWitness);
-                cx.records.ask(caller, audit, decide);
+                cx.records.ask(Caller::Recovery(ticket), audit, decide);
             }
             Request::Confirm(audit, decide) => {
-                let caller = Caller::Recovery(ticket, Repair::ByOperator);
-                cx.records.ask(caller, audit, decide);
+                cx.records.ask(Caller::Confirmation(ticket), audit, decide);
             }
             Request::Reload => cx.records.reload(Caller::Ticket(ticket)),
             Request::Push(Push {
@@ -419,9 +417,10 @@ impl Leading {
         let cx = &mut self.cx;
         match caller {
             Caller::Ticket(ticket) => cx.calls.reply(ticket, Reply::Edited(outcome)),
-            Caller::Recovery(ticket, repair) => {
+            Caller::Recovery(ticket) | Caller::Confirmation(ticket) => {
                 if outcome.is_ok() {
-                    self.witnesses.handle_recovered(repair);
+                    let by_operator = matches!(caller, Caller::Confirmation(_));
+                    self.witnesses.handle_recovered(by_operator);
                 }
                 cx.calls.reply(ticket, Reply::Edited(outcome));
             }

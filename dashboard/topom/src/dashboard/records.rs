@@ -21,7 +21,6 @@ use super::calls::{Calls, Purpose};
 use super::effect::{Call, Effect};
 use super::fences::Held;
 use super::input::{Answer, Audit, Decide, EditError, StoreFailure, Ticket, View};
-use super::trust::Repair;
 use crate::edit::Edit;
 use crate::{Change, Cluster, Records};
 
@@ -40,7 +39,9 @@ pub enum Caller {
     /// A request.
     Ticket(Ticket),
     /// A request that repairs the records.
-    Recovery(Ticket, Repair),
+    Recovery(Ticket),
+    /// Such a request whose result an operator declares current.
+    Confirmation(Ticket),
     /// The step of a slot.
     Slot(u16),
     /// The promotion of a group.
@@ -65,6 +66,13 @@ pub enum Caller {
     Job(u64),
     /// No caller waits: the change is retried when it is due.
     Nobody(&'static str),
+}
+
+impl Caller {
+    /// Returns true if the change repairs the records.
+    pub const fn repairs(&self) -> bool {
+        matches!(self, Self::Recovery(_) | Self::Confirmation(_))
+    }
 }
 
 /// The outcome of a change.
@@ -307,7 +315,7 @@ impl Owner {
         {
             match waiting {
                 Waiting::Edit(asked) => self.ended.extend(match &self.refusal {
-                    Some(why) if !matches!(asked.caller, Caller::Recovery(..)) => Some(Ended {
+                    Some(why) if !asked.caller.repairs() => Some(Ended {
                         caller: asked.caller,
                         outcome: Err(EditError::Store(why.clone())),
                     }),

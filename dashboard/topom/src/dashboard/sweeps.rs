@@ -1,6 +1,6 @@
 //! The steps before a sweep, which cannot be undone.
 //!
-//! A sweep first waits for its [`Proof`]. Then the proxies that have missed the hold of the slot
+//! A sweep first waits for the witnesses. Then the proxies that have missed the hold of the slot
 //! are disconnected from the server. They have lost their leases, but TCP could still deliver their
 //! writes after the sweep.
 
@@ -15,7 +15,7 @@ use super::context::Context;
 use super::effect::Call;
 use super::input::{Answer, Audit, View};
 use super::proxies::{Over, Waiter};
-use super::trust::{Proof, Witnesses};
+use super::trust::Witnesses;
 use crate::mover::Act;
 
 /// How long a sweep waits for the sentinels' answers before it is reported, and retried.
@@ -81,21 +81,21 @@ impl Sweeps {
 
     /// Continues the sweeps that have their proof. Returns the slots whose sweeps have failed.
     pub fn run(&mut self, cx: &mut Context, witnesses: &Witnesses) -> Vec<(u16, String)> {
-        for (slot, it) in std::mem::take(&mut self.unproven) {
-            match witnesses.proof(cx.records.cluster(), it.version) {
-                Proof::Pending if cx.now < it.until => drop(self.unproven.insert(slot, it)),
-                Proof::Pending => {
-                    let why = "no majority of the sentinels confirms the version of the records; \
-                               the old keys are deleted when one does";
-                    self.failed.push((slot, why.to_owned()));
-                }
-                Proof::Unavailable if !self.own.contains(&slot) => {
-                    let purpose = Purpose::CheckSweep(slot, it.server.clone());
-                    let server = it.server;
-                    let call = Call::CheckSweep { slot, server };
-                    cx.calls.call(purpose, SWEEP_MAX, call);
-                }
-                Proof::Witnessed | Proof::Unavailable => self.wait_for_proxies(cx, slot, it.server),
+        for (slot, sweep) in std::mem::take(&mut self.unproven) {
+            let is_permitted = witnesses.permit_sweep(cx.records.cluster(), sweep.version);
+            if !is_permitted && cx.now < sweep.until {
+                self.unproven.insert(slot, sweep);
+            } else if !is_permitted {
+                let why = "no majority of the sentinels confirms the version of the records; \
+                           the old keys are deleted when one does";
+                self.failed.push((slot, why.to_owned()));
+            } else if witnesses.need_key_check(cx.records.cluster()) && !self.own.contains(&slot) {
+                let server = sweep.server;
+                let purpose = Purpose::CheckSweep(slot, server.clone());
+                let call = Call::CheckSweep { slot, server };
+                cx.calls.call(purpose, SWEEP_MAX, call);
+            } else {
+                self.wait_for_proxies(cx, slot, sweep.server);
             }
         }
         std::mem::take(&mut self.failed)

@@ -3,7 +3,7 @@
 //! A *witness* is a proxy or a sentinel, which shows the stamp of the newest records that it has
 //! seen. A term changes nothing until the witnesses were asked, and nothing while one contradicts
 //! the records. Sending slots, raising the version and deleting keys need more than that: see
-//! [`Witnesses::permit_slots`] and [`Witnesses::proof`].
+//! [`Witnesses::permit_slots`] and [`Witnesses::permit_sweep`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +18,8 @@ use super::calls::Purpose;
 use super::context::Context;
 use super::effect::{Call, ProxyCall};
 use super::input::{Answer, ProxyAnswer};
-use crate::{Cluster, stamp};
+use crate::Cluster;
+use crate::stamp::{self, is_majority};
 
 /// How long a term waits for witnesses that do not answer.
 const CHECK_MAX: Duration = Duration::from_millis(1500);
@@ -67,17 +68,6 @@ pub struct Testimony {
     pub stored: Option<u64>,
 }
 
-/// What shows that the keys of a sweep are not the current ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Proof {
-    /// Witnesses that would know of a later change of owner have answered.
-    Witnessed,
-    /// The product has such witnesses, and too few have answered.
-    Pending,
-    /// It has none, so only the keys themselves can tell.
-    Unavailable,
-}
-
 #[derive(Debug)]
 struct Known {
     stamp: Stamp,
@@ -112,15 +102,6 @@ pub enum Confirmation {
     Complete,
 }
 
-/// What a repair of the records relies on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repair {
-    /// The newest witness that has answered. It may be outdated too.
-    ByWitness,
-    /// An operator's decision that the result is current.
-    ByOperator,
-}
-
 /// The testimonies of one term.
 #[derive(Debug)]
 pub struct Witnesses {
@@ -137,8 +118,10 @@ pub struct Witnesses {
     newer: Option<String>,
     /// The highest version that this term has had.
     highest: u64,
-    /// The last repair of the records in this term.
-    repair: Option<Repair>,
+    /// The records were repaired in this term.
+    is_repaired: bool,
+    /// An operator has declared the result of the last repair current.
+    by_operator: bool,
     confirmation: Confirmation,
     /// The stamp record with which the wait began.
     began_with: ProductRecord,
@@ -157,7 +140,8 @@ impl Witnesses {
             asked: BTreeSet::new(),
             newer: None,
             highest: 0,
-            repair: None,
+            is_repaired: false,
+            by_operator: false,
             confirmation: new_id.map_or(Confirmation::Complete, |_| Confirmation::AwaitsSentinels),
             began_with: cluster.product(),
             stamp_at: Some(now),
@@ -248,9 +232,10 @@ impl Witnesses {
     }
 
     /// Forgets all objections, after a repair of the records.
-    pub fn handle_recovered(&mut self, repair: Repair) {
+    pub fn handle_recovered(&mut self, by_operator: bool) {
         self.known.clear();
-        (self.newer, self.highest, self.repair) = (None, 0, Some(repair));
+        (self.newer, self.highest) = (None, 0);
+        (self.is_repaired, self.by_operator) = (true, by_operator);
     }
 
     /// Returns true if the records have gone back or were recovered since the last verdict.
@@ -348,22 +333,23 @@ impl Witnesses {
         }
     }
 
-    /// Returns what permits a sweep that relies on the records of `version`.
-    pub fn proof(&self, cluster: &Cluster, version: u64) -> Proof {
-        let has_stored = |it: &Known| it.stored.is_none_or(|stored| stored >= version);
-        let is_witnessed = if cluster.fence().leases && self.new_id.is_some() {
-            if !self.is_majority(cluster, has_stored) {
-                return Proof::Pending;
-            }
-            self.is_majority(cluster, |it| it.had_version)
+    /// Returns true if a sweep may rely on the records of `version`. With leases, a majority must
+    /// have stored it, so that no later leader can route to the swept group by older records.
+    pub fn permit_sweep(&self, cluster: &Cluster, version: u64) -> bool {
+        let has_stored = |known: &Known| known.stored.is_none_or(|stored| stored >= version);
+        !cluster.fence().leases || self.new_id.is_none() || self.most_agree(cluster, has_stored)
+    }
+
+    /// Returns true if no witness would know of a later change of owner. Only the keys themselves
+    /// can then show that a sweep deletes an outdated copy.
+    pub fn need_key_check(&self, cluster: &Cluster) -> bool {
+        let is_witnessed = if cluster.fence().leases {
+            self.most_agree(cluster, |known| known.had_version)
         } else {
             let mut all = self.known.iter();
-            all.any(|(witness, it)| matches!(witness, Witness::Proxy(_)) && it.had_version)
+            all.any(|(witness, known)| matches!(witness, Witness::Proxy(_)) && known.had_version)
         };
-        match is_witnessed || self.repair.is_some() || self.new_id.is_none() {
-            true => Proof::Witnessed,
-            false => Proof::Unavailable,
-        }
+        self.new_id.is_some() && !self.is_repaired && !is_witnessed
     }
 
     fn objection(&self, now: Time, cluster: &Cluster) -> Option<Objection> {
@@ -385,9 +371,9 @@ impl Witnesses {
 
     /// Sentinels that grant leases know the version of every running proxy.
     fn has_enough_answers(&self, cluster: &Cluster) -> bool {
-        let has_sentinels = self.is_majority(cluster, |_| true);
+        let has_sentinels = self.most_agree(cluster, |_| true);
         let has_proxies = cluster.proxies().all(|it| self.asked.contains(&it.token));
-        let are_versioned = self.is_majority(cluster, |it| it.stored.is_some() && it.had_version);
+        let are_versioned = self.most_agree(cluster, |it| it.stored.is_some() && it.had_version);
         match cluster.fence().leases {
             true => are_versioned || has_sentinels && has_proxies,
             false => has_proxies && (has_sentinels || !cluster.has_sentinels()),
@@ -397,43 +383,38 @@ impl Witnesses {
     /// Ends the wait if the sentinels confirm the records. If they cannot, and none is left to ask,
     /// an operator must do so. No proxy can, because a flip does not wait for every proxy.
     fn confirm(&mut self, cluster: &Cluster) {
-        let has_answered = |it: &String| self.known.contains_key(&Witness::Sentinel(it.clone()));
-        let has_majority = self.would_reveal_flip(cluster.stamp(), &cluster.sentinel().servers);
-        let needs_more = !has_majority && !cluster.sentinel().servers.iter().all(has_answered);
+        let (own, sentinels) = (cluster.stamp(), &cluster.sentinel().servers);
+        // A majority has taken part in each flip, so any majority with its state would reveal one.
+        let has_state = |addr: &str| {
+            self.agreeing(own, addr).is_some_and(|known| {
+                own.version == 0 || known.has_state(self.first_floors.get(addr))
+            })
+        };
+        let has_majority = is_majority(sentinels, has_state);
+        // Sentinels that were removed during the wait may have been that majority.
         let former = &cluster.maintenance().witnesses;
-        let has_former = former.is_empty() || self.would_reveal_flip(cluster.stamp(), former);
-        let is_proven = self.repair == Some(Repair::ByOperator) || (has_majority && has_former);
+        let has_former = former.is_empty() || is_majority(former, has_state);
+        let is_silent = |addr: &String| !self.known.contains_key(&Witness::Sentinel(addr.clone()));
         let has_leases = cluster.fence().leases;
-        self.confirmation = if has_leases && needs_more {
+        self.confirmation = if has_leases && !has_majority && sentinels.iter().any(is_silent) {
             Confirmation::AwaitsSentinels
-        } else if !has_leases || is_proven {
+        } else if !has_leases || self.by_operator || (has_majority && has_former) {
             Confirmation::Complete
         } else {
             Confirmation::AwaitsOperator
         };
     }
 
-    /// Returns true if the answers of these sentinels would reveal a flip that the records lack.
-    fn would_reveal_flip(&self, own: Stamp, all: &[String]) -> bool {
-        let agreeing = all.iter().filter(|&addr| {
-            self.known
-                .get(&Witness::Sentinel(addr.clone()))
-                .is_some_and(|it| {
-                    let has_state = own.version == 0 || it.has_state(self.first_floors.get(addr));
-                    has_state && own.conflict(it.stamp).is_none()
-                })
-        });
-        agreeing.count() > all.len() / 2
+    /// Returns the testimony of a sentinel, unless it contradicts the records of stamp `own`.
+    fn agreeing(&self, own: Stamp, addr: &str) -> Option<&Known> {
+        let known = self.known.get(&Witness::Sentinel(addr.to_owned()));
+        known.filter(|known| own.conflict(known.stamp).is_none())
     }
 
-    fn is_majority(&self, cluster: &Cluster, counts: impl Fn(&Known) -> bool) -> bool {
-        let all = &cluster.sentinel().servers;
-        let counted = self.known.iter().filter(|(witness, known)| {
-            matches!(witness, Witness::Sentinel(addr) if all.contains(addr))
-                && cluster.stamp().conflict(known.stamp).is_none()
-                && counts(known)
-        });
-        counted.count() > all.len() / 2
+    /// Returns true if most sentinels agree with the records in a testimony that `counts`.
+    fn most_agree(&self, cluster: &Cluster, counts: impl Fn(&Known) -> bool) -> bool {
+        let agrees = |addr: &str| self.agreeing(cluster.stamp(), addr).is_some_and(&counts);
+        is_majority(&cluster.sentinel().servers, agrees)
     }
 }
 
