@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codis_core::model::{ActionState, SlotMapping};
+use codis_core::model::SlotMapping;
 use codis_core::records::Arrivals;
 
+use crate::holders::Holders;
 use crate::{Change, Cluster};
 
 /// The highest index that fits into a cursor.
@@ -17,7 +18,8 @@ const INDEX_MAX: u16 = 255;
 pub fn follow(before: &Cluster, after: &Cluster) -> Option<Change> {
     let old = before.arrivals();
     let pairs = || before.slots().iter().zip(after.slots());
-    let has_moved = |(old, new): (&SlotMapping, &SlotMapping)| holders(old) != holders(new);
+    let has_moved =
+        |(old, new): (&SlotMapping, &SlotMapping)| Holders::recorded(old) != Holders::recorded(new);
     let ids = |cluster: &Cluster| -> Vec<u32> { cluster.groups().map(|it| it.id).collect() };
     let (old_ids, new_ids) = (ids(before), ids(after));
     if old_ids == new_ids && !pairs().any(has_moved) {
@@ -64,18 +66,4 @@ pub fn indexes(mut known: BTreeMap<u32, u16>, ids: &[u32]) -> BTreeMap<u32, u16>
     }
     known.retain(|id, index| *id != u32::from(*index) || *index > INDEX_MAX);
     known
-}
-
-/// Returns the group that receives the requests of a slot, and the one that keys still come from.
-pub(crate) const fn holders(slot: &SlotMapping) -> (u32, u32) {
-    match slot.action.state {
-        ActionState::Prepared | ActionState::Migrating => (slot.action.target_id, slot.group_id),
-        ActionState::Finished => (slot.action.target_id, 0),
-        ActionState::Nothing
-        | ActionState::Pending
-        | ActionState::Preparing
-        | ActionState::Syncing
-        | ActionState::Synced
-        | ActionState::SyncedFailed => (slot.group_id, 0),
-    }
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use codis_core::api::{Cut, GroupCut};
 use codis_core::copy::Report;
 
-use crate::{Cluster, arrivals};
+use crate::Cluster;
+use crate::holders::Holders;
 
 /// Why the positions make no cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,16 +29,17 @@ pub enum NoCut {
 pub fn owners(cluster: &Cluster) -> Result<BTreeMap<u32, Vec<(u16, u16)>>, NoCut> {
     let mut owners: BTreeMap<u32, Vec<(u16, u16)>> = BTreeMap::new();
     for slot in cluster.slots() {
-        let (owner, 0) = arrivals::holders(slot) else {
+        let holders = Holders::recorded(slot);
+        if holders.source.is_some() {
             return Err(NoCut::Split(slot.id));
-        };
+        }
+        let Some(owner) = holders.owner else { continue };
         let ranges = owners.entry(owner).or_default();
         match ranges.last_mut() {
             Some((_, last)) if *last + 1 == slot.id => *last = slot.id,
             _ => ranges.push((slot.id, slot.id)),
         }
     }
-    owners.remove(&0);
     Ok(owners)
 }
 

@@ -54,6 +54,7 @@ pub mod writers;
 mod arrivals;
 mod change;
 mod cluster;
+mod holders;
 mod refusal;
 
 pub use change::Change;

@@ -9,7 +9,8 @@ use codis_core::json;
 use codis_core::records::Maintenance;
 use codis_core::stamp::{ProductId, ProductRecord, Stamp};
 
-use crate::{Change, Cluster, arrivals};
+use crate::holders::Holders;
+use crate::{Change, Cluster};
 
 /// Returns the record that must be stored with `cluster`. A product without an id gets `new_id`.
 pub fn follow(cluster: &Cluster, new_id: ProductId) -> Option<Change> {
@@ -59,7 +60,8 @@ fn put_witnesses(cluster: &Cluster, witnesses: Vec<String>) -> Change {
 fn digest(cluster: &Cluster) -> u32 {
     let mut hasher = DefaultHasher::new();
     for slot in cluster.slots() {
-        arrivals::holders(slot).hash(&mut hasher);
+        let Holders { owner, source } = Holders::recorded(slot);
+        (owner.unwrap_or(0), source.unwrap_or(0)).hash(&mut hasher);
     }
     for group in cluster.groups().filter(|it| !it.servers.is_empty()) {
         let mut servers = Vec::from_iter(group.servers.iter().map(|it| &it.addr));

@@ -6,7 +6,8 @@
 use codis_core::model::SlotMapping;
 
 use super::{Evidence, slots};
-use crate::{Cluster, arrivals};
+use crate::Cluster;
+use crate::holders::Holders;
 
 /// Why the only group with keys of a slot may not be its owner.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,13 +41,12 @@ pub(super) fn about_guesses(
             (_, count) => is_open && count == 1,
         };
         let routed = table.get(usize::from(slot));
-        let (owner, source) = routed.map_or(arrivals::holders(old), slots::holders);
-        let target = if source == 0 {
-            old.action.target_id
-        } else {
-            owner
-        };
-        let doubt = if owner != 0 && ![owner, source].contains(&group) {
+        let known = routed.map_or(Holders::recorded(old), Holders::routed);
+        let target = known
+            .source
+            .and(known.owner)
+            .unwrap_or(old.action.target_id);
+        let doubt = if let Some(owner) = known.owner.filter(|_| !known.contains(group)) {
             Some(Doubt::Owner(owner))
         } else if ![0, group].contains(&target) {
             may_have_copies.then_some(Doubt::Target(target))

@@ -10,37 +10,35 @@ use codis_core::slot::SlotId;
 
 use super::groups::Found;
 use super::{Evidence, ProxyEvidence, questions};
-use crate::{Change, Cluster, arrivals};
-
-/// Returns the group that receives the requests of a slot, and the one that keys still come from.
-pub(super) const fn holders(slot: &Slot) -> (u32, u32) {
-    (slot.backend_addr_group_id, slot.migrate_from_group_id)
-}
+use crate::holders::Holders;
+use crate::{Change, Cluster};
 
 /// Returns true if a migration holds the requests of a slot.
-pub(super) const fn is_held(slot: &Slot) -> bool {
-    slot.locked && holders(slot).1 != 0
+pub(super) fn is_held(slot: &Slot) -> bool {
+    slot.locked && Holders::routed(slot).source.is_some()
 }
 
 /// Returns the owner of a slot that is held for the end of a copy, if the proxies prove it. That is
 /// the source, unless the newest layout has the flip.
 fn owner_after_hold(evidence: &Evidence, slot: &Slot) -> Option<u32> {
-    let (target, source) = holders(slot);
-    let is_copy = evidence.copying.contains(&source) || evidence.copying.contains(&target);
-    if !is_held(slot) || !is_copy {
+    let held = Holders::routed(slot);
+    let source = held.source.filter(|_| slot.locked)?;
+    // Between two codis-server 3.2 the keys move one by one, so neither group need have them all.
+    if !evidence.copying.iter().any(|group| held.contains(*group)) {
         return None;
     }
+    // A silent proxy may have received the flip, and sent writes to the target.
     let newest = evidence.newest_proxy();
     let newest = newest.filter(|it| evidence.has_all_peers(it))?;
     if newest.behind.contains(&slot.id) {
         let owner = newest.opened.get(&slot.id).copied();
-        return owner.filter(|it| [source, target].contains(it));
+        return owner.filter(|group| held.contains(*group));
     }
     // The layout may close the slot for a later migration, after a flip that this proxy has missed.
     // A proxy without the slot may have served the flip before it restarted.
     let agrees = |proxy: &ProxyEvidence| {
-        let routed = proxy.slots.get(usize::from(slot.id)).map(holders);
-        routed.is_some_and(|it| [(source, 0), (target, source)].contains(&it))
+        let routed = proxy.slots.get(usize::from(slot.id)).map(Holders::routed);
+        routed == Some(held) || routed == Some(Holders::only(source))
     };
     evidence.proxies.iter().all(agrees).then_some(source)
 }
@@ -51,9 +49,9 @@ pub(super) fn ends_hold(evidence: &Evidence) -> bool {
     slots.any(|it| owner_after_hold(evidence, it).is_some())
 }
 
-/// Returns the [`holders`] of a slot after its hold has ended, if it can end.
-fn settled(evidence: &Evidence, slot: &Slot) -> (u32, u32) {
-    owner_after_hold(evidence, slot).map_or(holders(slot), |owner| (owner, 0))
+/// Returns the holders of a slot after its hold has ended, if it can end.
+fn settled(evidence: &Evidence, slot: &Slot) -> Holders {
+    owner_after_hold(evidence, slot).map_or(Holders::routed(slot), Holders::only)
 }
 
 /// Returns the slots whose owner no proxy is certain to know.
@@ -69,12 +67,12 @@ pub(super) fn unsettled(evidence: &Evidence) -> BTreeSet<u16> {
     let equals = evidence.proxies.iter();
     for proxy in equals.filter(|it| it.stamp.version == newest.stamp.version) {
         let differs = |(one, other): &(&Slot, &Slot)| {
-            let opened = proxy.opened.get(&other.id).map(|owner| (*owner, 0));
+            let opened = proxy.opened.get(&other.id).copied().map(Holders::only);
             let known = opened.unwrap_or_else(|| settled(evidence, other));
-            holders(other).0 != 0 && settled(evidence, one) != known
+            Holders::routed(other).owner.is_some() && settled(evidence, one) != known
         };
         let pairs = newest.slots.iter().zip(&proxy.slots);
-        unsettled.extend(pairs.filter(differs).map(|it| it.0.id));
+        unsettled.extend(pairs.filter(differs).map(|(slot, _)| slot.id));
     }
     unsettled
 }
@@ -90,9 +88,9 @@ pub(super) fn changes(
     let (mut slots, mut questions) = (Vec::new(), Vec::new());
     for old in cluster.slots() {
         let routed = table.and_then(|it| it.slots.get(usize::from(old.id)));
-        let known = routed.map_or(arrivals::holders(old), holders);
-        let (owner, source) = match evidence.owners.get(&old.id) {
-            Some(owner) => (*owner, 0),
+        let known = routed.map_or(Holders::recorded(old), Holders::routed);
+        let holders = match evidence.owners.get(&old.id) {
+            Some(owner) => Holders::only(*owner),
             None if !unsettled.contains(&old.id) => {
                 routed.map_or(known, |it| settled(evidence, it))
             }
@@ -101,11 +99,7 @@ pub(super) fn changes(
                 known
             }),
         };
-        let has_servers = groups.get(&owner).is_some_and(|it| !it.servers.is_empty());
-        slots.push(mapping(
-            old.id,
-            if has_servers { (owner, source) } else { (0, 0) },
-        ));
+        slots.push(mapping(old.id, holders, groups));
     }
     questions.extend(questions::about_guesses(cluster, evidence, &slots));
     report.questions = questions;
@@ -122,6 +116,7 @@ pub(super) fn changes(
     describe(cluster, &slots, report);
     let differs = |it: &&SlotMapping| cluster.slot(it.id).is_ok_and(|old| old != *it);
     let mut changes = Vec::from_iter(slots.iter().filter(differs).cloned().map(Change::PutSlot));
+    // The notes of outdated copies are dropped: by older records, a sweep could delete valid keys.
     changes.push(Change::PutSlotActions(SlotActions {
         interval: cluster.slot_actions().interval,
         disabled: cluster.slot_actions().disabled,
@@ -153,20 +148,21 @@ pub(super) fn changes(
 ///
 /// # Errors
 /// Several groups have keys of it. The text lists them.
-fn by_keys(evidence: &Evidence, slot: u16, known: (u32, u32)) -> Result<(u32, u32), String> {
+fn by_keys(evidence: &Evidence, slot: u16, known: Holders) -> Result<Holders, String> {
     let counts = evidence.keys.iter();
     let counts = counts.filter_map(|(group, counts)| Some((*group, *counts.get(&slot)?)));
     match Vec::from_iter(counts)[..] {
-        [] if known.1 != 0 => Ok((known.1, 0)),
-        [] => Ok(known),
-        [(group, _)] => Ok((group, 0)),
+        // Without keys any owner is safe, so the migration is abandoned.
+        [] => Ok(known.source.map_or(known, Holders::only)),
+        // These keys may be an outdated copy, so `questions::about_guesses` checks the result.
+        [(group, _)] => Ok(Holders::only(group)),
         ref several => {
             let places = several.iter();
             let places = places.map(|(group, keys)| format!("{keys} keys in group {group}"));
             let places = Vec::from_iter(places).join(", ");
-            Err(match known.1 {
-                0 => format!("slot {slot}: {places}"),
-                source => format!(
+            Err(match known.source {
+                None => format!("slot {slot}: {places}"),
+                Some(source) => format!(
                     "slot {slot}: {places}; it was leaving group {source}, which has all its keys \
                      only if the complete logs of all dashboards show no Flip of it, and the \
                      servers are not codis-server 3.2"
@@ -244,15 +240,27 @@ fn foreign_keys(
     all
 }
 
-fn mapping(id: u16, (owner, source): (u32, u32)) -> SlotMapping {
+/// Returns the record of a slot, which is offline unless its owner has servers.
+fn mapping(id: u16, holders: Holders, groups: &BTreeMap<u32, Found>) -> SlotMapping {
+    let has_servers = |owner: &u32| {
+        groups
+            .get(owner)
+            .is_some_and(|group| !group.servers.is_empty())
+    };
+    let Some(owner) = holders.owner.filter(has_servers) else {
+        return SlotMapping {
+            id,
+            ..SlotMapping::default()
+        };
+    };
     let action = SlotAction {
         index: u64::from(id) + 1,
         state: ActionState::Migrating,
         target_id: owner,
     };
-    let (group_id, action) = match source {
-        0 => (owner, SlotAction::default()),
-        source => (source, action),
+    let (group_id, action) = match holders.source {
+        None => (owner, SlotAction::default()),
+        Some(source) => (source, action),
     };
     SlotMapping {
         id,
