@@ -3,7 +3,6 @@
 
 pub(crate) mod holds;
 mod masters;
-mod unconfirmed;
 pub(crate) mod unlisted;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,11 +11,11 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::api::{ProxyStats, Recovery, RecoveryRequest};
 use codis_core::paths::monitored_group;
-use codis_core::stamp::{ProductId, Stamp, UNWITNESSED};
+use codis_core::stamp::{ProductId, Stamp};
 use codis_runtime::{host, peer, sentinels};
-use codis_topom::recover::{self, Evidence, ProxyEvidence, SentinelEvidence};
+use codis_topom::Cluster;
+use codis_topom::recover::{self, Attempt, Evidence, ProxyEvidence, SentinelEvidence};
 use codis_topom::watchlist::{self, stamps};
-use codis_topom::{Cluster, Refusal};
 use futures_util::future::join_all;
 
 use crate::base::failure::Failure;
@@ -70,146 +69,26 @@ async fn recover_by(
     cluster: &Cluster,
     (mut evidence, witnesses): (Evidence, Vec<String>),
 ) -> Result<Recovery, Failure> {
-    check_records_unused(cluster, &evidence)?;
-    let is_empty = cluster.groups().all(|it| it.servers.is_empty());
-    let conflicts = evidence
-        .stamps()
-        .any(|it| cluster.stamp().conflict(it).is_some());
-    let is_contradicted = is_empty || conflicts || context.lease.objection().is_some();
-    let awaits_operator = !is_contradicted && context.lease.awaits_operator();
-    if awaits_operator {
-        unconfirmed::until_masters_confirmed(context, cluster).await?;
-        // Their tables may be as outdated as the records.
-        evidence.proxies.clear();
-    }
-    if !is_contradicted {
-        // They only repeat the records, and a new one may not have all groups yet.
-        evidence
-            .sentinels
-            .iter_mut()
-            .for_each(|it| it.monitors.clear());
-    }
     evidence.names = names(cluster, &evidence).await;
-    let masters = recover::masters(cluster, &evidence);
-    if masters.is_empty() || (is_contradicted && !knows_product(&evidence)) {
-        return Err(Failure::new(format!(
-            "no process that answers knows the product ({}); name one with --from, or keep the \
-             records with codis-admin records keep --force",
-            witnesses.join("; ")
-        )));
-    }
-    check_owners_exist(&request, &masters)?;
-    if !request.groups.is_empty() || (awaits_operator && request.confirm) {
-        unconfirmed::check_groups(&request.groups, &masters)?;
-    }
-    evidence.owners = request.owners;
-    let unknown = match masters::read(context, cluster, &masters, &mut evidence).await {
-        // The keys would only be listed.
-        Err(failure) if !is_contradicted && evidence.newest_proxy().is_some() => {
-            vec![failure.to_string()]
-        }
-        read => read?,
-    };
-    if awaits_operator {
-        unconfirmed::check_no_gap(cluster, &evidence)?;
-    }
-    let mut report = if is_contradicted || awaits_operator {
-        let audit = request.confirm.then_some(audit);
-        apply(context, audit, cluster, evidence, awaits_operator).await?
-    } else if request.confirm && !context.lease.is_witnessed() {
-        return Err(Failure::new(format!("nothing was changed: {UNWITNESSED}")));
-    } else {
-        check_owners_kept(cluster, &evidence)?;
-        Recovery {
-            leftovers: recover::misplaced(cluster, &evidence),
-            ..Recovery::default()
-        }
-    };
-    report.witnesses = witnesses;
-    report.unknown.extend(unknown);
-    if awaits_operator && request.groups.is_empty() {
-        let doubt = unconfirmed::GROUPS_DOUBT.to_owned();
-        report.unknown.insert(0, doubt);
-    }
-    Ok(report)
-}
-
-fn knows_product(evidence: &Evidence) -> bool {
-    evidence.newest_proxy().is_some()
-        || evidence.proxies.iter().any(|it| it.stamp.version > 0)
-        || evidence.sentinels.iter().any(|it| !it.monitors.is_empty())
-}
-
-fn check_owners_exist(
-    request: &RecoveryRequest,
-    masters: &BTreeMap<u32, String>,
-) -> Result<(), Failure> {
-    match request.owners.iter().find(|it| !masters.contains_key(it.1)) {
-        Some((slot, group)) => Err(Failure::new(format!(
-            "slot {slot}: group {group} has no servers"
-        ))),
-        None => Ok(()),
-    }
-}
-
-/// Fails if the operator has chosen another owner, although there is nothing to recover.
-fn check_owners_kept(cluster: &Cluster, evidence: &Evidence) -> Result<(), Failure> {
-    let differs =
-        |(slot, group): &(&u16, &u32)| !cluster.slot(**slot).is_ok_and(|it| it.group_id == **group);
-    match evidence.owners.iter().find(differs) {
-        Some((slot, group)) => Err(Failure::new(format!(
-            "--owner does not apply, because no process contradicts the records; to serve the keys \
-             that group {group} has, run codis-admin slots assign {slot} --to {group} --confirm"
-        ))),
-        None => Ok(()),
-    }
-}
-
-/// Fails if a recovery would replace records that are in use by those of another product.
-fn check_records_unused(cluster: &Cluster, evidence: &Evidence) -> Result<(), Failure> {
-    let (own, found) = (cluster.stamp().id, evidence.stamps().find_map(|it| it.id));
-    if let Some(proxy) = evidence
-        .own_proxy
-        .as_ref()
-        .filter(|_| found.is_some() && found != own)
-    {
-        return Err(Failure::new(format!(
-            "proxy {proxy} serves clients by these records, so they are not lost; use another \
-             product_name for one of the two products, or stop that proxy first"
-        )));
-    }
-    Ok(())
-}
-
-/// Describes the changes that follow from the evidence. With `audit` it also stores them, unless
-/// the operator must answer a question. With `confirms`, the result needs no sentinel as a witness.
-async fn apply(
-    context: &Context,
-    audit: Option<Audit>,
-    cluster: &Cluster,
-    evidence: Evidence,
-    confirms: bool,
-) -> Result<Recovery, Failure> {
-    let facts = (context.settings.write_ack(), host::now_rfc3339());
-    let (_, mut report) = recover::plan(cluster, &evidence, (facts.0, &facts.1));
-    if let Some(audit) = audit.filter(|_| report.questions.is_empty()) {
-        let stamp = cluster.stamp();
-        let decide = move |it: &Cluster| match it.stamp() == stamp {
-            true => Ok(recover::plan(it, &evidence, (facts.0, &facts.1)).0),
-            false => Err(Refusal::RecordsChanged),
+    let trust = context.lease.trust();
+    let mut attempt = Attempt::begin(cluster, trust, request, evidence).map_err(Failure::new)?;
+    masters::until_confirmed(context, cluster, &attempt).await?;
+    let masters = attempt.masters(&witnesses).map_err(Failure::new)?;
+    let unread = masters::read(context, &masters, &mut attempt).await;
+    let (mode, at) = (context.settings.write_ack(), host::now_rfc3339());
+    let decision = attempt.finish(&unread, mode, at).map_err(Failure::new)?;
+    let is_stored = decision.edit.is_some();
+    if let Some(edit) = decision.edit {
+        match decision.by_operator {
+            true => context.state.confirm(audit, edit).await?,
+            false => context.state.recover(audit, edit).await?,
         };
-        match confirms {
-            true => context.state.confirm(audit, decide).await?,
-            false => context.state.recover(audit, decide).await?,
-        };
-        report.is_stored = true;
     }
-    if report.changes.is_empty() {
-        report
-            .changes
-            .push("only the id and the version".to_owned());
-    }
-    Ok(report)
+    Ok(Recovery {
+        witnesses,
+        is_stored,
+        ..decision.report
+    })
 }
 
 /// Makes the witnesses accept the records as they are.
@@ -238,16 +117,13 @@ async fn gather_unowned(
     from: Option<&str>,
 ) -> Result<(Evidence, Vec<String>), Failure> {
     from.map_or(Ok(()), crate::peers::names::check_length)?;
-    let first = gather(context, cluster, from).await?;
-    if first.0.other_user().is_none() {
-        return Ok(first);
+    let (mut evidence, mut lines) = gather(context, cluster, from).await?;
+    if evidence.other_user().is_some() {
+        tokio::time::sleep(STOPPED_AFTER).await;
+        (evidence, lines) = gather(context, cluster, from).await?;
     }
-    tokio::time::sleep(STOPPED_AFTER).await;
-    let second = gather(context, cluster, from).await?;
-    second
-        .0
-        .other_user()
-        .map_or(Ok(second), |it| Err(Failure::new(it)))
+    let refusal = evidence.other_user().map(Failure::new);
+    refusal.map_or(Ok((evidence, lines)), Err)
 }
 
 /// Asks the processes on record, the one that objects, the one at `from`, and all that they know.

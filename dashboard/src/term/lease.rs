@@ -118,6 +118,12 @@ impl Lease {
         }
     }
 
+    /// Returns whether the records may be acted on.
+    pub(crate) fn trust(&self) -> (Trust, Confirmation) {
+        let trust = self.inner.trust.borrow().clone();
+        (trust, *self.inner.confirmation.borrow())
+    }
+
     /// Returns true if the records are confirmed.
     pub(crate) fn is_witnessed(&self) -> bool {
         *self.inner.confirmation.borrow() == Confirmation::Complete
@@ -125,8 +131,7 @@ impl Lease {
 
     /// Returns true if no process confirms or contradicts the records, and none is left to ask.
     pub(crate) fn awaits_operator(&self) -> bool {
-        *self.inner.confirmation.borrow() == Confirmation::AwaitsOperator
-            && *self.inner.trust.borrow() == Trust::Trusted
+        self.trust() == (Trust::Trusted, Confirmation::AwaitsOperator)
     }
 
     /// Waits until no silent sentinel may know newer records.

@@ -1,8 +1,9 @@
 //! Rebuilds the records from what the running product knows (`docs/design/0033-older-state.md`).
 //!
-//! The shell collects the [`Evidence`]. [`needs_keys`] says whether it must also count keys,
-//! and [`plan`] returns the changes. No change makes the dashboard delete a key.
+//! The shell collects the [`Evidence`], and an [`Attempt`] decides what follows from it. No change
+//! makes the dashboard delete a key.
 
+mod attempt;
 mod groups;
 mod keys;
 mod questions;
@@ -23,6 +24,7 @@ use codis_core::write_ack::WriteAck;
 use crate::watchlist::{Fields, Leasing, WRITE_ACK_SYNC, stamps};
 use crate::{Change, Cluster, edit, stamp};
 
+pub use attempt::{Attempt, Decision, may_be_lost};
 pub use keys::gaps;
 pub use slots::misplaced;
 

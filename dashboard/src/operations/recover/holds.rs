@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use codis_core::api::RecoveryRequest;
 use codis_core::backoff::Backoff;
-use codis_core::stamp::Conflict;
 use codis_topom::dashboard::Trust;
+use codis_topom::recover;
 use tokio::time::sleep;
 
 use super::{STOPPED_AFTER, gather, recover_by};
@@ -37,18 +37,17 @@ pub(crate) async fn release(context: Arc<Context>) {
 
 async fn release_once(context: &Context) -> Result<(), Failure> {
     let cluster = context.state.cluster();
-    let is_empty = cluster.groups().all(|it| it.servers.is_empty());
     let conflict = context.lease.objection().map(|it| it.conflict);
     let (evidence, _) = gather(context, &cluster, None).await?;
     context.polls.notes().rival.clone_from(&evidence.rival);
-    let may_be_lost = conflict.is_some_and(|it| it == Conflict::Newer || is_empty);
+    let may_be_lost = conflict.is_some_and(|conflict| recover::may_be_lost(&cluster, conflict));
     let Some(hold) = evidence.abandoned_hold().filter(|_| may_be_lost) else {
         return Ok(());
     };
     // A dashboard with the newer records would end its hold meanwhile.
     sleep(STOPPED_AFTER).await;
-    let gathered = gather(context, &cluster, None).await?;
-    if gathered.0.abandoned_hold() != Some(hold) || gathered.0.other_user().is_some() {
+    let (evidence, lines) = gather(context, &cluster, None).await?;
+    if evidence.abandoned_hold() != Some(hold) || evidence.other_user().is_some() {
         return Ok(());
     }
     let request = RecoveryRequest {
@@ -56,7 +55,7 @@ async fn release_once(context: &Context) -> Result<(), Failure> {
         ..RecoveryRequest::default()
     };
     let audit = Audit::own("records/recover");
-    let report = recover_by(context, audit, request, &cluster, gathered).await?;
+    let report = recover_by(context, audit, request, &cluster, (evidence, lines)).await?;
     if let Some(question) = report.questions.first() {
         return Err(Failure::new(question.clone()));
     } else if report.is_stored {

@@ -1,22 +1,25 @@
 //! Reads what the masters know: their settings, and the slots of their keys.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use codis_core::pins::Pins;
 use codis_core::server_settings::{NOTE_SETTING, read_note};
 use codis_runtime::peer::{Error, Peer};
 use codis_topom::Cluster;
-use codis_topom::recover::{self, Evidence};
+use codis_topom::recover::{self, Attempt};
 use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
 
 use super::ANSWER_MAX;
 use crate::base::failure::Failure;
 use crate::operations::pins;
-use crate::peers::{identities, keyspace};
+use crate::peers::withheld;
+use crate::peers::{identities, keyspace, witnesses};
 use crate::term::context::Context;
 
 /// How many keys of each database are read to find those that a migration has left.
 const SAMPLE_MAX: u64 = 100_000;
+const RETRY: Duration = Duration::from_millis(500);
 
 struct Master {
     peer: Peer,
@@ -39,15 +42,37 @@ async fn open(context: &Context, addr: &str) -> Result<Master, Error> {
     })
 }
 
-/// Adds the masters' settings and keys to the evidence. Unless an owner depends on the keys, they
-/// are only sampled. Returns what could not be read.
-pub(super) async fn read(
+/// Runs [`Attempt::check_masters`], and waits for the polls to show a resync that has just ended.
+pub(super) async fn until_confirmed(
     context: &Context,
     cluster: &Cluster,
+    attempt: &Attempt<'_>,
+) -> Result<(), Failure> {
+    let deadline = Instant::now() + ANSWER_MAX;
+    loop {
+        let unconfirmed = witnesses::unconfirmed(context, cluster);
+        // Even a group without slots on record needs its monitors.
+        let is_doubted = |group: &u32| {
+            unconfirmed.contains_key(group)
+                || (cluster.has_sentinels() && !withheld::count(context, *group).remember())
+        };
+        match attempt.check_masters(is_doubted) {
+            Err(_) if Instant::now() < deadline => sleep(RETRY).await,
+            checked => return checked.map_err(Failure::new),
+        }
+    }
+}
+
+/// Adds the masters' settings and keys to the evidence. Unless an owner depends on the keys, they
+/// are only sampled. Returns the error of each group that could not be read.
+pub(super) async fn read(
+    context: &Context,
     masters: &BTreeMap<u32, String>,
-    evidence: &mut Evidence,
-) -> Result<Vec<String>, Failure> {
-    let (mut peers, mut databases, mut errors) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    attempt: &mut Attempt<'_>,
+) -> BTreeMap<u32, String> {
+    let (pins, evidence) = (attempt.pins(), &mut attempt.evidence);
+    let (mut peers, mut databases) = (BTreeMap::new(), BTreeMap::new());
+    let mut errors = BTreeMap::new();
     let opened = join_all(masters.values().map(|it| open(context, it))).await;
     for (&group, outcome) in masters.keys().zip(opened) {
         match outcome {
@@ -60,36 +85,27 @@ pub(super) async fn read(
                 databases.insert(group, master.databases);
                 peers.insert(group, master.peer);
             }
-            Err(error) => errors.push((group, error)),
+            Err(error) => drop(errors.insert(group, error.to_string())),
         }
     }
     let needs_keys = recover::needs_keys(evidence);
     if errors.is_empty() || !needs_keys {
-        let pins = evidence.newest_proxy().map(|it| Pins::of_slots(&it.slots));
-        let pins = pins.or_else(|| Some(cluster.pins().clone()).filter(|it| !it.is_empty()));
         let unsharded = match pins {
             Some(_) => BTreeMap::new(),
             None => recover::unsharded(&databases),
         };
-        let (pins, skipped) = (
-            pins.unwrap_or_default(),
-            Vec::from_iter(unsharded.keys().copied()),
-        );
+        let pins = pins.unwrap_or_default();
+        let skipped = Vec::from_iter(unsharded.keys().copied());
         let limit = if needs_keys { u64::MAX } else { SAMPLE_MAX };
         let count = |peer| keyspace::count_by_slot(peer, &pins, &skipped, limit);
         let counted = join_all(peers.values_mut().map(count)).await;
         for (&group, outcome) in peers.keys().zip(counted) {
             match outcome {
                 Ok(keys) => drop(evidence.keys.insert(group, keys)),
-                Err(error) => errors.push((group, error)),
+                Err(error) => drop(errors.insert(group, error.to_string())),
             }
         }
         evidence.pin(&unsharded);
     }
-    if let Some((group, error)) = errors.first().filter(|_| needs_keys) {
-        let text = format!("cannot count the keys of group {group} ({error}): start its master");
-        return Err(Failure::new(text));
-    }
-    let describe = |(group, error)| format!("the settings and keys of group {group} ({error})");
-    Ok(errors.into_iter().map(describe).collect())
+    errors
 }

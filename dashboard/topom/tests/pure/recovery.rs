@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use codis_core::api::{Recovery, Slot};
+use codis_core::api::{Recovery, RecoveryRequest, Slot};
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::pins::Pins;
 use codis_core::stamp::Stamp;
 use codis_core::table::{Layout, Route, TableState};
 use codis_core::write_ack::WriteAck;
-use codis_topom::recover::{self, Evidence, ProxyEvidence};
-use codis_topom::{Change, Cluster, form};
+use codis_topom::dashboard::{Confirmation, Trust};
+use codis_topom::recover::{self, Attempt, Decision, Evidence, ProxyEvidence, SentinelEvidence};
+use codis_topom::{Change, Cluster, Refusal, form};
 
 use crate::cluster;
 
@@ -307,4 +308,69 @@ fn only_slots_that_are_unlikely_to_be_empty_are_a_gap() {
         .unwrap()
         .retain(|it, _| it % 8 != 0);
     assert!(recover::gaps(&cluster, &scattered).len() >= 128);
+}
+
+/// Runs `records recover --groups 1,2 --confirm`. The records have version 0. The witnesses have
+/// seen `version`, and the sentinel monitors only group 1. Both groups have keys of slot 3.
+fn attempt(
+    version: u64,
+    confirmation: Confirmation,
+    owners: &[(u16, u32)],
+    unread: &[u32],
+) -> Result<Decision, String> {
+    let (cluster, mut evidence) = (cluster(), held(&[]));
+    evidence.proxies[0].stamp.version = version;
+    evidence.sentinels.push(SentinelEvidence {
+        stamp: evidence.proxies[0].stamp,
+        monitors: [(1, BTreeMap::new())].into(),
+        ..SentinelEvidence::default()
+    });
+    let request = RecoveryRequest {
+        owners: owners.iter().copied().collect(),
+        groups: [1, 2].into(),
+        confirm: true,
+        from: None,
+    };
+    let attempt = Attempt::begin(&cluster, (Trust::Trusted, confirmation), request, evidence)?;
+    attempt.masters(&[])?;
+    let unread = unread.iter().map(|group| (*group, "down".to_owned()));
+    attempt.finish(&unread.collect(), WriteAck::Sync, String::new())
+}
+
+#[test]
+fn witnesses_that_only_repeat_unconfirmed_records_decide_nothing() {
+    let asked = attempt(0, Confirmation::AwaitsOperator, &[], &[]).unwrap();
+    assert!(asked.edit.is_none() && asked.report.questions[0].starts_with("slot 3:"));
+
+    let answered = attempt(0, Confirmation::AwaitsOperator, &[(3, 2)], &[]).unwrap();
+    assert!(answered.by_operator);
+    let mut after = cluster();
+    crate::apply(&mut after, answered.edit.unwrap()(&cluster()));
+    assert_eq!(after.slot(3).unwrap().group_id, 2);
+
+    let refusal = attempt(0, Confirmation::AwaitsOperator, &[(3, 2)], &[2]).err();
+    assert!(refusal.unwrap().starts_with("cannot count the keys"));
+}
+
+#[test]
+fn newer_witnesses_decide_unless_the_records_have_changed_meanwhile() {
+    let decision = attempt(5, Confirmation::AwaitsOperator, &[], &[2]).unwrap();
+    assert!(!decision.by_operator);
+    let (changed, _) = recovered(&held(&[]));
+    let edit = decision.edit.unwrap()(&changed);
+    assert!(matches!(edit, Err(Refusal::RecordsChanged)));
+}
+
+#[test]
+fn records_that_need_no_operator_are_only_compared_with_the_keys() {
+    let listed = attempt(0, Confirmation::Complete, &[], &[]).unwrap();
+    assert!(listed.edit.is_none() && listed.report.leftovers.len() == 1);
+    for (confirmation, owner, why) in [
+        (Confirmation::Complete, 2, "--owner does not apply"),
+        (Confirmation::Complete, 7, "group 7 has no servers"),
+        (Confirmation::AwaitsSentinels, 1, "nothing was changed"),
+    ] {
+        let refusal = attempt(0, confirmation, &[(3, owner)], &[]).err().unwrap();
+        assert!(refusal.contains(why), "{refusal}");
+    }
 }
