@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use codis_core::api::RecoveryRequest;
 use codis_core::paths::monitored_group;
 use codis_core::write_ack::WriteAck;
-use codis_topom::dashboard::{Confirmation, Trust};
-use codis_topom::recover::{self, Evidence, ProxyEvidence, SentinelEvidence};
+use codis_topom::Cluster;
+use codis_topom::dashboard::{Confirmation, Decide, Trust};
+use codis_topom::recover::{self, Attempt, Decision, Evidence, ProxyEvidence, SentinelEvidence};
 use codis_topom::watchlist::stamps;
-use codis_topom::{Change, Cluster};
 
 use super::{World, log};
 use crate::dashboard::{Input, record_of};
@@ -45,7 +46,11 @@ impl World {
     /// Recovers the records if the dashboards see older ones. If a recovery is refused, an operator
     /// restores the present ones.
     pub(super) fn restore_records(&mut self) {
-        if let Some(changes) = self.plan_recovery() {
+        let older = self.store.older().filter(|older| !older.has_edit());
+        if let Some(cluster) = older.map(|older| Cluster::load(older.records()))
+            && let Some(edit) = self.recover(&cluster)
+            && let Ok(changes) = edit(&cluster)
+        {
             self.stats.recoveries += 1;
             self.store.recover(changes);
             self.restart_boards();
@@ -55,27 +60,37 @@ impl World {
         }
     }
 
-    /// Runs `records keep --force` if the present records wait for an operator. Only the loss of a
-    /// sentinel's state may require that, so any other wait fails the run.
+    /// Confirms the present records if they wait for an operator, by `records recover` or by
+    /// `records keep --force`. Only the loss of a sentinel's state may require that, so any other
+    /// wait fails the run.
     pub(super) fn confirm_records(&mut self) {
-        let leader = self
-            .leader()
-            .and_then(|it| self.boards[it].process.as_ref());
-        let is_waiting = leader.is_some_and(|it| {
-            it.machine().confirmation() == Some(Confirmation::AwaitsOperator)
-                && it.machine().trust() == Some(&Trust::Trusted)
-        });
+        let is_waiting = self.trust() == Some((Trust::Trusted, Confirmation::AwaitsOperator));
         let has_loss = self.sentinels.iter().any(|it| it.was_wiped || it.is_lost);
-        if is_waiting && has_loss && self.store.older().is_none() {
-            log!(self, "an operator confirms the records");
-            self.call_leader(Input::KeepRecords);
+        if !is_waiting || !has_loss || self.store.older().is_some() {
+            return;
+        }
+        if self.plan.seed.is_multiple_of(2)
+            && !self.store.has_edit()
+            && let Some(edit) = self.recover(&Cluster::load(self.store.records()))
+        {
+            log!(self, "an operator confirms the records by the keys");
+            self.call_leader(Input::Confirm(edit));
+        } else {
+            log!(self, "an operator confirms the records as they are");
+            let keep = |cluster: &_| Ok(vec![recover::keep(cluster, &Evidence::default())]);
+            self.call_leader(Input::Confirm(Box::new(keep)));
         }
     }
 
-    /// Runs `records recover`. The operator answers its questions with the true owners.
-    fn plan_recovery(&mut self) -> Option<Vec<Change>> {
-        let cluster = Cluster::load(self.store.older().filter(|it| !it.has_edit())?.records());
-        let mut evidence = Evidence {
+    /// Returns the leader's verdict on its records.
+    fn trust(&self) -> Option<(Trust, Confirmation)> {
+        let machine = self.boards[self.leader()?].process.as_ref()?.machine();
+        machine.trust().cloned().zip(machine.confirmation())
+    }
+
+    /// Runs `records recover --confirm`. The operator answers its questions with the true owners.
+    fn recover(&mut self, cluster: &Cluster) -> Option<Decide> {
+        let evidence = Evidence {
             proxies: self
                 .registered()
                 .filter_map(|it| self.ask_proxy(it))
@@ -85,34 +100,56 @@ impl World {
                 .collect(),
             ..Evidence::default()
         };
-        for (group, master) in recover::masters(&cluster, &evidence) {
-            let server = &self.nodes[self.node_at(&master.parse().ok()?)?].node;
-            (server.life == Life::Running && server.is_master()).then_some(())?;
-            let counts = evidence.keys.entry(group).or_default();
-            server
-                .keys
-                .keys()
-                .for_each(|key| *counts.entry(key.0).or_default() += 1);
-            evidence.copying.insert(group);
-        }
-        let plan = |evidence: &Evidence| recover::plan(&cluster, evidence, (WriteAck::Sync, ""));
-        let questions = plan(&evidence).1.questions;
-        let is_asked = |slot: &u16| {
-            questions
-                .iter()
-                .any(|it| it.starts_with(&format!("slot {slot}:")))
+        let mut request = RecoveryRequest {
+            groups: (1..=self.plan.groups.len() as u32).collect(),
+            confirm: true,
+            ..RecoveryRequest::default()
         };
-        let asked = (0..SLOTS).filter(is_asked);
-        evidence.owners = asked.map(|it| (it, self.store.owner(it))).collect();
-        if !plan(&evidence).1.questions.is_empty() {
-            evidence.owners = (0..SLOTS).map(|it| (it, self.store.owner(it))).collect();
+        // The second run names the slots with keys in several groups, and the third names all.
+        for run in 0..3 {
+            let decision = self.attempt(cluster, request.clone(), evidence.clone());
+            let report = decision.as_ref().map(|decision| &decision.report);
+            log!(self, "an operator recovers the records: {report:?}");
+            let Decision { report, edit, .. } = decision.ok()?;
+            if report.questions.is_empty() {
+                return edit;
+            }
+            let questions = report.questions.join("\n");
+            let named =
+                (0..SLOTS).filter(|id| run > 0 || questions.contains(&format!("slot {id}:")));
+            request.owners = named.map(|id| (id, self.store.owner(id))).collect();
         }
-        let (changes, report) = plan(&evidence);
-        log!(
-            self,
-            "an operator recovers the records, and answers {questions:?}: {report:?}"
-        );
-        Some(changes)
+        None
+    }
+
+    /// Takes the steps of the dashboard's shell.
+    fn attempt(
+        &self,
+        cluster: &Cluster,
+        request: RecoveryRequest,
+        evidence: Evidence,
+    ) -> Result<Decision, String> {
+        let master_at = |addr: &str| {
+            let server = &self.nodes[self.node_at(&addr.parse().ok()?)?].node;
+            (server.life == Life::Running && server.is_master()).then_some(server)
+        };
+        let of_new_leader = (Trust::Checking, Confirmation::AwaitsSentinels);
+        let trust = self.trust().unwrap_or(of_new_leader);
+        let mut attempt = Attempt::begin(cluster, trust, request, evidence)?;
+        attempt.check_masters(|group| master_at(cluster.master(*group)).is_none())?;
+        let mut unread = BTreeMap::new();
+        for (group, addr) in attempt.masters(&[])? {
+            let Some(master) = master_at(&addr) else {
+                unread.insert(group, format!("{addr} is not a running master"));
+                continue;
+            };
+            let counts = attempt.evidence.keys.entry(group).or_default();
+            for key in master.keys.keys() {
+                *counts.entry(key.0).or_default() += 1;
+            }
+            attempt.evidence.copying.insert(group);
+        }
+        attempt.finish(&unread, WriteAck::Sync, String::new())
     }
 
     fn ask_proxy(&self, proxy: usize) -> Option<ProxyEvidence> {
