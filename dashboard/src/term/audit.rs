@@ -31,8 +31,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use codis_core::model::{ActionState, SlotMapping};
 use codis_runtime::host;
 use codis_runtime::metrics::Metrics;
+use codis_topom::Change;
 use codis_topom::dashboard::Recorded;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{Notify, watch};
@@ -173,6 +175,7 @@ impl AuditLog {
             let is_news = self.is_news(&edit.audit, edit.error.as_deref());
             if is_news {
                 self.changed(&edit.audit, told, took, edit.error.as_deref());
+                log_migrations(recorded, changes);
             }
             counters.edit_seconds.observe(took.as_secs_f64());
             let Some(error) = &edit.error else {
@@ -359,4 +362,21 @@ fn log(entry: &Entry) {
 
 fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Logs each migration that these changes of a commit complete. After a loss of the records,
+/// operators find the owners by this line (`docs/reference/recovery.md`), so it must not change.
+fn log_migrations(commit: &Recorded, changes: &[Change]) {
+    // A failed commit may still take effect.
+    let outcome = commit.failure.as_ref().map_or("stored", |_| "unknown");
+    let is_finished = |slot: &SlotMapping| slot.action.state == ActionState::Finished;
+    for change in changes {
+        if let Change::PutSlot(slot) = change
+            && is_finished(slot)
+            && !commit.before.slot(slot.id).is_ok_and(is_finished)
+        {
+            let (from, to) = (slot.group_id, slot.action.target_id);
+            tracing::info!(slot = slot.id, from, to, %outcome, "slot migrated");
+        }
+    }
 }

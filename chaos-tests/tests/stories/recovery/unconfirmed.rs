@@ -71,8 +71,14 @@ async fn kept_records_outrank_the_keys() {
     let board = &product.board;
     let printed = shown(board, RECOVER, &[]);
     assert!(printed.contains("slots assign 861-861 --to 2"), "{printed}");
-    assert!(printed.contains("Only if the last Flip"), "{printed}");
-    assert!(printed.contains("and each Flip starts at"), "{printed}");
+    assert!(
+        printed.contains("Only if the last line \"slot migrated\""),
+        "{printed}"
+    );
+    assert!(
+        printed.contains("and each migration starts at"),
+        "{printed}"
+    );
     let assign = "codis-admin slots assign 861 --to 2 --confirm";
     refused(board, &format!("{RECOVER} --owner 861=2"), assign);
     assert_eq!(board.stats().await.slots[861].group_id, 1);
@@ -98,6 +104,12 @@ async fn a_group_that_the_records_lack_must_be_added_first() {
         .await;
     run(&product.board, "codis-admin slots move 100-199 --to 2", &[]);
     until_migrated(&product).await;
+    until("the log names each new owner once", async || {
+        let log = product.board.process.log();
+        let line = |slot| format!("slot migrated slot={slot} from=1 to=2 outcome=stored");
+        (100..200).all(|slot| log.matches(&line(slot)).count() == 1)
+    })
+    .await;
     let _sentinels = lose_witnesses(&mut product).await;
     revert(&mut product).await;
 

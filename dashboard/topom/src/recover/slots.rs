@@ -164,8 +164,8 @@ fn by_keys(evidence: &Evidence, slot: u16, known: Holders) -> Result<Holders, St
                 None => format!("slot {slot}: {places}"),
                 Some(source) => format!(
                     "slot {slot}: {places}; it was leaving group {source}, which has all its keys \
-                     only if the complete logs of all dashboards show no Flip of it, and the \
-                     servers are not codis-server 3.2"
+                     only if the complete logs of all dashboards have no line \"slot migrated\" \
+                     for it, and the servers are not codis-server 3.2"
                 ),
             })
         }
@@ -184,9 +184,9 @@ pub fn misplaced(cluster: &Cluster, evidence: &Evidence) -> Vec<String> {
         format!(
             "at least {count} in group {group}, of slots {range}; they may be an outdated copy, \
              and serving that would hide newer writes. First read \"Misplaced keys\" in the \
-             manual. Only if the last Flip of these slots in the dashboards' logs names that \
-             group, and each Flip starts at the target of the one before, cancel any queued \
-             migration of them, and run \
+             manual. Only if the last line \"slot migrated\" of these slots in the dashboards' \
+             logs names that group, and each migration starts at the target of the one before, \
+             cancel any queued migration of them, and run \
              codis-admin slots assign {range} --to {group} --confirm"
         )
     };
