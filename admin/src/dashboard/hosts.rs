@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Context as _;
 use codis_core::addr::host_of;
 use codis_core::api::{HostStatus, Status, Switchover};
 use codis_core::records::Drain;

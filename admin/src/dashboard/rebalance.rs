@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use codis_runtime::http::ClientError;
 use serde_json::Value;
 

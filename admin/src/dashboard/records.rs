@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use codis_core::api::{Recovery, RecoveryRequest};
 
 use super::Dashboard;

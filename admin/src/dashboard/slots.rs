@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use codis_core::api::Slot;
 use codis_core::model::SlotMapping;
 

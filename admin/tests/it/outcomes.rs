@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use codis_bed::operator::{self, until_members, until_writes};
+use codis_bed::process::Signal;
 use codis_bed::product::{Bed, PRODUCT, Product, Redis, call, free_port, neighbour, until};
 use codis_bed::relay::{Mode, Relay};
 use codis_core::xauth;
@@ -74,12 +75,12 @@ impl Trial {
     async fn run(&self, needs: Needs, line: &str, pointer: &str) {
         let (board, proxy) = (&self.product.board, &self.product.proxies[0]);
         let before = self.record(pointer).await;
-        proxy.process.freeze();
+        proxy.process.signal(Signal::STOP);
         let mut command = start(&board.addr, line);
         let limit = if self.is_frozen { Duration::MAX } else { PAUSE };
         let early = timeout(limit, &mut command).await;
         let is_early = early.is_ok();
-        proxy.process.thaw();
+        proxy.process.signal(Signal::CONT);
         let Said { is_ok, report } = match early {
             Ok(said) => said.unwrap(),
             Err(_) => command.await.unwrap(),
