@@ -1,4 +1,4 @@
-//! What an operator requests: changes of several steps, migrations, and searches.
+//! What an operator requests: changes of several steps, and searches.
 
 pub(crate) mod groups;
 pub(crate) mod hosts;
@@ -10,5 +10,4 @@ pub(crate) mod promote;
 pub mod rebalance;
 pub(crate) mod recover;
 pub(crate) mod server_settings;
-pub mod slot_copies;
 pub(crate) mod spares;

@@ -6,6 +6,7 @@ pub mod keyspace;
 pub mod names;
 pub mod orders;
 pub mod servers;
+pub mod slot_copies;
 pub(crate) mod spare_marks;
 pub(crate) mod withheld;
 pub(crate) mod witnesses;

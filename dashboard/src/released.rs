@@ -4,8 +4,8 @@
 
 pub use crate::base::{config, failure, store, task_per_key as keyed, timer};
 pub use crate::daemon::{calls, cli, metrics, owner};
-pub use crate::operations::{rebalance, slot_copies as copies};
-pub use crate::peers::{keyspace, names, orders, servers};
+pub use crate::operations::rebalance;
+pub use crate::peers::{keyspace, names, orders, servers, slot_copies as copies};
 pub use crate::term::{audit, claims, context, lease, lock, polls, proxies, standby, state};
 pub use crate::watchers::{health, migrations as mover, pollers, resync, stats};
 

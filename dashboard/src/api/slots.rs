@@ -10,7 +10,8 @@ use codis_topom::edit::{self, Edit};
 use super::call::Call;
 use super::mappings::Mappings;
 use super::{App, Reply};
-use crate::operations::{groups, slot_copies};
+use crate::operations::groups;
+use crate::peers::slot_copies;
 
 /// Returns the routes of slots.
 pub fn routes() -> Router<App> {

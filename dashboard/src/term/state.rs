@@ -1,6 +1,6 @@
 //! The handle of a leading dashboard's machine: requests go in, and snapshots come out.
 //!
-//! [`codis_topom::Dashboard`] has the records and decides; one task owns it ([`crate::daemon::owner`]).
+//! [`codis_topom::Dashboard`] has the records and decides; one task owns it ([`crate::owner`]).
 //! Readers use the newest snapshot and never wait.
 
 use std::collections::BTreeMap;

@@ -19,13 +19,13 @@ pub mod ring;
 mod signals;
 mod subscriptions;
 pub(crate) mod unread;
+mod wakes;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::task::Waker;
-use std::time::Duration;
 
 use codis_core::resp::Protocol;
 
@@ -211,41 +211,6 @@ impl Session {
         self.peer_id.set(None);
         let busy = self.state.borrow_mut().busy.take();
         busy.is_some_and(|busy| busy.part_bytes > 0)
-    }
-
-    /// Schedules the session: replies are there, room has come, or the worker stops.
-    pub fn wake(&self) {
-        if let Some(id) = self.peer_id.get()
-            && !self.woken.replace(true)
-        {
-            self.local.ready_set.session(id);
-        }
-    }
-
-    pub(crate) fn wake_after(self: &Rc<Self>, pause: Duration) {
-        let session = self.clone();
-        tokio::task::spawn_local(async move {
-            tokio::time::sleep(pause).await;
-            session.wake();
-        });
-    }
-
-    /// Starts the session's turn. Wake-ups during the turn are handled in the same turn.
-    pub(crate) fn begin_turn(&self) {
-        self.woken.set(true);
-        self.again.set(false);
-    }
-
-    /// Schedules another turn after this one.
-    pub(crate) fn wants_more(&self) {
-        self.again.set(true);
-    }
-
-    pub(crate) fn end_turn(&self) {
-        self.woken.set(false);
-        if self.again.get() {
-            self.wake();
-        }
     }
 
     /// Ends the session. Replies that are complete are sent if the socket takes them; later ones

@@ -126,8 +126,8 @@ fn the_writes_of_a_client_that_closes_reach_the_server_before_those_of_its_next_
     assert_eq!(new.text(&["GET", "k"]), "new");
 }
 
-/// Forwards one connection as a simple load balancer does. It passes a close on as a half-close, and
-/// notices that its client has left only when a write fails.
+/// Forwards one connection as a simple load balancer does. It passes a close on as a half-close,
+/// and notices that its client has left only when a write fails.
 fn balanced(fixture: &Fixture) -> Client {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let client = Client::connect(&listener.local_addr().unwrap().to_string());

@@ -15,8 +15,8 @@ use futures_util::future::join_all;
 
 use crate::base::config::MigrationMethod;
 use crate::base::failure::Failure;
-use crate::operations::slot_copies::describe;
 use crate::peers::keyspace;
+use crate::peers::slot_copies::describe;
 use crate::term::context::Context;
 
 /// How long a master may take to answer.
