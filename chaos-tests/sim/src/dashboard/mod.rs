@@ -26,6 +26,7 @@ use codis_topom::dashboard::{self, Audit, Decide, Effect, Request, Said, Task};
 use codis_topom::inquiry::Silent;
 use codis_topom::leader;
 use codis_topom::mover::Limits;
+use codis_topom::recover::{self, Evidence};
 use codis_topom::spares::Policy;
 use codis_topom::watchlist::{Fields, Leasing, Options};
 
@@ -62,8 +63,8 @@ pub enum Input {
     Register(usize),
     /// An operator's call to remove the sentinel at an address, by force if true.
     RemoveSentinel(String, bool),
-    /// An operator's call to confirm the records that result from this edit.
-    Confirm(Decide),
+    /// An operator's call to confirm the records.
+    KeepRecords,
     /// A message of a sentinel.
     Said(Said),
     /// What the monitors of the sentinel at an address show of leases and records.
@@ -83,7 +84,7 @@ impl std::fmt::Debug for Input {
                 let (leasing, floor) = Leasing::of(seen);
                 write!(f, "{sentinel} is {leasing:?} at {floor}")
             }
-            Self::Confirm(_) => f.write_str("an operator: confirm the records"),
+            Self::KeepRecords => f.write_str("an operator: keep the records"),
             Self::Operate(_) => f.write_str("an operator"),
             Self::Promote(server) => write!(f, "an operator: promote {}", server.addr()),
             Self::Remove(proxy) => write!(f, "an operator: remove proxy {proxy}"),
@@ -240,7 +241,10 @@ impl Process {
                 self.removal = self.term().map(|term| (self.tickets, term));
             }
             Input::Promote(server) => self.ask(now, self.promotion(server)),
-            Input::Confirm(decide) => self.ask(now, Request::Confirm(operator(), decide)),
+            Input::KeepRecords => {
+                let keep = |it: &_| Ok(vec![recover::keep(it, &Evidence::default())]);
+                self.ask(now, Request::Confirm(operator(), Box::new(keep)));
+            }
         }
         while let Some(effect) = self.machine.poll_effect() {
             self.carry_out(now, effect);

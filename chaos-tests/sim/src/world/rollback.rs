@@ -8,7 +8,7 @@ use codis_core::paths::monitored_group;
 use codis_core::write_ack::WriteAck;
 use codis_topom::Cluster;
 use codis_topom::dashboard::{Confirmation, Decide, Trust};
-use codis_topom::recover::{self, Attempt, Decision, Evidence, ProxyEvidence, SentinelEvidence};
+use codis_topom::recover::{Attempt, Decision, Evidence, ProxyEvidence, SentinelEvidence};
 use codis_topom::watchlist::stamps;
 
 use super::{World, log};
@@ -60,25 +60,14 @@ impl World {
         }
     }
 
-    /// Confirms the present records if they wait for an operator, by `records recover` or by
-    /// `records keep --force`. Only the loss of a sentinel's state may require that, so any other
-    /// wait fails the run.
+    /// Runs `records keep --force` if the present records wait for an operator. Only the loss of a
+    /// sentinel's state may require that, so any other wait fails the run.
     pub(super) fn confirm_records(&mut self) {
         let is_waiting = self.trust() == Some((Trust::Trusted, Confirmation::AwaitsOperator));
         let has_loss = self.sentinels.iter().any(|it| it.was_wiped || it.is_lost);
-        if !is_waiting || !has_loss || self.store.older().is_some() {
-            return;
-        }
-        if self.plan.seed.is_multiple_of(2)
-            && !self.store.has_edit()
-            && let Some(edit) = self.recover(&Cluster::load(self.store.records()))
-        {
-            log!(self, "an operator confirms the records by the keys");
-            self.call_leader(Input::Confirm(edit));
-        } else {
-            log!(self, "an operator confirms the records as they are");
-            let keep = |cluster: &_| Ok(vec![recover::keep(cluster, &Evidence::default())]);
-            self.call_leader(Input::Confirm(Box::new(keep)));
+        if is_waiting && has_loss && self.store.older().is_none() {
+            log!(self, "an operator confirms the records");
+            self.call_leader(Input::KeepRecords);
         }
     }
 
