@@ -133,6 +133,12 @@ impl Standby {
         });
     }
 
+    /// Records that this dashboard leads. That ends the calls which wait for the former leader.
+    pub(crate) fn note_own_term(&self) {
+        let (leader, since) = (Some(self.model.admin_addr.clone()), Instant::now());
+        self.known.send_replace(Known { leader, since });
+    }
+
     /// Records why the coordinator has refused an attempt to lead, or that it has not.
     pub(crate) fn set_store_error(&self, error: Option<&str>) {
         let is_full = |it: &&str| it.contains("No space") || it.contains("space exceeded");

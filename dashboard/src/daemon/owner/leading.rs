@@ -157,6 +157,7 @@ impl Owner {
         self.tasks = tasks_of(&context);
         self.caller = Some(Arc::new(Caller::new(context.clone())));
         self.app.set_role(Role::Leading(context));
+        self.parts.standby.note_own_term();
         self.leads.send_replace(true);
         tracing::info!(%term, "online");
     }

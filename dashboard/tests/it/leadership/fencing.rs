@@ -40,6 +40,24 @@ fn queue(board: &Dashboard, ids: std::ops::Range<u32>) -> JoinSet<(u16, String)>
     calls
 }
 
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_call_that_waits_for_a_stopped_leader_ends_as_unknown_when_its_standby_takes_over() {
+    let boards = Boards::on_directory();
+    let (old, new) = pair(&boards).await;
+    old.process.signal(Signal::STOP);
+    let answer = new.try_put("group/create/X/1", "").await;
+    assert!(
+        answer.head.contains("x-codis-outcome: unknown"),
+        "{}",
+        answer.head
+    );
+    assert!(
+        answer.head.contains("x-codis-code: deposed"),
+        "{}",
+        answer.head
+    );
+}
+
 async fn stopped(boards: Boards) {
     let (old, new) = pair(&boards).await;
     let proxy = ProxyDouble::start("p").await;
