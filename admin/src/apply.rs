@@ -110,10 +110,9 @@ pub async fn run(
             run.verify(!steps.is_empty()).await?
         }
     };
-    client
-        .changes
-        .update_behind(dashboard.get_json("confirm"))
-        .await;
+    if client.changes.summary(false).is_warning() {
+        dashboard.await_proxies().await?;
+    }
     let change = |step| Change {
         step,
         text: Step::to_string(step),

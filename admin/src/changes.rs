@@ -5,7 +5,7 @@ use std::fmt;
 use std::rc::Rc;
 
 use codis_runtime::http::ClientError;
-use codis_runtime::http::change::{Change, Code, Confirmation, Outcome, ProxyBehind};
+use codis_runtime::http::change::{Change, Code, Outcome, ProxyBehind};
 use serde::Serialize;
 
 use crate::command::{Command, DashboardCommand, RecordsCommand};
@@ -89,13 +89,10 @@ impl Changes {
         self.0.borrow_mut().is_queued = false;
     }
 
-    /// Replaces the proxies that earlier calls have left behind by those that `ask` finds now.
-    pub async fn update_behind(&self, ask: impl Future<Output = anyhow::Result<Confirmation>>) {
-        let awaits_proxies = self.0.borrow().awaits_proxies;
-        if awaits_proxies && let Ok(now) = ask.await {
-            let calls = &mut *self.0.borrow_mut();
-            (calls.awaits_proxies, calls.behind) = (!now.behind.is_empty(), now.behind);
-        }
+    /// Replaces the proxies that are behind.
+    pub fn set_behind(&self, behind: Vec<ProxyBehind>) {
+        let calls = &mut *self.0.borrow_mut();
+        (calls.awaits_proxies, calls.behind) = (!behind.is_empty(), behind);
     }
 
     /// Returns what the command has done.
@@ -155,7 +152,7 @@ impl Summary {
         if !calls.unknown.is_empty() {
             let unknown = calls.unknown.join(", ");
             lines.push(format!(
-                "unknown: {unknown}; read the records before you repeat that"
+                "unknown: {unknown}; check its effect before you repeat that"
             ));
         }
         lines

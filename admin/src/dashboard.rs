@@ -32,7 +32,7 @@ use codis_core::api::Stats;
 use codis_core::findings::is_tls_failure;
 use codis_core::model::Topom;
 use codis_core::xauth;
-use codis_runtime::http::change::{Change, Code, has_no_leader};
+use codis_runtime::http::change::{Change, Code, Confirmation, WAIT_SECONDS_MAX, has_no_leader};
 use codis_runtime::http::{ClientError, percent_decoded, percent_encoded};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -194,6 +194,20 @@ impl Dashboard {
                 },
             )
         })
+    }
+
+    /// Waits for the proxies once more, at the end of a command with several steps. Returns false
+    /// if one that is behind may serve clients.
+    pub(crate) async fn await_proxies(&self) -> anyhow::Result<bool> {
+        let path = format!("{}?wait={WAIT_SECONDS_MAX}", self.path("confirm", &[]));
+        let Confirmation { behind, .. } = match self.get_path(&path).await {
+            // Only the statistics of an older dashboard show its proxies.
+            Err(ClientError::Status { code: 404, .. }) => return Ok(true),
+            answer => answer.context("cannot check the proxies")?,
+        };
+        let is_safe = !behind.iter().any(|proxy| proxy.may_serve);
+        self.client.changes.set_behind(behind);
+        Ok(is_safe)
     }
 
     /// Returns the name and the parameters of the call at `path`.

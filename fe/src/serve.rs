@@ -14,6 +14,7 @@ use codis_core::addr::Addr;
 use codis_core::api::Status;
 use codis_core::audit::USER_HEADER;
 use codis_core::json;
+use codis_runtime::http::change::{Code, Outcome};
 use codis_runtime::http::forward::{ForwardError, Forwarder, Hop};
 use codis_runtime::http::{ClientError, Guard, Guarded};
 use codis_runtime::metrics::Metrics;
@@ -240,7 +241,12 @@ async fn forward(State(fe): State<Fe>, request: Request) -> Response {
             fe.counters.forwards_failed.inc();
             tracing::warn!(product = name, "cannot forward the call: {error}");
             let text = format!("dashboard of {name}: {error}\n");
-            (StatusCode::BAD_GATEWAY, text).into_response()
+            let mut response = (StatusCode::BAD_GATEWAY, text).into_response();
+            match error.is_unsent() {
+                true => Outcome::Refused.write(Some(Code::NoLeader), response.headers_mut()),
+                false => Outcome::Unknown.write(None, response.headers_mut()),
+            }
+            response
         }
     }
 }

@@ -52,6 +52,8 @@ impl Run<'_> {
             };
             if step.is_done(&state) {
                 self.dashboard.client.changes.note_stored();
+                let failure =
+                    failure.map(|error| format!("the records have this step, despite: {error}"));
                 output::note(&failure.as_deref().map(note_line).unwrap_or_default());
                 return Ok(());
             }

@@ -17,7 +17,8 @@ const EXAMPLES: &str = "Examples:
   codis-admin slots rebalance --confirm --wait
   codis-admin group --help
 
-Exit codes: 0 done, 1 refused or failed. `status` exits 0 only if all is well.";
+Exit codes: 0 done, 1 refused or failed. A failed change says whether it was stored.
+`status` exits 0 only if all is well.";
 
 /// Returns true if the arguments have a sub-command, or ask for the general help.
 pub fn is_meant(arguments: &[String]) -> bool {

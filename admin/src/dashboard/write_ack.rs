@@ -32,6 +32,10 @@ pub async fn run(dashboard: &Dashboard, mode: &str) -> anyhow::Result<Answer> {
             pending.join("; ")
         );
     }
+    // The statistics omit the proxies that do not answer.
+    if !dashboard.await_proxies().await? {
+        bail!("proxy_write_ack = {mode} is stored, but a proxy may still use another mode");
+    }
     dashboard.client.changes.note_finished();
     let has_no_joiner = |stats: &Stats| alone(stats).all(|group| group.servers.len() < 2);
     let stats = until(dashboard, JOIN_MAX, has_no_joiner).await?;

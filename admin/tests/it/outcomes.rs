@@ -269,3 +269,28 @@ async fn a_change_without_an_answer_is_unknown_and_is_not_repeated() {
         "{said:?}"
     );
 }
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_write_mode_is_not_confirmed_while_a_proxy_is_cut_off() {
+    let bed = Bed::new();
+    let (board, servers) = (bed.dashboard().await, bed.replicated(1).await);
+    board.fill_group(1, &servers).await;
+    let (_proxy, relay) = bed.relayed_proxy().await;
+    board.put(&format!("proxy/create/X/{}", relay.addr)).await;
+    relay.make(Mode::Dark).await;
+    for (line, is_ok) in [
+        ("write-ack 1", false),
+        ("host drain 127.0.0.1 --force", true),
+    ] {
+        let said = start(&board.addr, line).await.unwrap();
+        assert_eq!(
+            (said.is_ok, &said.report["outcome"]),
+            (is_ok, &json!("stored")),
+            "{said:?}"
+        );
+        assert_eq!(
+            said.report["behind"][0]["admin_addr"], relay.addr,
+            "{said:?}"
+        );
+    }
+}

@@ -1,13 +1,13 @@
 //! The outcome of a change that has succeeded, and the route that waits for the proxies
 //! (`docs/design/0048-outcomes-of-changes.md`).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::routing::get;
 use codis_runtime::http::change::{Code, Confirmation, Outcome, ProxyBehind};
 use codis_runtime::http::json;
-use codis_topom::pulse::Liveness;
 use tokio::time::{Instant, sleep};
 
 use super::{App, Call, Reply};
@@ -41,6 +41,8 @@ const QUEUED: &[&str] = &[
     "slots/rebalance/",
     "write-ack/",
 ];
+/// Those of them that must reach each proxy, and so cannot end while one does not answer.
+const QUEUED_FOR_PROXIES: &[&str] = &["host/drain/", "host/resume/", "sentinels/"];
 /// Those that also succeed if they only return a plan.
 const PLANS: &[&str] = &["records/", "slots/rebalance/0"];
 const POLL: Duration = Duration::from_millis(50);
@@ -61,7 +63,14 @@ pub async fn of_success(app: &App, what: &str, traces: Traces) -> (Outcome, Opti
     if is_among(PLANS) && !traces.has_stored && traces.orders == 0 {
         (Outcome::Refused, None)
     } else if is_among(QUEUED) {
-        (Outcome::Stored, None)
+        let has_silent = |context: Arc<Context>| {
+            let cluster = context.state.cluster();
+            cluster
+                .proxies()
+                .any(|proxy| is_silent(&context, &proxy.token))
+        };
+        let is_stuck = is_among(QUEUED_FOR_PROXIES) && app.leading().is_some_and(has_silent);
+        (Outcome::Stored, is_stuck.then_some(Code::ProxiesBehind))
     } else if is_among(FOR_PROXIES) && have_all().await.is_none() {
         (Outcome::Stored, Some(Code::ProxiesBehind))
     } else {
@@ -81,8 +90,12 @@ async fn confirm(call: Call) -> Reply {
     }
 }
 
-/// Returns the running proxies that lack the present routes after at most `limit`, or that lack the
-/// list of sentinels.
+fn is_silent(context: &Context, token: &str) -> bool {
+    context.polls.proxy_answers(token) == Some(false)
+}
+
+/// Returns the proxies that lack the present routes after at most `limit`, and those whose last
+/// poll has failed or shows other sentinels.
 async fn behind(context: &Context, limit: Duration) -> Result<Vec<ProxyBehind>, Failure> {
     let view = context.state.view();
     let slots = view.cluster.slots().iter().map(|slot| slot.id).collect();
@@ -97,14 +110,16 @@ async fn behind(context: &Context, limit: Duration) -> Result<Vec<ProxyBehind>, 
     let behind = cluster.proxies().filter_map(|proxy| {
         let liveness = match unfilled.iter().find(|other| other.token == proxy.token) {
             Some(unfilled) => unfilled.peer,
-            None if lacks_sentinels(&proxy.token) => shown.proxies.get(&proxy.token)?.peer,
+            None if lacks_sentinels(&proxy.token) || is_silent(context, &proxy.token) => {
+                shown.proxies.get(&proxy.token)?.peer
+            }
             None => return None,
         };
         let mut behind = ProxyBehind::default();
         behind.token.clone_from(&proxy.token);
         behind.admin_addr.clone_from(&proxy.admin_addr);
         behind.may_serve = liveness.blocks();
-        (liveness != Liveness::Gone).then_some(behind)
+        Some(behind)
     });
     Ok(behind.collect())
 }

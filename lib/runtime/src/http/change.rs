@@ -4,11 +4,13 @@
 mod older;
 
 use std::fmt;
+use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue, Method};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
 use super::{Client, ClientError};
 
@@ -16,6 +18,7 @@ const OUTCOME_HEADER: &str = "x-codis-outcome";
 const CODE_HEADER: &str = "x-codis-code";
 /// The longest wait for the proxies in one call.
 pub const WAIT_SECONDS_MAX: u64 = 10;
+const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
 /// What has become of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +29,7 @@ pub enum Outcome {
     Refused,
     /// The records have it, but it is not in effect everywhere.
     Stored,
-    /// It is done, and each running proxy that it concerns has it.
+    /// It is done, and each proxy that it concerns has it.
     Confirmed,
     /// It may have been made, or may still be.
     Unknown,
@@ -67,7 +70,7 @@ fn read<T: DeserializeOwned>(headers: &HeaderMap, name: &str) -> Option<T> {
     serde_json::from_value(headers.get(name)?.to_str().ok()?.into()).ok()
 }
 
-/// A running proxy that has not confirmed the records.
+/// A proxy that has not confirmed the records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ProxyBehind {
@@ -75,15 +78,15 @@ pub struct ProxyBehind {
     pub token: String,
     /// The address of its HTTP port.
     pub admin_addr: String,
-    /// It may serve clients by its old routes. A stalled proxy first waits for the new ones.
+    /// It may serve clients meanwhile. One that is stalled or down first waits for the routes.
     pub may_serve: bool,
 }
 
 impl fmt::Display for ProxyBehind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = match self.may_serve {
-            true => "may still use its old routes",
-            false => "is stalled",
+            true => "may still serve clients without it",
+            false => "is stalled or down",
         };
         write!(f, "proxy {} {state}", self.admin_addr)
     }
@@ -146,6 +149,21 @@ pub fn has_no_leader(error: &ClientError) -> bool {
 }
 
 impl Client {
+    /// Waits for a bounded time until the proxies have the records of the dashboard at `addr`.
+    async fn await_proxies(&self, addr: &str, xauth: &str) -> Result<Confirmation, ClientError> {
+        let path = format!("/api/topom/confirm/{xauth}?wait={WAIT_SECONDS_MAX}");
+        let deadline = Instant::now() + Duration::from_secs(WAIT_SECONDS_MAX);
+        loop {
+            match self.get(addr, &path).await {
+                // A new term may be about to begin, as after a recovery of the records.
+                Err(ClientError::Remote(_)) if Instant::now() < deadline => {
+                    sleep(RETRY_PAUSE).await
+                }
+                answer => return answer,
+            }
+        }
+    }
+
     /// Sends a change to the dashboard at `addr`, once, and waits for the proxies that are behind.
     pub async fn change(
         &self,
@@ -165,8 +183,7 @@ impl Client {
         if is_waiting && !headers.contains_key(OUTCOME_HEADER) {
             older::confirm(self, addr, xauth, (path, body), &mut change).await;
         } else if is_waiting {
-            let wait = format!("/api/topom/confirm/{xauth}?wait={WAIT_SECONDS_MAX}");
-            if let Ok(confirmation) = self.get(addr, &wait).await {
+            if let Ok(confirmation) = self.await_proxies(addr, xauth).await {
                 change.confirm(confirmation);
             }
         } else if change.outcome == Outcome::Stored && change.answer.is_err() {

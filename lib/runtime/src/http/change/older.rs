@@ -7,12 +7,11 @@ use codis_core::api::Stats;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::{Change, Code, Confirmation, Outcome};
+use super::{Change, Code, Confirmation, Outcome, RETRY_PAUSE};
 use crate::http::{Client, percent_decoded};
 
 const PROXY_BEHIND: &str = "resync slots failed";
 const CONFIRM_MAX: Duration = Duration::from_secs(5);
-const RESYNC_PAUSE: Duration = Duration::from_millis(300);
 
 pub(super) fn is_offline(text: &str) -> bool {
     text.starts_with("topom is not online") || text.starts_with("use of closed topom")
@@ -72,7 +71,7 @@ pub(super) async fn confirm(
             if Instant::now() >= deadline || !error.to_string().ends_with(PROXY_BEHIND) {
                 return;
             }
-            sleep(RESYNC_PAUSE).await;
+            sleep(RETRY_PAUSE).await;
         }
     }
     change.confirm(Confirmation::default());
