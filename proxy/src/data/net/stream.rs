@@ -12,7 +12,7 @@ use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{SendAncillaryBuffer, SendFlags, Shutdown, getsockname, send, sendmsg, shutdown};
 
 use super::tls::Tls;
-use super::unsafe_io::{read_spare, unsent};
+use super::unsafe_io::{has_open_window, read_spare, unsent};
 
 /// A stream socket of any family in non-blocking mode.
 #[derive(Debug)]
@@ -216,8 +216,9 @@ pub(crate) fn retransmissions(socket: RawFd) -> u8 {
     /// The shortest timeout of a retransmission.
     const SILENCE_MIN: Duration = Duration::from_millis(200);
     let info = codis_runtime::unsafe_tcp::info(socket).ok();
-    // A host without room for the bytes still acknowledges each attempt.
-    let silent = info.filter(|info| info.since_ack >= SILENCE_MIN);
+    // A host without room for the bytes still acknowledges each attempt. If it has room, a recent
+    // packet is only its own retransmission, on a path that works in one direction.
+    let silent = info.filter(|info| info.since_ack >= SILENCE_MIN || has_open_window(&socket));
     silent.map_or(0, |info| info.timeouts)
 }
 

@@ -45,6 +45,15 @@ pub fn unsent(socket: impl AsFd) -> io::Result<usize> {
 
 /// Returns the kernel's estimate of the round trip; `None` for a Unix socket.
 pub(crate) fn round_trip_micros(socket: &impl AsRawFd) -> Option<u32> {
+    tcp_info(socket).map(|info| info.tcpi_rtt)
+}
+
+/// Returns true if the peer is known to have room for more bytes. Linux reports that since 5.4.
+pub(crate) fn has_open_window(socket: &impl AsRawFd) -> bool {
+    tcp_info(socket).is_some_and(|info| info.tcpi_snd_wnd > 0)
+}
+
+fn tcp_info(socket: &impl AsRawFd) -> Option<libc::tcp_info> {
     // SAFETY: `tcp_info` has only integers, for which zero is valid.
     let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
     let mut len = size_of_val(&info) as libc::socklen_t;
@@ -59,7 +68,7 @@ pub(crate) fn round_trip_micros(socket: &impl AsRawFd) -> Option<u32> {
             &raw mut len,
         )
     };
-    (result == 0).then_some(info.tcpi_rtt)
+    (result == 0).then_some(info)
 }
 
 /// Registers a descriptor with the runtime, for read readiness.
