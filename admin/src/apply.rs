@@ -110,7 +110,13 @@ pub async fn run(
             run.verify(!steps.is_empty()).await?
         }
     };
-    if client.changes.summary(false).is_warning() {
+    // A run that changes nothing must not hide what an earlier run has left unconfirmed.
+    if let Some(mode) = wanted
+        .write_ack
+        .filter(|mode| mode.replicas() > 0 && !command.dry_run)
+    {
+        crate::dashboard::write_ack::check_proxies(&dashboard, mode).await?;
+    } else if client.changes.summary(false).is_warning() {
         dashboard.await_proxies().await?;
     }
     let change = |step| Change {
@@ -189,7 +195,10 @@ impl Run<'_> {
     /// Waits until nothing differs, and returns the notes. Without `--wait`, work that the product
     /// completes by itself is a note.
     pub(crate) async fn verify(&mut self, has_changed: bool) -> anyhow::Result<Vec<String>> {
-        const UNVERIFIED: &str = "all changes were made, but the cluster does not match yet";
+        let unverified = match has_changed {
+            true => "all changes were made, but the cluster does not match yet",
+            false => "no change was needed, but the cluster does not match yet",
+        };
         let is_patient = self.waiting.end.is_some();
         let mut deadline = self.waiting.deadline(STEP_MIN);
         loop {
@@ -200,7 +209,7 @@ impl Run<'_> {
                 Ok((plan, state)) if plan.is_empty() => {
                     let migrates = self.wanted.rebalance && state.migrations().next().is_some();
                     if migrates && is_patient {
-                        self.await_migrations(&state).await.context(UNVERIFIED)?;
+                        self.await_migrations(&state).await.context(unverified)?;
                         deadline = self.waiting.deadline(STEP_MIN);
                         continue;
                     }
@@ -226,7 +235,7 @@ impl Run<'_> {
                 Err(error) => vec![format!("{error:#}")],
             };
             let paused = self.waiting.pause(deadline, &reasons).await;
-            paused.context(UNVERIFIED)?;
+            paused.context(unverified)?;
         }
     }
 }

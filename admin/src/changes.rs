@@ -52,9 +52,22 @@ struct Calls {
     is_queued: bool,
     #[serde(skip)]
     count: usize,
+    #[serde(skip)]
+    in_flight: Option<String>,
 }
 
 impl Changes {
+    /// Names the call that awaits its answer. It is unknown if the command is interrupted.
+    pub fn set_in_flight(&self, what: Option<String>) {
+        self.0.borrow_mut().in_flight = what;
+    }
+
+    /// Returns true if the command has begun to send a change.
+    pub fn have_begun(&self) -> bool {
+        let calls = self.0.borrow();
+        calls.count > 0 || calls.in_flight.is_some()
+    }
+
     /// Records the end of the call `what`.
     pub fn add(&self, what: String, change: &Change) {
         let calls = &mut *self.0.borrow_mut();
@@ -97,7 +110,8 @@ impl Changes {
 
     /// Returns what the command has done.
     pub fn summary(&self, has_failed: bool) -> Summary {
-        let calls = self.0.borrow().clone();
+        let mut calls = self.0.borrow().clone();
+        calls.unknown.extend(calls.in_flight.take());
         let outcome = if !calls.unknown.is_empty() {
             Outcome::Unknown
         } else if calls.stored.is_empty() {

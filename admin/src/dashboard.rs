@@ -32,7 +32,9 @@ use codis_core::api::Stats;
 use codis_core::findings::is_tls_failure;
 use codis_core::model::Topom;
 use codis_core::xauth;
-use codis_runtime::http::change::{Change, Code, Confirmation, WAIT_SECONDS_MAX, has_no_leader};
+use codis_runtime::http::change::{
+    Change, Code, Confirmation, ProxyBehind, WAIT_SECONDS_MAX, has_no_leader,
+};
 use codis_runtime::http::{ClientError, percent_decoded, percent_encoded};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -181,8 +183,12 @@ impl Dashboard {
             } => Err(error),
             change => Ok(change),
         };
-        let change = self.call_with_retry(send, |_| true).await?;
-        self.client.changes.add(self.name_of(path), &change);
+        let changes = &self.client.changes;
+        changes.set_in_flight(Some(self.name_of(path)));
+        let change = self.call_with_retry(send, |_| true).await;
+        changes.set_in_flight(None);
+        let change = change?;
+        changes.add(self.name_of(path), &change);
         let (outcome, code) = (change.outcome, change.code);
         change.answer.map_err(|error| {
             advised(
@@ -196,18 +202,17 @@ impl Dashboard {
         })
     }
 
-    /// Waits for the proxies once more, at the end of a command with several steps. Returns false
-    /// if one that is behind may serve clients.
-    pub(crate) async fn await_proxies(&self) -> anyhow::Result<bool> {
+    /// Waits for the proxies once more, at the end of a command with several steps. Returns those
+    /// that are behind.
+    pub(crate) async fn await_proxies(&self) -> anyhow::Result<Vec<ProxyBehind>> {
         let path = format!("{}?wait={WAIT_SECONDS_MAX}", self.path("confirm", &[]));
         let Confirmation { behind, .. } = match self.get_path(&path).await {
             // Only the statistics of an older dashboard show its proxies.
-            Err(ClientError::Status { code: 404, .. }) => return Ok(true),
+            Err(ClientError::Status { code: 404, .. }) => return Ok(Vec::new()),
             answer => answer.context("cannot check the proxies")?,
         };
-        let is_safe = !behind.iter().any(|proxy| proxy.may_serve);
-        self.client.changes.set_behind(behind);
-        Ok(is_safe)
+        self.client.changes.set_behind(behind.clone());
+        Ok(behind)
     }
 
     /// Returns the name and the parameters of the call at `path`.

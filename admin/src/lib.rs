@@ -24,6 +24,7 @@ mod store;
 mod verbose_client;
 
 use std::process::ExitCode;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use codis_core::audit::USER_HEADER;
@@ -63,7 +64,16 @@ pub async fn execute(request: &Request) -> anyhow::Result<ExitCode> {
 /// Like [`execute`], but also prints an error, with what the command has changed before it.
 pub async fn execute_and_report(request: &Request) -> ExitCode {
     let changes = Changes::default();
-    let result = execute_with(request, &changes).await;
+    let mut failure = ExitCode::FAILURE;
+    let result = tokio::select! {
+        biased;
+        result = execute_with(request, &changes) => result,
+        Some(signal) = interruption(&changes), if request.command.has_outcome() => {
+            // As a shell reports a program that the signal has ended.
+            failure = ExitCode::from(128 + signal as u8);
+            Err(anyhow::anyhow!("interrupted by {}", codis_runtime::signals::name(signal)))
+        }
+    };
     let summary = changes.summary(result.is_err());
     let is_shown = match result {
         Ok(_) => summary.is_warning(),
@@ -72,7 +82,22 @@ pub async fn execute_and_report(request: &Request) -> ExitCode {
     let summary = is_shown.then_some(summary);
     let error = result.as_ref().err().map(|error| format!("{error:#}"));
     output::report(error, summary, request.common.output == Format::Json);
-    result.unwrap_or(ExitCode::FAILURE)
+    result.unwrap_or(failure)
+}
+
+/// Returns the signal that interrupts a command after its first change. Until then a signal ends
+/// the process, which may be blocked on its input.
+async fn interruption(changes: &Changes) -> Option<i32> {
+    // The command runs in this task and is polled first, so this needs no wake-up of its own.
+    let begun = |_: &mut Context<'_>| {
+        if changes.have_begun() {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
+    };
+    std::future::poll_fn(begun).await;
+    Some(import::stop_signals().ok()?.next().await)
 }
 
 async fn execute_with(request: &Request, changes: &Changes) -> anyhow::Result<ExitCode> {

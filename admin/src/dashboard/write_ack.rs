@@ -32,10 +32,7 @@ pub async fn run(dashboard: &Dashboard, mode: &str) -> anyhow::Result<Answer> {
             pending.join("; ")
         );
     }
-    // The statistics omit the proxies that do not answer.
-    if !dashboard.await_proxies().await? {
-        bail!("proxy_write_ack = {mode} is stored, but a proxy may still use another mode");
-    }
+    check_proxies(dashboard, mode).await?;
     dashboard.client.changes.note_finished();
     let has_no_joiner = |stats: &Stats| alone(stats).all(|group| group.servers.len() < 2);
     let stats = until(dashboard, JOIN_MAX, has_no_joiner).await?;
@@ -46,6 +43,25 @@ pub async fn run(dashboard: &Dashboard, mode: &str) -> anyhow::Result<Answer> {
         notes,
         &stats.write_ack,
     )
+}
+
+/// Fails if a proxy that the statistics omit may still use another mode.
+///
+/// One that seems to be down may only be cut off from the dashboard. Leases keep that one from
+/// using old routes, but nothing keeps it from acknowledging with too few replicas.
+pub(crate) async fn check_proxies(dashboard: &Dashboard, mode: WriteAck) -> anyhow::Result<()> {
+    let behind = dashboard.await_proxies().await?;
+    if let Some(proxy) = behind
+        .iter()
+        .find(|proxy| proxy.may_serve || mode.replicas() > 0)
+    {
+        bail!(
+            "proxy_write_ack = {mode} is stored, but proxy {} may still use another mode: let the \
+             dashboard reach it, or stop and remove it",
+            proxy.admin_addr
+        );
+    }
+    Ok(())
 }
 
 /// Returns the statistics once they pass `test`, or after `limit`.

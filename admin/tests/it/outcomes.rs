@@ -294,3 +294,54 @@ async fn a_write_mode_is_not_confirmed_while_a_proxy_is_cut_off() {
         );
     }
 }
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_number_of_replicas_is_not_confirmed_while_a_proxy_seems_to_be_down() {
+    let builder = Product::groups(&[1]).without_sentinels();
+    let mut product = builder.proxies(1).start().await;
+    product.proxies[0].process.kill();
+    let [master, replica] = [0, 1].map(|index| &product.groups[0][index].addr);
+    let file = product.bed.path("cluster.toml");
+    let text = format!("write_ack = 1\n[[groups]]\nid = 1\nservers = ['{master}', '{replica}']");
+    std::fs::write(&file, text).unwrap();
+    until("its poll fails", async || {
+        let polls = product.board.stats().await.proxy.stats;
+        polls.values().all(|poll| poll.stats.is_none())
+    })
+    .await;
+    let apply = format!("apply {}", file.display());
+    for (line, is_ok) in [
+        ("write-ack 1", false),
+        (&*apply, false),
+        ("write-ack 0", true),
+    ] {
+        let said = start(&product.board.addr, line).await.unwrap();
+        assert_eq!(said.is_ok, is_ok, "{line}: {said:?}");
+        assert_eq!(
+            said.report["behind"][0]["admin_addr"],
+            product.proxies[0].admin
+        );
+    }
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn an_interrupted_command_says_what_it_has_stored() {
+    let product = Product::groups(&[0, 0]).without_sentinels().start().await;
+    operator::admin(&product.board, "slots pause");
+    let mut command = std::process::Command::new(neighbour("codis-admin"));
+    command.args(["--dashboard", &product.board.addr]);
+    command.args("slots move 5 --to 2 --wait --force".split(' '));
+    let mut admin = codis_bed::process::Process::start(command, &product.bed.path("admin.log"));
+    until("the migration is stored", async || {
+        product.board.stats().await.slots[5].action.target_id == 2
+    })
+    .await;
+    admin.signal(Signal::TERM);
+    until("it has ended", async || admin.status().is_some()).await;
+    assert_eq!(admin.status().unwrap().code(), Some(143));
+    assert!(
+        admin.log().contains(": slots/action/create"),
+        "{}",
+        admin.log()
+    );
+}
