@@ -10,6 +10,7 @@ use codis_core::resp::encode_command;
 use codis_core::units::TimeSpan;
 
 use super::harness::{Client, Fixture, Server, Text, key_on, settings, wait_for};
+use super::locks::metric;
 
 const CLIENTS: usize = 3;
 const ROUNDS: usize = 1_500;
@@ -84,6 +85,20 @@ fn store(fixture: &Fixture, keys: &[Vec<String>]) {
     for key in keys.iter().flatten() {
         assert_eq!(client.text(&["SET", key, key]), "OK");
     }
+}
+
+/// A first dial takes several rounds of its worker. Beside dozens of deep pipelines, those can
+/// outlast the hold in an unoptimised build.
+fn connect_both_workers(fixture: &Fixture, keys: &[Vec<String>]) {
+    let mut clients = Vec::new();
+    wait_for("each worker has its links", || {
+        let mut client = fixture.client();
+        for key in keys.iter().map(|keys| &keys[0]) {
+            assert_eq!(client.text(&["GET", key]), *key);
+        }
+        clients.push(client);
+        metric(fixture, "backend_links") == 2 * keys.len() as u64
+    });
 }
 
 fn write_in_background<'scope>(
@@ -187,6 +202,7 @@ fn clients_that_leave_take_no_replies_of_others_with_them() {
     let fixture = Fixture::online(with, &[&servers[0], &servers[1], &servers[2]]);
     let keys = keys(servers.len());
     store(&fixture, &keys);
+    connect_both_workers(&fixture, &keys);
     for round in 0..4 {
         let (bytes, wanted) = pipeline(round, &keys);
         let mut stays = fixture.client();
