@@ -117,7 +117,7 @@ pub(crate) fn with_warnings(mut response: Response, warnings: Vec<String>) -> Re
     response
 }
 
-/// The response has the outcome of a request without traces, and the [`Kind`] for correcting that.
+/// The response has the outcome of a request without traces, and the `Kind` for correcting that.
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let mut response = ApiError::new(self.cause).into_response();
