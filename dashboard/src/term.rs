@@ -11,6 +11,7 @@ pub(crate) mod findings;
 pub mod lease;
 pub mod lock;
 pub mod polls;
+pub(crate) mod probes;
 pub mod proxies;
 pub(crate) mod scan;
 pub mod standby;

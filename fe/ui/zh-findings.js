@@ -5,6 +5,31 @@ export const FINDINGS = {
   "The dashboard is waiting for new polls after a change.": "配置刚有变更，dashboard 正在等待新的轮询结果。",
   "The state of some processes is not confirmed yet.": "部分进程的状态尚未确认。",
   "Wait a few seconds.": "请稍等几秒。",
+  "{addr} is too old to try new connections.": "{addr} 的版本过旧，不会试探新连接。",
+  "A wrong password, certificate or firewall rule may show only in a failover.":
+    "错误的密码、证书或防火墙规则可能到故障转移时才会暴露。",
+  "Upgrade it.": "请升级它。",
+  "{to} refuses new logins of {from}.": "{to} 拒绝 {from} 的新登录。",
+  "Restore the password or the user there, or complete its change everywhere.":
+    "请恢复那里的密码或用户，或在所有位置完成这次变更。",
+  "TLS fails for new connections from {from} to {to}.": "从 {from} 到 {to} 的新连接 TLS 失败。",
+  "New connections from {from} to {to} reach another server.": "从 {from} 到 {to} 的新连接到达了另一个实例。",
+  "Correct the name, or the forwarding of that address.": "请修正该名称或该地址的转发。",
+  "{to} closes new connections from {from}.": "{to} 会关闭来自 {from} 的新连接。",
+  "Close connections there, or raise its maxclients. Then check the firewall.":
+    "请关闭那里的部分连接或调高其 maxclients，然后检查防火墙。",
+  "New connections from {from} do not reach {to}.": "来自 {from} 的新连接无法到达 {to}。",
+  "Allow them in the firewalls, and check the name and the route.": "请在防火墙中放行，并检查名称和路由。",
+  "Open connections continue, but a failover or a restart needs new ones.":
+    "已有连接不受影响，但故障转移或重启需要新连接。",
+  "Replace the certificates that the detail lists. If a server then keeps its old one, reload it on its host.":
+    "请更换详情中列出的证书。如果实例仍使用旧证书，请在其主机上重新加载。",
+  "Server {holder} has not loaded its renewed certificate.": "实例 {holder} 尚未加载续期后的证书。",
+  "When the old one expires, new connections fail.": "旧证书过期后，新连接会失败。",
+  "Reload it on its host, as a user who may run CONFIG SET.": "请在其主机上以有权执行 CONFIG SET 的用户重新加载。",
+  "A master has restarted. Its new snapshot has ended the gap.": "有 master 重启过。其新快照已结束这段缺口。",
+  "The disk of {addr} has no free inode.": "{addr} 的磁盘没有空闲 inode。",
+  "Delete files on that disk. `df -i` shows its free inodes.": "请删除该磁盘上的文件。`df -i` 可显示空闲 inode。",
   "The TLS certificate of {holder} is not usable.": "{holder} 的 TLS 证书不可用。",
   "Open connections continue, but new ones fail.": "已有连接不受影响，但新连接会失败。",
   "The changed TLS files of {holder} are not usable.": "{holder} 已更改的 TLS 文件不可用。",
@@ -273,6 +298,8 @@ export const FINDINGS = {
   "If one dies, a master that dies afterwards is not replaced.": "一旦有一个宕机，之后宕机的 master 将不会被替换。",
   "{answering} of {all} sentinels answer, and a failover needs {needed}.": "{all} 个 sentinel 中只有 {answering} 个响应，而故障切换需要 {needed} 个。",
   "Writes wait and then fail, and a master that dies is not replaced.": "写入会先等待然后失败，宕机的 master 也不会被替换。",
+  "A sentinel refuses the login. Make its password equal to sentinel_auth_pass.":
+    "有 sentinel 拒绝登录。请使其密码与 sentinel_auth_pass 一致。",
   "Start the others. Remove one only if it is permanently gone.": "请启动其余 sentinel。仅当某个 sentinel 永久丢失时才将其移除。",
   "A failover may not happen, or may promote the wrong server.": "故障切换可能不会发生，或可能提升错误的实例。",
   "Send the groups to the sentinels again.": "请向 sentinel 重新下发 group。",

@@ -196,6 +196,7 @@ async fn serve(
         let path = PathBuf::from(&settings.ha_cache);
         tokio::spawn(cache::keep(control.clone(), path, shutdown.clone()))
     });
+    tokio::spawn(control.clone().keep_probing());
     proxy.offer_handover()?;
     flags.common.base.started();
     notify_supervisor(&[NotifyState::Ready]);

@@ -20,6 +20,7 @@ pub mod metrics;
 pub mod online;
 mod overloads;
 pub(crate) mod peers;
+mod probes;
 pub mod prometheus;
 pub mod readiness;
 pub mod report;
@@ -149,6 +150,7 @@ pub struct Control {
     judge: Mutex<readiness::judge::Judge>,
     leases: leases::LeaseManager,
     witness: Mutex<witness::Witness>,
+    prober: codis_runtime::probes::Prober,
     /// The process that this one has replaced. It serves its last clients until it exits.
     pub(crate) predecessor: std::sync::OnceLock<i32>,
 }
@@ -192,6 +194,7 @@ impl Control {
             judge: Mutex::default(),
             predecessor: std::sync::OnceLock::new(),
             witness: Mutex::default(),
+            prober: Default::default(),
         });
         let asked = Arc::downgrade(&control);
         let info = move || asked.upgrade().map_or_else(String::new, |it| it.info());

@@ -39,6 +39,7 @@ use codis_sentinel_proto::epochs;
 mod deferred;
 mod effects;
 mod metrics;
+pub(crate) mod probes;
 mod shutdown;
 mod waits;
 
@@ -112,6 +113,7 @@ pub struct Node {
     process: Process,
     log: Log,
     links: Links,
+    requested: BTreeMap<LinkId, probes::Requested>,
     infos: Infos,
     hub: Hub,
     standing: BTreeMap<SessionId, Standing>,
@@ -139,13 +141,17 @@ struct Inlets {
     names: mpsc::Receiver<resolver::Answer>,
     scripts: mpsc::Receiver<scripts::Report>,
     calls: mpsc::Receiver<Call>,
+    probes: mpsc::Receiver<tokio::sync::oneshot::Sender<probes::Targets>>,
 }
 
 /// Runs until shutdown.
 pub async fn run(parts: Parts) -> End {
     let (links, link_reports) = Links::new();
     let (scripts, script_reports) = Scripts::new();
+    let (prober, probes) = mpsc::channel(1);
+    tokio::spawn(probes::run(prober));
     let mut inlets = Inlets {
+        probes,
         signals: parts.signals,
         links: link_reports,
         persisted: parts.persisted,
@@ -168,6 +174,7 @@ pub async fn run(parts: Parts) -> End {
         process: parts.process,
         log: parts.log,
         links,
+        requested: BTreeMap::new(),
         infos: Infos::default(),
         hub: Hub::default(),
         standing: BTreeMap::new(),
@@ -233,6 +240,7 @@ impl Node {
                     }
                 }
                 () = &mut timer => {}
+                Some(answer) = inlets.probes.recv() => drop(answer.send(self.probe_targets())),
                 Some(call) = inlets.calls.recv() => {
                     self.called(call);
                     for _ in 1..EVENTS_IN_A_ROW {

@@ -1,5 +1,5 @@
 //! The small process that runs beside the server. It preserves the data files, reports the free
-//! memory and the state of the disk, and carries out a stop.
+//! memory and the state of the disk, loads renewed certificates, and carries out a stop.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -14,6 +14,7 @@ use codis_core::server_settings::NOTE_SETTING;
 use codis_core::sickness::Sickness;
 use codis_runtime::peer::Peer;
 use codis_runtime::{telemetry, tls, usage};
+use nix::sys::signal::{SigSet, Signal::SIGHUP};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::time::sleep;
 
@@ -22,15 +23,17 @@ use crate::identity::Identity;
 use crate::local::Local;
 use crate::memory;
 use crate::operator::Operator;
-use crate::preserver;
 use crate::seal::SealFile;
 use crate::start::{block_on, stop_wait, tls_options};
 use crate::state::State;
 use crate::stopper::{self, Stopper};
 use crate::tls::Directives;
+use crate::{preserver, renewal};
 
 /// The first argument of the companion. The server's process id and state directory follow.
 pub(crate) const FLAG: &str = "--keep-files-of";
+/// The variable with the size of the incomplete command at the end of the append-only files.
+const CUT_BYTES: &str = "CODIS_CUT_BYTES";
 /// With less free space, a disk may be too small for a sync.
 const DISK_LOW: u64 = 1024 * MIB;
 /// So many servers of this size may share the disk.
@@ -44,7 +47,11 @@ const MEASURE_EVERY: Duration = Duration::from_secs(1);
 ///
 /// It holds the locks while the server runs. If the server held them, a child that is still saving
 /// after the server has crashed would prevent the restart.
-pub(crate) fn spawn(state_dir: &Path, lock: File, data_lock: Option<File>) -> anyhow::Result<()> {
+pub(crate) fn spawn(
+    state_dir: &Path,
+    (lock, data_lock): (File, Option<File>),
+    cut_bytes: u64,
+) -> anyhow::Result<()> {
     let start = || {
         let mut command = Command::new(env::current_exe()?);
         command.arg(FLAG).arg(std::process::id().to_string());
@@ -53,6 +60,7 @@ pub(crate) fn spawn(state_dir: &Path, lock: File, data_lock: Option<File>) -> an
         };
         let variables = env::vars_os().filter(|it| it.0.to_str().is_some_and(is_needed));
         command.arg(state_dir).env_clear().envs(variables);
+        command.env(CUT_BYTES, cut_bytes.to_string());
         let unused_output = data_lock.map_or_else(Stdio::null, Stdio::from);
         command.stdin(lock).stdout(unused_output).spawn()
     };
@@ -64,6 +72,10 @@ pub(crate) fn spawn(state_dir: &Path, lock: File, data_lock: Option<File>) -> an
 
 /// Runs until the server exits. No error ends it afterwards, because the server needs it to stop.
 pub(crate) fn run(server: &str, state_dir: &Path) -> anyhow::Result<Infallible> {
+    // The server ignores it too. The threads below inherit the mask.
+    SigSet::from(SIGHUP)
+        .thread_block()
+        .context("block SIGHUP")?;
     let log = telemetry::init(telemetry::Options::default())?;
     set_parent_process_death_signal(Some(Signal::KILL))?;
     let pid = std::os::unix::process::parent_id();
@@ -81,6 +93,11 @@ pub(crate) fn run(server: &str, state_dir: &Path) -> anyhow::Result<Infallible> 
             thread::Builder::new().spawn_scoped(scope, preserve)?;
             thread::Builder::new()
                 .spawn_scoped(scope, || block_on(settings.report_resources(pid)))?;
+            let renew = async {
+                renewal::run(|| settings.tls_files()).await;
+                Ok(())
+            };
+            thread::Builder::new().spawn_scoped(scope, || block_on(renew))?;
             Ok(())
         };
         if let Err(error) = tasks() {
@@ -122,6 +139,10 @@ fn stop(
         needs_snapshot: &|has_keys| settings.is_some_and(|it| it.needs_snapshot(has_keys)),
         files: &|| settings?.appended_files(),
         seal,
+        cut_bytes: env::var(CUT_BYTES)
+            .ok()
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(0),
         has_appended: settings.is_some_and(|it| appends(&it.in_force)),
     };
     block_on(async {
@@ -171,6 +192,17 @@ impl Settings {
             in_force,
             file.as_ref().unwrap_or(&self.file),
         )
+    }
+
+    /// A server that was converted to TLS at run time may have those only in the operator's file.
+    fn tls_files(&self) -> Option<(tls::Settings, Local)> {
+        let saved = State::open(&self.state_dir).ok()?.last_settings()?;
+        let file = Operator::read(&self.file.file, "").ok();
+        let file = file.as_ref().unwrap_or(&self.file);
+        [&saved, file].into_iter().find_map(|operator| {
+            let files = Directives::new(operator, &self.state_dir).files()?;
+            Some((files, Local::new(&self.state_dir, operator, file).ok()?))
+        })
     }
 
     fn appended_files(&self) -> Option<DataFiles> {

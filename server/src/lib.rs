@@ -26,6 +26,7 @@ pub mod operator;
 mod owner;
 mod preserver;
 mod product;
+mod renewal;
 mod running;
 mod seal;
 pub mod start;

@@ -7,6 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow};
 use codis_core::addr::Addr;
 use codis_runtime::peer::{Error, Fields, Login, Peer};
+use codis_runtime::probes::Target;
+use tokio::time::timeout;
 
 use crate::operator::Operator;
 use crate::state::State;
@@ -108,7 +110,16 @@ impl Local {
         Err(failure).context("ask the server")
     }
 
-    fn ways(&self) -> impl Iterator<Item = (&Addr, &Login)> {
+    /// Returns the server's own words for refusing a new connection. [`Self::connect`] reports any
+    /// error in reply to `AUTH` as a wrong password.
+    pub(crate) async fn refusal(&self) -> Option<String> {
+        let (addr, login) = self.ways().next()?;
+        let target = Target::server(&addr.to_string(), login, None);
+        timeout(ANSWER_MAX, target.probe()).await.ok()?.err()
+    }
+
+    /// Iterates over its addresses, each with the logins that it may accept.
+    pub(crate) fn ways(&self) -> impl Iterator<Item = (&Addr, &Login)> {
         let logins = |addr| self.logins.iter().map(move |it| (addr, it));
         self.addrs.iter().flat_map(logins)
     }

@@ -77,6 +77,8 @@ pub(crate) struct Stopper<'a> {
     /// Finds the append-only files.
     pub(crate) files: &'a dyn Fn() -> Option<DataFiles>,
     pub(crate) seal: SealFile,
+    /// The bytes that the server has removed from the end of its files at its start.
+    pub(crate) cut_bytes: u64,
 }
 
 impl Stopper<'_> {
@@ -137,6 +139,12 @@ impl Stopper<'_> {
     async fn request(&self, answer: Option<(Peer, Log)>) {
         let Some((mut peer, log)) = answer else {
             if let Some(local) = &self.local {
+                if self.has_appended
+                    && let Err(error) = local.connect(Some(self.pid)).await
+                {
+                    let reason = local.refusal().await.unwrap_or(format!("{error:#}"));
+                    tracing::warn!("{UNSEALED}: {reason}");
+                }
                 local.end_script().await;
             }
             return self.interrupt();
@@ -182,7 +190,8 @@ impl Stopper<'_> {
             self.seal.clone(),
             (self.files)().context("they cannot be listed")?,
         );
-        let written = spawn_blocking(move || seal.write(&files, &info));
+        let cut_bytes = self.cut_bytes;
+        let written = spawn_blocking(move || seal.write(&files, &info, cut_bytes));
         timeout(self.patience / 2, written)
             .await
             .context("the disk does not answer")???;

@@ -58,12 +58,30 @@ impl<'a> Directives<'a> {
         }
     }
 
+    /// Returns the files that the server loads; `None` if it has no TLS port.
+    pub fn files(&self) -> Option<Settings> {
+        self.text("tls-port").filter(|port| port != "0")?;
+        Some(Settings {
+            cert_file: self.path("tls-cert-file"),
+            key_file: self.path("tls-key-file"),
+            key_file_pass: self.text("tls-key-file-pass"),
+            client_cert_file: self.path("tls-client-cert-file"),
+            client_key_file: self.path("tls-client-key-file"),
+            client_key_file_pass: self.text("tls-client-key-file-pass"),
+            ca_cert_file: self.path("tls-ca-cert-file"),
+            ca_cert_dir: self.path("tls-ca-cert-dir"),
+            ..Settings::default()
+        })
+    }
+
     fn text(&self, name: &str) -> Option<String> {
         self.operator.value(&[name]).map(str::to_owned)
     }
 
     fn path(&self, name: &str) -> Option<PathBuf> {
-        self.text(name).map(|path| self.dir.join(path))
+        self.text(name)
+            .filter(|path| !path.is_empty())
+            .map(|path| self.dir.join(path))
     }
 }
 

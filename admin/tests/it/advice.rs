@@ -7,6 +7,7 @@ mod applications;
 mod busy;
 mod causes;
 mod clients;
+mod connections;
 mod findings;
 mod force;
 mod groups;

@@ -4,6 +4,7 @@ mod conversion;
 mod faults;
 mod import;
 mod product;
+mod renewal;
 mod starts;
 
 use std::process::{Command, Output};

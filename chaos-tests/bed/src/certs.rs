@@ -3,10 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
+};
 use tempfile::TempDir;
 
-const DAY: u64 = 24 * 60 * 60;
+const DAY: i64 = 24 * 60 * 60;
 
 /// An authority, and a folder for the files that it issues.
 #[derive(Debug)]
@@ -57,24 +60,74 @@ impl Authority {
 
     /// Like [`Self::issue`], valid from 400 days ago until `days` from now, which may be negative.
     pub fn issue_until(&self, name: &str, hosts: &[&str], days: i64) -> Issued {
+        self.sign(name, hosts, (-400 * DAY, days * DAY), |_| {})
+    }
+
+    /// Like [`Self::issue`], valid from now for these seconds.
+    pub fn issue_for(&self, name: &str, hosts: &[&str], seconds: i64) -> Issued {
+        self.sign(name, hosts, (-1, seconds), |_| {})
+    }
+
+    /// Like [`Self::issue`], without the usage `clientAuth`.
+    pub fn issue_for_servers(&self, name: &str, hosts: &[&str]) -> Issued {
+        self.sign(name, hosts, (-DAY, 365 * DAY), for_servers)
+    }
+
+    /// Like [`Self::issue`], without the usage `digitalSignature`.
+    pub fn issue_for_encryption(&self, name: &str, hosts: &[&str]) -> Issued {
+        self.sign(name, hosts, (-DAY, 365 * DAY), |params| {
+            params.key_usages = vec![KeyUsagePurpose::KeyEncipherment];
+        })
+    }
+
+    /// Like [`Self::issue`], through an intermediate without the usage `clientAuth`.
+    pub fn issue_below_a_server_issuer(&self, name: &str, hosts: &[&str]) -> Issued {
+        let (mut params, key) = (
+            CertificateParams::default(),
+            KeyPair::generate().expect("a key"),
+        );
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        for_servers(&mut params);
+        let own = params.signed_by(&key, &self.issuer).expect("a certificate");
+        let intermediate = Self {
+            dir: TempDir::new_in(self.dir.path()).expect("a folder"),
+            issuer: Issuer::new(params, key),
+        };
+        let below = intermediate.issue(name, hosts);
+        let read = |path| std::fs::read_to_string(path).expect("a file");
+        self.store(name, &(read(&below.cert) + &own.pem()), &read(&below.key))
+    }
+
+    fn sign(
+        &self,
+        name: &str,
+        hosts: &[&str],
+        (from, to): (i64, i64),
+        limit: impl Fn(&mut CertificateParams),
+    ) -> Issued {
         let hosts: Vec<String> = hosts.iter().map(|&host| host.to_owned()).collect();
         let mut params = CertificateParams::new(hosts).expect("valid names");
         params.distinguished_name.push(DnType::CommonName, name);
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.expect("a clock").as_secs();
-        let at = |days: i64| {
-            let seconds = now.saturating_add_signed(days * DAY.cast_signed());
+        let at = |offset: i64| {
+            let seconds = now.saturating_add_signed(offset);
             rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds)
         };
-        (params.not_before, params.not_after) = (at(-400), at(days));
+        (params.not_before, params.not_after) = (at(from), at(to));
+        limit(&mut params);
         let key = KeyPair::generate().expect("a key");
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
+        self.store(name, &certificate.pem(), &key.serialize_pem())
+    }
+
+    fn store(&self, name: &str, chain: &str, key: &str) -> Issued {
         let issued = Issued {
             cert: self.dir.path().join(format!("{name}.crt")),
             key: self.dir.path().join(format!("{name}.key")),
         };
-        replace(&issued.key, &key.serialize_pem());
-        replace(&issued.cert, &certificate.pem());
+        replace(&issued.key, key);
+        replace(&issued.cert, chain);
         issued
     }
 
@@ -87,6 +140,10 @@ impl Authority {
             self.ca_file().display()
         )
     }
+}
+
+fn for_servers(params: &mut CertificateParams) {
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
 }
 
 fn replace(path: &Path, text: &str) {

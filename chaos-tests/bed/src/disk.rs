@@ -69,7 +69,14 @@ impl Disk {
         }
     }
 
-    /// Removes the files that [`Self::fill`] created.
+    /// Uses up its inodes, and leaves its bytes free.
+    pub fn use_all_inodes(&self) {
+        self.remount("nr_inodes=200");
+        let create = |number| fs::write(self.path.join(format!("fill.{number}")), "").is_ok();
+        assert!(!(0..200).all(create));
+    }
+
+    /// Removes the files that [`Self::fill`] or [`Self::use_all_inodes`] created.
     pub fn empty(&self) {
         for entry in fs::read_dir(&self.path).unwrap() {
             let path = entry.unwrap().path();
@@ -84,7 +91,7 @@ impl Disk {
         }
     }
 
-    /// Remounts with `mode`, which is `ro` or `rw`.
+    /// Remounts with `mode`, such as `ro` or `rw`.
     pub fn remount(&self, mode: &str) {
         crate::plain::wait_for("no file is open for writing", || {
             let mut mount = Command::new("mount");

@@ -64,6 +64,33 @@ pub fn mounts() {
     }
 }
 
+/// Runs the test `name` again in a network namespace of its own, where it may add firewall rules.
+/// Returns true there, and false in the outer process once that run has passed.
+pub fn own_network(name: &str) -> bool {
+    const INSIDE: &str = "CODIS_TEST_OWN_NETWORK";
+    if std::env::var_os(INSIDE).is_some() {
+        return true;
+    }
+    let [ip, _] = ["ip", "nft"].map(program);
+    if !can_unshare(&["--net"]) {
+        skip::test("it creates a network namespace: run it as root");
+    }
+    let mut command = Command::new(program("unshare"));
+    command
+        .args(["--net", "sh", "-c", "\"$0\" link set lo up && exec \"$@\""])
+        .arg(ip);
+    command
+        .arg(std::env::current_exe().unwrap())
+        .env(INSIDE, "1");
+    let output = command
+        .args(["--exact", name, "--include-ignored"])
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(text.contains("test result: ok. 1 passed"), "{text}");
+    false
+}
+
 /// Checks that this process may create a user namespace with its own process ids.
 pub fn user_namespaces() {
     if !can_unshare(&["--map-current-user", "--pid", "--fork"]) {

@@ -51,7 +51,7 @@ pub struct Bed {
     pub server_settings: Vec<(String, String)>,
     /// The program of those servers, unless it is the installed one.
     pub server_program: Option<PathBuf>,
-    /// `CODIS_TEST_TIMERS` of each dashboard and proxy; see `codis_runtime::timers`.
+    /// `CODIS_TEST_TIMERS` of each dashboard, proxy and sentinel; see `codis_runtime::timers`.
     pub timers: String,
     /// What dashboards and proxies belong to.
     pub product: String,

@@ -7,10 +7,11 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use codis_core::api::STATUS_ERROR;
-use codis_runtime::http::json;
+use codis_runtime::http::{json, percent_decoded};
 
 use super::{App, Reply, Role};
 use crate::base::failure::Kind;
+use crate::term::probes::FAILURES_HEADER;
 use crate::term::standby::{LEADER_PATH, STANDBY_HEADER, Who};
 
 /// Returns the routes of leadership.
@@ -22,6 +23,10 @@ async fn who(State(app): State<App>, headers: HeaderMap) -> Reply {
     let standby = headers.get(STANDBY_HEADER).and_then(|it| it.to_str().ok());
     if let Some((context, addr)) = app.leading().zip(standby) {
         context.polls.handle_standby(addr);
+        let failures = headers
+            .get(FAILURES_HEADER)
+            .and_then(|value| serde_json::from_str(&percent_decoded(value.to_str().ok()?)?).ok());
+        context.polls.set_failed_probes(addr, failures);
     }
     let who = match &*app.role() {
         Role::Leading(context) => Who {

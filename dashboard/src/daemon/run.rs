@@ -76,9 +76,7 @@ pub async fn run(
     ));
     let (leads, led) = watch::channel(false);
     let persister = Persister::start(&audit, &coordinator, &model, led.clone());
-    let (reader, asker, asks) = (standby.clone(), standby.clone(), led.clone());
-    let reading = tokio::spawn(async move { reader.keep_reading(led).await });
-    let asking = tokio::spawn(async move { asker.keep_asking(asks).await });
+    let standing_by = tokio::spawn(stand_by(standby.clone(), led));
     let parts = Parts {
         settings,
         model,
@@ -89,14 +87,22 @@ pub async fn run(
     };
     let owner = Owner::new(parts, app, leads).start(shutdown.clone());
     let outcome = owner.await.context("state machine failed").flatten();
-    reading.abort();
-    asking.abort();
+    standing_by.abort();
     shutdown.request("the dashboard has stopped");
     // Requests in flight have their own deadline in there.
     let served = server.await.context("http server")?;
     persister.end().await;
     audit.flush();
     outcome.and(served.context("http server"))
+}
+
+/// Runs the tasks that work while another dashboard leads.
+async fn stand_by(standby: Arc<Standby>, leads: watch::Receiver<bool>) {
+    tokio::join!(
+        standby.keep_reading(leads.clone()),
+        standby.keep_asking(leads.clone()),
+        standby.keep_probing(leads),
+    );
 }
 
 /// The API, and the pages that every daemon has.

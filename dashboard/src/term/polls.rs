@@ -7,6 +7,7 @@ mod movers;
 pub(crate) mod names;
 mod operations;
 mod pace;
+mod probes;
 pub(crate) mod spares;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,7 +63,10 @@ pub struct Polls {
     syncs_each_write: Mutex<BTreeMap<u32, bool>>,
     /// When each standby has last called.
     standbys: Mutex<BTreeMap<String, tokio::time::Instant>>,
+    /// Those of this dashboard and the proxies.
     certificates: Mutex<Vec<CheckedCertificate>>,
+    /// By the admin address of a proxy or a dashboard.
+    failed_probes: Mutex<BTreeMap<String, Vec<codis_core::probes::Failure>>>,
     notes: Mutex<Notes>,
 }
 
@@ -82,6 +86,8 @@ pub(crate) struct Notes {
     /// The servers whose pending sync action an operator has forced. The next leader does not know
     /// them, and checks those actions like any other.
     pub(crate) forced_syncs: BTreeSet<String>,
+    /// The certificate that each server and sentinel has shown to its last probe.
+    pub(crate) certificates: BTreeMap<String, CheckedCertificate>,
     /// Overloads and blocked servers.
     pub(crate) probes: codis_core::findings::Probes,
 }
@@ -174,10 +180,12 @@ impl Polls {
 
     /// Returns the last check of the TLS certificates.
     pub fn certificates(&self) -> Vec<CheckedCertificate> {
-        held(&self.certificates).clone()
+        let mut all = held(&self.certificates).clone();
+        all.extend(self.notes().certificates.values().cloned());
+        all
     }
 
-    /// Replaces it.
+    /// Replaces that of this dashboard and the proxies.
     pub fn set_certificates(&self, checked: Vec<CheckedCertificate>) {
         *held(&self.certificates) = checked;
     }

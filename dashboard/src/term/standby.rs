@@ -1,6 +1,7 @@
 //! A standby dashboard. It forwards calls to the leader, and keeps a copy of the records for when
 //! no leader answers.
 
+mod probes;
 mod proof;
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,6 +22,7 @@ use codis_core::write_ack::WriteAck;
 use codis_runtime::build;
 use codis_runtime::http::forward::{ForwardError, Forwarder, Hop};
 use codis_runtime::http::{self, json};
+use codis_runtime::probes::Prober;
 use codis_topom::{Cluster, form};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -93,6 +95,7 @@ pub struct Standby {
     forwards: Forwards,
     known: watch::Sender<Known>,
     proof: Proof,
+    prober: Prober,
     records: Mutex<Option<Records>>,
     /// The error of the last attempt to lead, if the coordinator had no space for it.
     no_space: watch::Sender<Option<String>>,
@@ -115,6 +118,7 @@ impl Standby {
             forwards,
             known: watch::Sender::new(known),
             proof,
+            prober: Prober::default(),
             records: Mutex::new(None),
         }
     }
@@ -181,7 +185,7 @@ impl Standby {
             }
             let leader = known.borrow_and_update().leader.clone();
             if let Some(leader) = leader {
-                self.proof.ask(&leader).await;
+                self.proof.ask(&leader, &self.prober.failures()).await;
             }
             // Another leader is asked at once.
             let _ = tokio::time::timeout(proof::ASK_EVERY, known.changed()).await;

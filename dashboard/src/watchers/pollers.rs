@@ -10,6 +10,7 @@ mod delays;
 mod followed;
 mod kernel;
 mod losses;
+mod probes;
 mod sentinels;
 mod servers;
 pub(crate) mod spares;
@@ -35,7 +36,7 @@ pub const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// Runs a poller for each server, spare and sentinel on record.
 pub async fn watch(context: Arc<Context>) {
     let mut others = JoinSet::new();
-    others.spawn(crate::peers::orders::fence::probe(context.clone()));
+    others.spawn(probes::run(context.clone()));
     others.spawn(losses::poll(context.clone()));
     others.spawn(certificates::poll(context.clone()));
     others.spawn(coordinators::poll(context.clone()));

@@ -136,6 +136,7 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
         certificates: &context.polls.certificates(),
     };
     let mut probes = notes.probes;
+    (context.polls).add_failed_probes(stats, facts.dashboards, &mut probes);
     probes.reply_limits = replication::reply_limits(context);
     let verdict = judge.judge_with(stats, &facts, &probes);
     (stats.findings, stats.problems) = (Some(verdict.findings), verdict.problems);

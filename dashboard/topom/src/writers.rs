@@ -27,6 +27,8 @@ pub struct Writers {
     /// The time of the last sample, and the master's count of changes then.
     last: Option<(Time, u64)>,
     hosts: BTreeMap<String, Host>,
+    /// The samples in a row with changes that only a transaction can have made.
+    unexplained: u32,
 }
 
 #[derive(Debug, Default)]
@@ -102,12 +104,17 @@ impl Writers {
                 .any(|own| it.get("name").starts_with(own));
             is_own && !["ping", "info"].contains(&it.get("cmd"))
         };
-        let is_burst = changes >= before + BURST_MIN
-            && !list
-                .lines()
-                .map(Client)
-                .filter(is_recent)
-                .any(is_own_writer);
+        let recent = || list.lines().map(Client).filter(is_recent);
+        let has_own_writer = recent().any(is_own_writer);
+        let is_burst = changes >= before + BURST_MIN && !has_own_writer;
+        let has_writer = has_own_writer
+            || recent().any(|it| it.get("cmd") != "exec" && it.access() == Some(Access::Write));
+        self.unexplained = match changes > before && !has_writer {
+            true => self.unexplained + 1,
+            false => 0,
+        };
+        // A monitor's transaction only reads, and looks the same as one that writes.
+        let is_exec_writing = self.unexplained >= STREAK_MIN || (is_burst && !has_writer);
         let mut by_host = BTreeMap::<&str, Vec<_>>::new();
         for client in list.lines().map(Client).filter(|it| it.access().is_some()) {
             let host = client.get("addr").rsplit_once(':').unwrap_or_default().0;
@@ -124,6 +131,7 @@ impl Writers {
             }
             // The script of an operator may only read, or make many changes.
             clients.retain(|it| it.get("cmd") != "eval" || is_pool);
+            clients.retain(|it| it.get("cmd") != "exec" || is_exec_writing);
             let writer = clients.iter().find(|it| it.access() == Some(Access::Write));
             host.writer = writer.map(|it| it.describe()).or(host.writer.take());
             let has_burst = is_burst && writer.is_some();
@@ -189,6 +197,18 @@ mod tests {
         ] {
             assert_eq!(found(&[other; 9], 400), None, "{other}");
         }
+    }
+
+    #[test]
+    fn a_transaction_counts_only_if_no_other_client_explains_the_changes() {
+        let exec = "addr=a:1 idle=0 cmd=exec";
+        assert_eq!(found(&[exec; 4], 1).unwrap(), "a:1 (EXEC)");
+        assert!(found(&[exec], 400).is_some());
+        let beside_proxy = format!("{exec}\naddr=b:1 name=codis-proxy:t idle=0 cmd=set");
+        assert_eq!(found(&[&*beside_proxy; 9], 400), None);
+        assert_eq!(found(&[&beside_proxy, exec, &beside_proxy, exec], 1), None);
+        let beside_writer = format!("{exec}\naddr=b:1 idle=0 cmd=set");
+        assert_eq!(found(&[&*beside_writer; 9], 400).unwrap(), "b:1 (SET)");
     }
 
     proptest! {

@@ -17,6 +17,10 @@ use crate::applies::{Abilities, Defect};
 /// The library of functions that holds a [`Receipt`], and its only function.
 pub const RECEIPT_LIBRARY: &str = "codis_copy_receipt";
 
+/// The first key of each deletion of a sweep. It never exists, and shows a reader of the stream
+/// that the other keys have moved to another group.
+pub const SWEPT_KEY: &str = "codis:tmp:swept";
+
 /// A mark keeps this many of its newest successors.
 const SUCCESSORS_MAX: usize = 32;
 

@@ -14,6 +14,7 @@ mod causes;
 mod certificates;
 mod clocks;
 mod code;
+mod connections;
 mod copies;
 mod groups;
 mod identities;
@@ -41,7 +42,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-pub use certificates::CheckedCertificate;
+pub use applications::without_clients;
+pub use certificates::{CheckedCertificate, NOT_RELOADED, ServerFiles};
 pub use clocks::CLOCK_SKEW_MAX;
 pub use code::Code;
 pub use identities::Unbound;
@@ -148,6 +150,12 @@ pub struct Probes {
     pub listening: BTreeSet<String>,
     /// The output buffer limit of normal clients, for each server that has one.
     pub reply_limits: BTreeMap<String, String>,
+    /// The failed probes of running servers and sentinels, by the address of their sender.
+    pub failed_connections: BTreeMap<String, Vec<crate::probes::Failure>>,
+    /// The programs that send no probes.
+    pub unchecked: BTreeSet<String>,
+    /// The files of each server that uses TLS.
+    pub server_files: BTreeMap<String, ServerFiles>,
 }
 
 /// The result of [`Judge::judge`].
@@ -286,7 +294,9 @@ impl Judge {
         spares::check(seen, &mut symptoms);
         placement::check(seen, &mut symptoms);
         self.load.check(seen, &mut symptoms);
-        certificates::check(seen.facts.certificates, seen.facts.now, &mut symptoms);
+        let certificates = (seen.facts.certificates, &seen.probes.server_files);
+        certificates::check(certificates, seen.facts.now, &mut symptoms);
+        connections::check(seen, &mut symptoms);
         symptoms.extend(self.requests.check(seen));
         resources::check(seen, &mut symptoms);
         sickness::check(seen, &mut symptoms);
@@ -298,7 +308,7 @@ impl Judge {
         );
         symptoms.extend(records::recovered(self.recovered.as_ref(), seen.facts.now));
         symptoms.extend(clocks::check(seen));
-        backups::check(seen.facts.followers, seen.facts.now, &mut symptoms);
+        backups::check(seen, &mut symptoms);
         symptoms.extend(causes::dead_hosts(seen));
         partitions::correct_hosts(seen, &mut symptoms);
         symptoms.extend(causes::tls_failures(seen));

@@ -33,6 +33,7 @@ pub mod orders;
 pub mod paths;
 pub mod pins;
 pub mod placement;
+pub mod probes;
 pub mod records;
 pub mod resp;
 pub mod rng;

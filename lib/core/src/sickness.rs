@@ -7,7 +7,7 @@ use crate::api::{ProxyReport, Stats};
 /// The field of `INFO` with the name of a [`Sickness`]. The dashboard adds it for a server.
 pub const FIELD: &str = "codis_sickness";
 
-/// What is wrong with a process that answers, worst first.
+/// What is wrong with a process that answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Sickness {
@@ -21,15 +21,18 @@ pub enum Sickness {
     LosesPackets,
     /// It pauses often, and is not busy.
     Stalls,
+    /// Its disk has free bytes, but no free inode.
+    NoInodes,
 }
 
 impl Sickness {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::DiskFails,
         Self::DiskHangs,
         Self::DiskSlow,
         Self::LosesPackets,
         Self::Stalls,
+        Self::NoInodes,
     ];
 
     /// Returns its name in [`FIELD`].
@@ -40,6 +43,7 @@ impl Sickness {
             Self::DiskSlow => "disk-slow",
             Self::LosesPackets => "loses-packets",
             Self::Stalls => "stalls",
+            Self::NoInodes => "no-inodes",
         }
     }
 
@@ -51,14 +55,16 @@ impl Sickness {
     /// Reads the `INFO` of a server or a sentinel.
     pub fn of<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
         let refuses = field("sentinel_disk_refuses") == Some("1");
-        refuses
-            .then_some(Self::DiskFails)
-            .or_else(|| Self::named(field(FIELD)?))
+        let named = field(FIELD).and_then(Self::named);
+        match refuses && named != Some(Self::NoInodes) {
+            true => Some(Self::DiskFails),
+            false => named,
+        }
     }
 
     /// Returns true if a sentinel with it cannot vote, and a server cannot keep a copy.
     pub const fn disables(self) -> bool {
-        matches!(self, Self::DiskFails | Self::DiskHangs)
+        matches!(self, Self::DiskFails | Self::DiskHangs | Self::NoInodes)
     }
 }
 

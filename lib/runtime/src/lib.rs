@@ -16,6 +16,7 @@ pub mod identity;
 pub mod metrics;
 pub mod peer;
 pub mod pidfile;
+pub mod probes;
 pub mod process;
 pub mod resolver;
 pub mod secret;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::signals::{self, SIGINT, SIGTERM, Signals};
+use crate::signals::{self, SIGHUP, SIGINT, SIGTERM, Signals};
 
 /// The exit code after a second signal: 128 + SIGINT.
 pub const EXIT_CUT_SHORT: i32 = 130;
@@ -32,17 +32,23 @@ impl Shutdown {
         }
     }
 
-    /// A shutdown that SIGTERM and SIGINT trigger too. Must be called inside a tokio runtime.
+    /// A shutdown that SIGTERM and SIGINT trigger too. SIGHUP then only reopens the log. Must be
+    /// called inside a tokio runtime.
     ///
     /// # Errors
     /// The signal handlers cannot be installed.
     pub fn on_signals() -> io::Result<Self> {
         let shutdown = Self::new();
-        let mut signals = Signals::listen(&[SIGTERM, SIGINT])?;
+        let mut signals = Signals::listen(&[SIGTERM, SIGINT, SIGHUP])?;
         let watched = shutdown.clone();
         tokio::spawn(async move {
             loop {
-                let name = signals::name(signals.next().await);
+                let signal = signals.next().await;
+                if signal == SIGHUP {
+                    crate::telemetry::reopen();
+                    continue;
+                }
+                let name = signals::name(signal);
                 if watched.is_requested() {
                     tracing::warn!(signal = name, "second stop signal, exiting immediately");
                     process::exit(EXIT_CUT_SHORT);

@@ -4,6 +4,7 @@
 //! thread of their own, and are dropped when a disk or a pipe does not keep up. A daemon keeps its
 //! [`Handle`] until the end of `main` and calls [`Handle::flush`] there.
 
+mod daily;
 mod format;
 mod level;
 mod marked;
@@ -11,19 +12,20 @@ mod marked;
 pub use format::one_line;
 pub use level::{InvalidLevel, Level};
 
-use std::fs;
 use std::io::{self, Write as _};
 use std::panic;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
-use tracing_appender::rolling;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{Registry, fmt, reload};
 
+pub(crate) use self::daily::reopen;
+
+use self::daily::DailyFile;
 use self::marked::{MARK, Marked, Marks};
 
 /// The capacity of the writer's queue; further lines are dropped.
@@ -70,7 +72,7 @@ pub struct Handle {
 pub fn init(options: Options) -> Result<Handle, Error> {
     let marks = Arc::new(Marks::default());
     let (writer, guard) = match &options.file {
-        Some(file) => builder().finish(Marked::new(open_daily(file)?, &marks)),
+        Some(file) => builder().finish(Marked::new(DailyFile::open(file)?, &marks)),
         None => builder().finish(Marked::new(io::stderr(), &marks)),
     };
     let (filter, reload) = reload::Layer::new(options.level.targets());
@@ -135,29 +137,6 @@ where
         .with_ansi(false)
         .event_format(format::Line)
         .with_writer(writer)
-}
-
-/// Opens `FILE.YYYY-MM-DD`, creating its parent directories.
-fn open_daily(file: &Path) -> Result<rolling::RollingFileAppender, Error> {
-    let not_a_file = || Error::NotAFile(file.to_owned());
-    let name = file.file_name().ok_or_else(not_a_file)?;
-    if file.is_dir() || file.as_os_str().to_string_lossy().ends_with('/') {
-        return Err(not_a_file());
-    }
-    let dir = match file.parent() {
-        Some(dir) if !dir.as_os_str().is_empty() => dir,
-        _ => Path::new("."),
-    };
-    let failed = |source| Error::Directory {
-        dir: dir.to_owned(),
-        source,
-    };
-    fs::create_dir_all(dir).map_err(failed)?;
-    rolling::RollingFileAppender::builder()
-        .rotation(rolling::Rotation::DAILY)
-        .filename_prefix(name.to_string_lossy())
-        .build(dir)
-        .map_err(|error| failed(io::Error::other(error)))
 }
 
 /// Writes panics to the log as well as to stderr.

@@ -36,6 +36,7 @@ impl Control {
         let mut full = FullProxyStats::default();
         full.stats = self.stats(flags);
         full.overloads = self.shared.has_window().then(|| self.overloads());
+        full.failed_probes = Some(self.prober.failures());
         full
     }
 }

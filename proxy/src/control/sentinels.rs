@@ -51,6 +51,13 @@ impl Control {
         self.restart(&mut watching);
     }
 
+    pub(super) fn sentinel_login(&self) -> Login {
+        Login {
+            user: self.settings().sentinel_auth_user.clone(),
+            password: self.settings().sentinel_auth_pass.clone(),
+        }
+    }
+
     /// Restarts the subscriptions.
     pub fn rewatch(self: &Arc<Self>) {
         self.restart(&mut self.watching());
@@ -127,10 +134,7 @@ impl Control {
 async fn follow(control: Arc<Control>, servers: Vec<String>) {
     let settings = control.settings();
     let product = settings.product_name.clone();
-    let login = Login {
-        user: settings.sentinel_auth_user.clone(),
-        password: settings.sentinel_auth_pass.clone(),
-    };
+    let login = control.sentinel_login();
     let (said, mut sayings) = mpsc::channel(SAID_MAX);
     let _listening = Listening::start_lazy(&product, &servers, &login, &said);
     let _asking = pace::ask_all(&control, &servers, &login);

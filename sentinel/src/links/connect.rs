@@ -104,16 +104,20 @@ pub async fn open(target: &Target) -> Result<Opened, DisconnectReason> {
     opened.map_err(|_| DisconnectReason::TimedOut)?
 }
 
-async fn open_untimed(target: &Target) -> Result<Opened, DisconnectReason> {
-    let ip = target.ip.ok_or(DisconnectReason::Other)?;
-    let to = SocketAddr::new(ip, target.addr.port());
+/// Connects, and completes the TLS handshake. The caller limits the time.
+pub(crate) async fn dial(target: &Target) -> io::Result<Stream> {
+    let unresolved = || io::Error::other("its name does not resolve");
+    let to = SocketAddr::new(target.ip.ok_or_else(unresolved)?, target.addr.port());
     let open = || async {
         let tcp = connect(target.source, to).await?;
         tcp.set_nodelay(true)?;
         Ok(tcp)
     };
-    let opened = target.dialer.redis_over(target.addr.host(), open).await;
-    let stream = opened.map_err(|error| target.failed(&error))?;
+    target.dialer.redis_over(target.addr.host(), open).await
+}
+
+async fn open_untimed(target: &Target) -> Result<Opened, DisconnectReason> {
+    let stream = dial(target).await.map_err(|error| target.failed(&error))?;
     let local = stream
         .tcp()
         .local_addr()

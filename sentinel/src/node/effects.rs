@@ -49,6 +49,11 @@ impl Node {
                 addr,
                 auth,
             } => {
+                if channel == codis_sentinel_proto::Channel::Command {
+                    let (addr, at) = (addr.clone(), self.now());
+                    self.requested
+                        .insert(link, super::probes::Requested { addr, at });
+                }
                 let target = self.target(link, addr, auth, channel);
                 self.links.connect(link, channel, target);
             }
@@ -155,7 +160,7 @@ impl Node {
         }
     }
 
-    fn target(
+    pub(super) fn target(
         &self,
         link: LinkId,
         addr: Addr,

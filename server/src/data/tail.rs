@@ -17,22 +17,23 @@ const DEADLINE_BYTES: usize = 15;
 const FRAMING: [&[u8]; 3] = [b"SELECT", b"MULTI", b"EXEC"];
 
 impl DataFiles {
-    /// Returns a sample of the last commands, and records this start in the file `starts`.
+    /// Returns a sample of the last commands, and the size of an incomplete command or transaction
+    /// after them. It records this start in the file `starts`.
     ///
     /// It has only the commands of the last run that wrote any. That run may have continued files
     /// which had lost their end, so earlier commands would make a fork look like a continuation.
-    pub(crate) fn tail(&self, starts: &Path) -> io::Result<Tail> {
+    pub(crate) fn tail(&self, starts: &Path) -> io::Result<(Tail, u64)> {
         let is_base = |it: &Path| it.with_extension("").extension() == Some("base".as_ref());
         let parts = Vec::from_iter(self.parts()?.into_iter().rev().filter(|it| !is_base(it)));
         let Some(last) = parts.first() else {
-            return Ok(Tail::default());
+            return Ok(Default::default());
         };
         let end = place(last, last.metadata()?.len())?;
         let earlier = fs::read_to_string(starts).unwrap_or_default();
         let start = earlier.lines().find(|it| *it != end).unwrap_or_default();
         fs::write(starts, format!("{end}\n{start}\n"))?;
         File::open(starts)?.sync_all()?;
-        let (mut left, mut commands) = (READ_MAX, Vec::new());
+        let (mut left, mut commands, mut cut) = (READ_MAX, Vec::new(), None);
         for part in parts {
             let start = start
                 .split(' ')
@@ -45,10 +46,12 @@ impl DataFiles {
             let count = written.unwrap_or(size).min(left);
             let mut bytes = vec![0; count as usize];
             file.read_exact_at(&mut bytes, size - count)?;
-            commands.splice(..0, checksums(&bytes));
+            let (found, incomplete) = scan(&bytes);
+            commands.splice(..0, found);
+            cut.get_or_insert(incomplete as u64);
             left = written.map_or(left - count, |_| 0);
         }
-        Ok(Tail::of(&commands))
+        Ok((Tail::of(&commands), cut.unwrap_or(0)))
     }
 }
 
@@ -78,20 +81,21 @@ enum Break {
     Invalid,
 }
 
-/// Returns the checksums of the commands that a server would load. `bytes` may begin anywhere.
-fn checksums(mut bytes: &[u8]) -> Vec<u32> {
+/// Returns the checksums of the commands that a server would load, and the size of the rest.
+/// `bytes` may begin anywhere.
+fn scan(mut bytes: &[u8]) -> (Vec<u32>, usize) {
     let (mut found, mut transaction) = (Vec::new(), None);
-    loop {
+    let rest = loop {
         let start = bytes;
         match command(&mut bytes) {
             Ok(None) => {}
             Ok(Some(name)) => match FRAMING.map(|it| it.eq_ignore_ascii_case(name)) {
                 [true, ..] => {}
-                [_, true, _] => transaction = Some(found.len()),
+                [_, true, _] => transaction = Some((found.len(), start.len())),
                 [.., true] => transaction = None,
                 _ => found.push(checksum(name, &start[..start.len() - bytes.len()])),
             },
-            Err(Break::Incomplete) => break,
+            Err(Break::Incomplete) => break start.len(),
             // What came before was a snapshot, or a part of a value.
             Err(Break::Invalid) => {
                 (found, transaction) = (Vec::new(), None);
@@ -99,9 +103,10 @@ fn checksums(mut bytes: &[u8]) -> Vec<u32> {
                 bytes = &bytes[next.unwrap_or(bytes.len())..];
             }
         }
-    }
-    found.truncate(transaction.unwrap_or(usize::MAX));
-    found
+    };
+    let (count, rest) = transaction.unwrap_or((found.len(), rest));
+    found.truncate(count);
+    (found, rest)
 }
 
 /// Consumes one command and returns its name, or consumes an annotation.
@@ -145,6 +150,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    fn checksums(bytes: &[u8]) -> Vec<u32> {
+        scan(bytes).0
+    }
 
     fn file(commands: &str) -> Vec<u8> {
         let encode = |line: &str| {

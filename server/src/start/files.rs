@@ -119,14 +119,14 @@ pub(super) async fn replace_damaged(
 
 /// Returns the names of the directories that show the sentinels how recent the files are. A server
 /// that `is_deposed` may have writes that its master never had, so its tail shows no order.
-pub(super) fn evidence(dir: &Path, files: &DataFiles, is_deposed: bool) -> Vec<String> {
+///
+/// It also returns the bytes that the server will remove from the end of the files.
+pub(super) fn evidence(dir: &Path, files: &DataFiles, is_deposed: bool) -> (Vec<String>, u64) {
     let tail = files.tail(&dir.join(STARTS));
     let tail = tail.inspect_err(|error| tracing::warn!("cannot sample the data files: {error}"));
-    let tail = tail.ok().filter(|_| !is_deposed).unwrap_or_default();
+    let (tail, cut_bytes) = tail.unwrap_or_default();
+    let tail = Some(tail).filter(|_| !is_deposed).unwrap_or_default();
     let seals = SealFile::new(dir).read(files);
-    seals
-        .iter()
-        .map(ToString::to_string)
-        .chain(tail.names())
-        .collect()
+    let names = seals.iter().map(ToString::to_string).chain(tail.names());
+    (names.collect(), cut_bytes)
 }

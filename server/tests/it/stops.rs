@@ -171,3 +171,55 @@ async fn a_script_that_only_reads_does_not_prevent_the_snapshot() {
     assert!(stop(&mut server).await.success());
     assert_restarts_with_key(&mut server).await;
 }
+
+#[codis_bed::test]
+async fn files_are_sealed_after_a_crash_has_cut_a_command() {
+    for version in [None, peer("redis-6.2"), peer("redis-8"), peer("valkey-9")] {
+        let mut server = Server::new("appendonly yes\nappendfsync always\n");
+        version.inspect(|program| server.set("CODIS_SERVER_PROGRAM", program.display()));
+        server.start().await;
+        let state = server.dir.path().join("state");
+        for cut in [
+            "*3\r\n$3\r\nSET\r\n$1\r",
+            "*1\r\n$5\r\nMULTI\r\n*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n",
+        ] {
+            server.call("SET k v").await;
+            server.kill();
+            let names = ["appendonlydir/appendonly.aof.1.incr.aof", "appendonly.aof"];
+            let file = names
+                .map(|name| state.join(name))
+                .into_iter()
+                .find(|it| it.exists())
+                .unwrap();
+            std::fs::write(&file, [std::fs::read(&file).unwrap(), cut.into()].concat()).unwrap();
+            assert_restarts_with_key(&mut server).await;
+            server.call("SET later v").await;
+            assert!(stop(&mut server).await.success());
+            assert!(state.join("seal").exists(), "{}", server.log());
+            assert_restarts_with_key(&mut server).await;
+        }
+    }
+}
+
+#[codis_bed::test]
+async fn a_stop_at_maxclients_says_why_it_has_no_seal() {
+    let mut server = Server::new(&format!("{APPENDS}requirepass secret\n"));
+    server.launch();
+    until("it asks for the password", async || {
+        let reply = call(&server.addr(), &["PING"]).await;
+        reply.is_err_and(|error| error.to_string().contains("Authentication required"))
+    })
+    .await;
+    let mut client = codis_bed::plain::Client::connect(&server.addr());
+    assert_eq!(client.text(&["AUTH", "secret"]), "OK");
+    assert_eq!(client.text(&["CONFIG", "SET", "maxclients", "1"]), "OK");
+    assert!(stop(&mut server).await.success());
+    let log = server.log();
+    let line = log
+        .lines()
+        .find(|it| it.contains("no proof of a clean stop"));
+    assert!(
+        line.is_some_and(|it| it.contains("max number of clients")),
+        "{log}"
+    );
+}

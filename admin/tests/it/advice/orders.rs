@@ -38,10 +38,7 @@ async fn replicate(product: &Product, server: &Redis, options: &str) -> String {
 
 #[codis_bed::test(flavor = "multi_thread")]
 async fn an_order_is_marked_once_the_advised_rights_are_granted() {
-    let mut product = Product::groups(&[1])
-        .timers("fence-probe=0.02")
-        .start()
-        .await;
+    let mut product = Product::groups(&[1]).timers("probes=0.02").start().await;
     let (board, replica) = (&product.board, &product.groups[0][1]);
     for (process, right) in [
         (replica, "client|setname"),

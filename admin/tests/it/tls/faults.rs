@@ -29,7 +29,8 @@ async fn until_gone(board: &Dashboard, code: &str) {
 
 #[codis_bed::test(flavor = "multi_thread")]
 async fn certificates_and_users_are_reported_before_a_connection_fails() {
-    let secure = Secure::new();
+    let mut secure = Secure::new();
+    "probes=0.05".clone_into(&mut secure.bed.timers);
     let (board, server) = (with_plaintext_port(&secure).await, secure.server().await);
     board.put("group/create/X/1").await;
     board.put(&format!("group/add/X/1/{}", server.addr)).await;
@@ -171,7 +172,7 @@ async fn the_port_of_a_dashboard_checks_its_callers_and_follows_its_files() {
     .await;
     let unverified = "group list --tls-verify-name=false";
     operator().succeeds(unverified).await;
-    secure.ca.issue("served", &[HOST]);
+    secure.ca.issue("served", &[HOST, "far.test"]);
     operator().succeeds("group list").await;
 
     let anonymous = operator().without(&["CODIS_TLS_CERT_FILE", "CODIS_TLS_KEY_FILE"]);

@@ -152,7 +152,7 @@ impl Builder {
         self
     }
 
-    /// Scales timers of the dashboard and the proxies, as in `late-member=1`.
+    /// Scales timers of the daemons, as in `late-member=1`.
     pub fn timers(mut self, pairs: &str) -> Self {
         self.timers += &format!(" {pairs}");
         self

@@ -37,7 +37,9 @@ impl Bed {
     /// A sentinel from `binary`, `codis-sentinel` or `redis-sentinel`.
     pub fn sentinel_spec(&self, binary: &Path, port: u16) -> Spec {
         let dir = self.path(&format!("sentinel-{port}"));
-        Spec::sentinel(binary, dir, &local(port)).unprotected()
+        Spec::sentinel(binary, dir, &local(port))
+            .unprotected()
+            .env(TIMERS, &self.timers)
     }
 
     /// A proxy with [`Bed::proxy_settings`].

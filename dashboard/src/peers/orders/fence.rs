@@ -3,26 +3,20 @@
 //! A [`Peer`] never reconnects, and closes its connection when it is dropped. So an order on the
 //! connection from [`open`] runs before the next leader reads the server's state, or never.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::epoch::Epoch;
 use codis_core::orders::{MARK, Promise, is_unsupported};
 use codis_core::paths::monitor_name;
-use codis_runtime::peer::{Error, Fields, Peer};
-use codis_runtime::{beat, sentinels, timers};
+use codis_runtime::peer::{Connection, Error, Fields, Peer, is_state};
+use codis_runtime::sentinels;
 use codis_topom::orders::{Clearance, Objection, Order, Reply, Report, clear, guarded_group};
 use futures_util::StreamExt;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use redis::cmd;
 
 use crate::peers::servers::{self, ANSWER_MAX};
 use crate::term::context::Context;
-
-/// How often the dashboard tries its rights.
-const PROBE_EVERY: Duration = Duration::from_secs(10);
 
 /// Why an attempt to change a role has failed.
 #[derive(Debug)]
@@ -172,39 +166,19 @@ fn note_support(context: &Context, addr: &str, is_supported: bool) {
     };
 }
 
-/// Tries the commands of the fence until the task is aborted, so that the status shows a missing
-/// right before an order needs it.
-pub(crate) async fn probe(context: Arc<Context>) {
-    let context = &*context;
-    loop {
-        beat::next(timers::scaled("fence-probe", PROBE_EVERY)).await;
-        let cluster = context.state.cluster();
-        if !(cluster.fence().sync && cluster.has_sentinels()) {
-            continue;
-        }
-        let sentinels = &cluster.sentinel().servers;
-        let servers = cluster.groups().flat_map(|it| &it.servers);
-        let servers: BTreeSet<&String> = servers.map(|it| &it.addr).collect();
-        context
-            .polls
-            .notes()
-            .unfenced
-            .retain(|it| servers.contains(it) || sentinels.contains(it));
-        join_all(sentinels.iter().map(|it| probe_sentinel(context, it))).await;
-        for server in servers {
-            probe_server(context, server).await;
-        }
-    }
-}
-
-async fn probe_sentinel(context: &Context, addr: &str) -> Option<Promise> {
-    // No monitor has this name, so the question starts no election.
-    promise(context, &mut connect(context, addr).await?, "").await
-}
-
-async fn probe_server(context: &Context, addr: &str) -> Option<()> {
-    // One that fails its polls would delay the others.
-    context.polls.server(addr)?;
-    let mut peer = context.connect(addr, ANSWER_MAX).await.ok()?;
-    mark(context, &mut peer).await.ok()
+/// Tries the command of the fence on a new connection, so that the status shows a missing right
+/// before an order needs it.
+pub(crate) async fn try_rights(context: &Context, connection: &mut Connection, is_sentinel: bool) {
+    let name = format!("codis-dashboard{MARK}");
+    let command = match is_sentinel {
+        // No monitor has this name, so the question starts no election.
+        true => ["SENTINEL", "PROMISE", ""],
+        false => ["CLIENT", "SETNAME", &name],
+    };
+    let is_supported = match connection.call(&command).await {
+        Ok(_) => true,
+        Err(Error::Refused(why)) if !is_state(&why) => !is_unsupported(&why),
+        Err(_) => return,
+    };
+    note_support(context, connection.addr(), is_supported);
 }

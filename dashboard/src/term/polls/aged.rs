@@ -67,6 +67,8 @@ struct Aged<F> {
     heard: Instant,
     /// When it was asked for what is newest here.
     asked: Instant,
+    /// Its first answer after the last failure.
+    steady_since: Option<Instant>,
 }
 
 impl<F> Default for Answers<F> {
@@ -101,6 +103,7 @@ impl<F: PeerStats> Answers<F> {
                 failed: None,
                 heard: now,
                 asked: now,
+                steady_since: None,
             };
             self.peers.insert(key.to_owned(), asked);
         }
@@ -112,8 +115,9 @@ impl<F: PeerStats> Answers<F> {
                 aged.good = Some((Arc::new(figures), unixtime));
                 aged.failed = None;
                 aged.heard = now;
+                aged.steady_since.get_or_insert(now);
             }
-            Err(failure) => aged.failed = Some((failure, unixtime)),
+            Err(failure) => (aged.failed, aged.steady_since) = (Some((failure, unixtime)), None),
         }
     }
 
@@ -166,6 +170,11 @@ impl<F: PeerStats> Answers<F> {
     /// Returns when a peer last answered, or was first asked.
     pub(super) fn heard(&self, key: &str) -> Option<Instant> {
         Some(self.peers.get(key)?.heard)
+    }
+
+    /// Returns for how long a peer has answered all its polls.
+    pub(super) fn steady_for(&self, key: &str) -> Option<Duration> {
+        Some(self.peers.get(key)?.steady_since?.elapsed())
     }
 
     /// All answers, those that are stale marked.
@@ -234,6 +243,7 @@ impl<F> Clone for Answers<F> {
                 failed: aged.failed.clone(),
                 heard: aged.heard,
                 asked: aged.asked,
+                steady_since: aged.steady_since,
             };
             (key.clone(), aged)
         };

@@ -7,9 +7,11 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use codis_runtime::http::{Client, ClientError};
+use codis_core::probes::Failure;
+use codis_runtime::http::{Client, ClientError, percent_encoded};
 
 use super::{DIAL_MAX, LEADER_PATH, READ_MAX, STANDBY_HEADER, Who};
+use crate::term::probes::FAILURES_HEADER;
 
 /// How often the leader is asked.
 pub(super) const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -42,10 +44,13 @@ impl Proof {
         }
     }
 
-    /// Asks the dashboard at `addr` whether it leads, and records the result.
-    pub async fn ask(&self, addr: &str) {
+    /// Asks the dashboard at `addr` whether it leads, and records the result. The call also
+    /// reports the `failures` of this dashboard's probes.
+    pub async fn ask(&self, addr: &str, failures: &[Failure]) {
+        let failures = percent_encoded(&serde_json::json!(failures).to_string());
+        let client = self.client.with_header(FAILURES_HEADER, &failures);
         let asked = Instant::now();
-        let why = match self.client.get::<Who>(addr, LEADER_PATH).await {
+        let why = match client.get::<Who>(addr, LEADER_PATH).await {
             Ok(who) if who.leading => None,
             Ok(_) => Some("it reports that it is not the leader".to_owned()),
             // Codis 3.2 does not have this route, but an error response shows that it runs.

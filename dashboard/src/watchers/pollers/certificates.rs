@@ -1,6 +1,4 @@
-//! Checks the TLS certificates of this dashboard, the proxies, the servers and the sentinels.
-//!
-//! An open connection outlives its certificate, so each check makes a new handshake.
+//! Checks the TLS certificates of this dashboard and the proxies.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +6,7 @@ use std::time::Duration;
 use codis_core::api::Certificate;
 use codis_core::findings::CheckedCertificate;
 use codis_runtime::http::ClientError;
-use codis_runtime::tls::{self, Mode};
+use codis_runtime::tls;
 use futures_util::stream::{self, StreamExt as _};
 
 use crate::term::context::Context;
@@ -28,13 +26,6 @@ pub async fn poll(context: Arc<Context>) {
         let proxies: Vec<String> = cluster.proxies().map(|it| it.admin_addr.clone()).collect();
         let proxies = stream::iter(proxies).map(|addr| of_proxy(&context, addr));
         checked.extend(proxies.buffered(PARALLEL_MAX).concat().await);
-
-        let servers = cluster.groups().flat_map(|group| &group.servers);
-        let mut peers: Vec<String> = servers.map(|server| server.addr.clone()).collect();
-        peers.extend(cluster.sentinel().servers.iter().cloned());
-        let peers = stream::iter(peers).map(of_server).buffered(PARALLEL_MAX);
-        checked.extend(peers.collect::<Vec<_>>().await.into_iter().flatten());
-
         context.polls.set_certificates(checked);
         tokio::time::sleep(EVERY).await;
     }
@@ -58,24 +49,8 @@ async fn of_proxy(context: &Context, addr: String) -> Vec<CheckedCertificate> {
     }
 }
 
-/// Checks a server or a sentinel.
-async fn of_server(addr: String) -> Option<CheckedCertificate> {
-    let dialer = tls::redis_dialer(&addr);
-    if dialer.mode() == Mode::Off {
-        return None;
-    }
-    let connected = tokio::time::timeout(CHECK_MAX, dialer.redis(&addr)).await;
-    match connected.ok()? {
-        Ok(stream) => Some(CheckedCertificate {
-            outcome: Ok(stream.peer_validity()?),
-            holder: addr,
-            reload_error: None,
-        }),
-        Err(error) => rejected(addr, error.to_string()),
-    }
-}
-
-fn rejected(holder: String, error: String) -> Option<CheckedCertificate> {
+/// Returns the result for a handshake that has failed, if the peer's certificate is the cause.
+pub(super) fn rejected(holder: String, error: String) -> Option<CheckedCertificate> {
     tls::is_about_certificate(&error).then_some(CheckedCertificate {
         holder,
         outcome: Err(error),

@@ -14,6 +14,9 @@ pub struct FullProxyStats {
     /// Its overloaded servers; `None` if the proxy does not detect them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overloads: Option<Vec<Overload>>,
+    /// Its failed probes of new connections; `None` if it sends none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_probes: Option<Vec<crate::probes::Failure>>,
 }
 
 /// A server at which the backlog of one client keeps delaying others. If those clients use

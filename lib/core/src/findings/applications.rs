@@ -76,3 +76,47 @@ fn cross_slot(seen: &Observed<'_>) -> Option<Symptom> {
         .advice("Pin an empty database, and configure the application to use it.");
     Some(symptom.admin("db pin DATABASE"))
 }
+
+/// Returns the summary of a finding without the addresses and names of clients, if it has any.
+pub fn without_clients(code: &str, summary: &str) -> Option<String> {
+    let (before, after) = if code == Code::GroupOverloaded.as_str() {
+        (" Client ", " has the most waiting work")
+    } else if code == Code::DirectWrites.as_str() || code == Code::CrossSlot.as_str() {
+        (": ", ".")
+    } else {
+        return None;
+    };
+    let (start, rest) = summary.split_once(before)?;
+    let (_, end) = rest.rsplit_once(after)?;
+    Some(format!("{start}{before}***{after}{end}"))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn each_summary_with_clients_can_lose_them() {
+        for (code, before, after) in [
+            (
+                "direct-writes",
+                "Clients write directly to master [::1]:1: ",
+                ".",
+            ),
+            (
+                "cross-slot",
+                "2 requests have recently got CROSSSLOT: ",
+                ".",
+            ),
+            (
+                "group-overloaded",
+                "Group 1 is overloaded. Client ",
+                " has the most waiting work: GET.",
+            ),
+        ] {
+            let summary = format!("{before}10.0.0.7:5 (a: b.){after}");
+            assert_eq!(
+                super::without_clients(code, &summary),
+                Some(format!("{before}***{after}"))
+            );
+        }
+    }
+}

@@ -1,5 +1,8 @@
 //! TLS certificates that are unusable, or expire soon.
 
+use std::collections::BTreeMap;
+
+use super::symptom::quoted;
 use super::{Code, Symptom};
 use crate::api::Severity::{Critical, Warning};
 use crate::api::Validity;
@@ -13,6 +16,44 @@ const NOTICE: i64 = 21 * DAY;
 const NOTICE_DIVISOR: i64 = 5;
 /// The most certificates that the detail of a finding lists.
 const LISTED_MAX: usize = 16;
+const REPLACE: &str = "Replace the certificates that the detail lists.";
+
+/// The `reload_error` of a server whose renewed files are usable.
+pub const NOT_RELOADED: &str = "codis-server-start has no login that may run CONFIG SET";
+
+/// The paths in the TLS settings of a server. An unknown one is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ServerFiles {
+    /// `tls-cert-file`.
+    pub cert: String,
+    /// `tls-key-file`.
+    pub key: String,
+}
+
+type Servers = BTreeMap<String, ServerFiles>;
+
+/// Adds the command that makes the server at `addr` read its files again. It is for that server's
+/// host, and verifies nothing, because the old certificate may have expired.
+fn with_reload(symptom: Symptom, addr: &str, files: &ServerFiles) -> Symptom {
+    let word = |path: &str, placeholder: &str| match path {
+        "" => placeholder.to_owned(),
+        path => quoted(path),
+    };
+    let (cert, key) = (word(&files.cert, "CERT"), word(&files.key, "KEY"));
+    let tls = format!("--tls --insecure --cert {cert} --key {key}");
+    symptom.redis_cli(addr, &format!("{tls} CONFIG SET tls-cert-file {cert}"))
+}
+
+fn replace(symptom: Symptom, holder: &str, servers: &Servers) -> Symptom {
+    let Some(files) = servers.get(holder) else {
+        return symptom.advice(REPLACE);
+    };
+    with_reload(symptom, holder, files).advice(
+        "Replace the certificates that the detail lists. If a server then keeps its old one, \
+         reload it on its host.",
+    )
+}
 
 /// The last check of one certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,8 +66,20 @@ pub struct CheckedCertificate {
     pub reload_error: Option<String>,
 }
 
+impl CheckedCertificate {
+    /// Returns true if it causes a finding at this Unix second.
+    pub fn needs_repair(&self, now: i64) -> bool {
+        let is_fine = |validity: &Validity| !expires_soon(*validity, now);
+        self.reload_error.is_some() || !self.outcome.as_ref().is_ok_and(is_fine)
+    }
+}
+
 /// Reports one finding of each kind: certificates tend to be issued, and to expire, together.
-pub(super) fn check(all: &[CheckedCertificate], now: i64, out: &mut Vec<Symptom>) {
+pub(super) fn check(
+    (all, servers): (&[CheckedCertificate], &Servers),
+    now: i64,
+    out: &mut Vec<Symptom>,
+) {
     let (mut invalid, mut expiring) = (Vec::new(), Vec::new());
     for checked in all {
         let holder = &checked.holder;
@@ -45,11 +98,26 @@ pub(super) fn check(all: &[CheckedCertificate], now: i64, out: &mut Vec<Symptom>
         let symptom = Symptom::new(Critical, Code::CertificateInvalid, "")
             .summary(format!("The TLS certificate of {holder} is not usable."))
             .effect("Open connections continue, but new ones fail.")
-            .advice("Replace the certificates that the detail lists.")
             .caused_by(Code::TlsFails, "");
+        let symptom = replace(symptom, holder, servers);
         out.push(symptom.detail(listed(invalid.iter().map(|(_, line)| line.clone()))));
     }
     out.extend(not_reloaded(all));
+    for checked in all.iter().filter(|checked| lacks_right(checked)) {
+        let (holder, unknown) = (&checked.holder, ServerFiles::default());
+        let symptom = Symptom::new(Warning, Code::CertificateNotLoaded, holder)
+            .summary(format!(
+                "Server {holder} has not loaded its renewed certificate."
+            ))
+            .effect("When the old one expires, new connections fail.")
+            .advice("Reload it on its host, as a user who may run CONFIG SET.")
+            .detail(NOT_RELOADED);
+        out.push(with_reload(
+            symptom,
+            holder,
+            servers.get(holder).unwrap_or(&unknown),
+        ));
+    }
     expiring.sort_unstable();
     if let Some(&(left, holder)) = expiring.first() {
         let (days, hours) = (left / DAY, (left + HOUR - 1) / HOUR);
@@ -62,15 +130,22 @@ pub(super) fn check(all: &[CheckedCertificate], now: i64, out: &mut Vec<Symptom>
         };
         let symptom = Symptom::new(Warning, Code::CertificateExpires, "")
             .summary(summary)
-            .effect("After that, new connections fail.")
-            .advice("Replace the certificates that the detail lists.");
+            .effect("After that, new connections fail.");
+        let symptom = replace(symptom, holder, servers);
         out.push(symptom.detail(listed(expiring.iter().map(line))));
     }
 }
 
+fn lacks_right(checked: &CheckedCertificate) -> bool {
+    checked.reload_error.as_deref() == Some(NOT_RELOADED)
+}
+
 fn not_reloaded(all: &[CheckedCertificate]) -> Option<Symptom> {
     let failed = all.iter().filter_map(|checked| {
-        let error = checked.reload_error.as_ref()?;
+        let error = checked
+            .reload_error
+            .as_ref()
+            .filter(|_| !lacks_right(checked))?;
         Some((&checked.holder, error))
     });
     let mut failed: Vec<_> = failed.collect();
@@ -80,7 +155,7 @@ fn not_reloaded(all: &[CheckedCertificate]) -> Option<Symptom> {
     let symptom = Symptom::new(Warning, Code::CertificateNotLoaded, "")
         .summary(format!("The changed TLS files of {holder} are not usable."))
         .effect("The old certificates stay in use, but a restart would fail.")
-        .advice("Replace the certificates that the detail lists.");
+        .advice(REPLACE);
     let lines = failed
         .iter()
         .map(|(holder, error)| format!("{holder}: {error}"));
@@ -116,7 +191,7 @@ mod tests {
         };
         let all: Vec<_> = periods.iter().enumerate().map(checked).collect();
         let mut out = Vec::new();
-        check(&all, NOW, &mut out);
+        check((&all, &Servers::new()), NOW, &mut out);
         let parts = |it: Symptom| (it.code, it.finding.summary, it.finding.detail);
         out.into_iter().map(parts).collect()
     }

@@ -112,6 +112,8 @@ codes! {
     QuotaUnknown "quota-unknown",
     OrdersUnfenced "orders-unfenced",
     ReplyLimit "reply-limit",
+    ConnectionFails "connection-fails",
+    ConnectionsUnchecked "connections-unchecked",
 }
 
 impl Code {

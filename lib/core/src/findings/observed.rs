@@ -37,6 +37,11 @@ impl Down<'_> {
     pub fn is_tls(self) -> bool {
         super::is_tls_failure(self.error)
     }
+
+    /// Returns true if the process runs, and refuses the login.
+    pub fn is_login(self) -> bool {
+        crate::probes::is_refused_login(self.error)
+    }
 }
 
 /// The fields of `INFO`, or of `SENTINEL MASTER`.

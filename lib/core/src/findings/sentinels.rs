@@ -10,6 +10,8 @@ use crate::api::{Blocked, MasterFields};
 use crate::model::Group;
 use crate::paths::{monitor_name, monitored_group};
 
+const LOGIN_ADVICE: &str =
+    "A sentinel refuses the login. Make its password equal to sentinel_auth_pass.";
 const NOT_REPLACED: &str = "A master that dies is not replaced.";
 
 /// Returns how many sentinels a failover needs: the quorum to find that the master is down, and a
@@ -124,7 +126,11 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                     }
                     Some(_) => "The others can still replace a master.",
                 })
-                .advice("Start it.")
+                .advice(if down.is_login() {
+                    LOGIN_ADVICE
+                } else {
+                    "Start it."
+                })
                 .redis_cli(addr, "PING")
                 .down(addr, down)
                 .caused_by(Code::NoQuorum, "")
@@ -186,6 +192,7 @@ fn number(seen: &Observed<'_>, quorum: &Quorum<'_>) -> Option<Symptom> {
         Some(addr) if poll(addr).is_some_and(Down::is_tls) => {
             symptom.advice(TLS_ADVICE).caused_by(Code::TlsFails, "")
         }
+        Some(addr) if poll(addr).is_some_and(Down::is_login) => symptom.advice(LOGIN_ADVICE),
         Some(addr) => symptom
             .advice("Start the others. Remove one only if it is permanently gone.")
             .redis_cli(addr, "PING")

@@ -33,7 +33,8 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             .filter(|it| it.0 == addr)
             .map(|it| it.1);
         let all = probed.chain(seen.stats.sickness(addr));
-        all.filter(|it| own.is_none_or(|own| own.1 != *it)).min()
+        all.filter(|it| own.is_none_or(|own| own.1 != *it))
+            .min_by_key(|it| (!it.disables(), *it))
     };
     for (addr, poll) in seen.processes() {
         let Some(found) = sickness(addr).filter(|_| poll.down().is_none_or(|it| it.is_timeout()))
@@ -55,28 +56,30 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             .servers
             .iter()
             .any(|it| it == addr);
-        out.push(
-            match groups.find(|it| it.servers.iter().any(|it| it.addr == addr)) {
-                Some(group) => {
-                    let successor = successor(seen, group, |it| sickness(it).is_none());
-                    let master = &group.servers[0].addr;
-                    let may_leave = seen.stats.server_poll(master).up().is_some()
-                        && sickness(master).is_none()
-                        && has_extra_copy(seen, group, addr);
-                    of_server(symptom, (group, successor), (addr, may_leave), found)
-                }
-                None if is_sentinel => symptom
-                    .effect(match found.disables() {
-                        true => "It cannot vote, so a failover needs the other sentinels.",
-                        false => "A failover that needs its vote takes longer.",
-                    })
-                    .advice("Repair its host, or replace it with a sentinel on another host."),
-                None => symptom
-                    .effect("Its clients are slow.")
-                    .advice("Drain its host, and then stop and repair that.")
-                    .admin(format!("host drain {}", quoted(host(addr)))),
-            },
-        );
+        let mut symptom = match groups.find(|it| it.servers.iter().any(|it| it.addr == addr)) {
+            Some(group) => {
+                let successor = successor(seen, group, |it| sickness(it).is_none());
+                let master = &group.servers[0].addr;
+                let may_leave = seen.stats.server_poll(master).up().is_some()
+                    && sickness(master).is_none()
+                    && has_extra_copy(seen, group, addr);
+                of_server(symptom, (group, successor), (addr, may_leave), found)
+            }
+            None if is_sentinel => symptom
+                .effect(match found.disables() {
+                    true => "It cannot vote, so a failover needs the other sentinels.",
+                    false => "A failover that needs its vote takes longer.",
+                })
+                .advice("Repair its host, or replace it with a sentinel on another host."),
+            None => symptom
+                .effect("Its clients are slow.")
+                .advice("Drain its host, and then stop and repair that.")
+                .admin(format!("host drain {}", quoted(host(addr)))),
+        };
+        if found == Sickness::NoInodes {
+            symptom.replace_advice("Delete files on that disk. `df -i` shows its free inodes.");
+        }
+        out.push(symptom);
     }
 }
 
@@ -106,6 +109,7 @@ fn describe(addr: &str, sickness: Sickness) -> Symptom {
         .caused_by(Code::HostDown, host(addr))
         .summary(match sickness {
             Sickness::DiskFails => format!("The disk of {addr} refuses writes."),
+            Sickness::NoInodes => format!("The disk of {addr} has no free inode."),
             Sickness::DiskHangs => format!("The disk of {addr} does not answer."),
             Sickness::DiskSlow => format!("{addr} is slow, because it waits for its disk."),
             Sickness::LosesPackets => format!("{addr} is slow, because its network loses packets."),

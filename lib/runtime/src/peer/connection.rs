@@ -35,6 +35,19 @@ pub struct ConnectionOptions {
     pub timeout: Option<Duration>,
 }
 
+impl ConnectionOptions {
+    fn for_polls() -> Self {
+        Self {
+            limits: Limits {
+                bulk_bytes_max: POLLED_BYTES_MAX,
+                ..Limits::default()
+            },
+            input_bytes: POLLED_BYTES,
+            timeout: None,
+        }
+    }
+}
+
 /// A connection to a server. It must not be used after a cancelled request or any error but a
 /// refusal: a late reply would be mistaken for the reply to the next request.
 #[derive(Debug)]
@@ -63,15 +76,7 @@ impl Connection {
     /// # Errors
     /// See [`Error`].
     pub async fn open_as(addr: &str, login: &Login) -> Result<Self, Error> {
-        let options = ConnectionOptions {
-            limits: Limits {
-                bulk_bytes_max: POLLED_BYTES_MAX,
-                ..Limits::default()
-            },
-            input_bytes: POLLED_BYTES,
-            timeout: None,
-        };
-        let mut connection = Self::connect(addr, options).await?;
+        let mut connection = Self::connect(addr, ConnectionOptions::for_polls()).await?;
         let logged_in = connection.log_in(login).await;
         logged_in.map_err(Error::at_first_request)?;
         Ok(connection)
@@ -82,8 +87,18 @@ impl Connection {
     /// # Errors
     /// See [`Error`].
     pub async fn connect(addr: &str, options: ConnectionOptions) -> Result<Self, Error> {
-        Ok(Self {
-            stream: within(Some(CONNECT_MAX), addr, tls::connect(addr)).await?,
+        let stream = within(Some(CONNECT_MAX), addr, tls::connect(addr)).await?;
+        Ok(Self::new(addr, stream, options))
+    }
+
+    /// Uses an open stream, without authenticating. The caller limits the time of replies.
+    pub fn over(addr: &str, stream: Stream) -> Self {
+        Self::new(addr, stream, ConnectionOptions::for_polls())
+    }
+
+    fn new(addr: &str, stream: Stream, options: ConnectionOptions) -> Self {
+        Self {
+            stream,
             addr: addr.to_owned(),
             user: String::new(),
             options,
@@ -91,7 +106,25 @@ impl Connection {
             input: BytesMut::with_capacity(options.input_bytes),
             scanner: ReplyScanner::new(options.limits),
             has_answered: false,
-        })
+        }
+    }
+
+    /// Returns its stream.
+    pub const fn stream(&self) -> &Stream {
+        &self.stream
+    }
+
+    /// Sends a command, and returns its reply. No other replies may be outstanding.
+    ///
+    /// # Errors
+    /// Any error reply is [`Error::Refused`].
+    pub async fn call(&mut self, args: &[&str]) -> Result<Value, Error> {
+        let len = self.request(args).await?;
+        let value = self.take_value(len)?;
+        match value.as_error() {
+            Some(reply) => Err(Error::Refused(reply.into_owned())),
+            None => Ok(value),
+        }
     }
 
     /// Sends `AUTH`, unless the login is empty, and checks the [server's id](crate::identity).

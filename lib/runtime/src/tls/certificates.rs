@@ -11,6 +11,7 @@ use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use super::fitness::{Shown, Side};
 use super::settings::Identity;
 use super::trust::Trust;
 use super::{AuthClients, Dialer, Error, Settings, files, policy, validity};
@@ -37,6 +38,11 @@ struct Loaded {
     fingerprint: u64,
     /// Why the files, which have changed since, cannot replace these.
     reload_error: Option<String>,
+    shown: Vec<Shown>,
+    /// The configured authorities, if any are read.
+    trust: Option<Arc<Trust>>,
+    /// The connector accepts any server.
+    is_local: bool,
 }
 
 impl Tls {
@@ -58,7 +64,20 @@ impl Tls {
     /// Like [`Self::load`], but the client certificate is optional, and servers are verified by
     /// the system's authorities if none are configured.
     pub(super) fn read(settings: Settings, serves: bool) -> Result<Self, Error> {
-        let loaded = Mutex::new(Loaded::read(&settings, serves)?);
+        Self::with(Loaded::default(), settings, serves)
+    }
+
+    /// Reads the files of a server on this host. The connector accepts any certificate.
+    pub(super) fn for_own_server(settings: Settings) -> Result<Self, Error> {
+        let empty = Loaded {
+            is_local: true,
+            ..Loaded::default()
+        };
+        Self::with(empty, settings, true)
+    }
+
+    fn with(empty: Loaded, settings: Settings, serves: bool) -> Result<Self, Error> {
+        let loaded = Mutex::new(empty.read(&settings, serves)?);
         Ok(Self {
             settings,
             serves,
@@ -129,12 +148,28 @@ impl Tls {
     /// Reads the files again, for new connections. Open connections are not affected.
     ///
     /// # Errors
-    /// As [`Self::load`], or a certificate is not valid now. The old ones stay in use.
+    /// As [`Self::load`]. Or a certificate is not valid now, or lacks a name, a usage or the
+    /// authority that a working one has. The old ones stay in use.
     pub fn reload(&self) -> Result<(), Error> {
-        let loaded = Loaded::read(&self.settings, self.serves)?;
-        loaded.check_validity()?;
-        *self.loaded() = loaded;
+        let new = Loaded::default().read(&self.settings, self.serves)?;
+        let mut loaded = self.loaded();
+        new.check_replaces(&loaded)?;
+        *loaded = new;
         Ok(())
+    }
+
+    pub(super) fn check_replaces(&self, old: &Self) -> Result<(), Error> {
+        self.loaded().check_replaces(&old.loaded())
+    }
+
+    pub(super) fn fingerprint(&self) -> u64 {
+        self.loaded().fingerprint
+    }
+
+    pub(super) fn served_certificate(&self) -> Option<CertificateDer<'static>> {
+        let loaded = self.loaded();
+        let served = loaded.shown.iter().find(|shown| shown.side == Side::Server);
+        served?.chain.first().cloned()
     }
 
     /// Checks that the certificates are valid now.
@@ -191,20 +226,38 @@ impl std::fmt::Debug for Tls {
 }
 
 impl Loaded {
-    fn read(settings: &Settings, serves: bool) -> Result<Self, Error> {
+    fn read(mut self, settings: &Settings, serves: bool) -> Result<Self, Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         // Taken first, so that a change during the load causes another one.
-        let mut loaded = Self {
-            fingerprint: files::fingerprint(settings),
-            ..Self::default()
-        };
+        self.fingerprint = files::fingerprint(settings);
         if serves {
-            loaded.acceptor = Some(Arc::new(loaded.server(settings, &provider)?).into());
+            self.acceptor = Some(Arc::new(self.server(settings, &provider)?).into());
         }
         if settings.replication {
-            loaded.connector = Some(Arc::new(loaded.client(settings, &provider)?).into());
+            self.connector = Some(Arc::new(self.client(settings, &provider)?).into());
         }
-        Ok(loaded)
+        Ok(self)
+    }
+
+    /// Checks that no connection that works with the `old` files would fail with these.
+    fn check_replaces(&self, old: &Self) -> Result<(), Error> {
+        self.check_validity()?;
+        if old.check_validity().is_err() {
+            return Ok(());
+        }
+        let (trust, old_trust) = (self.trust.as_deref(), old.trust.as_deref());
+        for (shown, before) in self.shown.iter().zip(&old.shown) {
+            if before.is_trusted(old_trust) {
+                if !shown.is_trusted(trust) {
+                    return Err(shown.lacks("a chain to the CA file"));
+                } else if !before.is_trusted(trust) {
+                    // The old authority is being removed, so the old certificate is of no use.
+                    continue;
+                }
+            }
+            shown.check_keeps(before, trust)?;
+        }
+        Ok(())
     }
 
     fn server(
@@ -213,15 +266,14 @@ impl Loaded {
         provider: &Arc<CryptoProvider>,
     ) -> Result<ServerConfig, Error> {
         let identity = settings.server_identity()?;
-        let (chain, key) = self.identity(&identity)?;
+        let (chain, key) = self.identity(&identity, Side::Server)?;
         let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
             .with_protocol_versions(&settings.versions())
             .map_err(Error::Refused)?;
         let builder = match settings.auth_clients {
             AuthClients::No => builder.with_no_client_auth(),
             AuthClients::Yes | AuthClients::Optional => {
-                let trust = Trust::new(self.authorities(settings)?, provider, settings)?;
-                builder.with_client_cert_verifier(Arc::new(trust))
+                builder.with_client_cert_verifier(self.trust(settings, provider)?)
             }
         };
         let config = builder.with_single_cert(chain, key);
@@ -234,10 +286,11 @@ impl Loaded {
         provider: &Arc<CryptoProvider>,
     ) -> Result<ClientConfig, Error> {
         let authorities = match settings.authorities() {
-            Some(_) => self.authorities(settings)?,
+            Some(_) => self.trust(settings, provider)?.configured.clone(),
             None => files::system_authorities()?,
         };
-        let trust = Trust::new(authorities, provider, settings)?;
+        let mut trust = Trust::new(authorities, provider, settings)?;
+        trust.is_local = self.is_local;
         let builder = ClientConfig::builder_with_provider(Arc::clone(provider))
             .with_protocol_versions(&settings.versions())
             .map_err(Error::Refused)?
@@ -247,7 +300,7 @@ impl Loaded {
             builder.with_no_client_auth()
         } else {
             let identity = settings.client_identity()?;
-            let (chain, key) = self.identity(&identity)?;
+            let (chain, key) = self.identity(&identity, Side::Client)?;
             let config = builder.with_client_auth_cert(chain, key);
             config.map_err(|error| files::unusable(&identity, error))?
         };
@@ -259,8 +312,10 @@ impl Loaded {
     fn identity(
         &mut self,
         identity: &Identity<'_>,
+        side: Side,
     ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Error> {
         let (chain, key) = files::identity(identity)?;
+        self.shown.push(Shown::new(side, identity.cert, &chain));
         if self.own.iter().all(|(file, _)| file != identity.cert) {
             let validity = validity::of_chain(&chain);
             self.own
@@ -269,12 +324,17 @@ impl Loaded {
         Ok((chain, key))
     }
 
-    fn authorities(&mut self, settings: &Settings) -> Result<Vec<CertificateDer<'static>>, Error> {
+    fn trust(
+        &mut self,
+        settings: &Settings,
+        provider: &Arc<CryptoProvider>,
+    ) -> Result<Arc<Trust>, Error> {
         let all = files::authorities(settings)?;
         let last = all.iter().filter_map(validity::of);
         let last = last.max_by_key(|it| it.not_after);
         self.authority = settings.authorities().map(PathBuf::from).zip(last);
-        Ok(all)
+        let trust = Arc::new(Trust::new(all, provider, settings)?);
+        Ok(self.trust.insert(trust).clone())
     }
 
     fn check_validity(&self) -> Result<(), Error> {

@@ -14,6 +14,7 @@ use tokio::net::TcpStream;
 use tokio::task::unconstrained;
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
+use super::fitness::Side;
 use super::{explained, is_failure, validity};
 
 /// How long a client may take for its handshake.
@@ -65,9 +66,18 @@ impl Stream {
 
     /// Returns the validity of the peer's certificate, if it has sent one.
     pub fn peer_validity(&self) -> Option<Validity> {
+        validity::of_chain(self.peer_chain()?)
+    }
+
+    /// Returns the usage that the peer's certificate would need to be a client certificate.
+    pub fn peer_missing_client_usage(&self) -> Option<String> {
+        Side::Client.missing_usage(self.peer_chain()?)
+    }
+
+    pub(super) fn peer_chain(&self) -> Option<&[rustls_pki_types::CertificateDer<'static>]> {
         match self {
             Self::Plain(_) => None,
-            Self::Tls(tls) => validity::of_chain(tls.get_ref().1.peer_certificates()?),
+            Self::Tls(tls) => tls.get_ref().1.peer_certificates(),
         }
     }
 

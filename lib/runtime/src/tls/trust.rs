@@ -21,12 +21,14 @@ use super::{AuthClients, Error, Settings, validity};
 /// Checks the certificates of clients and of servers.
 #[derive(Debug)]
 pub(super) struct Trust {
-    configured: Vec<CertificateDer<'static>>,
+    pub(super) configured: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
     provider: Arc<CryptoProvider>,
     clients: Arc<dyn ClientCertVerifier>,
     verify_name: bool,
     verify_dates: bool,
+    /// Any server is accepted.
+    pub(super) is_local: bool,
 }
 
 impl Trust {
@@ -53,11 +55,39 @@ impl Trust {
         Ok(Self {
             configured,
             roots,
+            is_local: false,
             verify_name: settings.verify_name,
             verify_dates: settings.verify_dates || settings.verify_name,
             provider: Arc::clone(provider),
             clients: clients.map_err(|error| Error::Authorities(error.to_string()))?,
         })
+    }
+
+    /// Returns true if a chain leads to an authority, for either usage.
+    pub(super) fn has_issued(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let ([first, rest @ ..], now) = (chain, UnixTime::now()) else {
+            return false;
+        };
+        self.verify_server_chain(first, rest, now).is_ok()
+            || self.verify_client_cert(first, rest, now).is_ok()
+    }
+
+    fn verify_server_chain(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), rustls::Error> {
+        if self.is_configured(end_entity) {
+            return Ok(self.check_dates(end_entity, now)?);
+        }
+        verify_server_cert_signed_by_trust_anchor(
+            &ParsedCertificate::try_from(end_entity)?,
+            &self.roots,
+            intermediates,
+            now,
+            self.provider.signature_verification_algorithms.all,
+        )
     }
 
     fn is_configured(&self, certificate: &CertificateDer<'_>) -> bool {
@@ -94,16 +124,8 @@ impl ServerCertVerifier for Trust {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        if self.is_configured(end_entity) {
-            self.check_dates(end_entity, now)?;
-        } else {
-            verify_server_cert_signed_by_trust_anchor(
-                &ParsedCertificate::try_from(end_entity)?,
-                &self.roots,
-                intermediates,
-                now,
-                self.provider.signature_verification_algorithms.all,
-            )?;
+        if !self.is_local {
+            self.verify_server_chain(end_entity, intermediates, now)?;
         }
         if self.verify_name {
             verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)?;

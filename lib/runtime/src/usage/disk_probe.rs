@@ -37,18 +37,15 @@ pub fn probe_disk(dir: PathBuf) {
         loop {
             thread::sleep(found.map_or(PROBE_EVERY, |_| REPEAT_AFTER));
             let began = *probes().running_since.insert(Instant::now());
-            // A lack of space or of open files has its own finding.
-            let is_fault = |it: &io::Error| {
-                it.kind() != ErrorKind::StorageFull && it.raw_os_error() != Some(libc::EMFILE)
-            };
-            found = match write(&dir).err().filter(is_fault) {
-                Some(error) => {
-                    if found != Some(Sickness::DiskFails) {
+            found = match write(&dir) {
+                Ok(()) => (began.elapsed() >= SLOW_FROM).then_some(Sickness::DiskSlow),
+                Err(error) => {
+                    let sickness = sickness_of(&error, &dir);
+                    if sickness.is_some() && sickness != found {
                         tracing::warn!(%error, "cannot write to {}", dir.display());
                     }
-                    Some(Sickness::DiskFails)
+                    sickness
                 }
-                None => (began.elapsed() >= SLOW_FROM).then_some(Sickness::DiskSlow),
             };
             let mut probes = probes();
             (probes.running_since, probes.last) = (None, [probes.last[1], probes.last[2], found]);
@@ -59,6 +56,21 @@ pub fn probe_disk(dir: PathBuf) {
         .spawn(run)
     {
         tracing::warn!(%error, "a sick disk will not be reported");
+    }
+}
+
+/// A lack of free bytes or of open files has its own finding.
+fn sickness_of(error: &io::Error, dir: &Path) -> Option<Sickness> {
+    if error.kind() != ErrorKind::StorageFull {
+        return (error.raw_os_error() != Some(libc::EMFILE)).then_some(Sickness::DiskFails);
+    }
+    if super::disk(dir).is_some_and(super::Usage::is_low) {
+        return None;
+    }
+    // Some file systems have no limit of inodes, and report none.
+    match rustix::fs::statvfs(dir) {
+        Ok(figures) if figures.f_files > 0 && figures.f_favail == 0 => Some(Sickness::NoInodes),
+        _ => Some(Sickness::DiskFails),
     }
 }
 

@@ -20,7 +20,7 @@ use crate::info::Info;
 use crate::input::{OrderProbe, OrderRefusal};
 
 /// The probe period for a server that accepts the command. Permissions can change at run time.
-const PROBE_PERIOD: Duration = Duration::from_secs(600);
+const PROBE_PERIOD: Duration = Duration::from_secs(60);
 /// The probe period for a server that refuses while its master is down. With the master up, the
 /// period is info-period.
 const PROBE_PERIOD_URGENT: Duration = Duration::from_secs(1);

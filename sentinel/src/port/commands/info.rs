@@ -87,6 +87,13 @@ fn clients(context: &Context<'_>) -> String {
     let usage = Vec::from_iter(usage.iter().map(ToString::to_string));
     fields.add(codis_core::api::USAGE_FIELD, usage.join(","));
     fields.add(codis_core::topology::OPENS_PARKED_FIELD, 1);
+    let failures = serde_json::json!(crate::node::probes::PROBER.failures());
+    fields.add(codis_core::probes::FIELD, failures);
+    let mut files = crate::tls::certificates().into_iter();
+    if let Some(error) = files.find_map(|file| file.reload_error) {
+        let error = codis_runtime::http::percent_encoded(&error);
+        fields.add(codis_core::probes::RELOAD_ERROR_FIELD, error);
+    }
     fields.0
 }
 

@@ -1,0 +1,75 @@
+//! The failed probes that this dashboard and the other programs report.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use codis_core::api::{Stats, USAGE_FIELD};
+use codis_core::findings::{Probes, SENTINEL_ID};
+use codis_core::probes::{FIELD, Failure};
+
+use super::{Polls, held};
+
+impl Polls {
+    /// Stores the report of a proxy or a dashboard; `None` if it sends no probes.
+    pub(crate) fn set_failed_probes(&self, admin_addr: &str, failures: Option<Vec<Failure>>) {
+        let mut reports = held(&self.failed_probes);
+        match failures {
+            Some(failures) => reports.insert(admin_addr.to_owned(), failures),
+            None => reports.remove(admin_addr),
+        };
+    }
+
+    /// Adds the reports of the programs that answer, and the older programs that have none.
+    pub(crate) fn add_failed_probes(&self, stats: &Stats, dashboards: &[String], to: &mut Probes) {
+        let answering = stats.proxy.models.iter().filter(|proxy| {
+            let poll = stats.proxy.stats.get(&proxy.token);
+            // A proxy of Codis 3.2 has no traffic.
+            poll.is_some_and(|poll| poll.stats.as_ref().is_some_and(|it| it.traffic.is_some()))
+        });
+        let senders = BTreeSet::from_iter(answering.map(|it| &it.admin_addr).chain(dashboards));
+        let mut reports = BTreeMap::new();
+        {
+            let mut stored = held(&self.failed_probes);
+            stored.retain(|addr, failures| failures.is_empty() || senders.contains(addr));
+            reports.extend(
+                senders
+                    .iter()
+                    .map(|addr| (*addr, stored.get(*addr).cloned())),
+            );
+        }
+        let ours = stats.sentinels.stats.iter();
+        for (addr, poll) in ours.filter(|(_, poll)| poll.stats.contains_key(USAGE_FIELD)) {
+            let failures = poll.stats.get(FIELD);
+            reports.insert(
+                addr,
+                failures.and_then(|text| serde_json::from_str(text).ok()),
+            );
+        }
+        for (addr, failures) in reports {
+            let Some(failures) = failures else {
+                to.unchecked.insert(addr.clone());
+                continue;
+            };
+            let failures = failures
+                .into_iter()
+                .filter_map(|it| self.if_running(stats, it));
+            to.failed_connections
+                .insert(addr.clone(), failures.collect());
+        }
+    }
+
+    /// Names the target as the records do. Returns `None` if it is not on record, or if it may
+    /// have been down, which has its own finding.
+    fn if_running(&self, stats: &Stats, mut failure: Failure) -> Option<Failure> {
+        let sentinel = stats.sentinels.stats.iter().find(|(addr, poll)| {
+            **addr == failure.to || poll.stats.get(SENTINEL_ID) == Some(&failure.to)
+        });
+        let steady_for = if let Some((addr, _)) = sentinel {
+            failure.to.clone_from(addr);
+            held(&self.sentinels).steady_for(addr)
+        } else {
+            failure.to = self.on_record(&failure.to)?;
+            held(&self.servers).steady_for(&failure.to)
+        };
+        failure.was_running(steady_for?).then_some(failure)
+    }
+}
