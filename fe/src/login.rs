@@ -4,6 +4,7 @@
 //! credentials, in this order. Roles are looked up for each call, so an edit of the users file
 //! takes effect immediately. Sessions are kept in memory.
 
+mod redact;
 mod throttle;
 
 use std::collections::BTreeMap;
@@ -219,6 +220,9 @@ pub(crate) async fn authorize(
             "viewers cannot change anything, or see keys and clients: ask for the operator role\n";
         return (StatusCode::FORBIDDEN, text).into_response();
     }
+    if role == Role::Viewer {
+        parts.headers.remove(header::ACCEPT_ENCODING);
+    }
     parts.headers.remove(header::COOKIE);
     parts.headers.remove(header::AUTHORIZATION);
     // A header that `Connection` lists would be dropped on the way to the dashboard.
@@ -238,7 +242,10 @@ pub(crate) async fn authorize(
                     codis-fe to a file with the product's admin_auth\n";
         return (StatusCode::BAD_GATEWAY, text).into_response();
     }
-    response
+    match role {
+        Role::Viewer => redact::response(response).await,
+        _ => response,
+    }
 }
 
 fn peer(parts: &Parts) -> Option<IpAddr> {

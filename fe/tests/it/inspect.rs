@@ -117,3 +117,26 @@ async fn a_viewer_sees_no_keys_and_no_clients() {
         }
     }
 }
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn findings_name_no_clients_for_a_viewer() {
+    let product = Product::groups(&[0, 0]).slots(&codis_bed::product::HALVES);
+    let product = product.without_sentinels().proxies(1).start().await;
+    let flags = ["--user-header=X-User", "--trusted-proxies", "127.0.0.1"];
+    let fe = start(&product.bed, &product.board, "ana:-:operator", &flags).await;
+    let mut client = codis_bed::plain::Client::connect(product.data());
+    client.run(&["CLIENT", "SETNAME", "secret-shop"]);
+    client.run(&["RENAME", "k", "low"]);
+    product.board.finding("cross-slot").await;
+    for path in ["/status", "/status?product=demo", "/topom?forward=demo"] {
+        for (user, is_shown) in [("ana", true), ("bo", false)] {
+            let header = format!("X-User: {user}\r\n");
+            let body = call_with(&fe.addr, "GET", path, &header, "")
+                .await
+                .unwrap()
+                .body;
+            assert!(body.contains("got CROSSSLOT"), "{body}");
+            assert_eq!(body.contains("secret-shop"), is_shown, "{path} by {user}");
+        }
+    }
+}
