@@ -262,7 +262,7 @@ versions: setup
 
 backups:
 	@scripts/setup backups
-	@scripts/test-run --ignored backup::all_types backup::hazards:: backup::kills:: backup::faults::a_follower backup::following:: backup::s3::
+	@scripts/test-run --ignored backup::all_types backup::hazards:: backup::kills:: backup::faults::a_follower backup::following:: backup::newer:: backup::s3::
 	@for seed in $(SEEDS); do CODIS_TEST_SEEDS=$$seed scripts/test-run --ignored backup::faults::each_ || exit; done
 
 caches: setup

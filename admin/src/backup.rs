@@ -13,6 +13,7 @@ mod follow;
 mod legacy;
 mod list;
 mod load;
+mod mounts;
 mod owner;
 mod product;
 mod prune;
@@ -29,7 +30,7 @@ use anyhow::{Context as _, anyhow};
 use codis_runtime::signals;
 use tokio_util::sync::CancellationToken;
 
-use crate::command::{BackupCommand, Writing};
+use crate::command::{BackupCommand, LaterFlags, Writing};
 use crate::dashboard::Dashboard;
 use crate::import::stop_signals;
 use crate::output::{Answer, note};
@@ -43,6 +44,7 @@ const STOP_MAX: Duration = Duration::from_secs(25);
 pub async fn run(
     connect: impl AsyncFnOnce() -> anyhow::Result<Dashboard>,
     command: &BackupCommand,
+    flags: LaterFlags,
 ) -> anyhow::Result<Answer> {
     let mut signals = stop_signals().context("install signal handlers")?;
     let stop = CancellationToken::new();
@@ -59,7 +61,7 @@ pub async fn run(
         interrupted.context(context)
     };
     tokio::select! {
-        outcome = dispatch(connect, command, &stop) => outcome,
+        outcome = dispatch(connect, command, flags, &stop) => outcome,
         error = interrupt => Err(error),
     }
 }
@@ -67,6 +69,7 @@ pub async fn run(
 async fn dispatch(
     connect: impl AsyncFnOnce() -> anyhow::Result<Dashboard>,
     command: &BackupCommand,
+    flags: LaterFlags,
     stop: &CancellationToken,
 ) -> anyhow::Result<Answer> {
     match command {
@@ -82,7 +85,7 @@ async fn dispatch(
             Box::pin(verify::run(&Target::open(target)?, id.as_deref())).await
         }
         BackupCommand::Restore(wanted) => {
-            Box::pin(restore::run(&connect().await?, wanted, stop)).await
+            Box::pin(restore::run(&connect().await?, wanted, flags.newer, stop)).await
         }
         BackupCommand::Prune {
             target,

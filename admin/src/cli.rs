@@ -13,7 +13,7 @@ use clap::parser::ValueSource;
 use codis_coordinator::{FlagError, Flags, Named};
 
 use crate::actions::{self, Action};
-use crate::command::Request;
+use crate::command::{CommandLine, LaterFlags, Request};
 
 /// The environment variable that names the dashboard if no option does.
 pub const DASHBOARD_VARIABLE: &str = "CODIS_DASHBOARD";
@@ -51,11 +51,26 @@ pub enum Refusal {
 /// # Errors
 /// See [`Refusal`].
 pub fn read(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Refusal> {
+    let CommandLine { request, flags } = read_line(words, dashboard)?;
+    let unsupported = || Refusal::Pattern("this program does not support --newer".to_owned());
+    (flags == LaterFlags::default())
+        .then_some(request)
+        .ok_or_else(unsupported)
+}
+
+/// Like [`read`], and accepts all flags.
+///
+/// # Errors
+/// See [`Refusal`].
+pub fn read_line(words: Vec<String>, dashboard: Option<String>) -> Result<CommandLine, Refusal> {
     if subcommands::is_meant(words.get(1..).unwrap_or_default()) {
         return subcommands::parse(words, dashboard);
     }
     let request = parse(words, dashboard)?.request();
-    request.map_err(|error| Refusal::Pattern(format!("{error:#}")))
+    Ok(CommandLine {
+        request: request.map_err(|error| Refusal::Pattern(format!("{error:#}")))?,
+        flags: LaterFlags::default(),
+    })
 }
 
 /// Reads flags only; `dashboard` is what [`DASHBOARD_VARIABLE`] holds.

@@ -62,6 +62,22 @@ pub struct Request {
     pub common: Common,
 }
 
+/// A [`Request`] with the flags that its types lack. Those cannot grow, so new flags go here.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct CommandLine {
+    /// The rest of the command line.
+    pub request: Request,
+    pub(crate) flags: LaterFlags,
+}
+
+/// The flags of single commands that a [`Request`] lacks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LaterFlags {
+    /// `backup restore --newer`.
+    pub newer: bool,
+}
+
 /// The options of all commands.
 #[derive(Args, Debug, Default)]
 #[command(next_help_heading = "Common options")]

@@ -35,7 +35,7 @@ use codis_runtime::tls::Role;
 
 use crate::changes::Changes;
 use crate::cli::Invocation;
-use crate::command::{Command, Format, Request};
+use crate::command::{Command, CommandLine, Format, LaterFlags, Request};
 use crate::output::Answer;
 use crate::verbose_client::VerboseClient;
 
@@ -58,16 +58,16 @@ pub async fn run(invocation: &Invocation) -> anyhow::Result<()> {
 /// # Errors
 /// The command was refused or failed; the message includes advice if there is any.
 pub async fn execute(request: &Request) -> anyhow::Result<ExitCode> {
-    execute_with(request, &Changes::default()).await
+    execute_with(request, LaterFlags::default(), &Changes::default()).await
 }
 
 /// Like [`execute`], but also prints an error, with what the command has changed before it.
-pub async fn execute_and_report(request: &Request) -> ExitCode {
+pub async fn execute_and_report(CommandLine { request, flags }: &CommandLine) -> ExitCode {
     let changes = Changes::default();
     let mut failure = ExitCode::FAILURE;
     let result = tokio::select! {
         biased;
-        result = execute_with(request, &changes) => result,
+        result = execute_with(request, *flags, &changes) => result,
         Some(signal) = interruption(&changes), if request.command.has_outcome() => {
             // As a shell reports a program that the signal has ended.
             failure = ExitCode::from(128 + signal as u8);
@@ -100,7 +100,11 @@ async fn interruption(changes: &Changes) -> Option<i32> {
     Some(import::stop_signals().ok()?.next().await)
 }
 
-async fn execute_with(request: &Request, changes: &Changes) -> anyhow::Result<ExitCode> {
+async fn execute_with(
+    request: &Request,
+    flags: LaterFlags,
+    changes: &Changes,
+) -> anyhow::Result<ExitCode> {
     let common = &request.common;
     let as_json = common.output == Format::Json;
     install_tls(request)?;
@@ -114,7 +118,7 @@ async fn execute_with(request: &Request, changes: &Changes) -> anyhow::Result<Ex
         .with_warnings(|text| eprintln!("codis-admin: warning: {text}"));
     let client = VerboseClient::new(client, common.verbose, changes.clone());
     let Some(seconds) = common.watch else {
-        let mut answer = answer(request, client).await?;
+        let mut answer = answer(request, flags, client).await?;
         let outcome = changes.summary(matches!(answer, Answer::Unwell(_))).outcome;
         if request.command.prints_outcome() && outcome != Outcome::Refused {
             answer.add_outcome(outcome);
@@ -122,7 +126,7 @@ async fn execute_with(request: &Request, changes: &Changes) -> anyhow::Result<Ex
         answer.show(as_json)?;
         return Ok(answer.exit_code());
     };
-    while output::refresh(answer(request, client.clone()).await, as_json)? {
+    while output::refresh(answer(request, flags, client.clone()).await, as_json)? {
         tokio::time::sleep(Duration::from_secs(seconds.into())).await;
     }
     Ok(ExitCode::SUCCESS)
@@ -142,10 +146,14 @@ fn install_tls(request: &Request) -> anyhow::Result<()> {
     Ok(options.install(Role::Client)?)
 }
 
-async fn answer(request: &Request, client: VerboseClient) -> anyhow::Result<Answer> {
+async fn answer(
+    request: &Request,
+    flags: LaterFlags,
+    client: VerboseClient,
+) -> anyhow::Result<Answer> {
     let printed = |bytes: &[u8]| output::print(bytes).map(|()| Answer::Printed);
     match &request.command {
-        Command::Dashboard(command) => dispatch::run(client, command, &request.common).await,
+        Command::Dashboard(command) => dispatch::run(client, command, &request.common, flags).await,
         Command::Proxy(call) => proxy::run(client, call).await,
         Command::Store(named, action) => {
             store::run(client, named, action, request.common.verbose).await

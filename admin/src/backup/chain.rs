@@ -18,6 +18,8 @@ const RETRY_MAX: Duration = Duration::from_secs(60);
 const DOWN_RETRY_MAX: Duration = Duration::from_secs(2);
 /// A stream that has not grown for this long no longer delays the cuts of the other groups.
 const STALLED_AFTER: Duration = Duration::from_secs(4);
+/// A master sends a `PING` into its stream every 10 s.
+const SILENT_AFTER: Duration = Duration::from_secs(15);
 /// A feed that has lasted this long was no failed attempt.
 const STABLE_AFTER: Duration = Duration::from_secs(120);
 
@@ -64,11 +66,14 @@ impl<'a> Chain<'a> {
         Ok(())
     }
 
-    /// Returns the groups whose feeds have ended, and those that are gone.
+    /// Returns the groups whose feeds have ended, and those that are gone. A snapshot that is being
+    /// uploaded may be the last copy of its group, so its feed stays.
     pub fn ended(&self) -> Vec<u32> {
         let groups = self.product.shared.groups.borrow();
-        let has_ended =
-            |(id, feed): &(&u32, &Feed)| feed.tape().end.is_some() || !groups.contains_key(id);
+        let has_ended = |(id, feed): &(&u32, &Feed)| {
+            let tape = feed.tape();
+            (tape.end.is_some() || !groups.contains_key(id)) && !tape.awaits_upload
+        };
         self.feeds
             .iter()
             .filter(has_ended)
@@ -143,6 +148,17 @@ impl<'a> Chain<'a> {
             .collect()
     }
 
+    /// Returns the groups whose writes do not arrive.
+    pub fn unread(&self) -> Vec<u32> {
+        let is_unread = |feed: &Feed| {
+            let tape = feed.tape();
+            let is_silent = tape.active_at.is_none_or(|at| at.elapsed() > SILENT_AFTER);
+            is_silent || tape.end.is_some() || !tape.trouble.is_empty()
+        };
+        let unread = self.feeds.iter().filter(|(_, feed)| is_unread(feed));
+        unread.map(|(group, _)| *group).collect()
+    }
+
     /// Returns the groups with slots that have no snapshot yet.
     pub fn lacking(&self) -> Vec<u32> {
         let groups = self.product.shared.groups.borrow();
@@ -161,10 +177,10 @@ impl<'a> Chain<'a> {
                 Some(failure) => format!("group {group}: {}", failure.cause),
                 None => format!("group {group}: its snapshot is being taken"),
             });
-        let stalled = self
-            .feeds
-            .iter()
-            .map(|(group, it)| (group, it.tape().trouble.clone()));
+        let stalled = self.feeds.iter().map(|(group, feed)| match &*feed.tape() {
+            tape if tape.awaits_upload => (group, "its snapshot is being stored".to_owned()),
+            tape => (group, tape.trouble.clone()),
+        });
         let stalled = stalled.filter(|it| !it.1.is_empty());
         let mut all = lacking.chain(stalled.map(|(group, why)| format!("group {group}: {why}")));
         all.next()

@@ -6,6 +6,7 @@ mod stream;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -53,6 +54,8 @@ pub struct Tape {
     pub history: Option<History>,
     /// The snapshot is complete.
     pub has_snapshot: bool,
+    /// The snapshot is on its way to the target, so no segment may name it yet.
+    pub awaits_upload: bool,
     /// The server and the file of a snapshot that is being received.
     pub receiving: Option<(String, File)>,
     /// Why the recording has ended.
@@ -122,10 +125,25 @@ impl Feed {
         }
     }
 
-    /// Returns the files since the last call, and where they end; `None` without a snapshot.
+    /// Returns its snapshot and the file of that, unless [`Self::seal`] has returned them.
+    pub fn new_snapshot(&self) -> Option<(Part, PathBuf)> {
+        let tape = self.tape();
+        let snapshot = tape
+            .complete
+            .first()
+            .filter(|piece| piece.part.keys.is_some())?;
+        Some((snapshot.part.clone(), snapshot.path.to_path_buf()))
+    }
+
+    /// Returns the files since the last call, and where they end; `None` without a snapshot, or
+    /// during its upload.
     pub fn seal(&self) -> io::Result<Option<(Vec<Piece>, Tail)>> {
         let mut tape = self.tape();
-        let Some(history) = tape.history.clone().filter(|_| tape.has_snapshot) else {
+        let Some(history) = tape
+            .history
+            .clone()
+            .filter(|_| tape.has_snapshot && !tape.awaits_upload)
+        else {
             return Ok(None);
         };
         if let Some((piece, mut writer)) = tape.open.take() {
@@ -165,6 +183,13 @@ impl Probe {
 impl Reader {
     fn tape(&self) -> MutexGuard<'_, Tape> {
         self.tape.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns true if the stream must wait. One that cannot be stored yet leaves half of the spool
+    /// to the others.
+    fn lacks_room(&self) -> bool {
+        let spool = &self.shared.spool;
+        spool.is_full() || (self.tape().awaits_upload && spool.is_half_full())
     }
 
     fn sources(&self) -> Sources {

@@ -2,6 +2,7 @@
 
 mod append;
 mod upkeep;
+mod uploads;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,6 +23,7 @@ use super::writer::Writer;
 use super::{now_ms, report};
 
 const RETRY: Duration = Duration::from_secs(2);
+const TICK: Duration = Duration::from_millis(250);
 /// The longest pause between two attempts to begin a backup. Each makes the servers fork.
 const BEGIN_RETRY_MAX: Duration = Duration::from_secs(300);
 /// A backup that is this much older than `--base-every` is not continued.
@@ -40,6 +42,7 @@ struct Current<'a> {
     broken: RefCell<Option<Index>>,
     /// The next backup has begun.
     is_replaced: Cell<bool>,
+    uploads: RefCell<Vec<uploads::Upload>>,
 }
 
 /// Follows until `stop`, and then saves the last writes.
@@ -63,15 +66,25 @@ pub async fn run(
             current.is_replaced.set(true);
             std::future::pending().await
         };
+        let write = async {
+            tokio::select! {
+                appended = Box::pin(current.keep_appending(&mut chain, stop)) => appended?,
+                Err(error) = Box::pin(current.keep_up()) => return Err(error),
+                () = Box::pin(replace) => {}
+            }
+            match current.is_replaced.get() {
+                true => Ok(()),
+                false => Box::pin(current.save_all(&mut chain))
+                    .await
+                    .context(UNSAVED),
+            }
+        };
         tokio::select! {
-            appended = Box::pin(current.keep_appending(&mut chain, stop)) => appended?,
-            Err(error) = Box::pin(current.keep_up()) => return Err(error),
-            () = Box::pin(replace) => {}
+            written = Box::pin(write) => written?,
+            never = Box::pin(current.keep_uploading()) => match never {},
         }
         let Some(next) = next else {
-            return Box::pin(current.save_all(&mut chain))
-                .await
-                .context(UNSAVED);
+            return Ok(());
         };
         let before = current
             .broken
@@ -197,6 +210,7 @@ impl<'a> Current<'a> {
             due: CancellationToken::new(),
             broken: RefCell::default(),
             is_replaced: Cell::new(false),
+            uploads: RefCell::default(),
         }
     }
 

@@ -183,7 +183,14 @@ impl Loading<'_> {
             let error_ms = cut.span.and_then(|it| errors_ms.get(it)).unwrap_or(&0);
             times.extend(left.map(|it| (it, cut.time_ms - error_ms)));
         };
-        self.reader.fold_cuts(add).await
+        let mut times = self.reader.fold_cuts(add).await?;
+        // Later writes have no cut, and a segment of version 0.4 has no time.
+        let last = &self.reader.backup.last;
+        if self.reader.reads_to_end && times.last().is_none_or(|(left, _)| *left > 0) {
+            let written_ms = (last.lag_ms > 0).then(|| last.end_ms() + last.lag_ms);
+            times.push((0, written_ms.unwrap_or_else(super::now_ms)));
+        }
+        Ok(times)
     }
 }
 

@@ -48,6 +48,8 @@ pub struct Product {
     pub shared: Arc<Shared>,
     /// The cuts without a pause, oldest first.
     pub cuts: RefCell<VecDeque<Cut>>,
+    /// When the last of them arrived.
+    pub cut_at: Cell<Instant>,
     /// Why the dashboard supplies no cuts; empty if it does.
     pub trouble: RefCell<String>,
     /// What the dashboard is sent, if this process follows the target.
@@ -95,6 +97,7 @@ impl Product {
             target,
             shared: Arc::new(shared),
             cuts: RefCell::default(),
+            cut_at: Cell::new(Instant::now()),
             trouble: RefCell::default(),
             follower: RefCell::new(follower),
             revision: Cell::default(),
@@ -198,6 +201,7 @@ impl Product {
                 cuts.clear();
             }
             cuts.push_back(cut);
+            self.cut_at.set(Instant::now());
         }
         let surplus = cuts.len().saturating_sub(CUTS_MAX);
         cuts.drain(..surplus);
@@ -220,6 +224,10 @@ impl Product {
 
 fn prepare(writing: &Writing) -> anyhow::Result<(Target, Shared)> {
     let target = Target::open(&writing.target)?;
+    target
+        .folder()
+        .map(super::mounts::check_lasting)
+        .transpose()?;
     let shared = Shared {
         login: Login::from_environment(None)?,
         spool: Spool::near(&target, writing.spool_max.as_usize().max(1) as u64)?,

@@ -94,6 +94,8 @@ pub async fn check<'a>(
 pub struct Reader<'a> {
     pub target: &'a Target,
     pub backup: &'a Backup,
+    /// It also reads the segments after that moment.
+    pub reads_to_end: bool,
     moment: Moment,
     archives: RefCell<Vec<Archive>>,
     chunks: RefCell<Option<Rc<[Chunk]>>>,
@@ -104,6 +106,7 @@ impl<'a> Reader<'a> {
         Self {
             target,
             backup,
+            reads_to_end: false,
             moment,
             archives: backup.segments.usable.clone().into(),
             chunks: RefCell::default(),
@@ -145,7 +148,7 @@ impl<'a> Reader<'a> {
         };
         let mut later = stream::iter(archives).map(read).buffered(READS_AT_ONCE);
         let mut all = vec![Chunk::new(None, self.backup.manifest.clone())];
-        while all.last().is_some_and(|it| it.end < self.moment)
+        while (self.reads_to_end || all.last().is_some_and(|it| it.end < self.moment))
             && let Some(chunk) = later.try_next().await?
         {
             all.push(chunk);

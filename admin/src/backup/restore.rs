@@ -3,6 +3,7 @@
 mod clean;
 mod copy;
 mod meter;
+mod newer;
 mod select;
 mod words;
 
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use codis_backup::catalog::Catalog;
 use codis_backup::index::{Place, Point};
 use codis_backup::plan::{self, Plan, Request};
 use codis_backup::slots::SlotSet;
@@ -68,6 +70,7 @@ struct Job<'a> {
 pub async fn run(
     dashboard: &Dashboard,
     wanted: &Restoring,
+    takes_newer: bool,
     stop: &CancellationToken,
 ) -> anyhow::Result<Answer> {
     let (target, login) = (
@@ -75,26 +78,38 @@ pub async fn run(
         Login::from_environment(None)?,
     );
     let request = request(dashboard, wanted).await.context(UNCHANGED)?;
-    let depth = if wanted.id.is_some() && !wanted.mixed {
-        Depth::Newest
-    } else {
-        Depth::All
-    };
-    let catalog = unless(stop, catalog::read(&target, depth))
+    let catalog = unless(stop, read_catalog(&target, wanted))
         .await
         .context(UNCHANGED)?;
-    catalog::warn_of_unusable(&catalog);
     let plan = plan::plan(&catalog, &request, now_ms());
     let plan = plan
         .map_err(|it| words::refusal(&it, (&target, wanted), &request, &dashboard.addrs.join(",")))
         .context(UNCHANGED)?;
-    let readers = Vec::from_iter(
+    // Only the newest time can have later writes.
+    let is_newest =
+        wanted.id.is_none() && wanted.time.is_none() && plan.pieces[0].older_ms.is_none();
+    let mut readers = Vec::from_iter(
         plan.pieces
             .iter()
             .map(|it| Reader::new(&target, it.backup, it.moment)),
     );
+    readers[0].reads_to_end = is_newest;
     let cuts = unless(stop, cuts(&readers)).await.context(UNCHANGED)?;
     let mut outcome = Outcome::new(&plan, &cuts, wanted);
+    let mut places = Vec::from_iter(cuts.iter().map(|cut| Vec::from_iter(cut.groups.clone())));
+    if is_newest {
+        let found = newer::find(
+            &readers[0],
+            &cuts[0],
+            request.slots_under(&cuts[0].pins),
+            takes_newer,
+        );
+        let found = unless(stop, found).await.context(UNCHANGED)?;
+        outcome.newer = newer::Summary::of(&found, takes_newer);
+        if takes_newer {
+            found.extend(&mut places[0]);
+        }
+    }
     words::announce(&plan, (&target, wanted), &request);
     let pins = pins_after(dashboard, &request, &cuts[0].pins)
         .await
@@ -109,14 +124,26 @@ pub async fn run(
         stop,
     };
     let jobs = restore
-        .jobs(&plan, &readers, &cuts)
+        .jobs(&plan, &readers, &cuts, &places)
         .await
         .context(UNCHANGED)?;
     let has_older = catalog.backups.len() > 1 || wanted.slots.is_some();
     let work = restore.execute(&jobs, (&target, &plan), has_older, &mut outcome);
     restore.meter.show_during(work).await?;
-    let is_whole = plan.missing.is_empty() && outcome.doubts.is_empty();
+    let is_whole = plan.missing.is_empty()
+        && outcome.doubts.is_empty()
+        && outcome.newer.as_ref().is_none_or(newer::Summary::is_whole);
     Ok(Answer::lines(outcome.describe(wanted), &outcome)?.unwell_if(!is_whole))
+}
+
+async fn read_catalog(target: &Target, wanted: &Restoring) -> anyhow::Result<Catalog> {
+    let depth = match wanted.id.is_some() && !wanted.mixed {
+        true => Depth::Newest,
+        false => Depth::All,
+    };
+    catalog::read(target, depth)
+        .await
+        .inspect(catalog::warn_of_unusable)
 }
 
 async fn request(dashboard: &Dashboard, wanted: &Restoring) -> anyhow::Result<Request> {
@@ -229,10 +256,13 @@ impl Restore<'_> {
         plan: &Plan<'_>,
         readers: &'a [Reader<'a>],
         cuts: &'a [Point],
+        places: &'a [Vec<(u32, Place)>],
     ) -> anyhow::Result<Vec<Job<'a>>> {
         let mut jobs = Vec::new();
-        for ((piece, reader), cut) in plan.pieces.iter().zip(readers).zip(cuts) {
-            for (&group, place) in &cut.groups {
+        for (((piece, reader), cut), places) in
+            plan.pieces.iter().zip(readers).zip(cuts).zip(places)
+        {
+            for &(group, ref place) in places {
                 let saved = place.slots & piece.slots & self.request.slots_under(&cut.pins);
                 if saved.is_empty() {
                     continue;

@@ -110,6 +110,10 @@ impl Spool {
         self.used.load(Ordering::Relaxed) >= self.limit
     }
 
+    pub fn is_half_full(&self) -> bool {
+        self.used.load(Ordering::Relaxed) >= self.limit / 2
+    }
+
     pub fn charge(&self) -> Charge {
         Charge(self.used.clone(), 0)
     }

@@ -5,7 +5,7 @@ use std::fs;
 
 use anyhow::{Context as _, ensure};
 use codis_backup::digest::digest_of;
-use codis_backup::index::{self, File, Index, MANIFEST, RECORDS, SUMS};
+use codis_backup::index::{self, File, Index, MANIFEST, Part, RECORDS, SUMS};
 use codis_backup::log::{Archive, Segments};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
@@ -34,7 +34,7 @@ pub struct Writer {
 pub struct Segment {
     index: Index,
     archive: TempPath,
-    /// The files outside the archive, by name.
+    /// The records, by name. They are outside the archive.
     others: Vec<(String, TempPath)>,
     /// They count against the limit of the spool until the segment is stored.
     _streams: Vec<Piece>,
@@ -96,7 +96,21 @@ impl Writer {
         })
     }
 
-    /// Compresses the next segment. `records` is `None` if they have not changed.
+    /// Returns the name of a later file without its extension.
+    pub fn stem(&self, Part { group, base, .. }: &Part) -> String {
+        match self
+            .manifest
+            .tails
+            .get(group)
+            .is_some_and(|first| first.base == *base)
+        {
+            true => format!("group-{group}"),
+            false => format!("snapshot-{base}.group-{group}"),
+        }
+    }
+
+    /// Compresses the next segment. The snapshots among `pieces` must be in the target. `records`
+    /// is `None` if they have not changed.
     pub async fn prepare(
         &self,
         spool: &Spool,
@@ -115,16 +129,7 @@ impl Writer {
         }
         let mut streams: BTreeMap<String, Vec<Piece>> = BTreeMap::new();
         for piece in pieces {
-            let (group, base) = (piece.part.group, &piece.part.base);
-            let stem = match self
-                .manifest
-                .tails
-                .get(&group)
-                .is_some_and(|it| it.base == *base)
-            {
-                true => format!("group-{group}"),
-                false => format!("snapshot-{base}.group-{group}"),
-            };
+            let stem = self.stem(&piece.part);
             if piece.part.keys.is_none() {
                 streams
                     .entry(format!("{stem}.aof.gz"))
@@ -136,7 +141,6 @@ impl Writer {
             index
                 .snapshots
                 .push((number, file.name.clone(), file.bytes));
-            others.push((file.name.clone(), piece.path));
             index.add_file(file);
         }
         let (mut builder, (output, archive)) = (Builder::new(index, spool.path()), spool.file()?);

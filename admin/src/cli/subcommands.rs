@@ -4,7 +4,7 @@ use clap::{Arg, ArgAction, CommandFactory as _, FromArgMatches as _};
 
 use super::{Refusal, grammar, sections};
 use crate::actions::ACTIONS;
-use crate::command::{Command, DashboardCommand, Request};
+use crate::command::{Command, CommandLine, DashboardCommand, LaterFlags, Request};
 
 /// Words that print a part of the overview when they stand alone.
 const PARTS: [&str; 3] = ["group", "proxy", "slots"];
@@ -52,17 +52,28 @@ fn command() -> clap::Command {
     verbs.dedup();
     let flags = verbs.iter().filter(|verb| !verb.is_empty());
     let flags: Vec<String> = flags.map(|verb| format!("--{verb}")).collect();
-    Request::command().after_help(format!(
+    let newer = Arg::new("newer")
+        .long("newer")
+        .action(ArgAction::SetTrue)
+        .conflicts_with_all(["id", "time"])
+        .help("Also the writes after the last restore point; they are not of one instant");
+    let with_newer = |backup: clap::Command| backup.mut_subcommand("restore", |it| it.arg(newer));
+    Request::command().mut_subcommand("backup", with_newer).after_help(format!(
         "{EXAMPLES}\n\nThese flags work too, and `codis-admin flags` explains them: --version {}",
         flags.join(" ")
     ))
 }
 
 /// Parses the command line; `dashboard` is the default for `--dashboard`.
-pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Refusal> {
+pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<CommandLine, Refusal> {
     let matches = sections::grouped(command()).try_get_matches_from(words);
-    let request = matches.and_then(|matches| Request::from_arg_matches(&matches));
-    let mut request = request.map_err(Refusal::Grammar)?;
+    let matches = matches.map_err(Refusal::Grammar)?;
+    let mut request = Request::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
+    let backup = matches.subcommand_matches("backup");
+    let restore = backup.and_then(|backup| backup.subcommand_matches("restore"));
+    let flags = LaterFlags {
+        newer: restore.is_some_and(|restore| restore.get_flag("newer")),
+    };
     let common = &mut request.common;
     common.dashboard = common
         .dashboard
@@ -79,7 +90,7 @@ pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<Request, R
     if common.dashboard.is_none() && needs_dashboard {
         return refuse("no dashboard given: add --dashboard=ADDR, or set CODIS_DASHBOARD");
     }
-    Ok(request)
+    Ok(CommandLine { request, flags })
 }
 
 /// Returns the script that completes sub-commands and flags in `shell`.

@@ -6,6 +6,7 @@ mod following;
 mod gateway;
 mod hazards;
 mod kills;
+mod newer;
 mod old;
 mod restoring;
 mod s3;

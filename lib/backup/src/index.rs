@@ -81,6 +81,10 @@ pub struct Index {
     pub restored: Vec<Restored>,
     /// The recent and the evident losses, newest first.
     pub losses: Vec<Loss>,
+    /// How long after the last cut this segment was written; 0 before version 0.5.
+    pub lag_ms: i64,
+    /// The groups whose streams were not arriving then.
+    pub unread: Vec<u32>,
     /// Each group at the last cut that has it.
     pub(crate) groups: BTreeMap<u32, Seen>,
 }

@@ -12,6 +12,7 @@ pub mod digest;
 pub mod history;
 pub mod index;
 pub mod log;
+pub mod newer;
 pub mod plan;
 pub mod prune;
 mod record;

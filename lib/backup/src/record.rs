@@ -78,6 +78,15 @@ impl Index {
         }
     }
 
+    /// Records the age of the last cut, given the `newest` cut of the dashboard and its own age.
+    pub fn note_lag(&mut self, newest: Option<&Cut>, age_ms: i64) {
+        let spans = self.spans.last().zip(newest);
+        self.lag_ms = age_ms
+            + spans.map_or(0, |(span, cut)| {
+                span.millis_until(cut.sequence, cut.time_ms)
+            });
+    }
+
     /// Returns true if a cut belongs to the last span.
     fn continues(&self, cut: &Cut, missing: SlotSet) -> bool {
         self.spans.last().is_some_and(|span| {

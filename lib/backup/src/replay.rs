@@ -2,7 +2,7 @@
 //!
 //! A replica expires nothing for the commands of its master, with these exceptions. Redis 6.2
 //! replicates relative TTLs. `HPERSIST` and `HSETEX FXX` of Redis 8 skip a field whose deadline has
-//! passed.
+//! passed. `XADD` of Redis 8.6 drops an entry whose producer has recently sent the same id.
 
 use codis_core::resp::{Limits, ProtocolError, RequestScanner, encode_command};
 
@@ -36,13 +36,8 @@ pub struct Replay {
 impl Replay {
     /// Creates one for a stream of `len` bytes.
     pub fn new(len: u64) -> Self {
-        let limits = Limits {
-            array_len_max: 1 << 31,
-            bulk_bytes_max: 1 << 40,
-            ..Limits::default()
-        };
         Self {
-            scanner: RequestScanner::new(limits),
+            scanner: scanner(),
             pending: Vec::new(),
             left: len,
             times: Vec::new(),
@@ -99,6 +94,15 @@ impl Replay {
     }
 }
 
+/// Returns a scanner without limits, as a server has accepted these commands.
+pub(crate) fn scanner() -> RequestScanner {
+    RequestScanner::new(Limits {
+        array_len_max: 1 << 31,
+        bulk_bytes_max: 1 << 40,
+        ..Limits::default()
+    })
+}
+
 fn is(word: &[u8], wanted: &str) -> bool {
     word.eq_ignore_ascii_case(wanted.as_bytes())
 }
@@ -133,13 +137,50 @@ fn rewrite(command: &[&[u8]], output: &mut Vec<u8>) -> bool {
                 &[&command[..place + 2], &rest[place + 1..]].concat(),
             );
         }
+        [name, ..] if is(name, "XADD") => {
+            let Some((option, id)) = idempotence(command) else {
+                return false;
+            };
+            // The master replaces `*` with the id of the new entry. For a duplicate, it has added
+            // nothing and sends the command as it was.
+            if id != b"*" {
+                encode_command(
+                    output,
+                    &[&command[..option.start], &command[option.end..]].concat(),
+                );
+            }
+        }
         _ => return false,
     }
     true
 }
 
+/// Returns the place of `IDMP` or `IDMPAUTO` with its arguments in an `XADD`, and the entry's id.
+fn idempotence<'a>(command: &[&'a [u8]]) -> Option<(std::ops::Range<usize>, &'a [u8])> {
+    let (mut place, mut option) = (2, None);
+    loop {
+        let word = *command.get(place)?;
+        let is_any = |names: &[&str]| names.iter().any(|name| is(word, name));
+        place += if is_any(&["IDMP", "IDMPAUTO"]) {
+            let length = if is(word, "IDMP") { 3 } else { 2 };
+            option = Some(place..place + length);
+            length
+        } else if is_any(&["MAXLEN", "MINID", "LIMIT"]) {
+            let has_sign = command
+                .get(place + 1)
+                .is_some_and(|it| matches!(*it, b"=" | b"~"));
+            2 + usize::from(has_sign)
+        } else if is_any(&["NOMKSTREAM", "KEEPREF", "DELREF", "ACKED"]) {
+            1
+        } else {
+            // Any word may follow the id as a field.
+            return Some((option?, word));
+        };
+    }
+}
+
 /// Returns the TTL that a command sets, if that counts from the time at which it runs.
-fn relative_ttl_ms(command: &[&[u8]]) -> Option<i64> {
+pub(crate) fn relative_ttl_ms(command: &[&[u8]]) -> Option<i64> {
     let [name, _, first, options @ ..] = command else {
         return None;
     };
@@ -194,6 +235,15 @@ mod tests {
         let expected = "EXPIRE a 2; PEXPIREAT a 2100; set b EX px 7; PEXPIREAT b 207; \
                         RESTORE c 0 x; SET d v PXAT 5; HSETEX h FIELDS 1 FXX v";
         assert_eq!(output.unwrap(), stream(expected));
+    }
+
+    #[test]
+    fn the_master_has_decided_which_entries_are_duplicates() {
+        let input = "XADD s IDMPAUTO p 1-0 f v; XADD s MAXLEN = 5 idmp p i ACKED 2-0 f v; \
+                     XADD s IDMPAUTO p * f v; XADD s IDMP p i MAXLEN ~ 5 * f v; \
+                     XADD s 3-0 IDMPAUTO v f v";
+        let expected = "XADD s 1-0 f v; XADD s MAXLEN = 5 ACKED 2-0 f v; XADD s 3-0 IDMPAUTO v f v";
+        assert_eq!(replayed(&stream(input), &[]).unwrap(), stream(expected));
     }
 
     proptest! {

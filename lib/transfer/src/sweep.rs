@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codis_core::copy::SWEPT_KEY;
 use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
@@ -87,6 +88,11 @@ pub async fn sweep_pinned(
     name.take(&mut link).await?;
     // A server that is loading refuses this. Its `INFO` would lack the databases that come later.
     link.call(&["DBSIZE"]).await?;
+    if act == Act::Delete {
+        // A paused proxy would report the deletions to its subscribers. And a backup has no other
+        // sign that an empty slot has left.
+        markers::publish(&mut link, "lost", swept).await?;
+    }
     let mut found = BTreeMap::new();
     for (db, _) in databases(&mut link).await? {
         if !slots.has_database(db) {
@@ -102,8 +108,6 @@ pub async fn sweep_pinned(
             }
             let keys = page.keys;
             if act == Act::Delete && found.is_empty() && !keys.is_empty() {
-                // A paused proxy would report the deletions to its subscribers.
-                markers::publish(&mut link, "lost", swept).await?;
                 // Without the recall no data is lost, so a refusal must not keep the old keys.
                 match blocked::recall(&mut link).await {
                     Ok(()) | Err(Error::Refused { .. }) => {}
@@ -115,7 +119,11 @@ pub async fn sweep_pinned(
             }
             if act == Act::Delete && !keys.is_empty() {
                 name.check()?;
-                delete(&mut link, command(&[b"UNLINK"], &keys)).await?;
+                delete(
+                    &mut link,
+                    command(&[b"UNLINK", SWEPT_KEY.as_bytes()], &keys),
+                )
+                .await?;
             }
             cursor = page.cursor;
             if cursor == "0" {

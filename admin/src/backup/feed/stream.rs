@@ -89,7 +89,7 @@ impl Reader {
         current: Option<&Attached>,
         lost: Option<&(String, Instant)>,
     ) -> anyhow::Result<Option<Attached>> {
-        if self.shared.spool.is_full() {
+        if self.lacks_room() {
             self.tape().active_at = Some(Instant::now().into());
             bail!("the spool has reached --spool-max");
         }
@@ -154,7 +154,7 @@ impl Reader {
         loop {
             let appended = stream.take_bytes(|bytes| self.append(bytes));
             appended.with_context(|| format!("write to {}", self.shared.spool.path().display()))?;
-            if self.shared.spool.is_full() {
+            if self.lacks_room() {
                 return Ok(None);
             } else if Instant::now() >= until {
                 break;

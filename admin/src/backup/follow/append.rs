@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use codis_backup::newer::begins_to_outlast_cuts;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -10,10 +11,9 @@ use super::super::chain::Chain;
 use super::super::product::Taken;
 use super::super::report;
 use super::super::writer::{Segment, Writer};
-use super::{Current, RETRY};
+use super::{Current, RETRY, TICK};
 
 const SEGMENT_EVERY: Duration = Duration::from_secs(4);
-const TICK: Duration = Duration::from_millis(250);
 /// How long a segment waits for the records.
 const RECORDS_MAX: Duration = Duration::from_secs(2);
 /// How long a stop waits for the last cut.
@@ -32,6 +32,7 @@ impl Current<'_> {
         while !stop.is_cancelled() {
             // The last segment reaches to the start of the next backup.
             let is_last = self.is_replaced.get();
+            self.queue_uploads(chain);
             if self.is_broken() {
                 chain.feeds.clear();
             } else if is_last || began.elapsed() >= SEGMENT_EVERY || chain.has_lost_stream() {
@@ -50,7 +51,7 @@ impl Current<'_> {
 
     /// Appends segments until the backup has a cut that is later than this call.
     pub(super) async fn save_all(&self, chain: &mut Chain<'_>) -> anyhow::Result<()> {
-        let (began, mut goal) = (Instant::now(), None);
+        let (mut began, mut goal) = (Instant::now(), None);
         loop {
             ensure!(!self.is_broken(), "the next backup was not complete");
             if goal.is_none()
@@ -60,6 +61,15 @@ impl Current<'_> {
             }
             sleep(3 * TICK).await;
             self.append(chain).await?;
+            if chain
+                .feeds
+                .values()
+                .any(|feed| feed.new_snapshot().is_some())
+            {
+                // The caller limits this wait. An earlier cut lacks that group.
+                (began, goal) = (Instant::now(), None);
+                continue;
+            }
             let last = &self.writer.borrow().last;
             if goal.is_some_and(|it| last.end() >= it) {
                 ensure!(
@@ -135,15 +145,24 @@ impl Current<'_> {
             self.revision.set(revision);
         }
         let pieces;
+        self.queue_uploads(chain);
         let (ended, mut index) = (chain.ended(), writer.last.next());
         (pieces, index.tails) = chain.seal()?;
         index.add_cuts(
             product.cuts.borrow_mut().make_contiguous(),
             &chain.stalled(),
         );
+        index.note_lag(
+            product.cuts.borrow().back(),
+            product.cut_at.get().elapsed().as_millis() as i64,
+        );
+        index.unread = chain.unread();
         chain.remove(&ended);
         chain.start_feeds()?;
-        if pieces.is_empty() && index.cuts.is_empty() && records.is_none() {
+        let is_same = index.unread == writer.last.unread
+            && index.tails.len() == writer.last.tails.len()
+            && !begins_to_outlast_cuts(&writer.last, &index);
+        if pieces.is_empty() && index.cuts.is_empty() && records.is_none() && is_same {
             return Ok(None);
         }
         Ok(Some(

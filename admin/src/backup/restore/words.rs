@@ -38,6 +38,8 @@ pub struct Outcome {
     older: Vec<Older>,
     /// The slots that no backup has.
     absent_slots: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub newer: Option<super::newer::Summary>,
 }
 
 /// Slots that are older than the time that was asked for.
@@ -111,6 +113,7 @@ impl Outcome {
         );
         lines.extend(evictions::describe(self.evictions, self.evicted));
         lines.extend_from_slice(&self.doubts);
+        lines.extend(self.newer.iter().flat_map(super::newer::Summary::lines));
         for Older {
             slots,
             time_ms,

@@ -103,11 +103,10 @@ async fn random_histories_with_deadlines_equal_the_live_server() {
     }
     for version in ["redis-8", "valkey-9", "redis-7.0", "redis-6.2"] {
         println!("{version}");
-        restored_later(
-            version,
-            &Vec::from_iter(commands.iter().map(String::as_str)),
-        )
-        .await;
+        // A restore of Valkey reports that command, and exits with 1. It has its own test.
+        let is_exact = |it: &&str| version != "valkey-9" || !it.starts_with("SORT");
+        let commands = commands.iter().map(String::as_str).filter(is_exact);
+        restored_later(version, &Vec::from_iter(commands)).await;
     }
 }
 
@@ -211,4 +210,32 @@ async fn a_target_with_an_unknown_owner_must_be_adopted() {
     assert!(refusal(&target.run(board, "create")).contains("add --adopt"));
     target.json(board, "create --adopt");
     target.json(board, "create");
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn equal_entries_after_the_window_of_deduplication_are_all_restored() {
+    let server = start("redis-8");
+    let product = product_of(&[&server]).await;
+    let (board, mut target) = (&product.board, Target::folder(&product));
+    let folder = need::peer("redis-8")
+        .parent()
+        .unwrap()
+        .display()
+        .to_string();
+    target.env.push(("PATH".to_owned(), folder));
+    let mut follower = target.spawn(board, "follow");
+    target.until_saved(board).await;
+    say(&server, "XADD s * f v");
+    say(&server, "XCFGSET s IDMP-DURATION 1");
+    until("the entries are no duplicates", async || {
+        say(&server, "XADD s IDMPAUTO p * f v");
+        say(&server, "XADD s MAXLEN ~ 100 IDMP q one * f v");
+        say(&server, "XLEN s").parse::<u32>().unwrap() >= 7
+    })
+    .await;
+    follower.stop();
+    let entries = say(&server, "XRANGE s - +");
+    run(&server, "FLUSHALL");
+    stdout(&target.run(board, "restore --confirm"));
+    assert_eq!(say(&server, "XRANGE s - +"), entries);
 }

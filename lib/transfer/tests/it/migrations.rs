@@ -204,3 +204,17 @@ async fn a_sweep_recalls_a_read_that_a_proxy_left_instead_of_failing_it() {
     assert_eq!(proxy.read(), Value::Array(None));
     assert_eq!(keys(&server, 0), "");
 }
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_sweep_publishes_even_a_slot_without_keys() {
+    let server = Server::start(&[]);
+    let mut subscriber = server.client();
+    subscriber.run(&["SUBSCRIBE", "codis-transfer:slots"]);
+    let (addr, login) = (server.addr(), Login::default());
+    let (name, slots) = (Names::new("test", "1").hold(), [slot("a")].into());
+    sweep((&addr, &login), &name, &slots, Act::Delete)
+        .await
+        .unwrap();
+    let expected = format!("message codis-transfer:slots lost {}", slot("a"));
+    assert_eq!(subscriber.read().text(), expected);
+}
