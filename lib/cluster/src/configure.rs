@@ -13,7 +13,7 @@ use codis_runtime::http::ClientError;
 
 use super::Cluster;
 use crate::control::Control;
-use crate::layout::{Group, Layout};
+use crate::layout::{Group, Layout, Role};
 
 /// How long the parts may take to agree after everything was said. A replica that the sentinels
 /// have to point at its master takes the longest.
@@ -26,23 +26,48 @@ const PINNED: &str = "1-15";
 /// How long a sync action may take.
 const SYNC_MAX: Duration = Duration::from_secs(30);
 
-/// Brings the dashboard's records to the layout.
-pub async fn run(cluster: &Cluster, progress: &Progress) -> anyhow::Result<()> {
-    let (control, layout) = (cluster.control(), cluster.layout());
-    let stats = read(control).await.context("read the dashboard")?;
-    progress.step("creating groups");
-    for group in &layout.groups {
-        create_group(control, &stats, group).await?;
+/// Brings the dashboard's records to the layout, and starts the proxies.
+pub async fn run(cluster: &mut Cluster, progress: &Progress) -> anyhow::Result<()> {
+    let stats = read(cluster.control()).await;
+    let stats = stats.context("read the dashboard")?;
+    if stats.proxy.models.is_empty() {
+        // A pin fails unless all proxies hold their clients within 2 s, even on a busy machine.
+        fill(cluster, &stats, progress).await?;
+        start_proxies(cluster, progress).await?;
+    } else {
+        // Changes wait for the proxies on record.
+        start_proxies(cluster, progress).await?;
+        fill(cluster, &stats, progress).await?;
     }
-    progress.step("starting replication");
-    follow_masters(control, &stats, layout).await?;
+    progress.step("registering sentinels");
+    register_sentinels(cluster, &stats).await
+}
+
+async fn start_proxies(cluster: &mut Cluster, progress: &Progress) -> anyhow::Result<()> {
+    let mut members = cluster.layout().members.clone();
+    members.retain(|member| member.role == Role::Proxy);
+    cluster.start_all(&members, progress)?;
+    cluster.wait_ready(&members, progress).await?;
     progress.step("bringing proxies online");
-    for proxy in layout.proxies() {
+    let control = cluster.control();
+    for proxy in cluster.layout().proxies() {
         let done = resend(control, async || control.online_proxy(&proxy.admin).await).await;
         done.with_context(|| format!("bring {} online", proxy.name()))?;
     }
+    Ok(())
+}
+
+/// Adds the groups, the slots and the pins.
+async fn fill(cluster: &Cluster, stats: &Stats, progress: &Progress) -> anyhow::Result<()> {
+    let (control, layout) = (cluster.control(), cluster.layout());
+    progress.step("creating groups");
+    for group in &layout.groups {
+        create_group(control, stats, group).await?;
+    }
+    progress.step("starting replication");
+    follow_masters(control, stats, layout).await?;
     progress.step("assigning slots");
-    assign_slots(control, &stats, layout).await?;
+    assign_slots(control, stats, layout).await?;
     let is_new = stats.slots.iter().all(|slot| slot.group_id == 0);
     if is_new && cluster.planner().settings().pins_databases {
         progress.step("pinning databases");
@@ -50,13 +75,15 @@ pub async fn run(cluster: &Cluster, progress: &Progress) -> anyhow::Result<()> {
         let done = ensure(control, is_stored, async || control.pin(PINNED).await).await;
         done.context("pin databases")?;
     }
-    progress.step("registering sentinels");
-    register_sentinels(cluster, &stats).await
+    Ok(())
 }
 
 /// As [`run`], for sentinels with new state directories. Such a sentinel does not vote for one
 /// election timeout, 10 s, which is shortened until all of them vote.
-pub async fn run_with_new_sentinels(cluster: &Cluster, progress: &Progress) -> anyhow::Result<()> {
+pub async fn run_with_new_sentinels(
+    cluster: &mut Cluster,
+    progress: &Progress,
+) -> anyhow::Result<()> {
     let set_timeout = async |sentinel: &Addr, millis: &str| {
         let words = ["SENTINEL", "DEBUG", "ELECTION-TIMEOUT", millis];
         let deadline = Instant::now() + CHANGE_MAX;

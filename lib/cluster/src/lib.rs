@@ -148,9 +148,9 @@ impl Cluster {
             cluster.wait_ready(&wave, progress).await?;
         }
         if is_isolated {
-            configure::run_with_new_sentinels(&cluster, progress).await?;
+            configure::run_with_new_sentinels(&mut cluster, progress).await?;
         } else {
-            configure::run(&cluster, progress).await?;
+            configure::run(&mut cluster, progress).await?;
         }
         progress.step("waiting until all processes agree on the masters");
         cluster.agree(configure::AGREE_MAX).await?;
@@ -363,9 +363,10 @@ impl Cluster {
     }
 
     /// On isolated hosts the sentinels start first, since the servers wait for them, and so does
-    /// one dashboard, so that every run has the same leader.
+    /// one dashboard, so that every run has the same leader. [`configure`] starts the proxies.
     fn start_order(&self) -> Vec<Vec<Member>> {
-        let members = self.layout.members.clone();
+        let mut members = self.layout.members.clone();
+        members.retain(|member| member.role != Role::Proxy);
         if self.hosts.is_none() {
             return vec![members];
         }
