@@ -144,6 +144,9 @@ impl Trial {
         until_members(&self.product.board, 1).await;
         let promote = format!("group promote 1 {replica}");
         self.run(Needs::Routes, &promote, servers).await;
+        let acts = admin_with(&self.product.board.addr, &["audit"]).stdout;
+        let acts = String::from_utf8_lossy(&acts);
+        assert!(acts.contains(&promote), "{acts}");
     }
 
     async fn records(self) {

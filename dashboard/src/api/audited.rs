@@ -9,6 +9,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use codis_core::audit::USER_HEADER;
 use codis_core::server_settings;
+use codis_runtime::http::change::Outcome;
 use codis_runtime::http::{Cause, percent_decoded};
 
 use super::{App, outcome};
@@ -39,22 +40,26 @@ pub async fn audited(State(app): State<App>, request: Request, next: Next) -> Re
     let call = app.audit().begin(audit.clone());
     let mut response = next.run(Request::from_parts(parts, body)).await;
     let traces = call.traces();
+    let kind = response.extensions().get::<Kind>().copied();
+    let failed = kind.unwrap_or_default().outcome(traces);
     match response.status() {
         StatusCode::OK => call.end(None),
         // The route exists only for another method, so no handler ran.
         StatusCode::METHOD_NOT_ALLOWED => call.forget(),
         status => {
-            let cause = response.extensions().get::<Cause>();
-            call.end(Some(cause.map_or_else(
+            let cause = response.extensions().get::<Cause>().map_or_else(
                 || format!("status {}", status.as_u16()),
                 |Cause(cause)| cause.clone(),
-            )));
+            );
+            match failed.0 {
+                Outcome::Refused => call.end(Some(cause)),
+                _ => call.fail(cause),
+            }
         }
     }
-    let kind = response.extensions().get::<Kind>().copied();
     let (outcome, code) = match response.status() {
         StatusCode::OK => outcome::of_success(&app, &audit.what, traces).await,
-        _ => kind.unwrap_or_default().outcome(traces),
+        _ => failed,
     };
     outcome.write(code, response.headers_mut());
     response

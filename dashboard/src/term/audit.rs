@@ -260,6 +260,13 @@ impl Call {
         });
     }
 
+    /// Records the end of a request that has failed, but may have had an effect. The sentinels, for
+    /// example, store a promotion under their own name.
+    pub(crate) fn fail(mut self, cause: String) {
+        self.taken();
+        self.write(Outcome::Failed(cause));
+    }
+
     /// Discards the request without an entry, because it matched no route.
     pub fn forget(mut self) {
         self.ended = true;

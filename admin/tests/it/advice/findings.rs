@@ -99,16 +99,8 @@ async fn a_promotion_raises_no_alarm_and_shows_in_all_lists() {
     assert!(admin(&product, "proxy list").contains(product.data()));
     assert_eq!(admin(&product, "sentinel list").matches(" up ").count(), 3);
     assert!(admin(&product, "failovers 1").contains(&format!("{new} is the master")));
-    // If a busy proxy confirmed only the resync, the promotion is listed only as a step.
-    let is_late = admin(&product, "audit --who 张伟").contains("resync");
-    let audit = admin(
-        &product,
-        ["audit --who 张伟", "audit --who 张伟 --steps"][usize::from(is_late)],
-    );
-    assert!(
-        is_late || audit.lines().count() == 2,
-        "one row per action: {audit}"
-    );
+    let audit = admin(&product, "audit --who 张伟");
+    assert_eq!(audit.lines().count(), 2, "one row per action: {audit}");
     assert!(audit.contains(&format!("group promote 1 {new}")), "{audit}");
     let slow = admin(&product, "slowlog --limit 200");
     assert!(slow.contains("SET \\u{1b}[2J v"), "{slow}");
