@@ -225,7 +225,8 @@ async fn bring_back(
     .await;
     let changed = if scenario.is_freeze() {
         tokio::time::sleep(SETTLE).await;
-        Some(records::changed(&before, &records::read(cluster.state())?))
+        let after = records::read(cluster.state())?;
+        Some(records::changed_by_others(&before, &after))
     } else {
         None
     };

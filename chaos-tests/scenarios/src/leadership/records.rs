@@ -6,6 +6,8 @@ use std::io;
 use std::path::Path;
 
 use anyhow::Context as _;
+use codis_core::json;
+use codis_core::records::LeaderRecord;
 
 /// Every record, by its path.
 pub type Records = BTreeMap<String, Vec<u8>>;
@@ -48,7 +50,7 @@ pub fn have_outdated_keys(state: &Path) -> bool {
 }
 
 /// Returns the paths of the records that were created, deleted or changed.
-pub fn changed(before: &Records, after: &Records) -> Vec<String> {
+fn changed(before: &Records, after: &Records) -> Vec<String> {
     let paths = before.keys().chain(after.keys());
     let mut changed: Vec<_> = paths
         .filter(|path| before.get(*path) != after.get(*path))
@@ -59,18 +61,52 @@ pub fn changed(before: &Records, after: &Records) -> Vec<String> {
     changed
 }
 
+/// Like [`changed`], without the audit log of the dashboard that leads. That one also records
+/// calls that change nothing, such as those that waited at a frozen predecessor.
+pub fn changed_by_others(before: &Records, after: &Records) -> Vec<String> {
+    let leader = after.iter().find(|(path, _)| path.ends_with("ha/leader"));
+    let leader = leader.and_then(|(_, text)| json::decode::<LeaderRecord>(text).ok());
+    let is_sheet = |path: &str| path.contains("/ha/audit/");
+    // A sheet's name ends with the beginning of its writer's token.
+    let is_own = |path: &str| {
+        let owner = path.rsplit_once('-').filter(|_| is_sheet(path));
+        (owner.zip(leader.as_ref())).is_some_and(|((_, owner), it)| it.token.starts_with(owner))
+    };
+    let mut changed = changed(before, after);
+    // The first sheet of a leader replaces the last one of its predecessor.
+    let has_new = (changed.iter()).any(|path| is_own(path) && !before.contains_key(path));
+    let is_replaced = |path: &str| has_new && is_sheet(path) && !after.contains_key(path);
+    changed.retain(|path| !is_own(path) && !is_replaced(path));
+    changed
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn of(pairs: &[(&str, &str)]) -> Records {
+        let pairs = pairs.iter();
+        pairs
+            .map(|(path, text)| ((*path).to_owned(), text.as_bytes().to_vec()))
+            .collect()
+    }
+
+    #[test]
+    fn only_the_audit_log_of_the_leader_is_left_out() {
+        let leader =
+            r#"{"term":2,"token":"bb11","admin_addr":"","since":"","pid":1,"start_time":""}"#;
+        let (leader, old) = (("p/ha/leader", leader), ("p/ha/audit/1-aa", "1"));
+        let before = of(&[leader, old]);
+        let changed = |after: &[(&str, &str)]| changed_by_others(&before, &of(after));
+        assert!(changed(&[leader, ("p/ha/audit/2-bb", "")]).is_empty());
+        assert_eq!(changed(&[leader]), [old.0]);
+        for path in ["p/ha/audit/2-aa", "p/group/group-bb"] {
+            assert_eq!(changed(&[leader, old, (path, "")]), [path]);
+        }
+    }
+
     #[test]
     fn every_kind_of_change_is_seen_once() {
-        let of = |pairs: &[(&str, &str)]| -> Records {
-            let pairs = pairs.iter();
-            pairs
-                .map(|(path, text)| ((*path).to_owned(), text.as_bytes().to_vec()))
-                .collect()
-        };
         let before = of(&[("a", "1"), ("b", "1"), ("c", "1")]);
         let after = of(&[("a", "1"), ("b", "2"), ("d", "1")]);
         assert_eq!(changed(&before, &after), ["b", "c", "d"]);
