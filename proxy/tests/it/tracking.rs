@@ -9,7 +9,10 @@ use codis_core::slot::SlotId;
 use codis_core::units::ByteSize;
 use codis_proxy::settings::Settings;
 
-use super::harness::{Client, Fixture, Server, Text, key_on, patient, slot, spread, wait_for};
+use super::harness::{
+    Client, Fixture, Server, Text, elected, key_on, patient, slot, spread, wait_for,
+};
+use super::migrating::{Migration, tagged};
 
 const FLUSH: &str = "invalidate (nil)";
 
@@ -263,7 +266,42 @@ fn a_key_that_cannot_be_tracked_is_invalidated_after_each_read() {
         send(&mut client, "EXISTS A");
         expect_after_flushes(&mut client, "0");
         expect(&mut client, "invalidate A");
+        // The client may have stored the value after that message.
+        expect_after_flushes(&mut client, "invalidate A");
     }
+}
+
+#[codis_bed::test]
+fn a_key_that_was_read_during_its_migration_is_named_again_after_it() {
+    let m = Migration::semi_async();
+    let mut client = tracking(m.client(), "ON");
+    assert_eq!(run(&mut client, "EXISTS {t}key"), "0");
+    expect(&mut client, "invalidate {t}key");
+    expect(&mut client, "invalidate {t}key");
+    m.fixture
+        .fill(&[slot(tagged(), 2, &m.new.addr, 0)])
+        .unwrap();
+    expect_after_flushes(&mut client, "invalidate {t}key");
+}
+
+#[codis_bed::test]
+fn the_recipient_of_invalidations_outlives_a_frozen_master() {
+    let (master, next) = (Server::start(&[]), Server::start(&[]));
+    let fixture = Fixture::online(patient(), &[&master]);
+    let (mut recipient, mut other, mut client) =
+        (fixture.client(), fixture.client(), fixture.client());
+    let id = run(&mut recipient, "CLIENT ID");
+    run(&mut recipient, "SUBSCRIBE __redis__:invalidate");
+    run(&mut other, "SUBSCRIBE news");
+    run(&mut client, &format!("CLIENT TRACKING ON REDIRECT {id}"));
+    run(&mut client, "GET old");
+    master.signal(Signal::STOP);
+    fixture.proxy().control.adopt(elected(1, 1, &next.addr()));
+    assert!(other.try_read().is_none());
+    assert_eq!(recipient.read().text(), "message __redis__:invalidate old");
+    run(&mut client, "GET new");
+    next.run(&["SET", "new", "1"]);
+    while recipient.read().text() != "message __redis__:invalidate new" {}
 }
 
 #[codis_bed::test]

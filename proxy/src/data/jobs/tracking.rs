@@ -8,6 +8,7 @@ mod backlog;
 mod caches;
 mod feed;
 mod redirect;
+mod untracked;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
@@ -20,6 +21,7 @@ pub(crate) use self::backlog::QUEUED;
 use self::caches::Caches;
 use self::feed::Feed;
 pub(crate) use self::redirect::Redirect;
+use self::untracked::Untracked;
 use super::Task;
 pub(crate) use crate::data::backend::notices::NAME_BYTES_MAX;
 use crate::data::backend::notices::{Armed, Listener};
@@ -41,7 +43,8 @@ pub(crate) struct Cache {
     session: Rc<Session>,
     /// The keys that the client may have cached; `None` until their master has confirmed.
     entries: RefCell<HashMap<Entry, Option<Armed>>>,
-    /// The estimated memory of `entries`.
+    untracked: RefCell<Untracked>,
+    /// The estimated memory of `entries` and `untracked`.
     bytes: Cell<usize>,
     /// The number of masters whose confirmation the next request waits for.
     arming: Cell<usize>,
@@ -64,6 +67,7 @@ impl Cache {
             caches: Caches::of_worker(task.backends()),
             session: task.session.clone(),
             entries: RefCell::default(),
+            untracked: RefCell::default(),
             bytes: Cell::new(0),
             arming: Cell::new(0),
             feed: RefCell::default(),
@@ -120,7 +124,11 @@ impl Cache {
                         new.entry(master).or_default().push(key);
                     }
                 }
-                (None | Some(_), _) => backlog.defer(key, place),
+                (None | Some(_), _) => {
+                    let may_change = feed.is_some() || key.len() <= NAME_BYTES_MAX;
+                    self.with_untracked(|it| it.insert(may_change.then_some(db), key.clone()));
+                    backlog.defer(key, place);
+                }
             }
         }
         drop((feed, backlog));
@@ -143,7 +151,7 @@ impl Cache {
 
     /// Handles the flush of a database. Like Redis, it names no keys.
     pub fn flush_tracked(&self) {
-        if self.bytes.get() > 0 {
+        if self.has_entries() {
             self.clear();
             self.flush();
         }
@@ -169,6 +177,27 @@ impl Cache {
         self.push(None);
         let head = self.session.places().start;
         self.backlog.borrow_mut().defer_reads(head);
+    }
+
+    /// Names the keys again that were read without being tracked. Call it periodically.
+    fn repeat_untracked(&self) {
+        let feed = self.feed.borrow().clone();
+        let is_open = |master| feed.as_ref().is_none_or(|it| it.is_open(master));
+        let is_trackable = |db, key: &[u8]| self.master(db, key).is_some_and(is_open);
+        self.invalidate(self.with_untracked(|it| it.tick(is_trackable)));
+    }
+
+    /// Changes the untracked keys, and accounts for their memory.
+    fn with_untracked<T>(&self, change: impl FnOnce(&mut Untracked) -> T) -> T {
+        let mut untracked = self.untracked.borrow_mut();
+        let others = self.bytes.get() - untracked.bytes();
+        let result = change(&mut untracked);
+        self.set_bytes(others + untracked.bytes());
+        result
+    }
+
+    fn has_entries(&self) -> bool {
+        !self.entries.borrow().is_empty()
     }
 
     /// Returns the master that notices every change of a key. There is none while its slot is
@@ -201,6 +230,9 @@ impl Cache {
                 }
                 Err(reason) => {
                     cache.caches.warn(&reason);
+                    for key in &keys {
+                        cache.with_untracked(|it| it.insert(None, key.clone()));
+                    }
                     cache.forget(keys.into_iter().map(|key| (master, key)));
                 }
             }
@@ -215,6 +247,7 @@ impl Cache {
         let evicted: Vec<Entry> = entries.keys().take(count).cloned().collect();
         drop(entries);
         self.forget(evicted);
+        self.invalidate(self.with_untracked(|it| it.take(EVICTED_PART)));
     }
 
     /// Ends the tracking of keys, and invalidates them.
@@ -282,7 +315,7 @@ impl Cache {
 
     fn clear(&self) {
         self.entries.take();
-        self.set_bytes(0);
+        self.set_bytes(self.untracked.borrow().bytes());
     }
 
     fn set_bytes(&self, bytes: usize) {
@@ -296,7 +329,10 @@ impl Cache {
 impl Drop for Cache {
     fn drop(&mut self) {
         // The recipient of a redirection may not notice that the tracking connection has ended.
-        if self.session.is_closed() && (self.bytes.get() > 0 || self.feed.get_mut().is_some()) {
+        let has_keys = self.bytes.get() > 0 || self.feed.get_mut().is_some();
+        let untracked = self.with_untracked(|it| it.take(1));
+        if self.session.is_closed() && has_keys {
+            self.push_keys(untracked);
             self.push_keys(self.entries.take().into_keys().map(|it| it.1).collect());
             self.push(None);
         }
@@ -314,7 +350,7 @@ impl Listener for Notices {
         match (self.cache.upgrade(), key) {
             (Some(cache), Some(key)) => cache.forget([(self.master, Bytes::copy_from_slice(key))]),
             // Each read has a listener of its own, and the first one flushes for all.
-            (Some(cache), None) if cache.bytes.get() > 0 => cache.flush(),
+            (Some(cache), None) if cache.has_entries() => cache.flush(),
             _ => {}
         }
     }

@@ -13,7 +13,7 @@ use super::Session;
 use crate::data::shared::inquiries::{Signal, SignalEffect};
 
 /// The channel on which a RESP2 client receives invalidations.
-const INVALIDATIONS: &str = "__redis__:invalidate";
+pub(super) const INVALIDATIONS: &str = "__redis__:invalidate";
 
 /// Whether a session is in a blocking command.
 #[derive(Debug, Default)]

@@ -11,6 +11,7 @@ use codis_core::command::Channels;
 use tokio::sync::{mpsc, oneshot};
 
 use super::local::Local;
+use super::signals::INVALIDATIONS;
 use super::{Listening, Session};
 use crate::data::reply::{self, Failure};
 use crate::data::shared::pubsub::message::Message;
@@ -44,6 +45,15 @@ struct Subscriber {
     topics: BTreeSet<Topic>,
     tally: Rc<Tally>,
     _listening: Listening,
+}
+
+impl Subscriber {
+    /// Returns true if all its messages come from the proxy, so that it misses none when a master
+    /// fails. It must stay then: some libraries never redirect to a new subscriber.
+    fn only_gets_invalidations(&self) -> bool {
+        let is_own = |it: &Topic| it.0 == Channels::Plain && it.1 == INVALIDATIONS;
+        !self.topics.is_empty() && self.topics.iter().all(is_own)
+    }
 }
 
 /// The name and the count of each confirmation.
@@ -121,9 +131,11 @@ async fn receive(local: Rc<Local>, mut inbox: mpsc::Receiver<Delivery>) {
             Delivery::Done(done, confirmation) => drop(done.send(confirmation)),
             Delivery::Gap(number) => {
                 subscriptions.gaps.set(number);
-                subscriptions.close(|it| !it.tally.is_empty());
+                subscriptions.close(|it| !it.tally.is_empty() && !it.only_gets_invalidations());
             }
-            Delivery::Revoked(id) => subscriptions.close(|it| it.session.id == id),
+            Delivery::Revoked(id) => {
+                subscriptions.close(|it| it.session.id == id && !it.only_gets_invalidations());
+            }
         }
     }
 }

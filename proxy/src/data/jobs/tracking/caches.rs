@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use codis_core::guard::gaps::{CACHE_GRACE, Outage};
@@ -15,6 +16,9 @@ use super::feed::Feed;
 use crate::data::backend::pool::Backends;
 use crate::data::stats::log_limit::LogLimit;
 use crate::route::{BackendId, Route, Table};
+
+/// How long a client has to store a value before its untracked key is named again.
+const REPEAT_PERIOD: Duration = Duration::from_millis(250);
 
 thread_local! {
     static CACHES: RefCell<Weak<Caches>> = const { RefCell::new(Weak::new()) };
@@ -30,7 +34,7 @@ pub(super) struct Caches {
     /// The estimated memory of all tracked keys.
     pub bytes: Cell<usize>,
     warnings: LogLimit,
-    _watchers: [Background; 2],
+    _watchers: [Background; 3],
 }
 
 /// Caches by the ids of their sessions.
@@ -56,6 +60,7 @@ impl Caches {
             _watchers: [
                 Background::spawn(watch(caches.clone(), backends.clone(), table)),
                 Background::spawn(watch_leases(caches.clone())),
+                Background::spawn(repeat_untracked(caches.clone())),
             ],
         });
         CACHES.set(Rc::downgrade(&caches));
@@ -166,6 +171,21 @@ async fn watch_leases(caches: Weak<Caches>) {
             }
             outages.insert(key, outage);
         }
+    }
+}
+
+async fn repeat_untracked(caches: Weak<Caches>) {
+    loop {
+        tokio::time::sleep(REPEAT_PERIOD).await;
+        let Some(caches) = caches.upgrade() else {
+            return;
+        };
+        caches.backends.local.tick();
+        caches
+            .members
+            .all()
+            .iter()
+            .for_each(|it| it.repeat_untracked());
     }
 }
 
