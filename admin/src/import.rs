@@ -17,6 +17,7 @@ pub(crate) mod members;
 mod pause;
 mod preflight;
 pub(crate) mod running;
+mod sentinels;
 pub(crate) mod sources;
 mod unfinished;
 
@@ -24,7 +25,7 @@ use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use claim::Claim;
 use codis_runtime::peer::{self, Login};
 use codis_runtime::secret::Secret;
@@ -111,7 +112,7 @@ async fn import(
     // No other import has this name. Each attempt kills the connections of the previous one.
     let began = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let name = format!("import-{}-{}", std::process::id(), began.as_nanos());
-    let found = preflight::run(sources, product, &first).await?;
+    let found = preflight::run(sources, product, &first, is_asked).await?;
     ensure!(
         found.obstacles.is_empty(),
         "the preflight failed, and nothing was changed:\n{}{}",
@@ -159,6 +160,8 @@ pub async fn verify(dashboard: &Dashboard, source: &command::Source) -> anyhow::
 /// Returns the sources, and the login of the product's servers.
 async fn open(source: &command::Source) -> anyhow::Result<(Vec<Source>, Login)> {
     let auth = Secret::of("CODIS_FROM_AUTH").read(source.from_auth.as_deref())?;
+    // An unreadable file must not show only at the cut-over.
+    sentinels::auth()?;
     let product = Login::from_environment(source.auth.as_deref())?;
     let sources = sources::open(&source.from, &auth.unwrap_or_default()).await?;
     Ok((sources, product))
@@ -179,6 +182,7 @@ pub(crate) fn is_permanent(error: &anyhow::Error) -> bool {
     let is_denied = |error: &peer::Error| is_obstacle(&Error::of_peer("", error.clone()));
     error.is::<Incomplete>()
         || error.is::<Obstacle>()
+        || error.is::<sentinels::Armed>()
         || error.is::<Leftovers>()
         || error.is::<sources::Changed>()
         || error.is::<PinsChanged>()
@@ -227,26 +231,43 @@ impl Import<'_> {
         let evictions = Evictions::count(masters, self.product).await?;
         let mut running = self.copy(masters).await?;
         if self.is_asked {
-            let question = format!(
-                "everything is copied, and what clients write is followed. Press Enter to cut \
-                 over: the source then takes no writes for {} s",
-                SWITCH.as_secs()
-            );
             let ended = select_all(running.iter_mut().map(|it| it.ended().boxed()));
             tokio::select! {
-                answer = confirm::ask(&question) => answer.context(Incomplete)?,
+                confirmed = self.confirm() => confirmed?,
                 (failure, ..) = ended => return Err(running::error(failure)),
                 changed = watch(self.dashboard, masters, || {}) => return Err(changed),
             }
-        }
-        // A sentinel may have been down, or not yet configured, during the preflight.
-        for source in self.sources {
-            if let Some(obstacle) = source.watched_by(source.sentinels().await?) {
-                bail!(obstacle);
-            }
+        } else {
+            // A sentinel may have been down, or not yet configured, during the preflight.
+            self.check_sentinels().await?;
         }
         claim.check()?;
         self.cut_over(running, masters, &evictions).await
+    }
+
+    /// Asks until the operator confirms the cut-over while no sentinel can replace a source.
+    async fn confirm(&self) -> anyhow::Result<()> {
+        let question = format!(
+            "everything is copied, and what clients write is followed. Press Enter to cut over: \
+             the source then takes no writes for {} s",
+            SWITCH.as_secs()
+        );
+        loop {
+            confirm::ask(&question).await.context(Incomplete)?;
+            match self.check_sentinels().await {
+                Err(armed) if armed.is::<sentinels::Armed>() => {
+                    note(&format!("codis-admin: nothing is paused yet: {armed}\n"));
+                }
+                checked => return checked,
+            }
+        }
+    }
+
+    async fn check_sentinels(&self) -> anyhow::Result<()> {
+        for source in self.sources {
+            sentinels::check(source, &sentinels::find(source).await?).await?;
+        }
+        Ok(())
     }
 
     async fn check_sources(&self) -> anyhow::Result<()> {

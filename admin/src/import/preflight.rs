@@ -5,11 +5,11 @@ use std::fmt::Write as _;
 
 use anyhow::{bail, ensure};
 use codis_runtime::peer::Login;
-use codis_transfer::{Error, Obstacle, Survey, duplicates};
+use codis_transfer::{Error, Obstacle, Survey, Watcher, duplicates};
 use serde_json::{Value, json};
 
-use super::Masters;
 use super::sources::{self, Source};
+use super::{Masters, sentinels};
 
 /// What the preflight found.
 #[derive(Default)]
@@ -70,28 +70,38 @@ pub async fn check_roles(
     Ok(())
 }
 
-/// Surveys all servers, and marks the sources whose writes cannot be followed.
+/// Surveys all servers, and marks the sources whose writes cannot be followed. If the operator
+/// `is_asked` before the cut-over, a source may keep its failover until then.
 pub async fn run(
     sources: &mut [Source],
     product: &Login,
     masters: &Masters,
+    is_asked: bool,
 ) -> anyhow::Result<Report> {
     let (mut report, mut last_db) = (Report::default(), 0);
     for source in &mut *sources {
         let survey = Survey::of_source(&source.addr, &source.login).await?;
         last_db = last_db.max(survey.keys.keys().last().copied().unwrap_or(0));
-        let sentinels = match source.sentinels().await {
+        let watchers = match sentinels::find(source).await {
             Err(Error::Stopped(obstacle)) => {
                 report.refuse([obstacle]);
                 None
             }
             found => Some(found?),
         };
+        let describe =
+            |all: &Vec<Watcher>| Vec::from_iter(all.iter().map(|it| it.description.clone()));
+        let sentinels = watchers.as_ref().map(describe);
         let mut note = match sentinels.as_deref() {
             None => "; sentinels: unknown".to_owned(),
             Some([]) => "; sentinels: none".to_owned(),
             Some(some) => format!("; sentinels: {}", some.join(", ")),
         };
+        match sentinels::check(source, &watchers.unwrap_or_default()).await {
+            Ok(()) => {}
+            Err(_) if is_asked => note.push_str("; their failover must be off for the cut-over"),
+            Err(armed) => report.obstacles.push(armed.to_string()),
+        }
         if !survey.denied_to_follow.is_empty() {
             source.require_idle().await?;
             note.push_str("; its writes cannot be followed, so it must be idle");
@@ -99,7 +109,6 @@ pub async fn run(
         report.add("source", &source.name, &survey, &note)["sentinels"] = json!(sentinels);
         report.refuse(survey.obstacles());
         report.refuse(survey.state_obstacle());
-        report.refuse(source.watched_by(sentinels.unwrap_or_default()));
     }
     let is_readable = report.obstacles.is_empty();
     survey_targets(&mut report, (sources, last_db), product, masters).await?;

@@ -11,14 +11,14 @@ use codis_core::findings::is_tls_failure;
 use codis_runtime::peer::{Error, Fields, Login, Peer, diagnose};
 use codis_runtime::secret::Secret;
 use codis_runtime::tls::{self, Dialer};
-use codis_transfer::{Obstacle, Route};
+use codis_transfer::Route;
 use redis::Value;
 
 use super::files::{self, Loaded};
 use crate::output::note;
 use url::{Location, locate};
 
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+pub const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// The field of `INFO` that counts writes.
 const CHANGES: &str = "rdb_changes_since_last_save";
 
@@ -149,18 +149,9 @@ impl Source {
         })
     }
 
-    /// Returns the sentinels that watch the server.
-    pub async fn sentinels(&self) -> Result<Vec<String>, codis_transfer::Error> {
-        match self.is_file() {
-            true => Ok(Vec::new()),
-            false => codis_transfer::sentinels(&self.addr, &self.login).await,
-        }
-    }
-
-    /// Returns the obstacle that these sentinels are, if there are any.
-    pub fn watched_by(&self, sentinels: Vec<String>) -> Option<Obstacle> {
-        let server = self.addr.clone();
-        (!sentinels.is_empty()).then_some(Obstacle::Watched { server, sentinels })
+    /// Returns the run id that the server had at the start.
+    pub fn run_id(&self) -> &str {
+        self.identity.split(' ').next().unwrap_or_default()
     }
 
     /// Fails with [`Changed`] if the server is not the one that it was at the start.

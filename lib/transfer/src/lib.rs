@@ -66,7 +66,7 @@ pub use manifest::Manifest;
 pub use migration::{Copying, Migrations, Product, SlotCall, SweepError};
 pub use obstacle::{Obstacle, STOPPED, Unsupported};
 pub use pace::{Limits, Pace};
-pub use preflight::{Memory, Survey, check_migration, needed_memory, sentinels};
+pub use preflight::{Memory, Survey, Watcher, check_migration, needed_memory, sentinels, watchers};
 pub use progress::{Figures, OVERTAKEN, Progress};
 pub use receipt::delete_receipt;
 pub use replacement::{KeyFilter, Replacement};

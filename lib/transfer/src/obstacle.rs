@@ -132,8 +132,9 @@ pub enum Obstacle {
     /// Sentinels would replace a source whose writes are paused.
     #[error(
         "sentinels watch {server}: {}. They would take the pause of the cut-over for a failure \
-         and promote a replica, whose writes never reach this cluster: run `SENTINEL REMOVE` for \
-         this master on each of them, or stop them, and import again",
+         and promote a replica, whose writes never reach this cluster: run `SENTINEL SET NAME \
+         down-after-milliseconds 86400000` on each of them, and try again. If no client asks them, \
+         you can also run `SENTINEL REMOVE` for this master, or stop them",
         .sentinels.join(", ")
     )]
     Watched {

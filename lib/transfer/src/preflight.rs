@@ -18,7 +18,7 @@ use crate::link::{Link, field};
 use crate::obstacle::Obstacle;
 use crate::{replication, sweep};
 pub use migration::check_migration;
-pub use sentinels::sentinels;
+pub use sentinels::{Watcher, sentinels, watchers};
 pub use size::needed_memory;
 
 /// The commands without which no source can be read, and no target written.

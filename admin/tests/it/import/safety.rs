@@ -67,6 +67,38 @@ async fn a_source_that_sentinels_watch_is_refused_until_they_forget_it() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
+async fn a_source_keeps_its_failover_until_the_cut_over_and_its_sentinels_beyond() {
+    let product = two_servers().await;
+    let source = Server::start(&[]);
+    let sentinel = product.bed.sentinel(Path::new("redis-sentinel")).await;
+    let port = source.port.to_string();
+    let monitor = ["SENTINEL", "MONITOR", "old", "127.0.0.1", &port, "1"];
+    sentinel.call(&monitor).await.unwrap();
+    let watchers = || source.run(&["PUBSUB", "NUMSUB", "__sentinel__:hello"]);
+    until("it watches", async || watchers().text().ends_with(" 1")).await;
+    let mut running = attended(&product.board, &source);
+    running.enter();
+    running.prints("its down-after-milliseconds is 30000");
+    running.prints("Press Enter");
+    assert_serves(&source);
+    source.run(&["SET", "late", "v"]);
+    let advice = [
+        "SENTINEL",
+        "SET",
+        "old",
+        "down-after-milliseconds",
+        "86400000",
+    ];
+    sentinel.call(&advice).await.unwrap();
+    running.enter();
+    let (status, rest) = running.finish();
+    assert!(status.success(), "{rest}");
+    assert_eq!(count(&product.masters::<2>(), &["EXISTS", "late"]).await, 1);
+    let asked = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "old"];
+    assert!(format!("{:?}", sentinel.call(&asked).await).contains(&port));
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
 async fn only_a_flag_or_an_answer_to_the_question_cuts_over() {
     let product = two_servers().await;
     let (board, servers) = (&product.board, product.masters::<2>());
