@@ -187,8 +187,8 @@ export const FINDINGS = {
   "Clients write directly to master {addr}: {clients}.": "有客户端直接写入 master {addr}：{clients}。",
   "The proxies miss such keys, and a migration or a failover can lose them.":
     "Proxy 找不到这些 key，迁移或故障转移可能使其丢失。",
-  "Connect them to a proxy as to a single Redis, without Sentinel mode.":
-    "请让它们像连接单个 Redis 一样连接 proxy，不要使用 Sentinel 模式。",
+  "Connect them to a proxy as to a single Redis, without Sentinel mode. To keep that mode, set proxy_sentinel_addr, and use those ports as their sentinels.":
+    "请让它们像连接单个 Redis 一样连接 proxy，不要使用 Sentinel 模式。如需保留该模式，请设置 proxy_sentinel_addr，并把这些端口用作它们的 sentinel。",
   "{count} requests have recently got CROSSSLOT: {clients}.":
     "最近有 {count} 个请求收到 CROSSSLOT：{clients}。",
   "They need their keys on one group, so they have not run.": "这些请求的 key 必须位于同一个 group，因此没有执行。",

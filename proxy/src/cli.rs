@@ -139,7 +139,12 @@ fn config(flags: &Flags) -> anyhow::Result<Config> {
     }
     let flag = flags.session_auth.as_deref();
     let empty = Secret::SESSION.apply(flag, &mut document, "session_auth")?;
+    let port_secret = Secret::of("CODIS_PROXY_SENTINEL_AUTH");
+    let port_empty = port_secret.apply(None, &mut document, "proxy_sentinel_auth")?;
     let config = Config::read(document)?;
+    if let Some(empty) = port_empty.filter(|_| !config.proxy_sentinel.addr.is_empty()) {
+        empty.open_port()?;
+    }
     let is_open = users::file::is_open(&config.settings).context("proxy_acl_file")?;
     match empty {
         Some(empty) if is_open => empty.open_port()?,
@@ -239,11 +244,10 @@ async fn launch(
     takeover: bool,
     shutdown: &Shutdown,
 ) -> anyhow::Result<Proxy> {
-    let settings = &config.settings;
-    options.inherited = Inherited::from_systemd(settings)?;
+    options.inherited = Inherited::from_systemd_with(config)?;
     let mut predecessor = None;
     if takeover && options.inherited.is_none() {
-        match handover::take(settings).await? {
+        match handover::take_with(config).await? {
             Some((inherited, found)) => {
                 options.inherited = Some(inherited);
                 predecessor = Some(found);
@@ -261,6 +265,7 @@ async fn launch(
         }
         if snapshot.online {
             proxy.control.start();
+            proxy.control.inherit_standing();
         }
         if let Some(pid) = predecessor.pid() {
             proxy.control.predecessor.get_or_init(|| pid);

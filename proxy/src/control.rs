@@ -9,6 +9,7 @@
 pub mod admin;
 pub mod cache;
 mod cut;
+pub(crate) mod discovery;
 mod fill;
 pub mod fill_order;
 pub mod fill_queue;
@@ -141,6 +142,7 @@ pub struct Control {
     pub(crate) confirmed: watch::Sender<BTreeSet<u32>>,
     /// The other proxies, and whether this one is drained.
     membership: watch::Sender<Membership>,
+    discovery: discovery::Discovery,
     /// Limits the log lines about proxies that `CLIENT LIST` omits.
     incomplete_lists: LogLimit,
     route_state: Mutex<RouteState>,
@@ -171,6 +173,7 @@ impl Control {
         let control = Arc::new(Self {
             metrics: Metrics::new(shared.clone()),
             leases: leases::LeaseManager::new(&model.proxy_addr, shared.origin),
+            discovery: discovery::Discovery::new(&shared, &model),
             jodis,
             shared,
             model,

@@ -15,10 +15,12 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use codis_core::{model, xauth};
 use codis_runtime::shutdown::Shutdown;
+use codis_runtime::tls::Tls;
 use codis_runtime::{host, http, telemetry};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
+use crate::control::discovery;
 use crate::control::jodis::{self, Registration};
 use crate::control::metrics::SAMPLE_PERIOD;
 use crate::control::{Control, admin, peers, report};
@@ -70,6 +72,8 @@ pub struct Proxy {
     growing: JoinHandle<()>,
     /// Dropping it ends the thread that asks other proxies.
     _inquiries: tokio::sync::oneshot::Sender<()>,
+    /// Dropping it ends the thread of the Sentinel port.
+    sentinel_port: Option<discovery::Port>,
     admin: Admin,
     /// The files of Unix sockets, to be removed at the end.
     files: Vec<SocketFile>,
@@ -136,7 +140,7 @@ impl Proxy {
         mut options: Options,
         shutdown: Shutdown,
     ) -> anyhow::Result<Self> {
-        let settings = Arc::new(config.settings.clone());
+        let settings = &config.settings;
         let workers = options.workers.max(1);
         let workers_max = options.workers_max.max(workers);
         let inherited = options.inherited.take().unwrap_or_default();
@@ -145,45 +149,39 @@ impl Proxy {
         let certificates = settings.client_port_tls()?;
         let mut listen = |purpose| {
             let counts = (workers, workers_max);
-            listen_for_clients(&settings, &mut listeners, purpose, counts)
+            listen_for_clients(&config, &mut listeners, purpose, counts)
         };
         let addr = listen(Purpose::Main)?;
         let mut listen_if_set = |purpose| {
-            let is_set = !address(&settings, purpose).is_empty();
+            let is_set = !address(&config, purpose).is_empty();
             is_set.then(|| listen(purpose)).transpose()
         };
         let pinned_addr = listen_if_set(Purpose::Pinned).context("proxy_pinned_addr")?;
         let tls_addr = listen_if_set(Purpose::Tls).context("proxy_tls_addr")?;
-        let listener = match inherited.admin {
-            Some(held) => tokio::net::TcpListener::from_std(held)?,
-            None => http::bind(&host::to_listen(&settings.admin_addr)).await?,
-        };
+        let sentinel_addr = listen_if_set(Purpose::Sentinel).context("proxy_sentinel_addr")?;
+        let listener = listen_for_admin(settings, inherited.admin).await?;
         let admin_addr = listener
             .local_addr()
             .context("address of the admin listener")?;
-        let model = identity(&settings, &options, (&addr, tls_addr.as_ref()), admin_addr)?;
+        let model = identity(settings, &options, (&addr, tls_addr.as_ref()), admin_addr)?;
         tracing::info!(
             proxy = model.proxy_addr,
             pinned = pinned_addr.as_ref().map(tracing::field::display),
             tls = tls_addr.as_ref().map(tracing::field::display),
+            sentinel = sentinel_addr.as_ref().map(tracing::field::display),
             admin = model.admin_addr,
             workers,
             "starting"
         );
-        let jodis = Registration::prepare(&settings, &model).await?;
-        let mut shared = Shared::new(settings, workers_max);
-        shared.config = config;
-        if let Some((addr, tls)) = tls_addr.as_ref().zip(certificates) {
-            let port = TlsPort::start(addr.port(), tls, workers_max);
-            shared.tls_port = Some(Arc::new(port.context("start the threads for handshakes")?));
-        }
-        let shared = Arc::new(shared);
-        load_users(&shared).await?;
+        let jodis = Registration::prepare(settings, &model).await?;
+        let tls = tls_addr.as_ref().zip(certificates);
+        let shared = share(config, workers_max, tls, sentinel_addr.as_ref()).await?;
         if had_clients {
             wait_with_accepting(shared.clone());
         }
         let control = Control::new(shared.clone(), model, shutdown, options.log, jodis);
         let inquiries = peers::start(control.clone()).context("start the thread for inquiries")?;
+        let sentinel_port = discovery::Port::start(&control, &listeners)?;
         let pool = WorkerPool::start(shared, listeners, workers).await?;
         let pool = Arc::new(Mutex::new(pool));
         let addrs = pinned_addr.iter().chain([&addr]);
@@ -195,6 +193,7 @@ impl Proxy {
             tls_addr,
             admin_addr,
             _inquiries: inquiries,
+            sentinel_port,
             growing: tokio::spawn(workers::grow(pool.clone())),
             pool,
             admin: Admin::new(listener)?,
@@ -236,6 +235,7 @@ impl Proxy {
     /// the workers end.
     pub async fn stop(mut self) {
         // Clients that look for a proxy now must not find this one.
+        self.control.update_standing();
         self.control.jodis.leave().await;
         let shared = self.control.shared.clone();
         let settings = shared.settings.clone();
@@ -250,6 +250,9 @@ impl Proxy {
         let mut pool = self.pool.lock().await;
         // The workers close the last copies once the queues are empty.
         pool.listeners.clear();
+        if let Some(port) = &self.sentinel_port {
+            port.stop_accepting();
+        }
         shared.stopping.store(true, Ordering::Relaxed);
         shared.wake_workers();
         let deadline = Instant::now() + settings.drain_timeout.duration();
@@ -274,18 +277,20 @@ impl Proxy {
 }
 
 /// Returns the address that the settings have for a purpose; empty for none.
-fn address(settings: &Settings, purpose: Purpose) -> &str {
+fn address(config: &Config, purpose: Purpose) -> &str {
+    let settings = &config.settings;
     match purpose {
         Purpose::Main => &settings.proxy_addr,
         Purpose::Pinned => &settings.proxy_pinned_addr,
         Purpose::Tls => &settings.proxy_tls.addr,
-        Purpose::Unused => "",
+        Purpose::Sentinel => &config.proxy_sentinel.addr,
+        Purpose::Unused(_) => "",
     }
 }
 
 /// Opens the sockets for a purpose, unless `listeners` has inherited them. Returns their address.
 fn listen_for_clients(
-    settings: &Settings,
+    config: &Config,
     listeners: &mut Vec<Listener>,
     purpose: Purpose,
     (workers, workers_max): (usize, usize),
@@ -293,6 +298,9 @@ fn listen_for_clients(
     if let Some(inherited) = listeners.iter().find(|it| it.purpose == purpose) {
         return inherited.bound().context("address of the client listener");
     }
+    let settings = &config.settings;
+    // One thread serves the Sentinel port.
+    let is_shared = purpose != Purpose::Sentinel;
     let is_tcp_beside_unix = purpose == Purpose::Tls && settings.proto_type.starts_with("unix");
     let mut opened = socket::bind(Wanted {
         proto: if is_tcp_beside_unix {
@@ -300,15 +308,44 @@ fn listen_for_clients(
         } else {
             &settings.proto_type
         },
-        address: address(settings, purpose),
+        address: address(config, purpose),
         mode: settings.unix_mode(),
-        count: workers,
-        may_grow: workers_max > workers,
+        count: if is_shared { workers } else { 1 },
+        may_grow: is_shared && workers_max > workers,
     })?;
     let bound = opened[0].bound();
     opened.iter_mut().for_each(|it| it.purpose = purpose);
     listeners.append(&mut opened);
     bound.context("address of the client listener")
+}
+
+async fn listen_for_admin(
+    settings: &Settings,
+    inherited: Option<std::net::TcpListener>,
+) -> anyhow::Result<tokio::net::TcpListener> {
+    Ok(match inherited {
+        Some(held) => tokio::net::TcpListener::from_std(held)?,
+        None => http::bind(&host::to_listen(&settings.admin_addr)).await?,
+    })
+}
+
+/// Creates the state of the workers, with the users and the optional ports.
+async fn share(
+    config: Config,
+    workers_max: usize,
+    tls: Option<(&Bound, Arc<Tls>)>,
+    sentinel_addr: Option<&Bound>,
+) -> anyhow::Result<Arc<Shared>> {
+    let mut shared = Shared::new(Arc::new(config.settings.clone()), workers_max);
+    shared.config = config;
+    shared.sentinel_port = sentinel_addr.map(Bound::port);
+    if let Some((addr, tls)) = tls {
+        let port = TlsPort::start(addr.port(), tls, workers_max);
+        shared.tls_port = Some(Arc::new(port.context("start the threads for handshakes")?));
+    }
+    let shared = Arc::new(shared);
+    load_users(&shared).await?;
+    Ok(shared)
 }
 
 /// Loads `proxy_acl_file` if it is set, and follows its changes.

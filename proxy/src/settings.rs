@@ -5,6 +5,7 @@
 
 mod hold;
 mod read;
+mod sentinel_port;
 mod tls;
 mod validate;
 
@@ -15,10 +16,13 @@ use serde::Serialize;
 
 pub use hold::{Failovers, HaHold, HoldNow};
 pub use read::ACKS_TOO_LATE;
+pub use sentinel_port::ProxySentinel;
 pub use tls::ProxyTls;
 
 use hold::HOLD_MAX;
-use validate::{event_flags, node_name, not_empty, octal, one_word, product_name, transport};
+use validate::{
+    event_flags, host_or_address, node_name, not_empty, octal, one_word, product_name, transport,
+};
 
 const ZERO: TimeSpan = TimeSpan::from_nanos(0);
 const NO_BYTES: ByteSize = ByteSize::from_bytes(0);
@@ -254,6 +258,12 @@ codis_runtime::settings! {
         settings: Settings,
         /// Send a server only as much as keeps it busy, and let the waiting clients take turns.
         backend_window: bool = true => boolean(),
+        /// The host, or `host:port`, that the replies to `CLUSTER` name; empty for the address to
+        /// which the client has connected.
+        proxy_cluster_announce: String => text(host_or_address),
+        /// The `proxy_sentinel_*` keys: the port for clients in Sentinel mode.
+        #[serde(flatten)]
+        proxy_sentinel: ProxySentinel,
     }
 }
 

@@ -21,6 +21,7 @@ use codis_runtime::metrics::Metrics;
 use codis_runtime::telemetry::{InvalidLevel, Level};
 
 use super::Control;
+use super::discovery::Question;
 use super::fill_order::FillNumber;
 use super::metrics::FLAG_ALL;
 use super::prometheus::ProxyCollector;
@@ -69,6 +70,7 @@ fn routes(control: Arc<Control>) -> Router {
         .route("/proxy/stats", get(stats))
         .route("/proxy/slots", get(slots))
         .route("/proxy/witness", get(witness))
+        .route("/proxy/announcement", get(announcement))
         .route("/api/proxy/model", get(model))
         .route("/api/proxy/xping/{xauth}", get(xping))
         .route("/api/proxy/stats/{xauth}", get(basic_stats))
@@ -165,6 +167,10 @@ async fn slots(State(control): Api) -> Response {
 
 async fn witness(State(control): Api) -> Response {
     json(&control.testimony())
+}
+
+async fn announcement(State(control): Api, Query(question): Query<Question>) -> Response {
+    json(&control.announce(question).await)
 }
 
 async fn xping(State(control): Api, Path(xauth): Path<String>) -> Answer {

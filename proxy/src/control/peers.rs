@@ -73,6 +73,7 @@ async fn serve(control: Arc<Control>) {
     };
     let client = Client::new(CONNECT_MAX, ANSWER_MAX).with_password(&control.settings().admin_auth);
     tokio::spawn(control.clone().shed_clients(client.clone()));
+    tokio::spawn(control.clone().follow_peers(client.clone()));
     let proxies = Proxies {
         control,
         client,

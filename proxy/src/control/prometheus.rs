@@ -2,6 +2,7 @@
 
 mod failovers;
 mod pubsub;
+mod sentinel_port;
 mod slots;
 mod stalls;
 mod tls;
@@ -46,6 +47,7 @@ impl Collector for ProxyCollector {
         failovers::encode(&self.0, out)?;
         write_acks::encode(&self.0, out)?;
         pubsub::encode(&self.0, out)?;
+        sentinel_port::encode(&self.0, out)?;
         tls::encode(&self.0, out)?;
         tracking::encode(&self.0, out)?;
         users::encode(&self.0, out)?;

@@ -68,6 +68,12 @@ impl Control {
         describe(refusing.map(|it| &it.problem)).map_or(Ok(()), Err)
     }
 
+    /// Returns true if this proxy would be ready with fewer clients.
+    pub(super) fn is_ready_or_full(&self) -> bool {
+        let is_harmless = |it: &Finding| it.refuses.is_empty() || it.problem.reason == judge::FULL;
+        self.findings().iter().all(is_harmless) && self.check_serving().is_ok()
+    }
+
     /// Returns why writes through this proxy fail.
     pub fn problems(&self) -> Vec<Problem> {
         self.findings().into_iter().map(|it| it.problem).collect()
@@ -180,8 +186,8 @@ impl Control {
                 let refusals = &self.shared.refusals;
                 refusals.note("", Refusal::SlotLocked, self.uptime());
             }
-            // The grace period of a lease also runs while no balancer asks.
-            self.findings();
+            // This also lets the grace period of a lease run while no balancer asks.
+            self.update_standing();
             beat::next(TICK).await;
         }
     }

@@ -51,16 +51,21 @@ pub(crate) fn interpret(mut call: Call<'_>) -> (u16, Action) {
         Ok(command) if call.client.has_users => call.permitted(command),
         Ok(command) => call.proceed(command),
         Err(_) if command.is_http() => Action::RejectHttp,
-        Err(refusal) => call.abort(explain(command, &call, &refusal), Outcome::Refused),
+        Err(refusal) => call.abort(explain(&call, command, &call, &refusal), Outcome::Refused),
     };
     (counters, action)
 }
 
 /// Returns the error for a request that `Command::resolve` has refused.
 #[cold]
-fn explain<A: Args + ?Sized>(command: Command, args: &A, refusal: &NotAllowed) -> bytes::Bytes {
+fn explain<A: Args + ?Sized>(
+    call: &Call<'_>,
+    command: Command,
+    args: &A,
+    refusal: &NotAllowed,
+) -> bytes::Bytes {
     if command.name() == "SENTINEL" {
-        return reply::error(reply::NO_SENTINEL);
+        return reply::no_sentinel(call.env.shared().sentinel_port);
     }
     let zero_byte = command.check_words(args).err();
     reply::error(&zero_byte.map_or_else(|| refusal.to_string(), |it| it.to_string()))

@@ -82,6 +82,9 @@ pub const NOT_ONLINE: &[u8] = b"-ERR router is not online\r\n";
 pub(crate) const TLS_EXPECTED: &[u8] = b"-ERR this port requires TLS: enable TLS in the client\r\n";
 /// Sent on accept at a TLS socket of systemd that no setting names.
 pub(crate) const TLS_OFF: &[u8] = b"-ERR this port is not in use: check proxy_tls_addr\r\n";
+/// The same for the socket of the Sentinel port.
+pub(crate) const SENTINEL_OFF: &[u8] =
+    b"-ERR this port is not in use: check proxy_sentinel_addr\r\n";
 /// Sent to a session that did not authenticate.
 pub const NO_AUTH: Bytes = Bytes::from_static(b"-NOAUTH Authentication required\r\n");
 /// HELLO with a version that is not spoken.
@@ -252,10 +255,17 @@ pub(crate) fn not_queued(cause: &[u8]) -> Bytes {
     Bytes::from([start, &cause[1..]].concat())
 }
 
-/// The reply to `SENTINEL`.
-pub(crate) const NO_SENTINEL: &str = "ERR handle request, command 'SENTINEL' is not allowed: \
-    connect to this proxy as to a single Redis, without Sentinel mode. It follows failovers by \
-    itself";
+/// The reply to `SENTINEL`, at a proxy with this Sentinel port.
+pub(crate) fn no_sentinel(port: Option<u16>) -> Bytes {
+    let advice = port.map_or_else(
+        || "For Sentinel mode, set proxy_sentinel_addr".to_owned(),
+        |port| format!("In Sentinel mode, connect to port {port}"),
+    );
+    error(&format!(
+        "ERR handle request, command 'SENTINEL' is not allowed: connect to this proxy as to a \
+         single Redis, without Sentinel mode. It follows failovers by itself. {advice}"
+    ))
+}
 
 /// A request that is not RESP.
 pub fn protocol_error(reason: &str) -> Bytes {

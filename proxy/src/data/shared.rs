@@ -76,6 +76,8 @@ pub struct Shared {
     pub(crate) token: OnceLock<String>,
     /// Runs the handshakes of clients; none without `proxy_tls_addr`.
     pub tls_port: Option<Arc<TlsPort>>,
+    /// The port of `proxy_sentinel_addr`.
+    pub(crate) sentinel_port: Option<u16>,
     pub(crate) cross_slot: CrossSlotLog,
     pub(crate) late_writes: LateWrites,
     /// Open sessions.
@@ -228,6 +230,7 @@ impl Shared {
             handed_over: AtomicBool::new(false),
             token: OnceLock::new(),
             tls_port: None,
+            sentinel_port: None,
             cross_slot: CrossSlotLog::default(),
             late_writes: LateWrites::default(),
             alive: AtomicUsize::new(0),

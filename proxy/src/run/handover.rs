@@ -31,13 +31,13 @@ use super::{Inherited, Proxy};
 use crate::control::Control;
 use crate::control::snapshot::Snapshot;
 use crate::data::net::socket::{self, Wanted};
-use crate::settings::Settings;
+use crate::settings::{Config, Settings};
 
 /// How long one step of the other side may take.
 const STEP_MAX: Duration = Duration::from_secs(10);
 /// Sockets in one message; the kernel takes up to 253.
 const FDS_PER_MESSAGE: usize = 64;
-/// The maximum number of sockets to take over: three for each worker, and the admin API's.
+/// The maximum number of sockets to take over: three for each worker, and a few others.
 const FDS_MAX: usize = 4096;
 /// The maximum size of a snapshot.
 const STATE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -59,25 +59,28 @@ pub struct Predecessor {
 /// # Errors
 /// The setting is empty, or the process at that path cannot be taken over.
 pub async fn take(settings: &Settings) -> anyhow::Result<Option<(Inherited, Predecessor)>> {
-    let path = PathBuf::from(&settings.proxy_handover);
+    take_with(&settings.clone().into()).await
+}
+
+/// As [`take`], with all keys of a proxy's file.
+pub(crate) async fn take_with(config: &Config) -> anyhow::Result<Option<(Inherited, Predecessor)>> {
+    let path = PathBuf::from(&config.settings.proxy_handover);
     ensure!(
         !path.as_os_str().is_empty(),
         "--takeover requires proxy_handover: set it to the same path as for the running proxy"
     );
-    let settings = settings.clone();
-    let taken = spawn_blocking(move || take_from(&path, &settings)).await;
+    let config = config.clone();
+    let taken = spawn_blocking(move || take_from(&path, &config)).await;
     taken.context("take over")?
 }
 
-fn take_from(path: &Path, settings: &Settings) -> anyhow::Result<Option<(Inherited, Predecessor)>> {
+fn take_from(path: &Path, config: &Config) -> anyhow::Result<Option<(Inherited, Predecessor)>> {
     let stream = match UnixStream::connect(path) {
         Err(error) if has_no_listener(&error) => return Ok(None),
         connected => connected,
     };
     let context = || format!("take over from the proxy at {}", path.display());
-    let taken = stream
-        .map_err(Into::into)
-        .and_then(|s| receive(s, settings));
+    let taken = stream.map_err(Into::into).and_then(|s| receive(s, config));
     taken.map(Some).with_context(context)
 }
 
@@ -86,7 +89,8 @@ fn has_no_listener(error: &io::Error) -> bool {
     matches!(error.kind(), NotFound | ConnectionRefused)
 }
 
-fn receive(stream: UnixStream, settings: &Settings) -> anyhow::Result<(Inherited, Predecessor)> {
+fn receive(stream: UnixStream, config: &Config) -> anyhow::Result<(Inherited, Predecessor)> {
+    let settings = &config.settings;
     limit(&stream)?;
     // Read byte by byte: a buffered read would consume the message that carries the sockets.
     let head = read_line(&stream)?;
@@ -98,7 +102,7 @@ fn receive(stream: UnixStream, settings: &Settings) -> anyhow::Result<(Inherited
         fds <= FDS_MAX && bytes <= STATE_BYTES_MAX,
         "too many sockets or too many bytes: {head}"
     );
-    let inherited = Inherited::from_predecessor(settings, receive_fds(&stream, fds)?)?;
+    let inherited = Inherited::from_predecessor(config, receive_fds(&stream, fds)?)?;
     let mut state = vec![0; bytes];
     (&stream).read_exact(&mut state)?;
     let snapshot: Snapshot = json::decode(&state)?;

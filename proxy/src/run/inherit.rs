@@ -7,10 +7,19 @@ use anyhow::{Context, anyhow, ensure};
 use listenfd::ListenFd;
 
 use crate::data::net::socket::{Bound, Listener, Purpose};
-use crate::settings::Settings;
+use crate::data::reply;
+use crate::settings::{Config, Settings};
 
-/// The unit of the TLS socket. It is switched on and off separately from `proxy_tls_addr`.
-const TLS_UNIT: &str = "codis-proxy-tls.socket";
+/// The socket units that are switched on and off separately from their settings, with the setting
+/// and the error that their clients get without it.
+const OPTIONAL_UNITS: [(&str, &str, &[u8]); 2] = [
+    ("codis-proxy-tls.socket", "proxy_tls_addr", reply::TLS_OFF),
+    (
+        "codis-proxy-sentinel.socket",
+        "proxy_sentinel_addr",
+        reply::SENTINEL_OFF,
+    ),
+];
 
 /// Listening sockets, by purpose.
 #[derive(Debug, Default)]
@@ -27,6 +36,11 @@ impl Inherited {
     /// # Errors
     /// A socket does not match the settings.
     pub fn from_systemd(settings: &Settings) -> anyhow::Result<Option<Self>> {
+        Self::from_systemd_with(&settings.clone().into())
+    }
+
+    /// As [`Self::from_systemd`], with all keys of a proxy's file.
+    pub(crate) fn from_systemd_with(config: &Config) -> anyhow::Result<Option<Self>> {
         let names = std::env::var("LISTEN_FDNAMES").unwrap_or_default();
         let mut passed = ListenFd::from_env();
         let mut sockets = Vec::new();
@@ -46,29 +60,30 @@ impl Inherited {
         }
         let mut inherited = Self::default();
         for (fd, name) in sockets {
-            let Some(unused) = inherited.sort_in(settings, fd).context("LISTEN_FDS")? else {
+            let Some(mut unused) = inherited.sort_in(config, fd).context("LISTEN_FDS")? else {
                 continue;
             };
             let bound = unused.bound()?;
-            if name != Some(TLS_UNIT) {
-                return Err(unexpected(settings, &bound).context("LISTEN_FDS"));
-            }
+            let optional = OPTIONAL_UNITS.iter().find(|it| Some(it.0) == name);
+            let Some((unit, key, refusal)) = optional else {
+                return Err(unexpected(&config.settings, &bound).context("LISTEN_FDS"));
+            };
             tracing::warn!(
                 %bound,
-                "refusing the clients of {TLS_UNIT}: set proxy_tls_addr to its address, or \
-                 disable the unit"
+                "refusing the clients of {unit}: set {key} to its address, or disable the unit"
             );
+            unused.purpose = Purpose::Unused(refusal);
             inherited.clients.push(unused);
         }
         Ok(Some(inherited))
     }
 
-    /// The sockets of a predecessor. Its pinned and TLS listeners are closed if the settings no
-    /// longer have their addresses.
-    pub(super) fn from_predecessor(settings: &Settings, fds: Vec<OwnedFd>) -> anyhow::Result<Self> {
+    /// The sockets of a predecessor. Its optional listeners are closed if the settings no longer
+    /// have their addresses.
+    pub(super) fn from_predecessor(config: &Config, fds: Vec<OwnedFd>) -> anyhow::Result<Self> {
         let (mut inherited, mut unused) = (Self::default(), Vec::new());
         for fd in fds {
-            if let Some(listener) = inherited.sort_in(settings, fd)?
+            if let Some(listener) = inherited.sort_in(config, fd)?
                 && let bound = listener.bound()?
                 && !unused.contains(&bound)
             {
@@ -81,7 +96,7 @@ impl Inherited {
                 .iter()
                 .any(|it| it.purpose == Purpose::Main);
             if !has_clients || inherited.admin.is_none() {
-                return Err(unexpected(settings, &bound));
+                return Err(unexpected(&config.settings, &bound));
             }
             tracing::warn!(%bound, "closing an address of the old proxy that no setting names");
         }
@@ -89,7 +104,7 @@ impl Inherited {
     }
 
     /// Classifies a socket by its address. Returns it if no setting has that address.
-    fn sort_in(&mut self, settings: &Settings, fd: OwnedFd) -> anyhow::Result<Option<Listener>> {
+    fn sort_in(&mut self, config: &Config, fd: OwnedFd) -> anyhow::Result<Option<Listener>> {
         let mut listener = Listener::adopt(fd)?;
         let bound = listener.bound()?;
         let is_for = |wanted: &str| match &bound {
@@ -97,11 +112,10 @@ impl Inherited {
             Bound::Tcp(addr) => is_at(*addr, wanted),
         };
         let mut purposes = Purpose::SERVED.into_iter();
-        let purpose = purposes.find(|it| is_for(super::address(settings, *it)));
-        listener.purpose = purpose.unwrap_or(Purpose::Unused);
-        if purpose.is_some() {
+        if let Some(purpose) = purposes.find(|it| is_for(super::address(config, *it))) {
+            listener.purpose = purpose;
             self.clients.push(listener);
-        } else if matches!(bound, Bound::Tcp(_)) && is_for(&settings.admin_addr) {
+        } else if matches!(bound, Bound::Tcp(_)) && is_for(&config.settings.admin_addr) {
             ensure!(self.admin.is_none(), "two sockets for admin_addr {bound}");
             self.admin = Some(listener.into());
         } else {
@@ -114,7 +128,7 @@ impl Inherited {
 fn unexpected(settings: &Settings, bound: &Bound) -> anyhow::Error {
     anyhow!(
         "a socket listens on {bound}, which is neither proxy_addr {} nor admin_addr {} nor \
-         proxy_pinned_addr nor proxy_tls_addr",
+         proxy_pinned_addr nor proxy_tls_addr nor proxy_sentinel_addr",
         settings.proxy_addr,
         settings.admin_addr
     )
@@ -153,16 +167,16 @@ mod tests {
     #[test]
     fn a_socket_for_nothing_is_refused() {
         let held = TcpListener::bind("127.0.0.1:0").unwrap();
-        let settings = Settings {
+        let config = Config::from(Settings {
             proxy_addr: held.local_addr().unwrap().to_string(),
             ..Settings::default()
-        };
+        });
         let other = TcpListener::bind("127.0.0.1:0").unwrap();
         let own = vec![held.try_clone().unwrap().into()];
-        let inherited = Inherited::from_predecessor(&settings, own).unwrap();
+        let inherited = Inherited::from_predecessor(&config, own).unwrap();
         assert_eq!(inherited.clients.len(), 1);
         let both = vec![held.into(), other.into()];
-        let error = Inherited::from_predecessor(&settings, both).unwrap_err();
+        let error = Inherited::from_predecessor(&config, both).unwrap_err();
         assert!(error.to_string().contains("proxy_addr"), "{error}");
     }
 }

@@ -23,7 +23,7 @@ const BUSY_MAX: f64 = 0.7;
 #[derive(Debug)]
 pub(super) struct WorkerPool {
     shared: Arc<Shared>,
-    /// The sockets of all workers, for new workers and for a successor. Empty once the proxy stops
+    /// All sockets for clients, for new workers and for a successor. Empty once the proxy stops
     /// accepting clients.
     pub(super) listeners: Vec<Listener>,
     threads: Vec<JoinHandle<()>>,
@@ -50,7 +50,9 @@ impl WorkerPool {
             let earlier = pool.listeners.iter();
             let n = earlier.filter(|it| it.purpose == listener.purpose).count();
             pool.listeners.push(listener.try_clone()?);
-            shares[n % count].push(listener);
+            if listener.purpose.is_for_workers() {
+                shares[n % count].push(listener);
+            }
         }
         for share in shares {
             pool.add_with(share).await?;
@@ -72,7 +74,7 @@ impl WorkerPool {
     /// Starts a worker with `listeners`, and with a new socket for each address that they lack.
     async fn add_with(&mut self, mut listeners: Vec<Listener>) -> anyhow::Result<()> {
         let given = listeners.len();
-        for purpose in Purpose::SERVED {
+        for purpose in Purpose::SERVED.into_iter().filter(|it| it.is_for_workers()) {
             let is_alike = |it: &Listener| it.purpose == purpose;
             if !listeners.iter().any(is_alike)
                 && let Some(pattern) = self.listeners.iter().find(|it| is_alike(it))

@@ -28,7 +28,9 @@ impl Config {
     pub fn read(mut doc: Document) -> Result<Self, Problems> {
         let mut config = Self::default();
         config.read_keys(&mut doc);
-        config.settings = Settings::read_rest(doc)?;
+        config.settings = Settings::read_rest(&mut doc);
+        config.proxy_sentinel.read(&mut doc, &config.settings);
+        doc.finish()?;
         Ok(config)
     }
 }
@@ -42,9 +44,8 @@ impl Settings {
         Config::read(doc).map(|config| config.settings)
     }
 
-    fn read_rest(mut doc: Document) -> Result<Self, Problems> {
+    fn read_rest(d: &mut Document) -> Self {
         let mut s = Self::default();
-        let d = &mut doc;
         s.read_keys(d);
         s.check_server_login(d);
         s.check_pinned_listener(d);
@@ -85,8 +86,7 @@ impl Settings {
         for (key, why) in report::doubts(&s) {
             d.doubt(key, why);
         }
-        doc.finish()?;
-        Ok(s)
+        s
     }
 
     fn check_server_login(&self, d: &mut Document) {

@@ -52,6 +52,7 @@ fn a_wrong_value_of_any_key_is_reported() {
         "sentinel_auth_pass",
         "admin_auth",
         "jodis_auth",
+        "proxy_sentinel_auth",
     ];
     keys.extend(secret.map(str::to_owned));
     for key in keys {
@@ -77,6 +78,13 @@ fn a_wrong_value_of_any_key_is_reported() {
         "proxy_write_ack = 256",
         "proxy_write_ack_timeout = \"0\"",
         "ha_hold = \"automatic\"",
+        "proxy_sentinel_addr = \"19379\"",
+        "proxy_sentinel_addr = \"0.0.0.0:19000\"",
+        "proxy_sentinel_masters = \"my master\"",
+        "proxy_sentinel_masters = \" , \"",
+        "proxy_cluster_announce = \"redis://lb\"",
+        "proxy_cluster_announce = \"lb:0\"",
+        "proxy_cluster_announce = \"::1\"",
         "sentinel_auth_user = \"two words\"\nsentinel_auth_pass = \"p\"",
     ] {
         let error = Settings::read(Document::parse("p.toml", text).unwrap());

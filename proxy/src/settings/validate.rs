@@ -1,5 +1,6 @@
 //! Validators for the settings that are text. An error says what is expected.
 
+use codis_core::addr::Addr;
 use codis_core::paths::check_product_name;
 
 pub(super) fn product_name(text: &str) -> Result<(), String> {
@@ -21,6 +22,17 @@ pub(super) fn not_empty(text: &str) -> Result<(), String> {
         Err("expected host:port, or a path for a Unix socket".to_owned())
     } else {
         Ok(())
+    }
+}
+
+/// Validates a host with an optional port; empty means none.
+pub(super) fn host_or_address(text: &str) -> Result<(), String> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || ".-_:".contains(c);
+    let addr = text.parse::<Addr>();
+    match addr.or_else(|_| format!("{text}:1").parse()) {
+        Ok(addr) if addr.port() > 0 && addr.host().chars().all(is_plain) => Ok(()),
+        _ if text.is_empty() => Ok(()),
+        _ => Err("expected a host or host:port, with an IPv6 address in brackets".to_owned()),
     }
 }
 

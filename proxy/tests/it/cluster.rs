@@ -79,3 +79,20 @@ fn by_default_the_error_is_that_of_a_single_server_and_the_log_names_the_setting
         place.said().contains("set proxy_cluster_commands = true")
     });
 }
+
+#[codis_bed::test]
+fn the_node_has_the_announced_address() {
+    let server = Server::start(&[]);
+    let place = Place::new("proxy_cluster_commands = true\nproxy_cluster_announce = \"lb:6379\"");
+    place.write_slots(&spread(&[&server], 0));
+    let _proxy = place.start(&["--fillslots=slots.json"]);
+    place.wait_served();
+    for (part, text) in [
+        ("SLOTS", " lb 6379 "),
+        ("NODES", " lb:6379@"),
+        ("SHARDS", "endpoint lb"),
+    ] {
+        let reply = place.client().text(&["CLUSTER", part]);
+        assert!(reply.contains(text), "{reply}");
+    }
+}

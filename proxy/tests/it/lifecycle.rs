@@ -136,7 +136,7 @@ fn a_successor_that_fails_leaves_everything_as_it_was() {
 }
 
 /// Starts a proxy as systemd does: with `sockets` as descriptors from 3 on. The third one
-/// belongs to the TLS unit.
+/// belongs to the TLS unit, and the fourth to that of the Sentinel port.
 pub fn activated(place: &Place, sockets: &[&std::net::TcpListener], notify: &str) -> Daemon {
     let mut script = String::new();
     for (n, socket) in sockets.iter().enumerate() {
@@ -153,6 +153,7 @@ pub fn activated(place: &Place, sockets: &[&std::net::TcpListener], notify: &str
         "codis-proxy.socket",
         "codis-proxy.socket",
         "codis-proxy-tls.socket",
+        "codis-proxy-sentinel.socket",
     ];
     let mut command = Command::new("bash");
     command

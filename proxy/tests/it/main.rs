@@ -66,6 +66,7 @@ mod resp3;
 mod routing;
 mod scripts;
 mod secrets;
+mod sentinel_port;
 mod sentinels;
 mod session;
 mod settings;

@@ -4,6 +4,7 @@ mod clients;
 mod handshakes;
 mod lifecycle;
 mod port;
+mod sentinel_port;
 mod servers;
 
 use std::io::{self, ErrorKind, Read, Write};

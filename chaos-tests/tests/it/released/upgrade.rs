@@ -235,6 +235,28 @@ async fn in_sync_sets_work_throughout_a_rolling_upgrade() {
     upgrade(true).await;
 }
 
+#[codis_bed::test(flavor = "multi_thread")]
+#[ignore = "make test-long PARTS=upgrade"]
+async fn a_sentinel_port_names_an_older_proxy_while_that_runs() {
+    let old = PathBuf::from(std::env::var_os("CODIS_RELEASED_BIN").expect("CODIS_RELEASED_BIN"));
+    let mut product = Upgrade::start(&old, true).await;
+    let port = format!("127.0.0.1:{}", free_port());
+    let spec = &mut product.daemons.get_mut("proxy-1").unwrap().2;
+    *spec = spec.clone().set("proxy_sentinel_addr", &port);
+    let new = neighbour("codis-proxy").with_file_name("");
+    for name in ["dashboard-1", "proxy-1"] {
+        product.restart(name, &new).await;
+    }
+    let older = product.daemons["proxy-2"].1.clone();
+    let is_named = async || {
+        let named = bed_redis::info(&port, "named_proxies").await;
+        named.map(|it| it.split(',').any(|addr| addr == older))
+    };
+    until("it is named", async || is_named().await == Some(true)).await;
+    product.daemons.get_mut("proxy-2").unwrap().0 = None;
+    until("it is not named", async || is_named().await == Some(false)).await;
+}
+
 async fn upgrade(is_sync: bool) {
     let old = PathBuf::from(std::env::var_os("CODIS_RELEASED_BIN").expect("CODIS_RELEASED_BIN"));
     let new = neighbour("codis-proxy").with_file_name("");

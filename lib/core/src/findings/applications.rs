@@ -43,7 +43,10 @@ fn direct_writes(seen: &Observed<'_>, group: &Group) -> Option<Symptom> {
                 "Clients write directly to master {addr}: {clients}."
             ))
             .effect("The proxies miss such keys, and a migration or a failover can lose them.")
-            .advice("Connect them to a proxy as to a single Redis, without Sentinel mode.")
+            .advice(
+                "Connect them to a proxy as to a single Redis, without Sentinel mode. To keep \
+                 that mode, set proxy_sentinel_addr, and use those ports as their sentinels.",
+            )
             .redis_cli(addr, "CLIENT LIST")
     })
 }

@@ -20,6 +20,9 @@ const PAUSE_GRACE: Duration = Duration::from_secs(5);
 /// How long the answer of a sentinel counts.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(3);
 
+/// The reason of a proxy that refuses new clients.
+pub(crate) const FULL: &str = "proxy-full";
+
 /// The requests that a balancer sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Traffic {
@@ -215,14 +218,14 @@ fn unreachable(group: u32, failure: &Failure, view: Option<View>) -> Finding {
 pub fn full(clients: usize, max: usize) -> Option<Finding> {
     let text =
         || format!("new clients are refused: raise proxy_max_clients ({max}), or add a proxy");
-    (clients >= max).then(|| finding("proxy-full", 0, text(), BOTH))
+    (clients >= max).then(|| finding(FULL, 0, text(), BOTH))
 }
 
 /// Returns a finding if the proxy refuses new clients for lack of descriptors.
 pub fn out_of_files(usage: Usage) -> Option<Finding> {
     let text = "new clients are refused: raise the limit of open files, or add a proxy";
     let is_out = usage.of == Limited::Files && usage.free() == 0;
-    is_out.then(|| finding("proxy-full", 0, text.to_owned(), BOTH))
+    is_out.then(|| finding(FULL, 0, text.to_owned(), BOTH))
 }
 
 /// Returns the finding for a `CLIENT PAUSE` that has this much time left.

@@ -31,7 +31,7 @@ const LINGERING_MAX: usize = 1024;
 /// The most open files that clients cannot take.
 const FILES_RESERVED_MAX: u64 = 1024;
 /// The delay after `accept` has failed, usually for lack of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// What happens to the clients of a listening socket.
 enum Admission {
@@ -39,7 +39,7 @@ enum Admission {
     Tls(Arc<TlsPort>),
     /// `proxy_tls_only` refuses them with this reply.
     TlsOnly(Bytes),
-    Unused,
+    Unused(&'static [u8]),
 }
 
 /// Accepts clients until the worker stops accepting. Those that wait in the kernel's queue then
@@ -101,7 +101,9 @@ impl Admission {
             }
             (Purpose::Main, _, Some(port)) => Self::TlsOnly(reply::tls_only(port.number)),
             (Purpose::Main | Purpose::Pinned, _, None) => Self::Plain,
-            (Purpose::Tls, None, _) | (Purpose::Unused, ..) => Self::Unused,
+            (Purpose::Tls, None, _) => Self::Unused(reply::TLS_OFF),
+            (Purpose::Sentinel, ..) => Self::Unused(reply::SENTINEL_OFF),
+            (Purpose::Unused(refusal), ..) => Self::Unused(refusal),
         }
     }
 
@@ -115,9 +117,7 @@ impl Admission {
         first_db: u16,
     ) {
         let counters = &clients.local.counters().tls;
-        // A new descriptor has the lowest free number, so all below it are in use.
-        let number = u64::from(accepted.as_raw_fd().unsigned_abs());
-        if number >= files_for_clients(usage::files_max()) {
+        if is_reserved(&accepted) {
             clients.local.counters().fails.add(1);
             if !matches!(self, Self::Tls(_)) {
                 let _ = Stream::from(accepted).write(reply::NO_FILES);
@@ -142,7 +142,7 @@ impl Admission {
                 counters.refused.add(1);
                 refuse(clients, accepted.into(), refusal);
             }
-            Self::Unused => refuse(clients, accepted.into(), reply::TLS_OFF),
+            Self::Unused(refusal) => refuse(clients, accepted.into(), refusal),
         }
     }
 }
@@ -182,7 +182,7 @@ async fn secure(
 }
 
 /// A listening socket that is watched.
-struct Acceptor {
+pub(crate) struct Acceptor {
     listener: AsyncFd<OwnedFd>,
     has_packets: bool,
     is_tcp: bool,
@@ -190,7 +190,7 @@ struct Acceptor {
 
 impl Acceptor {
     /// Accepted sockets inherit the options of the listening socket.
-    fn new(listener: Listener, keepalive_period: Duration) -> io::Result<Self> {
+    pub fn new(listener: Listener, keepalive_period: Duration) -> io::Result<Self> {
         let has_packets = listener.has_packets()?;
         let is_tcp = matches!(listener.bound()?, Bound::Tcp(_));
         let listener = OwnedFd::from(listener);
@@ -205,7 +205,7 @@ impl Acceptor {
         })
     }
 
-    async fn accept(&self) -> io::Result<(OwnedFd, Option<SocketAddr>)> {
+    pub async fn accept(&self) -> io::Result<(OwnedFd, Option<SocketAddr>)> {
         loop {
             let mut ready = self.listener.readable().await?;
             match self.accept_now() {
@@ -230,6 +230,12 @@ impl Acceptor {
 /// for its connections to servers and sentinels, and for its admin port.
 pub(crate) fn files_for_clients(limit: u64) -> u64 {
     limit - (limit / 4).min(FILES_RESERVED_MAX)
+}
+
+/// Returns true if a new client has taken one of the descriptors that are not for clients.
+pub(crate) fn is_reserved(accepted: &OwnedFd) -> bool {
+    // A new descriptor has the lowest free number, so all below it are in use.
+    u64::from(accepted.as_raw_fd().unsigned_abs()) >= files_for_clients(usage::files_max())
 }
 
 fn greet(clients: &Rc<Clients>, stream: Stream, peer: Option<SocketAddr>, first_db: u16) {

@@ -104,7 +104,7 @@ impl Call<'_> {
         let command = match command.resolve(&args[..]) {
             Ok(command) if command.takes(args.len()) => command,
             Ok(_) => return reply::wrong_arguments(&word.to_ascii_lowercase()),
-            Err(refusal) => return super::explain(command, &args[..], &refusal),
+            Err(refusal) => return super::explain(self, command, &args[..], &refusal),
         };
         match account.verdict(command, self.client.db, &args[..]) {
             Ok(()) => reply::OK,

@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use codis_core::addr::Addr;
 use codis_core::command::{Args, Cluster, Command};
 use codis_core::resp::Value;
 use sha2::{Digest, Sha256};
@@ -66,21 +67,31 @@ impl Call<'_> {
             }
             _ => return reply::not_allowed("CLUSTER"),
         };
-        match self.env.connection().laddr.parse().ok() {
-            Some(address) => self.encode(&describe(&Node::at(address))),
+        let announced = &self.env.shared().config.proxy_cluster_announce;
+        match Node::new(announced, self.env.connection().laddr.parse().ok()) {
+            Some(node) => self.encode(&describe(&node)),
             None => reply::error(NO_ADDRESS),
         }
     }
 }
 
 impl Node {
-    /// The id depends only on the address, so it survives a restart.
-    fn at(address: SocketAddr) -> Self {
-        let (ip, port) = (address.ip().to_canonical().to_string(), address.port());
+    /// Takes from the address that the client has `dialled` whatever is not `announced`.
+    fn new(announced: &str, dialled: Option<SocketAddr>) -> Option<Self> {
+        let addr = match announced.parse() {
+            Ok(addr) => addr,
+            Err(_) if announced.is_empty() => {
+                Addr::new(dialled?.ip().to_canonical().to_string(), dialled?.port())
+            }
+            Err(_) => Addr::new(announced, dialled?.port()),
+        };
+        let (ip, port) = (addr.host().to_owned(), addr.port());
+        // The id depends only on the address. So it survives a restart, and all proxies behind a
+        // load balancer are one node.
         let digest = Sha256::digest(format!("{ip}:{port}"));
         let id = digest.iter().take(20).map(|byte| format!("{byte:02x}"));
         let id = id.collect();
-        Self { id, ip, port }
+        Some(Self { id, ip, port })
     }
 
     fn line(&self) -> Value {
@@ -143,10 +154,23 @@ mod tests {
 
     #[test]
     fn an_ipv4_client_of_an_ipv6_socket_sees_an_ipv4_address() {
-        let node = |address: &str| Node::at(address.parse().unwrap());
+        let node = |address: &str| Node::new("", address.parse().ok()).unwrap();
         let mapped = node("[::ffff:10.0.0.1]:19000");
         assert_eq!((mapped.ip.as_str(), mapped.id.len()), ("10.0.0.1", 40));
         assert_eq!(mapped.id, node("10.0.0.1:19000").id);
         assert_ne!(mapped.id, node("10.0.0.1:19001").id);
+    }
+
+    #[test]
+    fn an_announced_host_keeps_the_dialled_port_unless_it_has_one() {
+        for (announced, dialled, ip, port) in [
+            ("proxy", "10.0.0.1:19443", "proxy", 19443),
+            ("[::1]", "10.0.0.1:19000", "::1", 19000),
+            ("lb:6379", "10.0.0.1:19000", "lb", 6379),
+            ("lb:6379", "/run/proxy.sock", "lb", 6379),
+        ] {
+            let node = Node::new(announced, dialled.parse().ok()).unwrap();
+            assert_eq!((node.ip.as_str(), node.port), (ip, port));
+        }
     }
 }

@@ -70,13 +70,20 @@ pub(crate) enum Purpose {
     Pinned,
     /// `proxy_tls_addr`.
     Tls,
-    /// None. systemd keeps the socket open, so its clients have to be refused.
-    Unused,
+    /// `proxy_sentinel_addr`.
+    Sentinel,
+    /// None. systemd keeps the socket open, so its clients get this error.
+    Unused(&'static [u8]),
 }
 
 impl Purpose {
     /// The purposes that have a setting.
-    pub const SERVED: [Self; 3] = [Self::Main, Self::Pinned, Self::Tls];
+    pub const SERVED: [Self; 4] = [Self::Main, Self::Pinned, Self::Tls, Self::Sentinel];
+
+    /// Returns false for the Sentinel port, which has its own thread.
+    pub const fn is_for_workers(self) -> bool {
+        !matches!(self, Self::Sentinel)
+    }
 }
 
 /// A listening socket.

@@ -16,14 +16,14 @@ use crate::data::stats::tls::Reason;
 const HANDSHAKES_MAX: u64 = 2048;
 const THREADS_MAX: usize = 8;
 /// On a busy processor, a handshake thread gets a third of the time that a worker gets.
-const NICENESS: i32 = 5;
+pub(crate) const NICENESS: i32 = 5;
 
 /// The certificates of the TLS port, and the threads that run its handshakes.
 #[derive(Debug)]
 pub struct TlsPort {
     /// The port of `proxy_tls_addr`.
-    pub(in crate::data) number: u16,
-    pub(in crate::data) tls: Arc<Tls>,
+    pub(crate) number: u16,
+    pub(crate) tls: Arc<Tls>,
     pub(in crate::data) threads: Handle,
     /// One permit for each handshake in progress.
     pub(in crate::data) permits: Arc<Semaphore>,
