@@ -110,6 +110,7 @@ configs:
     content: |
       ha_read_lease = true
       ha_cache = "/data/proxy.routes"
+      proxy_sentinel_addr = "0.0.0.0:19379"
   products:
     content: |
       [{"name": "codis-demo", "dashboard": "dashboard:18080"}]

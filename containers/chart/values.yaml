@@ -97,6 +97,9 @@ proxy:
   replicas: 2
   serviceType: ClusterIP
   serviceAnnotations: {}
+  # The master names for which each pod answers as a sentinel on port 19379, such as [mymaster].
+  # The answers name pods, so no service has that port. Empty: it is closed.
+  sentinelMasters: []
   # More than drain_delay plus drain_timeout.
   terminationGracePeriodSeconds: 30
   # Keys of proxy.toml.

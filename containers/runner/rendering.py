@@ -92,6 +92,11 @@ def settings(chart: Chart) -> None:
     lines = _settings(_pods(chart.render(_file(chart, values)))[f"{RELEASE}-proxy"])
     found = [it for it in lines if it.startswith(("session_auth", "ha_cache", "other"))]
     expect("settings", found, ['ha_cache = "/data/r"', 'session_auth = ""'])
+    expect("the Sentinel port by default", [it for it in lines if "proxy_sentinel" in it], [])
+    objects = chart.render({"proxy.sentinelMasters": "{a,b}", "proxy.serviceType": "LoadBalancer"})
+    expect_in("\n".join(_settings(_pods(objects)[f"{RELEASE}-proxy"])), 'proxy_sentinel_masters = "a,b"')
+    services = json.dumps([it for it in objects if it["kind"] == "Service"])
+    expect("a service has the Sentinel port", "19379" in services, False)
     for name in ("proxy.settings.product_auth", "dashboard.settings.coordinator_addr"):
         chart.expect_refusal({name: "x"}, "itself: remove it")
     chart.expect_refusal({"proxy.settings.a.b": "x"}, "is not a setting")

@@ -44,7 +44,7 @@
   vars:
     control: '[\x00-\x1f\x7f]'
     values: "{{ [codis_product_auth, codis_session_auth, codis_session_auth_previous, codis_admin_auth,
-      codis_sentinel_auth, codis_coordinator_auth] }}"
+      codis_sentinel_auth, codis_proxy_sentinel_auth, codis_coordinator_auth] }}"
   run_once: true
 
 - name: Check that the proxies can accept a second password

@@ -52,6 +52,8 @@ class Templates(unittest.TestCase):
                  "fe": "defaults", "sentinel": "alerts.conf"}
         rendered = {role: f"{{{{ lookup('template', 'roles/{role}/templates/{name}.j2') }}}}" for role, name in files.items()}
         rendered["new server"] = rendered["server"].replace("')", "', template_vars=dict(server_lazy=dict(rc=0)))")
+        names = "', template_vars=dict(codis_proxy_sentinel_masters=['a', 'b'], codis_proxy_sentinel_auth=7))"
+        rendered["sentinel port"] = rendered["proxy"].replace("')", names)
         (folder / "play.yml").write_text(yaml.safe_dump([{
             "hosts": "codis01", "connection": "local", "roles": ["codis"], "vars": {"server_port": 6379},
             "vars_files": ["roles/server/vars/main.yml"],
@@ -70,6 +72,12 @@ class Templates(unittest.TestCase):
 
     def test_an_old_proxy_gets_no_setting_for_a_second_password(self):
         self.assertNotIn("session_auth_previous", self.files["proxy"])
+
+    def test_only_master_names_open_the_sentinel_port(self):
+        self.assertNotIn("proxy_sentinel", self.files["proxy"])
+        settings = tomllib.loads(self.files["sentinel port"])
+        found = [settings[f"proxy_sentinel_{key}"] for key in ("addr", "masters", "auth")]
+        self.assertEqual(found, ["0.0.0.0:19379", "a,b", "7"])
 
     def test_no_file_mentions_tls_by_default(self):
         self.assertEqual([name for name, text in self.files.items() if "tls" in text.lower()], [])

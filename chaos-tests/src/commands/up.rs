@@ -100,6 +100,11 @@ fn hints(layout: &Layout, masters: &Masters, programs: &Path) -> String {
             two.port()
         ));
     }
+    if let Some(addr) = layout.members.iter().find_map(Member::sentinel_port) {
+        let (host, port) = (addr.host(), addr.port());
+        let command = "sentinel get-master-addr-by-name mymaster";
+        lines.push(format!("  redis-cli -h {host} -p {port} {command}"));
+    }
     lines.push(format!("  export CODIS_DASHBOARD={dashboards}"));
     lines.push(format!("  {admin} status"));
     lines.push(format!("  {admin} db list"));

@@ -106,6 +106,10 @@ coordinator_addr = {{ include "codis.coordinator" . | quote }}
 proxy_tls_addr = "0.0.0.0:19443"
 proxy_tls_only = true
 {{- end }}
+{{- with .Values.proxy.sentinelMasters }}
+proxy_sentinel_addr = "0.0.0.0:19379"
+proxy_sentinel_masters = {{ join "," . | toJson }}
+{{- end }}
 {{- if (.Values.acl).existingSecret }}
 proxy_acl_file = "/etc/codis-acl/users.acl"
 {{- end }}

@@ -8,6 +8,9 @@ command:
 ports:
   - {name: redis, containerPort: {{ include "codis.clientPort" . }}}
   - {name: http, containerPort: 11080}
+{{- if .Values.proxy.sentinelMasters }}
+  - {name: sentinel, containerPort: 19379}
+{{- end }}
 {{ include "codis.probes" (list . 0) }}
 {{- end }}
 

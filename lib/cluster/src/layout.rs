@@ -139,11 +139,15 @@ impl Member {
 
     /// Every address that it listens on.
     pub fn listens(&self) -> Vec<Addr> {
-        if self.admin == self.addr {
-            vec![self.addr.clone()]
-        } else {
-            vec![self.addr.clone(), self.admin.clone()]
-        }
+        let mut all = vec![self.addr.clone()];
+        all.extend((self.admin != self.addr).then(|| self.admin.clone()));
+        all.extend(self.sentinel_port());
+        all
+    }
+
+    /// Returns the address at which a proxy answers as a sentinel.
+    pub fn sentinel_port(&self) -> Option<Addr> {
+        (self.role == Role::Proxy).then(|| Addr::new(self.addr.host(), PROXY_SENTINEL_PORT))
     }
 }
 
@@ -187,6 +191,7 @@ const SPARE_PORT: u16 = 6381;
 pub const SENTINEL_PORT: u16 = 26379;
 const SENTINEL_METRICS_PORT: u16 = 9355;
 const PROXY_PORT: u16 = 19000;
+const PROXY_SENTINEL_PORT: u16 = 19379;
 /// The admin port of every proxy.
 pub const PROXY_ADMIN_PORT: u16 = 11080;
 const DASHBOARD_PORT: u16 = 18080;

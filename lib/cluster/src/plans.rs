@@ -223,6 +223,9 @@ impl Planner {
             false => self.dir(member),
         };
         spec = spec.set("ha_cache", disk.join("proxy.routes").display());
+        if let Some(addr) = member.sentinel_port() {
+            spec = spec.set("proxy_sentinel_addr", addr);
+        }
         let (key, value) = standard::flag_of(self.settings.reads);
         spec = spec.set_flag(key, value);
         if self.settings.allows_flush {

@@ -38,6 +38,12 @@ codis_allow_outage: false
 # A file of this machine with the users of the proxies (docs/security.md). Empty: none.
 codis_proxy_acl_file: ""
 
+# The master names for which the proxies answer as sentinels on port 19379, such as [mymaster]. It is
+# for applications in Sentinel mode (docs/moving-from-redis.md). Empty: that port is closed.
+codis_proxy_sentinel_masters: []
+# The password of that port. Empty: it accepts any.
+codis_proxy_sentinel_auth: ""
+
 # TLS between all processes and on their HTTP ports, and for clients on port 19443 of the proxies.
 codis_tls: false
 # Refuses clients on port 19000. Set it once all applications use port 19443.
@@ -96,7 +102,7 @@ backup_temporary: /var/tmp
 
 # Closes all TCP ports except ssh and those below. The hosts of the product reach each other's ports.
 codis_firewall: false
-# Addresses and networks that reach the proxies: ports 19000, 19443 and 11080.
+# Addresses and networks that reach the proxies: ports 19000, 19379, 19443 and 11080.
 codis_firewall_clients: [0.0.0.0/0, "::/0"]
 # Those that reach all ports of the product: operators, your own Prometheus, clients of the sentinels.
 codis_firewall_trusted: []

@@ -6,10 +6,11 @@ firewall_units:
 firewall_hosts: "{{ ['servers', 'sentinels', 'proxies', 'dashboards', 'web', 'coordinators', 'monitoring']
   | select('in', groups) | map('extract', groups) | flatten | unique | sort }}"
 firewall_trusted: "{{ firewall_hosts | map('codis_address', hostvars) | list + codis_firewall_trusted }}"
-firewall_tls_ports: "{{ [19443] if codis_tls | bool else [] }}"
+firewall_proxy_ports: "{{ [11080, 19000] + ([19379] if codis_proxy_sentinel_masters else [])
+  + ([19443] if codis_tls | bool else []) }}"
 firewall_ports: "{{ (codis_server_ports | map('int') | list
   + ([26379, 9355] if 'sentinels' in group_names else [])
-  + ([19000, 11080] + firewall_tls_ports if 'proxies' in group_names else [])
+  + (firewall_proxy_ports if 'proxies' in group_names else [])
   + ([18080] if 'dashboards' in group_names else [])
   + ([18090] if 'web' in group_names else [])
   + ([9090, 9093, 9094] if 'monitoring' in group_names else [])
