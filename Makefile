@@ -276,6 +276,7 @@ applications: build
 	@scripts/setup applications
 	@chaos-tests/tests/applications/run pinned
 	@chaos-tests/tests/applications/run sharded
+	@chaos-tests/tests/applications/run sentinel
 
 drills: build setup
 	@$(DRILL) run redundancy --times 3 --jobs 4

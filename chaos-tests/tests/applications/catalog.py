@@ -124,3 +124,15 @@ APPLICATIONS = [
     Application("symfony-lock", php("symfony_lock.php"), [], 0, [set()]),
     php_queue("symfony-messenger", "symfony_messenger.php", [set()]),
 ]
+
+# `run sentinel` runs these. A library stores the result of each item in a key.
+LIBRARIES = {
+    "redis-py": python("redis_py.py"),
+    "ioredis": node("sentinel.mjs ioredis"),
+    "node-redis": node("sentinel.mjs node-redis"),
+    "redis-rb": ["ruby", "redis_rb.rb"],
+    "phpredis": php("sentinel.php phpredis"),
+    "predis": php("sentinel.php predis"),
+}
+IN_SENTINEL_MODE = [Application(name, command, [], 0, []) for name, command in LIBRARIES.items()]
+IN_SENTINEL_MODE += [it for it in APPLICATIONS if it.name in ("celery", "sidekiq")]

@@ -47,19 +47,57 @@ class Cluster:
         self.dashboards = re.search(r"CODIS_DASHBOARD=(\S+)", log.read_text())[1]
         self.proxies = [proxy["addr"] for proxy in self.admin("proxy list")]
 
-    def add_splitting_proxy(self):
-        """Starts a further proxy with `proxy_multi = "split"`, and returns its address."""
+    def add_proxy(self, setting=""):
+        """Starts a further proxy, and returns its address."""
         addr = f"{self.net}.26:19000"
-        (self.folder / "split.toml").write_text(
+        (self.folder / "proxy.toml").write_text(
             f'product_name = "{self.admin("status", check=False)["product"]}"\n'
             f'proxy_addr = "{addr}"\n'
             f'admin_addr = "{self.net}.26:11080"\n'
-            'proxy_multi = "split"\n'
-            "proxy_allow_flush = true\n"
+            f'proxy_sentinel_addr = "{sentinel_port(addr)}"\n'
+            f"proxy_allow_flush = true\n{setting}\n"
         )
-        self.spawn("codis-proxy", "--config=split.toml", f"--dashboard={self.dashboards}")
+        self.spawn("codis-proxy", "--config=proxy.toml", f"--dashboard={self.dashboards}")
         wait_until("the proxy is online", lambda: redis(addr, "SET", "probe", "1") == "OK")
+        self.proxies.append(addr)
         return addr
+
+    def named_proxies(self):
+        """What each living Sentinel port names for this host."""
+        command = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"]
+        answers = (redis(sentinel_port(proxy), *command).replace("\n", ":") for proxy in self.proxies)
+        return {answer for answer in answers if answer in self.proxies}
+
+    def wait_spread(self):
+        def names_all(proxy):
+            named = re.search(r"named_proxies:(\S+)", redis(sentinel_port(proxy), "INFO"))
+            return named and set(named[1].split(",")) == set(self.proxies)
+
+        wait_until("each Sentinel port names all proxies", lambda: all(map(names_all, self.proxies)))
+
+    def kill_proxy(self):
+        """Kills the proxy of this host's clients. Returns it, and keeps it down until `revive`."""
+        (proxy,) = self.named_proxies()
+        pid = int(re.search(r"process_id:(\d+)", redis(proxy, "INFO", "proxy"))[1])
+        # Otherwise codis-drill would restart it before the libraries need another one.
+        self.children[0].send_signal(signal.SIGSTOP)
+        os.kill(pid, signal.SIGKILL)
+        wait_until("no Sentinel port names it", lambda: proxy not in self.named_proxies())
+        return proxy
+
+    def revive(self, proxy):
+        self.children[0].send_signal(signal.SIGCONT)
+        if proxy == self.proxies[-1]:
+            self.proxies.pop()
+            self.add_proxy()
+        self.wait_spread()
+
+    def drain_proxy(self):
+        """Drains the host of this host's proxy, and returns it."""
+        (proxy,) = self.named_proxies()
+        self.admin(f"host drain {proxy.split(':')[0]} --force")
+        wait_until("no Sentinel port names it", lambda: proxy not in self.named_proxies())
+        return proxy
 
     def admin(self, words, check=True):
         command = [self.programs / "codis-admin", f"--dashboard={self.dashboards}", "--output=json"]
@@ -100,6 +138,10 @@ class Cluster:
         answer = redis(self.proxies[0], "-n", str(db), "FLUSHDB")
         if answer != "OK":
             raise Failure(f"FLUSHDB: {answer}")
+
+
+def sentinel_port(proxy):
+    return proxy.replace(":19000", ":19379")
 
 
 def redis(addr, *words):

@@ -82,9 +82,10 @@ class Process:
 
 
 class Driver:
-    def __init__(self, application, packages, folder, urls, has_tag=False):
-        """The producer connects to the first of `urls`, and the workers to the last."""
-        self.application, self.name = application, folder.name
+    def __init__(self, application, packages, folder, urls, has_tag=False, sentinels=()):
+        """The producer connects to the first of `urls`, and the workers to the last. With
+        `sentinels`, they take only the database from there."""
+        self.application, self.name, self.sentinels = application, folder.name, sentinels
         folder.mkdir()
         self.done_file = folder / "done"
         self.done_file.touch()
@@ -94,7 +95,10 @@ class Driver:
             # Compiling the packages at each start takes several times as long as the start itself.
             "PYTHONDONTWRITEBYTECODE": "",
             "MODULES": str(packages / "node/package.json"),
+            "CLIENTS": str(packages.parent / "node/package.json"),
         } | ({"TAG": "{app}"} if has_tag else {})
+        if sentinels:
+            common["SENTINELS"] = " ".join(sentinels)
         self.producer = Process(
             application.producer, common | {"REDIS_URL": urls[0]}, folder / "producer.log", True
         )
@@ -106,6 +110,7 @@ class Driver:
         # Items that were sent without a crash, and those that were accepted during one.
         self.certain, self.at_risk = [], []
         self.checked = 0
+        self.crashes = 0
         self.errors = 0
         self.restarts = []
 
@@ -195,6 +200,7 @@ class Driver:
     def recover(self):
         """Waits until an item that was sent after the failover is done."""
         first = self.count + 1
+        self.crashes += 1
 
         def has_recovered():
             self.work_in_crash()
@@ -207,11 +213,11 @@ class Driver:
 
     def finish(self):
         """Runs the last checks, and returns a summary."""
-        limit = self.application.may_lose
-        if limit is not None:
+        if self.application.may_lose is not None:
+            limit = self.application.may_lose * self.crashes
             wait_until(f"at most {limit} items are undone", lambda: len(self.lost()) <= limit)
         if not self.application.workers:
-            for number in self.at_risk:
+            for number in self.certain + self.at_risk if self.sentinels else self.at_risk:
                 self.check_result(number)
         if "finish" in self.application.calls:
             self.call("finish", self.count)

@@ -2,6 +2,12 @@
 
 require "sidekiq"
 require "sidekiq/api"
+require_relative "sentinel"
+
+if ENV.key?("SENTINELS")
+  Sidekiq.configure_client { |config| config.redis = sentinel_options }
+  Sidekiq.configure_server { |config| config.redis = sentinel_options }
+end
 
 class Square
   include Sidekiq::Worker

@@ -9,6 +9,8 @@ import traceback
 URL = os.environ["REDIS_URL"]
 # A hash tag for the application's prefix setting, or None to leave that setting alone.
 TAG = os.environ.get("TAG")
+# The Sentinel ports of the proxies, if the application is to use them.
+SENTINELS = os.environ.get("SENTINELS", "").split()
 WAIT_SECONDS = 60
 
 
