@@ -17,7 +17,7 @@ pub(crate) mod members;
 mod pause;
 mod preflight;
 pub(crate) mod running;
-mod sentinels;
+pub(crate) mod sentinels;
 pub(crate) mod sources;
 mod unfinished;
 
@@ -37,6 +37,7 @@ use futures_util::future::{FutureExt as _, join_all, select_all};
 use masters::{Masters, PinsChanged};
 use pause::{Pause, SWITCH};
 use running::{Purpose, Running};
+use sentinels::Danger;
 use sources::Source;
 use tokio::task::JoinSet;
 use unfinished::{Leftovers, Unfinished};
@@ -142,8 +143,11 @@ async fn import(
     };
     import.retry(&first).await.map_err(|error| {
         // After `Changed` the product may have the last copy, which must not be flushed.
-        match error.is::<Incomplete>() || error.is::<Leftovers>() || error.is::<sources::Changed>()
-        {
+        let has_advice = error.is::<Incomplete>()
+            || error.is::<Leftovers>()
+            || error.is::<sources::Changed>()
+            || matches!(error.downcast_ref(), Some(Danger::Replaced { .. }));
+        match has_advice {
             true => error,
             false => error.context(Incomplete),
         }
@@ -182,7 +186,7 @@ pub(crate) fn is_permanent(error: &anyhow::Error) -> bool {
     let is_denied = |error: &peer::Error| is_obstacle(&Error::of_peer("", error.clone()));
     error.is::<Incomplete>()
         || error.is::<Obstacle>()
-        || error.is::<sentinels::Armed>()
+        || error.is::<Danger>()
         || error.is::<Leftovers>()
         || error.is::<sources::Changed>()
         || error.is::<PinsChanged>()
@@ -214,6 +218,12 @@ impl Import<'_> {
                 Ok(stats) => self.attempt(&first.refreshed(&stats)?).await,
                 Err(error) => Err(error),
             };
+            for source in self.sources.iter().filter(|_| outcome.is_err()) {
+                if let Err(cause @ Danger::Replaced { .. }) = sentinels::check_master(source).await
+                {
+                    return Err(cause.into());
+                }
+            }
             match outcome {
                 Err(error) if tries < TRIES_MAX && !is_permanent(&error) => {
                     resume(self.sources).await;
@@ -252,13 +262,20 @@ impl Import<'_> {
              the source then takes no writes for {} s",
             SWITCH.as_secs()
         );
+        let mut checked = self.check_sentinels().await;
         loop {
+            if let Err(error) = checked {
+                let Some(Danger::Armed(..) | Danger::Silent(..)) = error.downcast_ref() else {
+                    return Err(error);
+                };
+                note(&format!(
+                    "codis-admin: not ready for the cut-over: {error}\n"
+                ));
+            }
             confirm::ask(&question).await.context(Incomplete)?;
-            match self.check_sentinels().await {
-                Err(armed) if armed.is::<sentinels::Armed>() => {
-                    note(&format!("codis-admin: nothing is paused yet: {armed}\n"));
-                }
-                checked => return checked,
+            checked = self.check_sentinels().await;
+            if checked.is_ok() {
+                return checked;
             }
         }
     }
@@ -375,6 +392,7 @@ impl Import<'_> {
         // A late write is the cause of any difference, so it is reported first.
         for source in self.sources {
             source.check_idle().await?;
+            sentinels::check_master(source).await?;
         }
         pause.check().await?;
         let answer = compared?;

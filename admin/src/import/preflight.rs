@@ -8,8 +8,9 @@ use codis_runtime::peer::Login;
 use codis_transfer::{Error, Obstacle, Survey, Watcher, duplicates};
 use serde_json::{Value, json};
 
+use super::Masters;
+use super::sentinels::{self, Danger};
 use super::sources::{self, Source};
-use super::{Masters, sentinels};
 
 /// What the preflight found.
 #[derive(Default)]
@@ -99,8 +100,14 @@ pub async fn run(
         };
         match sentinels::check(source, &watchers.unwrap_or_default()).await {
             Ok(()) => {}
-            Err(_) if is_asked => note.push_str("; their failover must be off for the cut-over"),
-            Err(armed) => report.obstacles.push(armed.to_string()),
+            Err(Danger::Armed(..)) if is_asked => {}
+            Err(replaced @ Danger::Replaced { .. }) => report.obstacles.push(replaced.to_string()),
+            Err(danger) => {
+                let (server, sentinels) = (source.addr.clone(), sentinels.clone());
+                let sentinels = sentinels.unwrap_or_default();
+                report.refuse([Obstacle::Watched { server, sentinels }]);
+                report.obstacles.push(danger.to_string());
+            }
         }
         if !survey.denied_to_follow.is_empty() {
             source.require_idle().await?;

@@ -1,15 +1,18 @@
 //! Checks that the sentinels of a source cannot replace it during the pause of the cut-over.
 //!
 //! Clients in Sentinel mode need those sentinels until they have moved. So they may keep watching,
-//! if each of them would wait a day before it counts the source as down.
+//! if each of them would wait a day before it counts the source as down. They must also keep
+//! answering: a sentinel that has left a source may have replaced it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context as _, ensure};
 use codis_runtime::peer::{Login, Peer};
 use codis_runtime::secret::Secret;
 use codis_runtime::tls;
-use codis_transfer::{Obstacle, Watcher};
+use codis_transfer::Watcher;
+use futures_util::future::join_all;
 
 use super::sources::{ANSWER_MAX, Source};
 
@@ -19,12 +22,26 @@ const PASSWORD: Secret = Secret::of("CODIS_FROM_SENTINEL_AUTH");
 /// The fields of `SENTINEL MASTER`.
 type Record = BTreeMap<String, String>;
 
-/// Sentinels may promote a replica of a paused source.
+/// The sentinels that have announced themselves at a source during this import.
+#[derive(Debug, Default)]
+pub struct Known(Mutex<BTreeSet<Watcher>>);
+
+/// Why the sentinels of a source prevent a cut-over.
 #[derive(Debug, thiserror::Error)]
-#[error("{obstacle}. Cause: {cause}")]
-pub struct Armed {
-    obstacle: Obstacle,
-    cause: String,
+pub enum Danger {
+    #[error(
+        "the sentinels have replaced {server} by {master}, which has newer writes: import from \
+         that master; this cluster keeps the keys that were copied"
+    )]
+    Replaced { server: String, master: String },
+    #[error(
+        "cannot ask the sentinel {0}, which may have replaced the source: {1:#}. Start it or \
+         repair the network, or else import again. If it has a password, set {variable}",
+        variable = PASSWORD.variable
+    )]
+    Silent(String, anyhow::Error),
+    #[error("the sentinel {0} could replace the source during the pause: {1:#}")]
+    Armed(String, anyhow::Error),
 }
 
 /// Returns the `[USER:]PASSWORD` of the sentinels; empty for none.
@@ -32,35 +49,66 @@ pub fn auth() -> anyhow::Result<String> {
     Ok(PASSWORD.read(None)?.unwrap_or_default())
 }
 
-/// Returns the sentinels that watch a source.
+/// Returns the sentinels that watch a source, or have done so during this import.
 pub async fn find(source: &Source) -> Result<Vec<Watcher>, codis_transfer::Error> {
-    match source.is_file() {
-        true => Ok(Vec::new()),
-        false => codis_transfer::watchers(&source.addr, &source.login).await,
+    if source.is_file() {
+        return Ok(Vec::new());
+    }
+    let found = codis_transfer::watchers(&source.addr, &source.login).await?;
+    let (announced, others): (Vec<_>, _) = found.into_iter().partition(|it| it.announced.is_some());
+    Ok([source.sentinels.add(announced), others].concat())
+}
+
+impl Known {
+    /// Adds sentinels, and returns all.
+    fn add(&self, found: Vec<Watcher>) -> Vec<Watcher> {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        known.extend(found);
+        known.iter().cloned().collect()
     }
 }
 
 /// Fails unless each of `watchers` shows that it cannot start a failover of the source.
-pub async fn check(source: &Source, watchers: &[Watcher]) -> Result<(), Armed> {
+pub async fn check(source: &Source, watchers: &[Watcher]) -> Result<(), Danger> {
     let addrs = watchers.iter().filter_map(|it| it.announced.as_ref());
     let count = BTreeSet::from_iter(addrs.map(|(addr, _)| addr)).len();
-    for watcher in watchers {
-        let judged = ask(source, watcher).await;
-        if let Err(error) = judged.and_then(|it| judge(&it, source.run_id(), count)) {
-            let sentinels = watchers.iter().map(|it| it.description.clone()).collect();
-            let server = source.addr.clone();
-            return Err(Armed {
-                obstacle: Obstacle::Watched { server, sentinels },
-                cause: format!("{}: {error:#}", watcher.description),
-            });
-        }
+    for (name, record) in records(source, watchers).await? {
+        judge(&record, source.run_id(), count).map_err(|why| Danger::Armed(name, why))?;
     }
     Ok(())
 }
 
+/// Fails unless the known sentinels answer, and none has another master. It works during a pause.
+pub async fn check_master(source: &Source) -> Result<(), Danger> {
+    let known = source.sentinels.add(Vec::new());
+    records(source, &known).await.map(drop)
+}
+
+/// Returns the description and the record of each sentinel. A replacement outranks other errors.
+async fn records(source: &Source, watchers: &[Watcher]) -> Result<Vec<(String, Record)>, Danger> {
+    let answers = join_all(watchers.iter().map(|it| ask(source, it))).await;
+    // A sentinel that has just started knows no run id yet.
+    let is_other = |it: &&Record| !["", source.run_id()].contains(&field(it, "runid"));
+    if let Some(record) = answers.iter().flatten().find(is_other) {
+        let master = format!("{}:{}", field(record, "ip"), field(record, "port"));
+        let server = source.addr.clone();
+        return Err(Danger::Replaced { server, master });
+    }
+    let names = watchers.iter().map(|it| it.description.clone());
+    let named = names.zip(answers).map(|(name, answer)| match answer {
+        Ok(record) => Ok((name, record)),
+        Err(why) => Err(Danger::Silent(name, why)),
+    });
+    named.collect()
+}
+
+fn field<'a>(record: &'a Record, name: &str) -> &'a str {
+    record.get(name).map_or("", String::as_str)
+}
+
 async fn ask(source: &Source, watcher: &Watcher) -> anyhow::Result<Record> {
     let announced = watcher.announced.as_ref();
-    let (addr, name) = announced.context("it has announced no address, so it cannot be asked")?;
+    let (addr, name) = announced.context("it has announced no address")?;
     let addr = addr.to_string();
     tls::set_dialer(&addr, tls::redis_dialer(&source.addr));
     let auth = auth()?;
@@ -77,25 +125,24 @@ async fn ask(source: &Source, watcher: &Watcher) -> anyhow::Result<Record> {
         (Err(_), Some(login)) => call(&login).await,
         (answer, _) => answer,
     };
-    let variable = PASSWORD.variable;
-    answer.with_context(|| format!("cannot ask it; if it has a password, set {variable}"))
+    Ok(answer?)
 }
 
 /// Judges the record of one of `count` sentinels that have been found.
 fn judge(record: &Record, run_id: &str, count: usize) -> anyhow::Result<()> {
-    let field = |name: &str| record.get(name).map_or("?", String::as_str);
+    let field = |name| field(record, name);
     let (down_after, flags) = (field("down-after-milliseconds"), field("flags"));
-    ensure!(
-        field("runid") == run_id,
-        "its master is another process, at {}:{}",
-        field("ip"),
-        field("port")
-    );
     ensure!(
         down_after
             .parse()
             .is_ok_and(|it: u64| it >= DOWN_AFTER_MIN_MS),
-        "its down-after-milliseconds is {down_after}"
+        "its down-after-milliseconds is {down_after}. Run `SENTINEL SET {} \
+         down-after-milliseconds {DOWN_AFTER_MIN_MS}` on each sentinel",
+        field("name")
+    );
+    ensure!(
+        field("runid") == run_id,
+        "it has not identified its master yet"
     );
     ensure!(flags == "master", "it shows the master as {flags}");
     let others = field("num-other-sentinels");

@@ -15,6 +15,7 @@ use codis_transfer::Route;
 use redis::Value;
 
 use super::files::{self, Loaded};
+use super::sentinels::Known;
 use crate::output::note;
 use url::{Location, locate};
 
@@ -29,6 +30,7 @@ pub struct Source {
     /// The address, or the path of a file.
     pub name: String,
     pub login: Login,
+    pub sentinels: Known,
     /// What [`identity`] was at the start.
     identity: String,
     /// The write counters at the start, if the writes of the server cannot be followed.
@@ -66,6 +68,7 @@ impl Source {
             login,
             idle_since: None,
             loaded: None,
+            sentinels: Known::default(),
             may_be_paused: AtomicBool::new(false),
         })
     }

@@ -5,7 +5,7 @@ use std::process::Output;
 
 use codis_bed::plain::{Server, Text as _, free_port, wait_for};
 use codis_bed::process::peer;
-use codis_bed::product::{Dashboard, Redis};
+use codis_bed::product::{Dashboard, Product, Redis};
 use codis_bed::wait::until;
 
 use super::{attended, count, two_servers};
@@ -47,16 +47,12 @@ async fn a_source_that_sentinels_watch_is_refused_until_they_forget_it() {
     let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     source.run(&["SET", "k", "v"]);
-    let sentinel = product.bed.sentinel(Path::new("redis-sentinel")).await;
-    let port = source.port.to_string();
-    let monitor = ["SENTINEL", "MONITOR", "old", "127.0.0.1", &port, "1"];
-    sentinel.call(&monitor).await.unwrap();
+    let sentinel = watch(&product, &source).await;
     let watchers = || {
         source
             .run(&["PUBSUB", "NUMSUB", "__sentinel__:hello"])
             .text()
     };
-    until("it watches", async || watchers().ends_with(" 1")).await;
     let message = refused(board, &source.addr());
     assert!(message.contains(&sentinel.addr), "{message}");
     assert_empty(&servers).await;
@@ -66,16 +62,54 @@ async fn a_source_that_sentinels_watch_is_refused_until_they_forget_it() {
     stdout(&import(board, &source.addr(), &["--cut-over"]));
 }
 
+/// Starts a stock sentinel that monitors `source` as `old`.
+async fn watch(product: &Product, source: &Server) -> Redis {
+    let sentinel = product.bed.sentinel(Path::new("redis-sentinel")).await;
+    monitor(&sentinel, source).await;
+    sentinel
+}
+
+async fn monitor(sentinel: &Redis, master: &Server) {
+    let port = master.port.to_string();
+    let monitor = ["SENTINEL", "MONITOR", "old", "127.0.0.1", &port, "1"];
+    sentinel.call(&monitor).await.unwrap();
+    let watchers = || master.run(&["PUBSUB", "NUMSUB", "__sentinel__:hello"]);
+    until("it watches", async || watchers().text().ends_with(" 1")).await;
+    let id = master.run(&["INFO", "server"]).text();
+    let id = id
+        .lines()
+        .find_map(|it| it.strip_prefix("run_id:"))
+        .unwrap();
+    until("it knows the master", async || {
+        format!("{:?}", sentinel.call(&["SENTINEL", "MASTER", "old"]).await).contains(id)
+    })
+    .await;
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_sentinel_that_has_left_the_source_is_asked_for_its_master() {
+    let product = two_servers().await;
+    let (source, next) = (Server::start(&[]), Server::start(&[]));
+    let sentinel = watch(&product, &source).await;
+    let mut running = attended(&product.board, &source);
+    sentinel.call(&["SENTINEL", "REMOVE", "old"]).await.unwrap();
+    running.enter();
+    running.prints("may have replaced the source");
+    running.prints("Press Enter");
+    monitor(&sentinel, &next).await;
+    running.enter();
+    let (status, rest) = running.finish();
+    let advice = format!("by {}, which has newer writes: import from", next.addr());
+    assert!(rest.contains(&advice), "{rest}");
+    assert_eq!(status.code(), Some(1));
+    assert_serves(&source);
+}
+
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_source_keeps_its_failover_until_the_cut_over_and_its_sentinels_beyond() {
     let product = two_servers().await;
     let source = Server::start(&[]);
-    let sentinel = product.bed.sentinel(Path::new("redis-sentinel")).await;
-    let port = source.port.to_string();
-    let monitor = ["SENTINEL", "MONITOR", "old", "127.0.0.1", &port, "1"];
-    sentinel.call(&monitor).await.unwrap();
-    let watchers = || source.run(&["PUBSUB", "NUMSUB", "__sentinel__:hello"]);
-    until("it watches", async || watchers().text().ends_with(" 1")).await;
+    let (sentinel, port) = (watch(&product, &source).await, source.port.to_string());
     let mut running = attended(&product.board, &source);
     running.enter();
     running.prints("its down-after-milliseconds is 30000");
