@@ -194,6 +194,8 @@ fn an_invalidation_follows_the_reply_that_it_concerns() {
         assert!(client.read().text().starts_with("-ERR"));
         assert_eq!(client.read().text(), "0");
         expect(&mut client, "invalidate A");
+        // The client may have stored the value after that message.
+        expect(&mut client, "invalidate A");
     }
 }
 

@@ -16,8 +16,8 @@ use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
 
-use self::backlog::Backlog;
 pub(crate) use self::backlog::QUEUED;
+use self::backlog::{After, Backlog};
 use self::caches::Caches;
 use self::feed::Feed;
 pub(crate) use self::redirect::Redirect;
@@ -125,9 +125,10 @@ impl Cache {
                     }
                 }
                 (None | Some(_), _) => {
-                    let may_change = feed.is_some() || key.len() <= NAME_BYTES_MAX;
-                    self.with_untracked(|it| it.insert(may_change.then_some(db), key.clone()));
-                    backlog.defer(key, place);
+                    if feed.is_some() || key.len() <= NAME_BYTES_MAX {
+                        self.with_untracked(|it| it.insert(Some(db), key.clone()));
+                    }
+                    backlog.defer(key, place, After::Read);
                 }
             }
         }
@@ -144,7 +145,7 @@ impl Cache {
         for key in keys.map(Bytes::copy_from_slice) {
             let master = self.master(db, &key);
             if master.is_none_or(|master| self.remove(&(master, key.clone()))) {
-                self.backlog.borrow_mut().defer(key, place);
+                self.backlog.borrow_mut().defer(key, place, After::Write);
             }
         }
     }
@@ -165,9 +166,18 @@ impl Cache {
     /// Sends the invalidations whose replies have been delivered.
     pub fn deliver(&self) {
         let mut backlog = self.backlog.borrow_mut();
-        if !backlog.is_empty() {
-            self.push_keys(backlog.take_due(self.session.places().start));
+        if backlog.is_empty() {
+            return;
         }
+        let mut keys = Vec::new();
+        for (key, after) in backlog.take_due(self.session.places().start) {
+            if after == After::Read {
+                self.with_untracked(|it| it.insert(None, key.clone()));
+            }
+            keys.push(key);
+        }
+        keys.dedup();
+        self.push_keys(keys);
     }
 
     /// Invalidates everything. Some libraries ignore that, so the tracked keys are named first.
@@ -230,9 +240,6 @@ impl Cache {
                 }
                 Err(reason) => {
                     cache.caches.warn(&reason);
-                    for key in &keys {
-                        cache.with_untracked(|it| it.insert(None, key.clone()));
-                    }
                     cache.forget(keys.into_iter().map(|key| (master, key)));
                 }
             }

@@ -20,7 +20,14 @@ pub(super) struct Backlog {
     /// The number of reads after the answered ones were last removed.
     kept_reads: usize,
     /// Each key is invalidated after the reply at its place.
-    due: BTreeSet<(u64, Bytes)>,
+    due: BTreeSet<(u64, Bytes, After)>,
+}
+
+/// The kind of reply that an invalidation follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum After {
+    Read,
+    Write,
 }
 
 impl Backlog {
@@ -34,21 +41,23 @@ impl Backlog {
     }
 
     /// Invalidates a key after the reply at `place`.
-    pub fn defer(&mut self, key: Bytes, place: u64) {
-        self.due.insert((place, key));
+    pub fn defer(&mut self, key: Bytes, place: u64, after: After) {
+        self.due.insert((place, key, after));
     }
 
     /// Returns true if the invalidation of a key has to wait for a reply, and keeps it until then.
     pub fn holds_back(&mut self, key: &Bytes, head: u64) -> bool {
         let place = self.reads.get(key).copied().filter(|place| *place >= head);
-        self.due.extend(place.map(|place| (place, key.clone())));
+        self.due
+            .extend(place.map(|place| (place, key.clone(), After::Read)));
         place.is_some()
     }
 
     /// Invalidates each key that is being read, after its reply.
     pub fn defer_reads(&mut self, head: u64) {
         let reads = self.reads.iter().filter(|(_, place)| **place >= head);
-        self.due.extend(reads.map(|(key, at)| (*at, key.clone())));
+        self.due
+            .extend(reads.map(|(key, at)| (*at, key.clone(), After::Read)));
     }
 
     /// The queued commands are answered at `place`.
@@ -56,12 +65,13 @@ impl Backlog {
         let reads = self.reads.values_mut();
         reads.for_each(|at| *at = place.min(*at));
         self.last_read = self.last_read.min(place);
-        let queued = self.due.split_off(&(QUEUED, Bytes::new()));
-        self.due.extend(queued.into_iter().map(|it| (place, it.1)));
+        let queued = self.due.split_off(&(QUEUED, Bytes::new(), After::Read));
+        self.due
+            .extend(queued.into_iter().map(|it| (place, it.1, it.2)));
     }
 
     /// Returns the keys whose invalidation no longer has to wait.
-    pub fn take_due(&mut self, head: u64) -> Vec<Bytes> {
+    pub fn take_due(&mut self, head: u64) -> Vec<(Bytes, After)> {
         // This runs after each reply, so it must not visit all reads of a long transaction.
         if self.last_read < head {
             (self.reads, self.kept_reads) = (HashMap::new(), 0);
@@ -69,9 +79,11 @@ impl Backlog {
             self.reads.retain(|_, place| *place >= head);
             self.kept_reads = self.reads.len();
         }
-        let later = self.due.split_off(&(head, Bytes::new()));
+        let later = self.due.split_off(&(head, Bytes::new(), After::Read));
         let due = std::mem::replace(&mut self.due, later);
-        due.into_iter().map(|(_, key)| key).collect()
+        due.into_iter()
+            .map(|(_, key, after)| (key, after))
+            .collect()
     }
 }
 
@@ -92,9 +104,13 @@ mod tests {
         assert!(!backlog.holds_back(&B, 5));
         backlog.read(A, 6);
         assert!(backlog.take_due(5).is_empty());
-        assert_eq!(backlog.take_due(6), [A], "later reads do not postpone it");
+        assert_eq!(
+            backlog.take_due(6),
+            [(A, After::Read)],
+            "later reads do not postpone it"
+        );
         backlog.defer_reads(6);
-        assert_eq!(backlog.take_due(7), [A]);
+        assert_eq!(backlog.take_due(7), [(A, After::Read)]);
         assert!(backlog.is_empty());
     }
 
@@ -107,7 +123,7 @@ mod tests {
         assert!(backlog.take_due(9).is_empty());
         backlog.end_transaction(9);
         assert!(backlog.holds_back(&B, 9));
-        assert_eq!(backlog.take_due(10), [A, B]);
+        assert_eq!(backlog.take_due(10), [(A, After::Read), (B, After::Read)]);
         assert!(backlog.is_empty());
     }
 }

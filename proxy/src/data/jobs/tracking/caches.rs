@@ -186,6 +186,7 @@ async fn repeat_untracked(caches: Weak<Caches>) {
             .all()
             .iter()
             .for_each(|it| it.repeat_untracked());
+        caches.evict();
     }
 }
 

@@ -1,8 +1,8 @@
-//! Keys that a client has read while no master could track them.
+//! Keys that were invalidated together with the reply of their read.
 //!
-//! Such a key is invalidated together with its reply. But a library may store the value only after
-//! it has handled that invalidation. So the key is named again shortly afterwards, and once more
-//! when it can be tracked. The client's next read then arms it.
+//! A library may store the value only after it has handled that invalidation. So each such key is
+//! named again shortly afterwards. One that no master could track is also named when that has
+//! become possible. The client's next read then arms it.
 
 use std::collections::HashMap;
 
@@ -11,21 +11,14 @@ use bytes::Bytes;
 /// The memory of a key besides its name.
 const KEY_BYTES: usize = 128;
 
-/// A key, with its database if a change of routes or leases can make it trackable.
+/// A key, with its database if it waits until it can be tracked.
 type Key = (Option<u16>, Bytes);
 
 #[derive(Debug, Default)]
 pub(super) struct Untracked {
-    keys: HashMap<Key, Stage>,
+    /// True for those that have been inserted since the last tick.
+    keys: HashMap<Key, bool>,
     bytes: usize,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    /// It was read after the last tick.
-    Read,
-    Due,
-    Named,
 }
 
 impl Untracked {
@@ -35,25 +28,21 @@ impl Untracked {
 
     pub fn insert(&mut self, db: Option<u16>, key: Bytes) {
         let len = KEY_BYTES + key.len();
-        if self.keys.insert((db, key), Stage::Read).is_none() {
+        if self.keys.insert((db, key), true).is_none() {
             self.bytes += len;
         }
     }
 
-    /// Returns the keys to name again. Those that were read since the last call wait for the next.
+    /// Returns the keys to name again. New ones wait for the next call.
     pub fn tick(&mut self, is_trackable: impl Fn(u16, &[u8]) -> bool) -> Vec<Bytes> {
         let mut named = Vec::new();
-        self.keys.retain(|(db, key), stage| {
-            let is_over = *stage != Stage::Read && db.is_none_or(|db| is_trackable(db, key));
-            if is_over || *stage == Stage::Due {
+        self.keys.retain(|(db, key), is_new| {
+            let is_due = !std::mem::take(is_new) && db.is_none_or(|db| is_trackable(db, key));
+            if is_due {
+                self.bytes -= KEY_BYTES + key.len();
                 named.push(key.clone());
             }
-            *stage = match stage {
-                Stage::Read => Stage::Due,
-                Stage::Due | Stage::Named => Stage::Named,
-            };
-            self.bytes -= usize::from(is_over) * (KEY_BYTES + key.len());
-            !is_over
+            !is_due
         });
         if self.keys.len() < self.keys.capacity() / 4 {
             self.keys.shrink_to_fit();
@@ -78,11 +67,11 @@ mod tests {
     const KEY: Bytes = Bytes::from_static(b"key");
 
     #[test]
-    fn a_key_is_named_soon_after_its_read_and_when_it_can_be_tracked() {
+    fn a_key_is_named_after_a_whole_tick_or_when_it_can_be_tracked() {
         let mut untracked = Untracked::default();
         untracked.insert(Some(0), KEY);
         let named = [false, false, false, true, true].map(|it| untracked.tick(|_, _| it).len());
-        assert_eq!((named, untracked.bytes()), ([0, 1, 0, 1, 0], 0));
+        assert_eq!((named, untracked.bytes()), ([0, 0, 0, 1, 0], 0));
         untracked.insert(None, KEY);
         let named = [(); 3].map(|()| untracked.tick(|_, _| false).len());
         assert_eq!((named, untracked.bytes()), ([0, 1, 0], 0));
