@@ -101,7 +101,7 @@ fn store(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Keeps the file up to date until the process stops.
 pub async fn keep(control: Arc<Control>, path: PathBuf, shutdown: Shutdown) {
-    let mut written = Vec::new();
+    let mut written = None;
     let mut failing = false;
     let mut ending = false;
     while !ending {
@@ -119,16 +119,17 @@ pub async fn keep(control: Arc<Control>, path: PathBuf, shutdown: Shutdown) {
         if !snapshot.has_routes() {
             continue;
         }
-        let bytes = encode(&snapshot);
-        if bytes == written {
+        let snapshot = Arc::new(snapshot);
+        if written.as_ref() == Some(&snapshot) {
             continue;
         }
-        let (to, data) = (path.clone(), bytes.clone());
-        let stored = tokio::task::spawn_blocking(move || store(&to, &data)).await;
+        // The encoding must not delay this thread, which renews the leases and applies fills.
+        let (to, saved) = (path.clone(), snapshot.clone());
+        let stored = tokio::task::spawn_blocking(move || store(&to, &encode(&saved))).await;
         match stored.unwrap_or_else(|error| Err(io::Error::other(error))) {
             Ok(()) => {
-                written = bytes;
                 let has_leases = snapshot.layout.is_some();
+                written = Some(snapshot);
                 control.is_fence_cached.store(has_leases, Ordering::Relaxed);
                 failing = false;
             }
