@@ -167,7 +167,7 @@ async fn a_promotion_succeeds_if_a_proxy_confirms_it_late() {
         admin_with(&addr, &["group", "promote", "1", &replica])
     });
     until("the route has given up on the proxy", async || {
-        let audit = admin_with(&board.addr, &["audit", "--steps"]);
+        let audit = admin_with(&board.addr, &["audit"]);
         stdout(&audit).contains("resync slots failed")
     })
     .await;
