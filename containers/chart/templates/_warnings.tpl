@@ -17,6 +17,7 @@
   sentinel: {replicas, storage, {{ $pod }}},
   proxy: {
     replicas, serviceType, serviceAnnotations, terminationGracePeriodSeconds, settings, {{ $pod }},
+    sentinelMasters,
   },
   dashboard: {replicas, settings, {{ $pod }}},
   fe: {replicas, serviceAnnotations, {{ $pod }}},
