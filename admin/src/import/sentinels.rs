@@ -78,10 +78,13 @@ pub async fn check(source: &Source, watchers: &[Watcher]) -> Result<(), Danger> 
     Ok(())
 }
 
-/// Fails unless the known sentinels answer, and none has another master. It works during a pause.
+/// Fails unless each known sentinel confirms the source as its master. It works during a pause.
 pub async fn check_master(source: &Source) -> Result<(), Danger> {
     let known = source.sentinels.add(Vec::new());
-    records(source, &known).await.map(drop)
+    for (name, record) in records(source, &known).await? {
+        confirm(&record, source.run_id()).map_err(|why| Danger::Armed(name, why))?;
+    }
+    Ok(())
 }
 
 /// Returns the description and the record of each sentinel. A replacement outranks other errors.
@@ -128,6 +131,16 @@ async fn ask(source: &Source, watcher: &Watcher) -> anyhow::Result<Record> {
     Ok(answer?)
 }
 
+/// Fails unless a sentinel has the process `run_id` as its master, and is not replacing it.
+fn confirm(record: &Record, run_id: &str) -> anyhow::Result<()> {
+    let is_same = field(record, "runid") == run_id;
+    ensure!(is_same, "it has not identified its master yet");
+    let mut flags = field(record, "flags").split(',');
+    let is_replacing = flags.any(|it| it == "failover_in_progress");
+    ensure!(!is_replacing, "it has begun a failover");
+    Ok(())
+}
+
 /// Judges the record of one of `count` sentinels that have been found.
 fn judge(record: &Record, run_id: &str, count: usize) -> anyhow::Result<()> {
     let field = |name| field(record, name);
@@ -140,10 +153,7 @@ fn judge(record: &Record, run_id: &str, count: usize) -> anyhow::Result<()> {
          down-after-milliseconds {DOWN_AFTER_MIN_MS}` on each sentinel",
         field("name")
     );
-    ensure!(
-        field("runid") == run_id,
-        "it has not identified its master yet"
-    );
+    confirm(record, run_id)?;
     ensure!(flags == "master", "it shows the master as {flags}");
     let others = field("num-other-sentinels");
     ensure!(
@@ -157,6 +167,19 @@ fn judge(record: &Record, run_id: &str, count: usize) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_run_id_without_a_failover_confirms_a_master() {
+        for (id, flags, is_confirmed) in [
+            ("id", "master,disconnected", true),
+            ("", "master", false),
+            ("id", "master,failover_in_progress", false),
+        ] {
+            let fields = [("runid", id), ("flags", flags)];
+            let record = fields.map(|(key, value)| (key.to_owned(), value.to_owned()));
+            assert_eq!(confirm(&record.into(), "id").is_ok(), is_confirmed);
+        }
+    }
 
     #[test]
     fn only_a_patient_sentinel_of_this_process_and_without_absent_peers_is_harmless() {
