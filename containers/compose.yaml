@@ -109,6 +109,8 @@ configs:
   proxy:
     content: |
       ha_read_lease = true
+      session_break_on_unready = true
+      proxy_max_clients = 20000
       ha_cache = "/data/proxy.routes"
       proxy_sentinel_addr = "0.0.0.0:19379"
   products:

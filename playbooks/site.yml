@@ -28,6 +28,9 @@
     - name: Check TLS
       ansible.builtin.import_role: {name: tls, tasks_from: check}
 
+    - name: Warn about open ports
+      ansible.builtin.import_tasks: tasks/warn-open.yml
+
 - name: Programs
   hosts: servers:sentinels:proxies:dashboards:web
   any_errors_fatal: true

@@ -3,6 +3,8 @@
 
 from __future__ import annotations
 
+import os
+from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
@@ -24,6 +26,7 @@ description:
   - Adds what is missing, by C(codis-admin apply) on this host. It removes only what had the address
     C(remove_host), overwrites no keys, and never changes which server of a group is master.
   - It undoes no replacement of a server by a spare.
+  - It completes a creation that was interrupted on this host.
   - Returns the C(acts) that were done, or would be done.
 options:
   groups:
@@ -46,14 +49,33 @@ options:
   env: {description: Variables for codis-admin., type: dict, default: {}}
 """
 
+# Exists while a new product may have slots, but not yet its pins and its mode. The records cannot show
+# that, since an operator may have removed the pins.
+UNFINISHED = Path("/var/lib/codis/creation-unfinished")
+
 
 def sentinels_in(stats: dict[str, Any]) -> list[str]:
     return stats["sentinels"]["model"].get("servers") or []
 
 
-def describe_inventory(params: dict[str, Any], stats: dict[str, Any]) -> str:
+def has_slots(stats: dict[str, Any]) -> bool:
+    return any(slot["group_id"] for slot in stats["slots"])
+
+
+def note_creation() -> None:
+    """Creates UNFINISHED, so that it survives a power cut."""
+    # The account `codis` can write to the folder, so no link is followed.
+    for path, flags in ((UNFINISHED, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW), (UNFINISHED.parent, os.O_RDONLY)):
+        descriptor = os.open(path, flags, 0o644)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
+
+
+def describe_inventory(params: dict[str, Any], stats: dict[str, Any], is_unfinished: bool = False) -> str:
     """Returns the product file. An existing product keeps its pins, and its mode unless the inventory has one."""
-    is_new = not any(slot["group_id"] for slot in stats["slots"])
+    is_new = is_unfinished or not has_slots(stats)
     sentinels = [address for address in params["sentinels"] if address]
     if stats.get("write_ack", {}).get("stored"):
         mode = params["write_ack"]
@@ -109,7 +131,7 @@ def converge(module: Any, admin: Admin, acts: list[str]) -> None:
             "and codis-proxy on all hosts, and run site.yml again"
         )
     missing = missing_from(stats, params)
-    text = describe_inventory(params, stats)
+    text = describe_inventory(params, stats, UNFINISHED.exists())
     if not admin.can_apply():
         if missing or params["rebalance"] or params["remove_host"]:
             raise CodisError("These packages are too old to change the cluster: run upgrade.yml first")
@@ -120,15 +142,20 @@ def converge(module: Any, admin: Admin, acts: list[str]) -> None:
         acts.append(" ".join(command))
         if not module.check_mode:
             admin(*command)
-    if module.check_mode and missing:
-        # A check has not started them, so `apply` cannot examine them.
-        acts += [f"add {it}" for it in missing]
-    elif module.check_mode or params["rebalance"]:
+    if module.check_mode:
+        # A check has not started the missing processes, so `apply` cannot examine them.
+        acts += [f"add {it}" for it in missing] or admin.apply(text, "--dry-run")
+        return
+    if not has_slots(stats):
+        # A product that has lost its records has no slots either. Its refusal must leave no intent.
+        admin.apply(text, "--dry-run")
+        note_creation()
+    if params["rebalance"]:
         acts += admin.apply(text, "--dry-run")
+        admin.apply_and_migrate(lambda: text)
     else:
         acts += admin.apply(text)
-    if params["rebalance"] and not module.check_mode:
-        admin.apply_and_migrate(lambda: text)
+    UNFINISHED.unlink(missing_ok=True)
 
 
 def main() -> None:

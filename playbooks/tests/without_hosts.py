@@ -3,7 +3,6 @@
 
 import hashlib
 import importlib
-import json
 import os
 import runpy
 import shutil
@@ -18,50 +17,23 @@ from unittest import mock
 
 import yaml
 from awkward_text import AwkwardText
+from creation import Creation
 from local import PLAYBOOKS, ROOT, load_module, run
 from real_servers import Persistence, Waits
+from recipes import OpenPorts, Recipes, Upgrades
+from rendering import AWKWARD, rendered_files
 from spares import Inventory, Replacements
 
 # unittest finds the imported tests too.
-__all__ = ["AwkwardText", "Inventory", "Persistence", "Replacements", "Waits"]
+__all__ = ["AwkwardText", "Creation", "Inventory", "OpenPorts", "Persistence", "Recipes", "Replacements", "Upgrades", "Waits"]
 
 FILTERS = runpy.run_path(str(PLAYBOOKS / "filter_plugins/codis.py"))
-AWKWARD = 'a "b\\n #$c \N{KEY}'
 
 
 class Templates(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.folder = folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-        for name in ("roles", "filter_plugins", "group_vars", "ansible.cfg"):
-            (folder / name).symlink_to(PLAYBOOKS / name)
-        (folder / "inventory/group_vars").mkdir(parents=True)
-        shutil.copy(PLAYBOOKS / "inventory/hosts.yml", folder / "inventory")
-        (folder / "inventory/group_vars/all.yml").write_text(yaml.safe_dump({
-            "codis_product": "own",
-            "codis_product_auth": AWKWARD,
-            "codis_sentinel_auth": AWKWARD,
-            "codis_session_auth": 123456,
-            "codis_coordinator_auth": "user:a b",
-            "codis_server_settings": {"save": ["9 1", "3 5"], "logfile": "", "MaxMemory": "1gb", "shutdown-timeout": None,
-                                      "activerehashing": True},
-            "codis_proxy_settings": {"ha_cache": None},
-            "codis_dashboard_settings": {"ha_replace_after": "30m"},
-        }))
-        files = {"server": "server.conf", "proxy": "proxy.toml", "dashboard": "dashboard.toml",
-                 "fe": "defaults", "sentinel": "alerts.conf"}
-        rendered = {role: f"{{{{ lookup('template', 'roles/{role}/templates/{name}.j2') }}}}" for role, name in files.items()}
-        rendered["new server"] = rendered["server"].replace("')", "', template_vars=dict(server_lazy=dict(rc=0)))")
-        names = "', template_vars=dict(codis_proxy_sentinel_masters=['a', 'b'], codis_proxy_sentinel_auth=7))"
-        rendered["sentinel port"] = rendered["proxy"].replace("')", names)
-        (folder / "play.yml").write_text(yaml.safe_dump([{
-            "hosts": "codis01", "connection": "local", "roles": ["codis"], "vars": {"server_port": 6379},
-            "vars_files": ["roles/server/vars/main.yml"],
-            "tasks": [{"debug": {"msg": rendered}}],
-        }]))
-        environment = os.environ | {"ANSIBLE_CALLBACK_RESULT_FORMAT": "json"}
-        output = run("ansible-playbook", "play.yml", cwd=folder, env=environment)
-        cls.files = json.JSONDecoder().raw_decode(output.partition("[codis01] => ")[2])[0]["msg"]
+        cls.files = rendered_files()
 
     def test_variables_of_the_inventory_override_the_defaults(self):
         self.assertEqual(tomllib.loads(self.files["proxy"])["product_name"], "own")

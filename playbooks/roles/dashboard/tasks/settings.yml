@@ -1,3 +1,13 @@
+# An upgrade must not change the file, which would restart the dashboard.
+- name: Check whether the dashboard has been set up with the default timeout of failovers
+  ansible.builtin.shell: |
+    ! grep -qs '^sentinel_failover_timeout *=' /etc/codis/dashboard.toml &&
+      { grep -qs '^# Written by the playbook' /etc/codis/dashboard.toml || systemctl is-enabled --quiet codis-dashboard; }
+  register: dashboard_keeps_timeout
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
 - name: Write the settings
   ansible.builtin.template:
     src: dashboard.toml.j2

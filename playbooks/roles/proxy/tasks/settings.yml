@@ -29,6 +29,15 @@
   failed_when: false
   check_mode: false
 
+- name: Check whether the proxy has been set up with the default limit of clients
+  ansible.builtin.shell: |
+    ! grep -qs '^proxy_max_clients *=' /etc/codis/proxy.toml &&
+      { grep -qs '^# Written by the playbook' /etc/codis/proxy.toml || systemctl is-enabled --quiet codis-proxy; }
+  register: proxy_keeps_limit
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
 - name: Write the settings
   ansible.builtin.template:
     src: proxy.toml.j2
