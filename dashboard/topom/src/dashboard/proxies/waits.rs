@@ -10,8 +10,9 @@ use crate::dashboard::input::{Behind, Ticket};
 use crate::pulse::Liveness;
 
 /// How long a slot waits for a proxy that the slot fence covers. A proxy that takes longer loses
-/// its lease instead.
-const FENCED_MAX: Duration = Duration::from_millis(100);
+/// its lease instead, and with it the replies to its writes in flight. The fence would wait as long
+/// for the lease of a frozen proxy.
+const FENCED_MAX: Duration = Duration::from_millis(500);
 
 /// Who waits.
 #[derive(Clone, PartialEq, Eq, Debug)]
