@@ -186,7 +186,8 @@ check:
 	@cargo clippy --workspace --all-targets -- -D warnings
 	@scripts/test-run --quick
 
-test: build-dev
+test:
+	@scripts/setup run
 	@$(HUGE_PAGES) scripts/test
 
 # The set-up comes first, because it may ask for a password.
