@@ -37,13 +37,15 @@ interface SlotRange { begin: number; end: number; group_id: number; state?: stri
 /** A sharded database has no slot. */
 interface Database { db: number; slot: number | null; group: number | null; migrating_to: number | null; keys: number | null }
 
+interface MissingProtection { protection: string; summary: string; effect: string }
+
 interface Status {
   product: string; ok: boolean; time: number; dashboard: string; version: string; coordinator: string;
   write_ack: string; findings: Finding[]; groups: Group[]; proxies: ProxyRow[]; sentinels: Sentinel[];
   quorum: number; slots: SlotRange[]; databases?: Database[];
   drained?: Record<string, { by: string; at: number; note: string }>;
   hosts?: { host: string; zone: string; if_lost: string[] }[]; zones?: { zone: string; if_lost: string[] }[]; spares?: Spare[];
-  backups?: Backup[];
+  backups?: Backup[]; missing_protections?: MissingProtection[];
   server_settings?: { all: Record<string, string>; groups: Record<number, Record<string, string>> };
   migration: {
     interval: number; disabled: boolean; progress: { status: string };
@@ -55,7 +57,7 @@ interface Status {
 interface Backup { target: string; oldest_ms: number; newest_ms: number; followed: boolean }
 interface Spare { addr: string; zone: string; state: string; group: number; detail: string }
 
-interface Summary { product: string; findings: Finding[]; groups: number; requests: number; memory: number }
+interface Summary { product: string; findings: Finding[]; groups: number; requests: number; memory: number; missing_protections?: MissingProtection[] }
 
 interface Point {
   time: number; requests: number; errors: number; p50_us?: number; p99_us?: number; held: number; moving: number;

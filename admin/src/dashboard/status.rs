@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::Context as _;
-use codis_core::api::{Finding, Overview, Severity, Status};
+use codis_core::api::{Finding, FullStatus, MissingProtection, Overview, Severity, Status};
 use codis_core::failovers::Failover;
 use codis_core::findings::{self, Judge};
 use codis_runtime::http::ClientError;
@@ -30,9 +30,7 @@ struct Report {
     #[serde(flatten)]
     status: Status,
     failovers: Vec<Failover>,
-    /// Only the text needs their answers.
-    #[serde(skip)]
-    asked: Vec<standard::Proxy>,
+    missing_protections: Vec<MissingProtection>,
 }
 
 fn now() -> i64 {
@@ -41,9 +39,13 @@ fn now() -> i64 {
 }
 
 impl Dashboard {
+    pub(crate) async fn status(&self) -> anyhow::Result<Status> {
+        Ok(self.full_status().await?.status)
+    }
+
     /// Reads the status. That of an older dashboard is computed here, from two reads, so that it
     /// shows whether requests are failing.
-    pub(crate) async fn status(&self) -> anyhow::Result<Status> {
+    pub(crate) async fn full_status(&self) -> anyhow::Result<FullStatus> {
         let client = self.client.within(READ_MAX);
         let get = async |addr: &str| client.get(addr, "/topom/status").await;
         match self.call_with_retry(get, super::can_retry_read).await {
@@ -58,7 +60,7 @@ impl Dashboard {
                 .context("cannot read the status")?;
             let found = judge.judge_older(&overview.model.product_name, &overview.stats, now());
             overview.stats.findings = Some(found);
-            Ok(Status::of(overview, now()))
+            Ok(Status::of(overview, now()).into())
         };
         read().await?;
         tokio::time::sleep(NEXT_POLL).await;
@@ -67,33 +69,30 @@ impl Dashboard {
 }
 
 /// Returns the status once nothing but new polls is missing for a verdict.
-async fn settled(dashboard: &Dashboard) -> anyhow::Result<Status> {
+async fn settled(dashboard: &Dashboard) -> anyhow::Result<FullStatus> {
     let deadline = Instant::now() + SETTLE_MAX;
     let is_open =
         |it: &Status| !it.ok && it.findings.iter().all(|it| it.severity == Severity::Info);
-    let mut status = dashboard.status().await?;
-    if is_open(&status) {
+    let mut full = dashboard.full_status().await?;
+    if is_open(&full.status) {
         note("codis-admin: waiting for new polls after a change\n");
     }
-    while is_open(&status) && Instant::now() < deadline {
+    while is_open(&full.status) && Instant::now() < deadline {
         tokio::time::sleep(SETTLE_POLL).await;
-        status = dashboard.status().await?;
+        full = dashboard.full_status().await?;
     }
-    Ok(status)
+    Ok(full)
 }
 
 /// Reports the status. A dashboard that does not answer is a finding too.
-pub async fn run(
-    dashboard: anyhow::Result<Dashboard>,
-    waits: bool,
-    as_json: bool,
-) -> anyhow::Result<Answer> {
+pub async fn run(dashboard: anyhow::Result<Dashboard>, waits: bool) -> anyhow::Result<Answer> {
     let read = async {
         let dashboard = dashboard?;
-        let mut status = match waits {
+        let full = match waits {
             true => settled(&dashboard).await?,
-            false => dashboard.status().await?,
+            false => dashboard.full_status().await?,
         };
+        let mut status = full.status;
         super::keys::name_hottest(&dashboard, &mut status.findings).await;
         // Codis 3.2 and standbys have no list of failovers, and the verdict does not need it.
         let failovers = dashboard.get_path::<Vec<Failover>>("/topom/failovers");
@@ -102,14 +101,14 @@ pub async fn run(
         // The sentinels record each attempt to replace the same master.
         failovers.dedup_by_key(|it| (it.start_unix_ms / 1000, it.from.clone(), it.to.clone()));
         failovers.truncate(FAILOVERS_SHOWN);
-        let asked = match as_json {
-            true => Vec::new(),
-            false => standard::ask_proxies(&dashboard.client, &status).await,
+        let missing_protections = match full.missing_protections {
+            Some(missing) => missing,
+            None => standard::compute(&dashboard.client, &status).await,
         };
         anyhow::Ok(Report {
             status,
             failovers,
-            asked,
+            missing_protections,
         })
     };
     let report = read.await.unwrap_or_else(|error| Report {
@@ -119,7 +118,7 @@ pub async fn run(
             ..Status::default()
         },
         failovers: Vec::new(),
-        asked: Vec::new(),
+        missing_protections: Vec::new(),
     });
     let answer = Answer::lines(text(&report), &report)?;
     Ok(answer.unwell_if(!report.status.ok))
@@ -168,7 +167,7 @@ fn text(report: &Report) -> String {
             format!("Without ids, so their addresses must not change hands: {unchecked}\n")
         }),
     );
-    blocks.extend(standard::line(status, &report.asked));
+    blocks.extend(standard::line(&report.missing_protections));
     blocks
         .extend((!report.failovers.is_empty()).then(|| failovers::with_header(&report.failovers)));
     blocks.join("\n")

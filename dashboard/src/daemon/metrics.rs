@@ -7,6 +7,7 @@ mod syncs;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use codis_core::api::{MissingProtection, Overview, Stats, Status};
 use codis_core::model::ActionState;
 use codis_runtime::metrics::{Metrics, put};
 use codis_topom::Cluster;
@@ -17,7 +18,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::api::App;
 use crate::term::context::Context;
-use crate::term::polls::Silence;
+use crate::term::polls::{Silence, unixtime};
 use crate::watchers::stats;
 
 /// The states of a slot, in the order of a migration.
@@ -76,6 +77,7 @@ impl Collector for ClusterMetrics {
         )?;
         let cluster = context.state.cluster();
         let stats = stats::with_servers(&context, context.polls.figures());
+        protections(out, &context, stats.clone())?;
         let (servers, blocked) = (stats.group.stats, stats.group.blocked);
         members::findings(out, &stats.findings.unwrap_or_default())?;
         syncs::encode(out, &cluster, &stats.group.syncs)?;
@@ -96,6 +98,21 @@ impl Collector for ClusterMetrics {
         members::proxies(out, &context, &cluster)?;
         members::servers(out, &cluster, &servers)
     }
+}
+
+fn protections(out: &mut DescriptorEncoder<'_>, context: &Context, stats: Stats) -> Encoded {
+    let overview = Overview {
+        stats,
+        ..Overview::default()
+    };
+    let missing = stats::missing_protections(context, &Status::of(overview, unixtime()));
+    let help = "1 if the cluster lacks this part of the recommended configuration";
+    let mut family = out.encode_descriptor("protection_missing", help, None, MetricType::Gauge)?;
+    for name in MissingProtection::PROTECTIONS {
+        let is_missing = missing.iter().any(|it| it.protection == name);
+        gauge(is_missing.into()).encode(family.encode_family(&[("protection", name)])?)?;
+    }
+    Ok(())
 }
 
 /// Encodes the gauges without labels.

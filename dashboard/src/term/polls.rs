@@ -14,7 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use codis_core::api::{Overload, ProxyReport, ProxyStats, SentinelStats, ServerStats};
+use codis_core::api::{
+    Overload, ProxyProtections, ProxyReport, ProxyStats, SentinelStats, ServerStats,
+};
 use codis_core::findings::{CheckedCertificate, LostWrites};
 use codis_core::series::Commands;
 use codis_core::sickness::Sickness;
@@ -88,6 +90,8 @@ pub(crate) struct Notes {
     pub(crate) forced_syncs: BTreeSet<String>,
     /// The certificate that each server and sentinel has shown to its last probe.
     pub(crate) certificates: BTreeMap<String, CheckedCertificate>,
+    /// Whether the reads of each proxy that reports it need a lease, by its token.
+    leases_reads: BTreeMap<String, bool>,
     /// Overloads and blocked servers.
     pub(crate) probes: codis_core::findings::Probes,
 }
@@ -115,6 +119,7 @@ impl Polls {
         held(&self.proxies).retain(|token| cluster.proxy(token).is_ok());
         let is_registered = |token: &String, _: &mut _| cluster.proxy(token).is_ok();
         self.notes().probes.overloads.retain(is_registered);
+        (self.notes().leases_reads).retain(|token, _| cluster.proxy(token).is_ok());
         let sentinels = &cluster.sentinel().servers;
         held(&self.sentinels).retain(|addr| sentinels.iter().any(|known| known == addr));
         held(&self.asked).retain(|addr, _| sentinels.contains(addr));
@@ -239,6 +244,29 @@ impl Polls {
             Some(overloads) => all.insert(token.to_owned(), overloads),
             None => all.remove(token),
         };
+    }
+
+    /// Stores whether the reads of a proxy need a lease; `None` if it does not say.
+    pub(crate) fn set_leases_reads(&self, token: &str, leases_reads: Option<bool>) {
+        let all = &mut self.notes().leases_reads;
+        match leases_reads {
+            Some(value) => all.insert(token.to_owned(), value),
+            None => all.remove(token),
+        };
+    }
+
+    /// Returns the protections of the proxies that answer and are online.
+    pub(crate) fn proxy_protections(&self) -> Vec<ProxyProtections> {
+        let reported = self.notes().leases_reads.clone();
+        let proxies = held(&self.proxies);
+        let online = proxies.answering().filter(|(_, stats, _)| stats.online);
+        let protections = online.map(|(token, stats, _)| {
+            // A proxy of Codis 3.2 has no traffic, and no leases.
+            let of_codis = stats.traffic.is_none().then_some(false);
+            let leases_reads = reported.get(token).copied().or(of_codis);
+            ProxyProtections::new(!stats.sentinels.leases.is_empty(), leases_reads)
+        });
+        protections.collect()
     }
 
     /// By sentinel address.

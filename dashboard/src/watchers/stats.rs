@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use codis_core::api::{
-    Blocked, GroupSection, Overview, ProxyReport, ProxySection, SentinelSection, SentinelStats,
-    ServerStats, SlotRange, Stats, Status, Usage,
+    Blocked, FullStatus, GroupSection, MissingProtection, Overview, ProxyReport, ProxySection,
+    SentinelSection, SentinelStats, ServerStats, SlotRange, Stats, Status, Usage,
 };
 use codis_core::findings::{Facts, Judge};
 use codis_core::model::SlotMapping;
@@ -29,6 +29,18 @@ pub fn overview(context: &Context) -> Overview {
 }
 
 /// `GET /topom/status`.
+pub(crate) fn full_status(context: &Context) -> FullStatus {
+    let mut full = FullStatus::from(status(context));
+    full.missing_protections = Some(missing_protections(context, &full.status));
+    full
+}
+
+/// Returns what the product lacks of the recommended configuration.
+pub(crate) fn missing_protections(context: &Context, status: &Status) -> Vec<MissingProtection> {
+    MissingProtection::all_of(status, &context.polls.proxy_protections())
+}
+
+/// The part of `GET /topom/status` that a [`Status`] has.
 pub fn status(context: &Context) -> Status {
     let overview = overview(context);
     let stats = overview.stats.clone();

@@ -78,6 +78,26 @@ async fn a_failover_is_shown_from_the_start_page_to_its_timeline() {
     page.check();
 }
 
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_cluster_that_can_lose_writes_is_not_green() {
+    let builder = Product::groups(&[1]).settings("proxy_write_ack = 0");
+    let product = builder.proxies(2).start().await;
+    let (_fe, mut page) = open(&product.bed, &product.board, "").await;
+    page.shows("#products tbody tr:last-child", "Protections are missing")
+        .await;
+    page.click("#products a", PRODUCT).await;
+    page.shows(
+        "#protections",
+        "a failover can lose the last acknowledged writes",
+    )
+    .await;
+    let green = page
+        .eval("document.querySelectorAll('.finding.good').length")
+        .await;
+    assert_eq!(green, 0);
+    page.check();
+}
+
 /// An idle cluster has the longest labels, such as `0.002 ms`.
 async fn no_label_of_an_axis_is_clipped(page: &mut Browser) {
     let labels = "[...document.querySelectorAll('.axis text')]";

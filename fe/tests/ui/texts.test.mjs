@@ -16,11 +16,14 @@ const page = sources("../../ui/", (name) => name.endsWith(".js")).flatMap((text)
 const findings = sources("../../../lib/core/src/", (name) => name.startsWith("findings") && name.endsWith(".rs") && !name.includes("tests"))
   .flatMap((text) => [...text.split("#[cfg(test)]\nmod tests {")[0].replace(/\\\n\s*/g, "").matchAll(/"([A-Z{][^"\n]* (?:\\"|[^"\n])*\.)"/g)])
   .map((found) => found[1].replaceAll('\\"', '"'));
+const protections = sources("../../../lib/core/src/api/", (name) => name === "protections.rs")
+  .flatMap((text) => [...text.split("#[cfg(test)]")[0].matchAll(/"((?:\\"|[^"\n])*)"/g)])
+  .map((found) => found[1].replaceAll('\\"', '"')).filter((text) => /\w \w/.test(text));
 const names = (text) => [...new Set(text.match(/\{\w*\}/g))].sort();
 
 test("the translations are exactly those that are used", () => {
   assert.ok(page.length > 200 && findings.length > 100, `${page.length}, ${findings.length}`);
-  const used = new Set([...page, ...findings]);
+  const used = new Set([...page, ...findings, ...protections]);
   assert.deepEqual([...used].filter((text) => !ZH[text]), []);
   assert.deepEqual(Object.keys(ZH).filter((text) => !used.has(text)), []);
 });

@@ -33,6 +33,14 @@ function backups(all, now) {
   return all.length > 0 && section("backups", t("Backups"), "", table([t("Target"), t("Reaches back to"), t("Newest point"), t("Restores")], rows));
 }
 
+/** @param {MissingProtection[]} missing */
+function protections(missing) {
+  return missing.length > 0 && h("div", { key: "protections", id: "protections", class: "finding warning" }, sign("warning"),
+    h("div", { class: "body" }, h("b", {}, t("Protections are missing")),
+      missing.map(({ summary, effect }) => h("p", {}, h("b", {}, t(summary)), " – ", t(effect))),
+      h("p", { class: "dim" }, t("docs/guarantees.md describes the recommended configuration."))));
+}
+
 /** @param {View} view */
 export function overview(view) {
   const { status, product } = view;
@@ -40,10 +48,12 @@ export function overview(view) {
   const link = (/** @type {string} */ place, /** @type {string} */ text) => h("a", { href: href(product, place) }, text);
   const up = (/** @type {Health[]} */ all) => ({ up: all.filter(({ state }) => state === "up").length, all: all.length, quorum });
   const failovers = known(view).slice(0, FAILOVERS_SHOWN);
+  const missing = protections(status.missing_protections ?? []);
   return [
-    findingList(view, status.findings) || h("div", { key: "well", id: "findings", class: "finding good" }, sign("good"),
+    findingList(view, status.findings) || !missing && h("div", { key: "well", id: "findings", class: "finding good" }, sign("good"),
       h("div", { class: "body" }, h("b", {}, t("All is well")), " ",
         h("span", { class: "dim" }, t("Clients are served, and any one server, sentinel or proxy may fail.")))),
+    missing,
     migration(view),
     failovers.length > 0 && section("failovers", t("Last failovers"), link("failovers", t("Show all")), failoverList(view, failovers)),
     section("traffic", t("Traffic"), link("traffic", t("Show details")), charts(view, true)),

@@ -7,15 +7,16 @@ import { empty, numeric, paged, section, sign, table, worst } from "../parts.js"
 import { href } from "../route.js";
 
 /** @param {Summary} summary */
-function row({ product, findings, groups, requests, memory }) {
+function row({ product, findings, groups, requests, memory, missing_protections: missing }) {
   const [first, ...others] = findings;
   const isKnown = first?.code !== "no-dashboard";
+  const isWeak = missing && findings.every(({ severity }) => severity === "info");
   return {
     key: product,
     cells: [
-      h("a", { class: "name", href: href(product) }, sign(worst(findings)), product),
-      first ? [translated(first.summary), others.length > 0 && h("span", { class: "dim" }, " ", t("and {n} more", { n: others.length }))]
-        : h("span", { class: "dim" }, t("All is well")),
+      h("a", { class: "name", href: href(product) }, sign(isWeak ? "warning" : worst(findings)), product),
+      first && !isWeak ? [translated(first.summary), others.length > 0 && h("span", { class: "dim" }, " ", t("and {n} more", { n: others.length }))]
+        : h("span", { class: "dim" }, isWeak ? t("Protections are missing") : t("All is well")),
       ...[groups, count(requests), bytes(memory)].map((figure) => (isKnown ? figure : "–")),
     ],
   };

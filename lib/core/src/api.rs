@@ -13,6 +13,7 @@ mod monitor;
 mod overload;
 mod placement;
 mod problem;
+mod protections;
 mod proxy;
 mod recovery;
 mod status;
@@ -44,6 +45,7 @@ pub use monitor::{
 pub use overload::{FullProxyStats, Overload};
 pub use placement::{HostStatus, ReplacementStatus, SpareState, SpareStatus, ZoneStatus};
 pub use problem::Problem;
+pub use protections::{FullStatus, MissingProtection, ProxyProtections};
 pub use proxy::{
     Backend, CommandStats, Ops, OpsRedis, ProxyOverview, ProxySentinels, ProxyStats, Runtime,
     RuntimeGc, RuntimeGeneral, RuntimeHeap, Rusage, RusageRaw, Sessions, Slot,

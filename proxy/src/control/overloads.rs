@@ -37,6 +37,8 @@ impl Control {
         full.stats = self.stats(flags);
         full.overloads = self.shared.has_window().then(|| self.overloads());
         full.failed_probes = Some(self.prober.failures());
+        let settings = self.settings();
+        full.leases_reads = Some(settings.ha_read_lease || settings.proxy_read_ack);
         full
     }
 }

@@ -140,6 +140,7 @@ async fn stats(context: &Context, kept: &Kept, proxy: &Proxy) -> Result<ProxyAns
     match asked {
         Ok(full) => {
             context.polls.set_overloads(&proxy.token, full.overloads);
+            (context.polls).set_leases_reads(&proxy.token, full.leases_reads);
             (context.polls).set_failed_probes(&proxy.admin_addr, full.failed_probes);
             let stats = full.stats;
             let figures = ProxyFigures {

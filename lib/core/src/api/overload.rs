@@ -17,6 +17,9 @@ pub struct FullProxyStats {
     /// Its failed probes of new connections; `None` if it sends none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_probes: Option<Vec<crate::probes::Failure>>,
+    /// Whether its reads need a lease; `None` if it does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leases_reads: Option<bool>,
 }
 
 /// A server at which the backlog of one client keeps delaying others. If those clients use

@@ -1,0 +1,202 @@
+//! What a product lacks of the recommended configuration.
+//!
+//! A weaker product is a choice and not a fault, so a missing protection is no finding.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::Status;
+use crate::findings::Code;
+
+const LAST_WRITES: &str = "a failover can lose the last acknowledged writes";
+
+/// The whole status of a product. Callers list the fields of [`Status`], so new ones go here.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "Value")]
+#[non_exhaustive]
+pub struct FullStatus {
+    /// The members that have no field here.
+    #[serde(flatten)]
+    pub status: Status,
+    /// `None` if the dashboard does not compute them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing_protections: Option<Vec<MissingProtection>>,
+}
+
+/// A part of the recommended configuration that a product lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MissingProtection {
+    /// One of [`Self::PROTECTIONS`].
+    pub protection: String,
+    /// What the product has instead.
+    pub summary: String,
+    /// What can happen without it.
+    pub effect: String,
+}
+
+/// The protections of one proxy that answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProxyProtections {
+    has_leases: bool,
+    leases_reads: Option<bool>,
+}
+
+impl ProxyProtections {
+    /// `leases_reads` is `None` if it is unknown whether the proxy's reads need a lease.
+    pub const fn new(has_leases: bool, leases_reads: Option<bool>) -> Self {
+        Self {
+            has_leases,
+            leases_reads,
+        }
+    }
+}
+
+impl From<Status> for FullStatus {
+    fn from(status: Status) -> Self {
+        Self {
+            status,
+            missing_protections: None,
+        }
+    }
+}
+
+/// `flatten` cannot read the maps of a [`Status`] whose keys are numbers.
+impl TryFrom<Value> for FullStatus {
+    type Error = serde_json::Error;
+
+    fn try_from(mut value: Value) -> Result<Self, Self::Error> {
+        let missing = value.get_mut("missing_protections").map(Value::take);
+        Ok(Self {
+            missing_protections: serde_json::from_value(missing.unwrap_or_default())?,
+            status: serde_json::from_value(value)?,
+        })
+    }
+}
+
+impl MissingProtection {
+    /// The names of all protections.
+    pub const PROTECTIONS: [&str; 5] = ["sync", "sentinels", "leases", "read-leases", "ids"];
+
+    /// Returns those that are known to be missing; none while no group has slots.
+    pub fn all_of(status: &Status, proxies: &[ProxyProtections]) -> Vec<Self> {
+        if status.groups.iter().all(|it| it.slots == 0) {
+            return Vec::new();
+        }
+        let mode = weak_mode(status);
+        let sentinels = match status.sentinels.len() {
+            0 => Some(("no sentinels", "a failover needs codis-ha or an operator")),
+            1 | 2 => Some((
+                "fewer than three sentinels",
+                "the loss of one stops failovers",
+            )),
+            _ => None,
+        };
+        // "sync" is in force only with leases, although a new proxy may not report one yet.
+        let leases = (mode.is_some() && proxies.iter().any(|it| !it.has_leases)).then_some((
+            "no leases",
+            "a replaced master can acknowledge writes, which are lost",
+        ));
+        let reads_unleased = proxies.iter().any(|it| it.leases_reads == Some(false));
+        let reads = reads_unleased.then_some((
+            "no read leases",
+            "a proxy that is cut off can return old data",
+        ));
+        let ids = (!status.without_ids.is_empty()).then_some((
+            "missing ids",
+            "another process at a server's address can replace its data",
+        ));
+        let all = Self::PROTECTIONS.into_iter();
+        all.zip([mode, sentinels, leases, reads, ids])
+            .filter_map(|(protection, texts)| {
+                texts.map(|(summary, effect)| Self {
+                    protection: protection.to_owned(),
+                    summary: summary.to_owned(),
+                    effect: effect.to_owned(),
+                })
+            })
+            .collect()
+    }
+}
+
+/// Returns the summary and the effect of the write mode, unless `"sync"` is in force.
+fn weak_mode(status: &Status) -> Option<(&'static str, &'static str)> {
+    let mut findings = status.findings.iter().flat_map(|it| it.with_consequences());
+    let is_pending = findings.any(|it| it.code == Code::SyncPending.as_str());
+    match status.write_ack.as_str() {
+        "sync" if is_pending => Some(("\"sync\" is not in force", LAST_WRITES)),
+        "sync" => None,
+        "0" => Some(("write mode 0", LAST_WRITES)),
+        _ => Some(("a numeric write mode", "a lost replica can stop writes")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Returns what a standard product with these changes lacks. Its second proxy is as described,
+    /// and its first one is standard.
+    fn missing(changes: &Value, leases_reads: Option<bool>, has_leases: bool) -> String {
+        let mut status = json!({
+            "write_ack": "sync",
+            "groups": [{ "id": 1, "slots": 1024 }],
+            "sentinels": [{}, {}, {}],
+        });
+        for (name, value) in changes.as_object().unwrap() {
+            status[name] = value.clone();
+        }
+        let proxies = [
+            ProxyProtections::new(true, Some(true)),
+            ProxyProtections::new(has_leases, leases_reads),
+        ];
+        let found = MissingProtection::all_of(&serde_json::from_value(status).unwrap(), &proxies);
+        let summaries: Vec<_> = found.into_iter().map(|it| it.summary).collect();
+        summaries.join(", ")
+    }
+
+    #[test]
+    fn a_status_with_the_settings_of_one_group_is_read_back() {
+        let mut full = FullStatus::default();
+        full.status.server_settings.groups.entry(7).or_default();
+        for missing in [None, Some(vec![MissingProtection::default()])] {
+            full.missing_protections = missing;
+            let text = serde_json::to_string(&full).unwrap();
+            assert_eq!(serde_json::from_str::<FullStatus>(&text).unwrap(), full);
+        }
+    }
+
+    #[test]
+    fn each_missing_protection_is_named() {
+        let (leased, unleased) = (Some(true), Some(false));
+        let (standard, zero) = (json!({}), json!({ "write_ack": "0" }));
+        let one = json!({ "write_ack": "1" });
+        let pending = json!({ "findings": [{ "includes": [{ "code": "sync-pending" }] }] });
+        let alone = json!({ "write_ack": "0", "sentinels": [] });
+        let two = json!({ "sentinels": [{}, {}] });
+        let unidentified = json!({ "without_ids": ["a:6379"] });
+        let empty = json!({ "write_ack": "0", "groups": [{ "id": 1 }] });
+        let cases = [
+            (&standard, leased, true, ""),
+            (&standard, None, true, ""),
+            (&standard, leased, false, ""),
+            (&standard, unleased, true, "no read leases"),
+            (&zero, unleased, true, "write mode 0, no read leases"),
+            (&zero, leased, false, "write mode 0, no leases"),
+            (&one, leased, true, "a numeric write mode"),
+            (&pending, leased, true, "\"sync\" is not in force"),
+            (&alone, leased, true, "write mode 0, no sentinels"),
+            (&two, leased, true, "fewer than three sentinels"),
+            (&unidentified, leased, true, "missing ids"),
+            (&empty, unleased, false, ""),
+        ];
+        for (changes, reads, has_leases, expected) in cases {
+            let found = missing(changes, reads, has_leases);
+            assert_eq!(found, expected, "{changes} {reads:?} {has_leases}");
+        }
+    }
+}
