@@ -5,9 +5,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use codis_cluster::layout::{Layout, Member, Role};
+use codis_cluster::plans::Settings;
 use codis_cluster::progress::Progress;
 use codis_cluster::table::table;
 use codis_cluster::{Cluster, Leader, Masters, Options};
+use codis_core::write_ack::WriteAck;
 
 /// How long a process that ended stays down, as a service manager would have it: long enough to
 /// watch a failover.
@@ -23,6 +25,7 @@ pub async fn run(options: &Options, progress: &Progress) -> anyhow::Result<ExitC
     let masters = cluster.agree(AGREE_MAX).await?;
     let leader = cluster.leader().await;
     println!("{}", overview(&cluster, &masters, leader.as_ref()));
+    println!("{}", differences(&options.settings));
     println!(
         "{}",
         hints(cluster.layout(), &masters, &options.programs.dir)
@@ -81,6 +84,28 @@ fn display(path: &Path) -> String {
         .unwrap_or(path)
         .display()
         .to_string()
+}
+
+/// Returns what differs from a cluster of `codis-admin init`.
+fn differences(settings: &Settings) -> String {
+    let mut lines = vec![
+        "This is a trial. Unlike a cluster for production (docs/install.md), it".to_owned(),
+        "allows FLUSHDB, FLUSHALL, MONITOR and CLIENT KILL".to_owned(),
+        "has no passwords and no memory limit, and takes 1000 clients at each proxy".to_owned(),
+        "keeps its records in a directory, not in etcd".to_owned(),
+        format!(
+            "declares a silent server down after {:?}, aborts a failover after {:?}, and uses a \
+             spare after {REPLACE_AFTER:?}",
+            settings.down_after, settings.failover_timeout
+        ),
+    ];
+    if settings.write_ack != WriteAck::Sync {
+        lines.push(format!(
+            "has the write mode {}, not \"sync\"",
+            settings.write_ack
+        ));
+    }
+    lines.join("\n  - ")
 }
 
 fn hints(layout: &Layout, masters: &Masters, programs: &Path) -> String {

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use codis_bed::process::{Process, Signal, neighbour};
+use codis_cluster::control::Control;
 use codis_cluster::layout::{Group, Layout, Net};
 use codis_cluster::plans::Settings;
 use codis_cluster::ports;
@@ -23,6 +24,7 @@ use crate::released::offered;
 pub static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 const UP_MAX: Duration = Duration::from_secs(90);
+const WRITE_TO_DB_1: &str = "redis.call('SELECT', 1) return redis.call('SET', 'k', 'v')";
 const DOWN_MAX: Duration = Duration::from_secs(40);
 
 /// A net of this test in this process.
@@ -92,6 +94,42 @@ async fn it_serves_through_both_proxies_and_a_second_start_continues() {
     assert_eq!(keys_in(masters).await, counts);
     let read = ask(&proxies[0], &["GET", "key:7"]).await;
     assert_eq!(read, redis::Value::BulkString(b"7".to_vec()));
+}
+
+#[codis_bed::test]
+async fn a_creation_that_ends_after_the_slots_is_completed_by_the_next_start() {
+    let _turn = ONE_AT_A_TIME.lock().await;
+    let (state, progress) = (tempfile::tempdir().unwrap(), Progress::silent());
+    let mut options = options(net(30), state.path());
+    options.settings.pins_databases = true;
+    let layout = Layout::six_hosts(options.net);
+    let control = Control::new(layout.dashboards().map(|board| &board.addr));
+    // While a database has a key, it cannot be pinned.
+    let server = layout.groups[0].servers[0].to_string();
+    let interruption = async {
+        let write = async || codis_bed::redis::call(&server, &["EVAL", WRITE_TO_DB_1, "0"]).await;
+        while write().await.is_err() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let has_slots = async || {
+            control
+                .stats()
+                .await
+                .is_ok_and(|it| it.slots[0].group_id != 0)
+        };
+        codis_bed::wait::until("the slots are assigned", has_slots).await;
+        assert!(control.stats().await.unwrap().pins.slot(1).is_none());
+        codis_bed::redis::call(&server, &["FLUSHALL"])
+            .await
+            .unwrap();
+    };
+    tokio::select! {
+        biased;
+        () = interruption => {}
+        up = Cluster::up(&options, &progress) => panic!("it has ended: {:?}", up.err()),
+    }
+    let _cluster = Cluster::up(&options, &progress).await.unwrap();
+    assert!(control.stats().await.unwrap().pins.slot(15).is_some());
 }
 
 #[codis_bed::test]

@@ -124,6 +124,36 @@ impl Drop for Terminal<'_> {
     }
 }
 
+/// Compares the files of the trial with the recommended settings. It prints each difference.
+fn names_its_differences(log: &str, state: &Path) {
+    const INTENDED: [(&str, &str); 3] = [
+        ("sentinel_down_after", "a silent server down after 1s"),
+        ("sentinel_failover_timeout", "a failover after 10s"),
+        ("proxy_max_clients", "takes 1000 clients"),
+    ];
+    let folders = std::fs::read_dir(state)
+        .unwrap()
+        .map(|it| it.unwrap().path());
+    let files = folders.flat_map(|it| ["dashboard.toml", "proxy.toml"].map(|name| it.join(name)));
+    let text: String = files.flat_map(std::fs::read_to_string).collect();
+    let recommended =
+        include_str!("../../../conf/recommended.toml").replace("write_ack", "proxy_write_ack");
+    let lacking = recommended
+        .lines()
+        .filter(|it| !it.starts_with('#') && !text.lines().any(|line| line == *it));
+    let keys: Vec<&str> = lacking
+        .filter_map(|it| Some(it.split_once(" = ")?.0))
+        .collect();
+    assert_eq!(keys, INTENDED.map(|it| it.0));
+    for said in INTENDED
+        .map(|it| it.1)
+        .into_iter()
+        .chain(["allows FLUSHDB"])
+    {
+        assert!(log.contains(said), "{said}: {log}");
+    }
+}
+
 #[codis_bed::test]
 async fn every_command_prints_what_the_page_shows() {
     let _turn = ONE_AT_A_TIME.lock().await;
@@ -137,6 +167,7 @@ async fn every_command_prints_what_the_page_shows() {
     std::fs::create_dir(dir.path().join("run")).unwrap();
     let mut up = start_up(net, &dir.path().join("run/up"));
     wait_said(&mut up, first.expected.last().unwrap()).await;
+    names_its_differences(&up.log(), &dir.path().join("run/up"));
 
     let mut terminal = Terminal::open(dir.path(), net);
     for step in rest {

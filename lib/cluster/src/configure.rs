@@ -1,5 +1,7 @@
 //! Configures the layout in the dashboard, as an operator would, and skips what is already there.
 
+use std::fs;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::progress::Progress;
@@ -23,8 +25,17 @@ pub const AGREE_MAX: Duration = Duration::from_secs(60);
 const CHANGE_MAX: Duration = Duration::from_secs(45);
 /// The databases that a new product pins.
 const PINNED: &str = "1-15";
+/// The file in the state directory that exists from its creation until those pins are stored. The
+/// records cannot show that: an operator may have removed the pins, and records may be lost.
+const PINS_MISSING: &str = "pins-missing";
 /// How long a sync action may take.
 const SYNC_MAX: Duration = Duration::from_secs(30);
+
+/// Records that [`run`] must pin the databases of this new state directory.
+pub fn note_missing_pins(state: &Path) -> anyhow::Result<()> {
+    let file = state.join(PINS_MISSING);
+    fs::write(&file, "").with_context(|| format!("write {}", file.display()))
+}
 
 /// Brings the dashboard's records to the layout, and starts the proxies.
 pub async fn run(cluster: &mut Cluster, progress: &Progress) -> anyhow::Result<()> {
@@ -68,12 +79,13 @@ async fn fill(cluster: &Cluster, stats: &Stats, progress: &Progress) -> anyhow::
     follow_masters(control, stats, layout).await?;
     progress.step("assigning slots");
     assign_slots(control, stats, layout).await?;
-    let is_new = stats.slots.iter().all(|slot| slot.group_id == 0);
-    if is_new && cluster.planner().settings().pins_databases {
+    let intent = cluster.state().join(PINS_MISSING);
+    if intent.exists() {
         progress.step("pinning databases");
         let is_stored = |stats: &Stats| stats.pins.slot(1).is_some();
         let done = ensure(control, is_stored, async || control.pin(PINNED).await).await;
         done.context("pin databases")?;
+        fs::remove_file(&intent).with_context(|| format!("remove {}", intent.display()))?;
     }
     Ok(())
 }

@@ -52,6 +52,8 @@ pub use views::{Masters, Opinion, Views, disagreements};
 
 /// How long processes may take to end after SIGTERM; redis-server waits 10 s for its replicas.
 const STOP_MAX: Duration = Duration::from_secs(12);
+/// The file in which a state directory has its net, from its first start.
+const NET_FILE: &str = "net";
 
 /// What to start, where.
 #[derive(Clone, Debug)]
@@ -121,6 +123,9 @@ impl Cluster {
         }
         let lock = preflight::check(&layout, &options.programs, &options.state)?;
         let state = std::path::absolute(&options.state)?;
+        if options.settings.pins_databases && !state.join(NET_FILE).exists() {
+            configure::note_missing_pins(&state)?;
+        }
         keep_net(&state, options.net)?;
         let planner = Planner::new(
             layout.clone(),
@@ -438,7 +443,7 @@ impl Cluster {
 
 /// Servers and sentinels store addresses, so a state directory stays on its net.
 fn keep_net(state: &Path, net: Net) -> anyhow::Result<()> {
-    let (file, wanted) = (state.join("net"), net.to_string());
+    let (file, wanted) = (state.join(NET_FILE), net.to_string());
     match std::fs::read_to_string(&file) {
         Ok(kept) if kept == wanted => Ok(()),
         Ok(kept) => anyhow::bail!(
