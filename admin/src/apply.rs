@@ -4,9 +4,11 @@
 //! or the obstacles. No progress is stored: each step leaves a state from which the remaining steps
 //! are planned again, so the next run completes an interrupted one.
 
+pub(crate) mod cluster;
 mod drain;
 mod execute;
 pub(crate) mod file;
+mod finish;
 pub(crate) mod observe;
 pub(crate) mod plan;
 pub(crate) mod state;
@@ -24,13 +26,15 @@ use tokio::time::{Instant, sleep};
 
 pub use self::drain::drain;
 use self::file::Description;
+use self::finish::Entrance;
 use self::plan::{Permits, Plan};
 use self::state::State;
 use self::step::Step;
 use crate::changes::{Failed, has_code};
-use crate::command::Apply;
+use crate::command::{Apply, Common, Format};
 use crate::dashboard::Dashboard;
 use crate::output::{self, Answer, printable};
+use crate::setup::Folder;
 use crate::verbose_client::{VerboseClient, is_locked};
 
 /// The least time for the first check: the dashboard may not have polled a new server yet.
@@ -68,6 +72,8 @@ struct Report<'a> {
     dry_run: bool,
     changes: Vec<Change<'a>>,
     notes: &'a [String],
+    #[serde(rename = "access", skip_serializing_if = "Option::is_none")]
+    entrance: Option<&'a Entrance>,
 }
 
 #[derive(Serialize)]
@@ -80,14 +86,20 @@ struct Change<'a> {
 /// Checks the file and the product, prints the differences, removes them, and verifies the result.
 pub async fn run(
     client: VerboseClient,
-    addrs: Vec<String>,
+    common: &Common,
     command: &Apply,
-    as_json: bool,
 ) -> anyhow::Result<Answer> {
+    let as_json = common.output == Format::Json;
     let wanted = file::load(&command.file)?;
-    let login = Login::from_environment(None)?;
+    let addrs = finish::dashboards(&wanted, common)?;
+    let folder = Folder::of_description(&command.file);
+    let login = match &folder {
+        Some(folder) => folder.server_login()?,
+        None => Login::from_environment(None)?,
+    };
     let mut waiting = Waiting::new(command.wait.map(Duration::from_secs));
     let dashboard = connect(&client, &addrs, &mut waiting).await?;
+    finish::check_name(&wanted, &dashboard).context(UNCHANGED)?;
     let mut run = Run {
         dashboard: &dashboard,
         wanted: &wanted,
@@ -98,14 +110,16 @@ pub async fn run(
         login,
         waiting,
     };
-    let Plan { steps, notes, .. } = run.check().await.context(UNCHANGED)?;
+    let plan = run.check().await.context(UNCHANGED)?;
+    let (steps, notes) = (plan.steps, plan.notes);
     if !as_json {
         output::print(lines(&steps).as_bytes())?;
     }
-    let notes = match command.dry_run {
+    let mut notes = match command.dry_run {
         true if steps.is_empty() => notes,
         true => [notes, vec![format!("{UNCHANGED}: this is a dry run")]].concat(),
         false => {
+            folder.as_ref().map(Folder::note_created).transpose()?;
             run.execute_all(&steps).await?;
             run.verify(!steps.is_empty()).await?
         }
@@ -119,6 +133,12 @@ pub async fn run(
     } else if client.changes.summary(false).is_warning() {
         dashboard.await_proxies().await?;
     }
+    notes.extend(plan.advice);
+    let mut entrance = None;
+    if let Some(cluster) = wanted.cluster.as_ref().filter(|_| !command.dry_run) {
+        notes.extend(run.await_hosts(cluster).await?);
+        entrance = Some(Entrance::of(cluster, folder.as_ref()));
+    }
     let change = |step| Change {
         step,
         text: Step::to_string(step),
@@ -127,9 +147,11 @@ pub async fn run(
         dry_run: command.dry_run,
         changes: steps.iter().map(change).collect(),
         notes: &notes,
+        entrance: entrance.as_ref(),
     };
     let notes = notes.iter().map(|it| note_line(it)).collect();
-    Answer::lines_and_notes(String::new(), notes, &report)
+    let text = entrance.as_ref().map(Entrance::to_string);
+    Answer::lines_and_notes(text.unwrap_or_default(), notes, &report)
 }
 
 pub(crate) async fn connect(
@@ -302,7 +324,7 @@ pub(crate) fn note_line(text: &str) -> String {
 }
 
 /// Formats one problem, or several on lines of their own.
-fn list(problems: &[String]) -> String {
+pub(crate) fn list(problems: &[String]) -> String {
     let problems: Vec<String> = problems.iter().map(|it| printable(it)).collect();
     match problems.as_slice() {
         [only] => only.clone(),

@@ -13,10 +13,12 @@ use clap::parser::ValueSource;
 use codis_coordinator::{FlagError, Flags, Named};
 
 use crate::actions::{self, Action};
-use crate::command::{CommandLine, LaterFlags, Request};
+use crate::command::{Command, CommandLine, LaterFlags, Line, Request};
 
 /// The environment variable that names the dashboard if no option does.
 pub const DASHBOARD_VARIABLE: &str = "CODIS_DASHBOARD";
+pub(crate) const NO_DASHBOARD: &str = "no dashboard given: add --dashboard=ADDR, or set \
+    CODIS_DASHBOARD. On a host that has joined a cluster, use sudo";
 
 /// A command line with the flags of Codis 3.2 that passed its checks.
 #[derive(Debug)]
@@ -51,11 +53,12 @@ pub enum Refusal {
 /// # Errors
 /// See [`Refusal`].
 pub fn read(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Refusal> {
-    let CommandLine { request, flags } = read_line(words, dashboard)?;
-    let unsupported = || Refusal::Pattern("this program does not support --newer".to_owned());
-    (flags == LaterFlags::default())
-        .then_some(request)
-        .ok_or_else(unsupported)
+    let unsupported = |what| Refusal::Pattern(format!("this program does not support {what}"));
+    match read_line(words, dashboard)?.0 {
+        Line::Request(request, flags) if flags == LaterFlags::default() => Ok(request),
+        Line::Request(..) => Err(unsupported("--newer")),
+        Line::Setup(..) => Err(unsupported("init and join")),
+    }
 }
 
 /// Like [`read`], and accepts all flags.
@@ -67,10 +70,18 @@ pub fn read_line(words: Vec<String>, dashboard: Option<String>) -> Result<Comman
         return subcommands::parse(words, dashboard);
     }
     let request = parse(words, dashboard)?.request();
-    Ok(CommandLine {
-        request: request.map_err(|error| Refusal::Pattern(format!("{error:#}")))?,
-        flags: LaterFlags::default(),
-    })
+    let request = request.map_err(|error| Refusal::Pattern(format!("{error:#}")))?;
+    Ok(CommandLine(Line::Request(request, LaterFlags::default())))
+}
+
+/// Returns true for a sub-command that can use a dashboard, if the line names none.
+pub(crate) fn lacks_dashboard(words: Vec<String>) -> bool {
+    subcommands::is_meant(words.get(1..).unwrap_or_default())
+        && matches!(
+            subcommands::parse(words, Some(DASHBOARD_VARIABLE.to_owned())),
+            Ok(CommandLine(Line::Request(Request { command: Command::Dashboard(_), common }, _)))
+                if common.dashboard.as_deref() == Some(DASHBOARD_VARIABLE)
+        )
 }
 
 /// Reads flags only; `dashboard` is what [`DASHBOARD_VARIABLE`] holds.

@@ -4,6 +4,7 @@
 mod backup;
 mod objects;
 mod operations;
+mod setup;
 mod values;
 
 use clap::{Arg, Args, Subcommand, ValueEnum};
@@ -18,6 +19,7 @@ pub use operations::{
     Big, ClientCommand, Clients, HostCommand, KeysCommand, Monitor, RecordsCommand, ServerCommand,
     SpareCommand,
 };
+pub(crate) use setup::{Init, Join, SetupCommand};
 pub use values::{Databases, ProxyName, Slots};
 
 const APPLY_HELP: &str = r#"The file is TOML. Only the groups are required:
@@ -38,8 +40,10 @@ const APPLY_HELP: &str = r#"The file is TOML. Only the groups are required:
 
 It counts the keys of new servers itself, with the password in CODIS_PRODUCT_AUTH or
 CODIS_PRODUCT_AUTH_FILE. For an ACL user, set CODIS_PRODUCT_AUTH_USER and CODIS_PRODUCT_AUTH_PASS.
+With the file of `init`, it finds the dashboards and the passwords by itself.
 
 Examples:
+  codis-admin apply shop/cluster.toml --wait 2m
   codis-admin apply product.toml --dry-run
   codis-admin apply product.toml --wait 10m --prune"#;
 
@@ -62,13 +66,14 @@ pub struct Request {
     pub common: Common,
 }
 
-/// A [`Request`] with the flags that its types lack. Those cannot grow, so new flags go here.
+/// Any command line. The types of a [`Request`] cannot grow, so new commands and flags go here.
 #[derive(Debug)]
-#[non_exhaustive]
-pub struct CommandLine {
-    /// The rest of the command line.
-    pub request: Request,
-    pub(crate) flags: LaterFlags,
+pub struct CommandLine(pub(crate) Line);
+
+#[derive(Debug)]
+pub(crate) enum Line {
+    Request(Request, LaterFlags),
+    Setup(SetupCommand, Common),
 }
 
 /// The flags of single commands that a [`Request`] lacks.

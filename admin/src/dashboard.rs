@@ -18,7 +18,7 @@ pub(crate) mod sentinels;
 pub(crate) mod servers;
 pub(crate) mod slots;
 pub(crate) mod spares;
-mod standard;
+pub(crate) mod standard;
 pub(crate) mod status;
 mod views;
 pub(crate) mod wait;

@@ -20,6 +20,9 @@ pub async fn run(
     flags: LaterFlags,
 ) -> anyhow::Result<Answer> {
     use DashboardCommand as Cmd;
+    if let Cmd::Apply(command) = command {
+        return Box::pin(apply::run(client, common, command)).await;
+    }
     let addrs = addresses::parse(common.dashboard.as_deref().unwrap_or_default());
     if let Cmd::Backup(command) = command {
         let connect = async || Dashboard::connect(client, addrs?).await;
@@ -27,10 +30,8 @@ pub async fn run(
     }
     let addrs = addrs?;
     let as_json = common.output == Format::Json;
-    match command {
-        Cmd::Apply(it) => return Box::pin(apply::run(client, addrs, it, as_json)).await,
-        Cmd::RollOut(it) => return Box::pin(kubernetes::run(client, addrs, it)).await,
-        _ => {}
+    if let Cmd::RollOut(command) = command {
+        return Box::pin(kubernetes::run(client, addrs, command)).await;
     }
     let connected = Dashboard::connect(client, addrs).await;
     let connected = connected.map(|it| it.with_checks(!common.has_old_flags));
@@ -38,7 +39,7 @@ pub async fn run(
         Cmd::Apply(_) | Cmd::Backup(_) | Cmd::RollOut(_) => {
             unreachable!("they connect by themselves")
         }
-        Cmd::Status => status::run(connected, common.watch.is_none(), as_json).await,
+        Cmd::Status => status::run(connected, common.watch.is_none()).await,
         Cmd::Ack {
             finding,
             note,

@@ -1,5 +1,7 @@
 //! The `CODIS_*` variables of `/etc/environment`, where the playbooks name the dashboards, the
 //! password file and the certificates. A login sets them, but `sudo` and systemd do not.
+//!
+//! A command that names no dashboard otherwise gets the variables that `join` has written.
 
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt as _;
@@ -7,6 +9,9 @@ use std::process::Command;
 use std::{env, fs};
 
 use anyhow::Context as _;
+
+use crate::cli::{self, DASHBOARD_VARIABLE};
+use crate::setup::{ADMIN_VARIABLES, HEADER};
 
 const FILE: &str = "/etc/environment";
 
@@ -17,9 +22,15 @@ const FILE: &str = "/etc/environment";
 /// The program cannot be executed.
 pub fn adopt() -> anyhow::Result<()> {
     // A login skips a missing or unreadable file too.
-    let text = fs::read(FILE).unwrap_or_default();
-    let text = String::from_utf8_lossy(&text);
+    let read = |file| String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
+    let (text, joined) = (read(FILE), read(ADMIN_VARIABLES));
     let mut variables = parse(&text);
+    let is_named =
+        variables.contains_key(DASHBOARD_VARIABLE) || env::var_os(DASHBOARD_VARIABLE).is_some();
+    let words = env::args_os().map(|it| it.to_string_lossy().into_owned());
+    if joined.starts_with(HEADER) && !is_named && cli::lacks_dashboard(words.collect()) {
+        variables.extend(parse(&joined));
+    }
     variables.retain(|name, value| applies(name, value, |name| env::var_os(name).is_some()));
     if variables.is_empty() {
         return Ok(());

@@ -20,6 +20,7 @@ mod kubernetes;
 mod output;
 mod progress;
 mod proxy;
+mod setup;
 mod store;
 mod verbose_client;
 
@@ -35,8 +36,11 @@ use codis_runtime::tls::Role;
 
 use crate::changes::Changes;
 use crate::cli::Invocation;
-use crate::command::{Command, CommandLine, Format, LaterFlags, Request};
+use crate::command::{
+    Command, CommandLine, Common, DashboardCommand, Format, LaterFlags, Line, Request, SetupCommand,
+};
 use crate::output::Answer;
+use crate::setup::Folder;
 use crate::verbose_client::VerboseClient;
 
 /// How long to wait for a connection.
@@ -62,7 +66,11 @@ pub async fn execute(request: &Request) -> anyhow::Result<ExitCode> {
 }
 
 /// Like [`execute`], but also prints an error, with what the command has changed before it.
-pub async fn execute_and_report(CommandLine { request, flags }: &CommandLine) -> ExitCode {
+pub async fn execute_and_report(line: &CommandLine) -> ExitCode {
+    let (request, flags) = match &line.0 {
+        Line::Request(request, flags) => (request, flags),
+        Line::Setup(command, common) => return Box::pin(set_up(command, common)).await,
+    };
     let changes = Changes::default();
     let mut failure = ExitCode::FAILURE;
     let result = tokio::select! {
@@ -83,6 +91,19 @@ pub async fn execute_and_report(CommandLine { request, flags }: &CommandLine) ->
     let error = result.as_ref().err().map(|error| format!("{error:#}"));
     output::report(error, summary, request.common.output == Format::Json);
     result.unwrap_or(failure)
+}
+
+async fn set_up(command: &SetupCommand, common: &Common) -> ExitCode {
+    let as_json = common.output == Format::Json;
+    let answer = match command {
+        SetupCommand::Init(init) => setup::init(init, common).await,
+        SetupCommand::Join(join) => setup::join(join).await,
+    };
+    let shown = answer.and_then(|it| it.show(as_json).map(|()| it.exit_code()));
+    shown.unwrap_or_else(|error| {
+        output::report(Some(format!("{error:#}")), None, as_json);
+        ExitCode::FAILURE
+    })
 }
 
 /// Returns the signal that interrupts a command after its first change. Until then a signal ends
@@ -107,16 +128,19 @@ async fn execute_with(
 ) -> anyhow::Result<ExitCode> {
     let common = &request.common;
     let as_json = common.output == Format::Json;
-    install_tls(request)?;
-    let password = Secret::of("CODIS_ADMIN_AUTH").read(common.admin_auth.as_deref())?;
-    let mut users = ["SUDO_USER", "USER"].into_iter();
-    let user = users.find_map(|name| std::env::var(name).ok());
-    let client = Client::new(CONNECT_TIMEOUT, CALL_TIMEOUT)
-        .as_program("codis-admin")
-        .with_header(USER_HEADER, &percent_encoded(&user.unwrap_or_default()))
-        .with_password(&password.unwrap_or_default())
-        .with_warnings(|text| eprintln!("codis-admin: warning: {text}"));
-    let client = VerboseClient::new(client, common.verbose, changes.clone());
+    let folder = match &request.command {
+        Command::Dashboard(DashboardCommand::Apply(it)) => Folder::of_description(&it.file),
+        _ => None,
+    };
+    let password = match folder {
+        Some(folder) => folder.log_in()?,
+        None => {
+            install_tls(request)?;
+            let password = Secret::of("CODIS_ADMIN_AUTH").read(common.admin_auth.as_deref())?;
+            password.unwrap_or_default()
+        }
+    };
+    let client = client(&password, common, changes);
     let Some(seconds) = common.watch else {
         let mut answer = answer(request, flags, client).await?;
         let outcome = changes.summary(matches!(answer, Answer::Unwell(_))).outcome;
@@ -130,6 +154,17 @@ async fn execute_with(
         tokio::time::sleep(Duration::from_secs(seconds.into())).await;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn client(password: &str, common: &Common, changes: &Changes) -> VerboseClient {
+    let mut users = ["SUDO_USER", "USER"].into_iter();
+    let user = users.find_map(|name| std::env::var(name).ok());
+    let client = Client::new(CONNECT_TIMEOUT, CALL_TIMEOUT)
+        .as_program("codis-admin")
+        .with_header(USER_HEADER, &percent_encoded(&user.unwrap_or_default()))
+        .with_password(password)
+        .with_warnings(|text| eprintln!("codis-admin: warning: {text}"));
+    VerboseClient::new(client, common.verbose, changes.clone())
 }
 
 /// Sets the TLS policy, unless the command opens no connection.

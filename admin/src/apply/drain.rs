@@ -66,6 +66,7 @@ fn without(state: &State, group: u32) -> anyhow::Result<Description> {
         write_ack: None,
         rebalance: false,
         returning: BTreeSet::new(),
+        cluster: None,
     };
     ensure!(
         !has_slots || !wanted.groups.is_empty(),

@@ -12,9 +12,12 @@ use super::state::State;
 use super::step::{self, Blocker, Step};
 use super::{POLL, Run, STEP_MIN, is_permanent, note_line};
 use crate::command::{
-    Databases, DbCommand, GroupCommand, HostCommand, SentinelCommand, SlotsCommand, SpareCommand,
+    Databases, DbCommand, GroupCommand, HostCommand, ProxyCommand, ProxyName, SentinelCommand,
+    SlotsCommand, SpareCommand,
 };
-use crate::dashboard::{databases, groups, hosts, sentinels, slots, spares, wait, write_ack};
+use crate::dashboard::{
+    databases, groups, hosts, proxies, sentinels, slots, spares, wait, write_ack,
+};
 use crate::output;
 
 /// The longest delay before a failed call is repeated. Each one is audited, and may hold requests.
@@ -152,6 +155,7 @@ impl Run<'_> {
             }
             Step::AddSpare { addr } => spare(SpareCommand::Add { addr, force: false }).await,
             Step::RemoveSpare { addr } => spare(SpareCommand::Remove { addr }).await,
+            Step::RemoveProxy { addr } => self.remove_proxy(addr).await,
             Step::WriteAck { to, .. } => write_ack::run(dashboard, &to.to_string()).await.map(drop),
             Step::AssignSlots { groups } => self.assign(&groups).await,
             Step::Rebalance { .. } => self.rebalance().await,
@@ -171,6 +175,15 @@ impl Run<'_> {
 
     async fn slots(&self, command: SlotsCommand) -> anyhow::Result<()> {
         Box::pin(slots::run(self.dashboard, &command, false)).await?;
+        Ok(())
+    }
+
+    async fn remove_proxy(&self, addr: String) -> anyhow::Result<()> {
+        let command = ProxyCommand::Remove {
+            proxy: ProxyName::Addr(addr),
+            force: true,
+        };
+        Box::pin(proxies::run(self.dashboard, &command, false)).await?;
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 //!
 //! An unknown key is an error: with `--prune`, a misspelt one could remove servers.
 
+mod hosts;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,8 @@ use codis_core::write_ack::WriteAck;
 use serde::Serialize;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
+
+use super::cluster::Cluster;
 
 const GROUP_IDS: RangeInclusive<u32> = 1..=9999;
 const SLOT_IDS: RangeInclusive<u16> = 0..=1023;
@@ -39,6 +42,8 @@ pub struct Description {
     /// Servers that may have an old copy of their group's data, which is overwritten when they
     /// join it. No file lists them.
     pub returning: BTreeSet<String>,
+    /// The hosts, if `init` has written the file.
+    pub cluster: Option<Cluster>,
 }
 
 /// Where to pin a database that is not pinned yet. `Any` sorts last, so that it evens out the rest.
@@ -102,6 +107,12 @@ impl Description {
     pub fn servers(&self, group: u32) -> &[String] {
         self.groups.get(&group).map_or(&[], Vec::as_slice)
     }
+
+    /// Returns true if `host` has been replaced by one with another address.
+    pub fn is_lost(&self, host: &str) -> bool {
+        let mut lost = self.cluster.iter().flat_map(Cluster::lost_hosts);
+        lost.any(|it| it.to_string() == host)
+    }
 }
 
 impl fmt::Display for Place {
@@ -149,7 +160,7 @@ impl Reader<'_> {
     }
 
     fn description(&mut self, table: &DeTable<'_>) -> Description {
-        const KEYS: [&str; 7] = [
+        const KEYS: [&str; 9] = [
             "groups",
             "sentinels",
             "pins",
@@ -157,6 +168,8 @@ impl Reader<'_> {
             "rebalance",
             "spares",
             "zones",
+            "cluster",
+            "hosts",
         ];
         self.check_keys(table, &KEYS);
         let groups = table.get("groups").map(|it| self.groups(it));
@@ -166,10 +179,6 @@ impl Reader<'_> {
             let text = "`write_ack` must be \"sync\" or a number of replicas from 0 to 255";
             self.or_problem(mode, value, text)
         });
-        let rebalance = table.get("rebalance").and_then(|value| {
-            let text = "`rebalance` must be true or false, without quotes";
-            self.or_problem(value.get_ref().as_bool(), value, text)
-        });
         let sentinels = table.get("sentinels");
         Description {
             sentinels: sentinels.map(|it| self.addresses("sentinels", it)),
@@ -178,9 +187,16 @@ impl Reader<'_> {
             pins: table.get("pins").map(|it| self.pins(it, &groups)),
             groups,
             write_ack,
-            rebalance: rebalance.unwrap_or(true),
+            rebalance: self.flag(table, "rebalance").unwrap_or(true),
             returning: BTreeSet::new(),
+            cluster: self.cluster(table),
         }
+    }
+
+    fn flag(&mut self, table: &DeTable<'_>, key: &str) -> Option<bool> {
+        let value = table.get(key)?;
+        let text = format!("`{key}` must be true or false, without quotes");
+        self.or_problem(value.get_ref().as_bool(), value, &text)
     }
 
     fn check_keys(&mut self, table: &DeTable<'_>, known: &[&str]) {

@@ -41,10 +41,17 @@ pub fn state(stats: &Stats) -> State {
         .servers
         .iter()
         .chain(&stats.placement.spares);
+    let polled_proxy = |proxy: &model::Proxy| {
+        let poll = stats.proxy.stats.get(&proxy.token);
+        let answers =
+            poll.is_some_and(|it| it.stats.is_some() && it.error.is_none() && !it.timeout);
+        (proxy.admin_addr.clone(), answers)
+    };
     State {
         processes: servers.chain(proxies).chain(others).cloned().collect(),
         groups: groups.map(|it| (it.id, group(stats, it))).collect(),
         sentinels: stats.sentinels.model.servers.clone(),
+        proxies: stats.proxy.models.iter().map(polled_proxy).collect(),
         slots: stats.slots.iter().map(slot).collect(),
         pins: stats.pins.iter().map(|it| (it.0, it.1.get())).collect(),
         write_ack: stats.write_ack.mode,
@@ -181,7 +188,7 @@ async fn ask(addr: &str, login: &Login) -> Result<Fields, Error> {
     Ok(fields)
 }
 
-fn is_login_refused(error: &Error) -> bool {
+pub(crate) fn is_login_refused(error: &Error) -> bool {
     matches!(error, Error::WrongPassword { .. }) || error.is_denial()
 }
 

@@ -5,6 +5,7 @@
 //! to the first write. Pins need slots and exclude migrations, so they follow both.
 
 mod harms;
+pub mod lost;
 mod placement;
 mod servers;
 #[cfg(test)]
@@ -35,6 +36,8 @@ pub struct Plan {
     pub waits: Vec<String>,
     /// Differences that remain.
     pub notes: Vec<String>,
+    /// What the description of a new product should have too.
+    pub advice: Option<String>,
 }
 
 struct Planner<'a> {
@@ -56,6 +59,7 @@ pub fn plan(wanted: &Description, state: &State, may: Permits) -> Plan {
         plan: Plan::default(),
     };
     planner.check_aliases();
+    planner.remove_lost_hosts();
     let removals = planner.remove_silent_sentinels();
     planner.add_servers();
     planner.add_sentinels();
@@ -176,11 +180,12 @@ impl<'a> Planner<'a> {
         let is_unlisted = |it: &&String| wanted.sentinels.as_ref().is_some_and(|s| !s.contains(it));
         let mut later = Vec::new();
         for addr in state.sentinels.iter().filter(is_unlisted).cloned() {
-            if !self.prunes(&format!("sentinel {addr}")) {
+            let is_lost = self.is_lost(&addr);
+            if !is_lost && !self.prunes(&format!("sentinel {addr}")) {
                 continue;
             }
             let force = matches!(state.answers.get(&addr), Some(Answer::Down(_)));
-            match (force, self.may.force) {
+            match (force, self.may.force || is_lost) {
                 (false, _) => later.push(Step::RemoveSentinel { addr, force }),
                 (true, true) => self.plan.steps.push(Step::RemoveSentinel { addr, force }),
                 (true, false) => self.wait(format!(
@@ -215,6 +220,12 @@ impl<'a> Planner<'a> {
         let is_asked = wanted.write_ack.is_some() || !state.sentinels.is_empty();
         if to == WriteAck::Sync && is_asked && count_after(&state.sentinels, sentinels) == 0 {
             self.refuse("write_ack = \"sync\" needs sentinels: list them in `sentinels`".into());
+        }
+        if wanted.write_ack.is_none() && to != WriteAck::Sync && state.is_new() {
+            self.plan.advice = Some(format!(
+                "warning: in the write mode {to}, one fault can lose or stop writes. Add this line \
+                 at the top of the file, and apply it again: write_ack = \"sync\""
+            ));
         }
         if from != to {
             self.plan.steps.push(Step::WriteAck { from, to });

@@ -13,6 +13,8 @@ pub struct State {
     pub sentinels: Vec<String>,
     /// The addresses of all servers, spares, sentinels and proxies.
     pub processes: Vec<String>,
+    /// Whether each proxy has answered its last poll, by its admin address.
+    pub proxies: BTreeMap<String, bool>,
     /// Indexed by slot.
     pub slots: Vec<Slot>,
     /// The slot of each pinned database.

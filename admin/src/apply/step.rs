@@ -62,6 +62,10 @@ pub enum Step {
     RemoveSpare {
         addr: String,
     },
+    /// Removes the record of a proxy whose host is lost.
+    RemoveProxy {
+        addr: String,
+    },
     WriteAck {
         from: WriteAck,
         to: WriteAck,
@@ -130,7 +134,8 @@ impl Step {
             Self::AddSpare { addr } => {
                 state.placement.spares.contains(addr) || state.group_of(addr).is_some()
             }
-            Self::RemoveSpare { addr } => !state.placement.spares.contains(addr),
+            Self::RemoveSpare { addr } => !state.placement.idle().any(|it| it == addr),
+            Self::RemoveProxy { addr } => !state.proxies.contains_key(addr),
             Self::WriteAck { to, .. } => state.write_ack == *to,
             Self::AssignSlots { .. } => !state.is_new(),
             Self::Rebalance { groups } => groups.iter().all(|it| state.slot_count(*it) > 0),
@@ -187,6 +192,7 @@ impl Step {
             | Self::Zone { .. }
             | Self::AddSpare { .. }
             | Self::RemoveSpare { .. }
+            | Self::RemoveProxy { .. }
             | Self::AssignSlots { .. } => None,
         }
     }
@@ -218,6 +224,7 @@ impl fmt::Display for Step {
             },
             Self::AddSpare { addr } => format!("add spare {addr}"),
             Self::RemoveSpare { addr } => format!("remove spare {addr}"),
+            Self::RemoveProxy { addr } => format!("remove proxy {addr}"),
             Self::WriteAck { from, to } => format!("change write_ack from {from} to {to}"),
             Self::AssignSlots { groups } => format!("assign all slots to {}", group_names(groups)),
             Self::Rebalance { groups } => format!("rebalance slots onto {}", group_names(groups)),

@@ -1,8 +1,9 @@
 //! Groups the sub-commands in the general help. clap itself has one heading for all of them.
 
 /// The headings with their commands. `scripts/record-release` reads all that end in "commands".
-const SECTIONS: [(&str, &str); 3] = [
+const SECTIONS: [(&str, &str); 4] = [
     ("Common commands", "status apply group slots backup"),
+    ("Installation commands", "init join"),
     (
         "Diagnostic commands",
         "failovers audit slowlog keys client monitor ack",

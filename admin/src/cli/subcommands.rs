@@ -1,15 +1,18 @@
 //! Reads a command line with a sub-command, and recognizes one.
 
-use clap::{Arg, ArgAction, CommandFactory as _, FromArgMatches as _};
+use clap::{Arg, ArgAction, CommandFactory as _, FromArgMatches as _, Subcommand as _};
 
-use super::{Refusal, grammar, sections};
+use super::{NO_DASHBOARD, Refusal, grammar, sections};
 use crate::actions::ACTIONS;
-use crate::command::{Command, CommandLine, DashboardCommand, LaterFlags, Request};
+use crate::command::{
+    Command, CommandLine, Common, DashboardCommand, LaterFlags, Line, Request, SetupCommand,
+};
 
 /// Words that print a part of the overview when they stand alone.
 const PARTS: [&str; 3] = ["group", "proxy", "slots"];
 /// The common options that take their value from the next word.
 const WITH_VALUE: [&str; 3] = ["--dashboard", "--admin-auth", "--output"];
+const NOT_WATCHED: &str = "--watch works only with status, failovers, audit, slowlog and list";
 const EXAMPLES: &str = "Examples:
   export CODIS_DASHBOARD=10.0.0.24:18080,10.0.0.25:18080
   codis-admin status
@@ -58,7 +61,9 @@ fn command() -> clap::Command {
         .conflicts_with_all(["id", "time"])
         .help("Also the writes after the last restore point; they are not of one instant");
     let with_newer = |backup: clap::Command| backup.mut_subcommand("restore", |it| it.arg(newer));
-    Request::command().mut_subcommand("backup", with_newer).after_help(format!(
+    let released = Request::command().mut_subcommand("backup", with_newer);
+    let about = released.get_about().cloned().unwrap_or_default();
+    SetupCommand::augment_subcommands(released).about(about).after_help(format!(
         "{EXAMPLES}\n\nThese flags work too, and `codis-admin flags` explains them: --version {}",
         flags.join(" ")
     ))
@@ -68,6 +73,18 @@ fn command() -> clap::Command {
 pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<CommandLine, Refusal> {
     let matches = sections::grouped(command()).try_get_matches_from(words);
     let matches = matches.map_err(Refusal::Grammar)?;
+    let refuse = |text: &str| Err(Refusal::Pattern(text.to_owned()));
+    if matches
+        .subcommand_name()
+        .is_some_and(SetupCommand::has_subcommand)
+    {
+        let command = SetupCommand::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
+        let common = Common::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
+        return match common.watch {
+            Some(_) => refuse(NOT_WATCHED),
+            None => Ok(CommandLine(Line::Setup(command, common))),
+        };
+    }
     let mut request = Request::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
     let backup = matches.subcommand_matches("backup");
     let restore = backup.and_then(|backup| backup.subcommand_matches("restore"));
@@ -79,18 +96,19 @@ pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<CommandLin
         .dashboard
         .take()
         .or(dashboard.filter(|it| !it.is_empty()));
-    let refuse = |text: &str| Err(Refusal::Pattern(text.to_owned()));
     if common.watch.is_some() && !request.command.can_be_watched() {
-        return refuse("--watch works only with status, failovers, audit, slowlog and list");
+        return refuse(NOT_WATCHED);
     }
     let needs_dashboard = match &request.command {
         Command::Dashboard(DashboardCommand::Backup(command)) => command.needs_dashboard(),
+        // Its file may name them.
+        Command::Dashboard(DashboardCommand::Apply(_)) => false,
         other => matches!(other, Command::Dashboard(_)),
     };
     if common.dashboard.is_none() && needs_dashboard {
-        return refuse("no dashboard given: add --dashboard=ADDR, or set CODIS_DASHBOARD");
+        return refuse(NO_DASHBOARD);
     }
-    Ok(CommandLine { request, flags })
+    Ok(CommandLine(Line::Request(request, flags)))
 }
 
 /// Returns the script that completes sub-commands and flags in `shell`.

@@ -10,6 +10,7 @@ mod calls;
 mod conditions;
 mod dumps;
 mod import;
+mod init;
 mod legacy;
 mod life;
 mod mock_dashboard;

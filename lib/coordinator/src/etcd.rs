@@ -7,6 +7,7 @@
 mod address;
 mod channel;
 mod connection;
+mod membership;
 mod pages;
 mod quota;
 mod record;
@@ -32,6 +33,7 @@ use super::{
 };
 use address::Address;
 use connection::Connection;
+pub use membership::Peer;
 use pages::Pages;
 use record::{Lease, Leased};
 use steps::{Step, below, first_below};

@@ -31,7 +31,7 @@ mod zookeeper;
 pub use backend::{BACKENDS, Backend, User, backend};
 pub use credentials::{Credentials, InvalidAuth};
 pub use error::{At, Error, OpenError};
-pub use etcd::Etcd;
+pub use etcd::{Etcd, Peer};
 pub use filesystem::FileSystem;
 pub use flags::{AddrFlags, FlagError, Flags, Named, flag_names, usage};
 pub use hold::Ephemeral;

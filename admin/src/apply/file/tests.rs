@@ -38,6 +38,7 @@ fn all_keys_are_read_with_any_line_ending() {
         write_ack: Some(WriteAck::Sync),
         rebalance: false,
         returning: BTreeSet::new(),
+        cluster: None,
     };
     for ending in ["\n", "\r\n", "\r"] {
         assert_eq!(parse(&FULL.replace('\n', ending)).unwrap(), expected);

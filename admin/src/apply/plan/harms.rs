@@ -65,6 +65,7 @@ impl Planner<'_> {
             | Step::Zone { .. }
             | Step::AddSpare { .. }
             | Step::RemoveSpare { .. }
+            | Step::RemoveProxy { .. }
             | Step::Pin { .. }
             | Step::Unpin { .. } => {}
         }

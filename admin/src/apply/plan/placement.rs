@@ -98,7 +98,7 @@ impl Planner<'_> {
                 zone: Some(zone.clone()),
             }));
         for host in present.keys().filter(|it| !wanted.contains_key(*it)) {
-            if self.prunes(&format!("the zone of {host}")) {
+            if !self.wanted.is_lost(host) && self.prunes(&format!("the zone of {host}")) {
                 let (host, zone) = (host.clone(), None);
                 self.plan.steps.push(Step::Zone { host, zone });
             }
@@ -122,7 +122,7 @@ impl Planner<'_> {
         let mut servers = self.wanted.groups.values().flatten().collect::<Vec<_>>();
         servers.extend(wanted);
         for addr in present.iter().filter(|it| !servers.contains(it)).cloned() {
-            if self.prunes(&format!("spare {addr}")) {
+            if !self.is_lost(&addr) && self.prunes(&format!("spare {addr}")) {
                 self.plan.steps.push(Step::RemoveSpare { addr });
             }
         }

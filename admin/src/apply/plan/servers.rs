@@ -166,7 +166,8 @@ impl Planner<'_> {
         let (wanted, state) = (self.wanted, self.state);
         for (&group, listed) in &wanted.groups {
             for (index, server) in state.servers(group).iter().cloned().enumerate() {
-                if listed.contains(&server) || !self.prunes(&format!("{server} of group {group}")) {
+                let what = format!("{server} of group {group}");
+                if listed.contains(&server) || !(self.is_lost(&server) || self.prunes(&what)) {
                     continue;
                 }
                 if index == 0 || state.info(&server).is_some() {

@@ -116,6 +116,7 @@ fn change(state: &mut State, wanted: &Description, may: Permits, step: Step) {
         },
         Step::AddSpare { addr } => drop(state.placement.spares.insert(addr)),
         Step::RemoveSpare { addr } => drop(state.placement.spares.remove(&addr)),
+        Step::RemoveProxy { addr } => drop(state.proxies.remove(&addr)),
         Step::WriteAck { to, .. } => state.write_ack = to,
         Step::AssignSlots { groups } => {
             let slots = state.slots.iter_mut().zip(step::first_owners(&groups));

@@ -56,6 +56,7 @@ fn description() -> impl Strategy<Value = Description> {
             write_ack,
             rebalance,
             returning: BTreeSet::new(),
+            cluster: None,
         }
     })
 }

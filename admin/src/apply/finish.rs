@@ -1,0 +1,174 @@
+//! What `apply` adds for a description with hosts: it finds the dashboards there, waits for all
+//! processes, and prints what an application and a browser need.
+
+use std::fmt;
+
+use anyhow::{Context as _, ensure};
+use codis_core::api::Severity;
+use codis_core::xauth;
+use serde::Serialize;
+
+use super::cluster::{
+    Cluster, DASHBOARD_PORT, PAGE_PORT, PROXY_ADMIN_PORT, PROXY_PORT, PROXY_SENTINEL_PORT,
+    PROXY_TLS_PORT, Role,
+};
+use super::file::Description;
+use super::{Run, STEP_MIN};
+use crate::cli::{DASHBOARD_VARIABLE, NO_DASHBOARD};
+use crate::command::Common;
+use crate::dashboard::{Dashboard, addresses, standard};
+use crate::setup::{Folder, Secret, accepts_connections, shell_word};
+
+/// How applications and browsers reach a cluster. It names the files of the passwords.
+#[derive(Debug, Serialize)]
+pub struct Entrance {
+    name: String,
+    proxies: Vec<String>,
+    password_file: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ca_file: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    sentinels: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    master_names: Vec<String>,
+    pages: Vec<String>,
+    page_password_file: String,
+}
+
+/// Returns the addresses of the dashboards. The variable may be left from another cluster, so the
+/// hosts of the description take precedence over it.
+pub fn dashboards(wanted: &Description, common: &Common) -> anyhow::Result<Vec<String>> {
+    let given = common.dashboard.as_deref();
+    let is_flag = given.is_some() && given != std::env::var(DASHBOARD_VARIABLE).ok().as_deref();
+    match &wanted.cluster {
+        Some(cluster) if !is_flag => {
+            addresses::parse(&cluster.addrs(Role::Dashboard, DASHBOARD_PORT).join(","))
+        }
+        _ => addresses::parse(given.context(NO_DASHBOARD)?),
+    }
+}
+
+pub fn check_name(wanted: &Description, dashboard: &Dashboard) -> anyhow::Result<()> {
+    let Some(Cluster { name, .. }) = &wanted.cluster else {
+        return Ok(());
+    };
+    ensure!(
+        dashboard.xauth == xauth::dashboard(name),
+        "the dashboard at {} belongs to another cluster than {name}: check the addresses",
+        dashboard.addrs[dashboard.current.get()]
+    );
+    Ok(())
+}
+
+impl Run<'_> {
+    /// Waits until all processes of the hosts run, and the status is well. Returns a note about
+    /// missing protections.
+    pub(super) async fn await_hosts(
+        &mut self,
+        cluster: &Cluster,
+    ) -> anyhow::Result<Option<String>> {
+        const UNWELL: &str = "the records match the file, but the cluster is not well";
+        let deadline = self.waiting.deadline(STEP_MIN);
+        loop {
+            let reasons = match self.faults(cluster).await {
+                Ok((faults, missing)) if faults.is_empty() => return Ok(missing),
+                Ok((faults, _)) => faults,
+                Err(error) => vec![format!("{error:#}")],
+            };
+            let paused = self.waiting.pause(deadline, &reasons).await;
+            paused.context(UNWELL)?;
+        }
+    }
+
+    async fn faults(&self, cluster: &Cluster) -> anyhow::Result<(Vec<String>, Option<String>)> {
+        let full = self.dashboard.full_status().await?;
+        let status = full.status;
+        let findings = status.findings.iter();
+        let findings = findings.filter(|it| it.severity > Severity::Info);
+        let mut faults: Vec<String> = findings.map(|it| it.summary.clone()).collect();
+        if faults.is_empty() && !status.ok {
+            faults.push("the dashboard has not polled all processes yet".to_owned());
+        }
+        let is_up = |addr: &String| {
+            let mut proxies = status.proxies.iter();
+            proxies.any(|it| it.admin_addr == *addr && it.health.state == "up")
+        };
+        let proxies = cluster.addrs(Role::Proxy, PROXY_ADMIN_PORT);
+        let absent = proxies.iter().filter(|it| !is_up(it));
+        faults.extend(absent.map(|it| format!("the proxy {it} is not online: run `join` there")));
+        for (port, what) in [(DASHBOARD_PORT, "dashboard"), (PAGE_PORT, "web page")] {
+            for addr in cluster.addrs(Role::Dashboard, port) {
+                if !accepts_connections(&addr).await {
+                    faults.push(format!(
+                        "the {what} {addr} does not answer: run `join` there, and check the \
+                         firewall"
+                    ));
+                }
+            }
+        }
+        let missing = standard::line(&full.missing_protections.unwrap_or_default());
+        Ok((faults, missing.map(|it| it.trim_end().to_owned())))
+    }
+}
+
+impl Entrance {
+    /// Without a folder, the files are those of a host.
+    pub fn of(cluster: &Cluster, folder: Option<&Folder>) -> Self {
+        let file = |secret: Secret| match folder {
+            Some(folder) => folder.file(secret).display().to_string(),
+            None => secret.on_host(),
+        };
+        let addrs = |role, port: u16| -> Vec<String> {
+            let hosts = cluster.hosts_with(role);
+            hosts.map(|it| format!("{}:{port}", it.label())).collect()
+        };
+        let (scheme, port) = match cluster.uses_tls {
+            true => ("https", PROXY_TLS_PORT),
+            false => ("http", PROXY_PORT),
+        };
+        let pages = addrs(Role::Dashboard, PAGE_PORT).into_iter();
+        Self {
+            name: cluster.name.clone(),
+            proxies: addrs(Role::Proxy, port),
+            password_file: file(Secret::Client),
+            ca_file: cluster.uses_tls.then(|| file(Secret::TlsCa)),
+            sentinels: match cluster.sentinel_masters.is_empty() {
+                true => Vec::new(),
+                false => addrs(Role::Proxy, PROXY_SENTINEL_PORT),
+            },
+            master_names: cluster.sentinel_masters.clone(),
+            pages: pages.map(|it| format!("{scheme}://{it}/")).collect(),
+            page_password_file: file(Secret::Admin),
+        }
+    }
+}
+
+impl fmt::Display for Entrance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "\n{} is ready.\n\nFor applications:", self.name)?;
+        writeln!(f, "  proxies    {}", self.proxies.join(" "))?;
+        if !self.sentinels.is_empty() {
+            let (addrs, names) = (self.sentinels.join(" "), self.master_names.join(", "));
+            writeln!(f, "  sentinels  {addrs}, with the master names {names}")?;
+        }
+        writeln!(f, "  password   in {}", self.password_file)?;
+        let mut tls = String::new();
+        if let Some(ca) = &self.ca_file {
+            writeln!(
+                f,
+                "  TLS        with the CA in {ca}, which browsers need too"
+            )?;
+            tls = format!(" --tls --cacert {}", shell_word(ca));
+        }
+        if let Some((host, port)) = self.proxies.first().and_then(|it| it.rsplit_once(':')) {
+            let login = format!("REDISCLI_AUTH=$(cat {})", shell_word(&self.password_file));
+            writeln!(
+                f,
+                "  try        {login} redis-cli -h {host} -p {port}{tls} set k v"
+            )?;
+        }
+        writeln!(f, "\nFor a browser:\n  pages      {}", self.pages.join(" "))?;
+        let file = &self.page_password_file;
+        writeln!(f, "  login      any user name, and the password in {file}")
+    }
+}

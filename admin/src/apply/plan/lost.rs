@@ -1,0 +1,65 @@
+//! Plans the removal of the hosts that a description has replaced. It needs no flag.
+
+use codis_core::addr::host_of;
+
+use super::Planner;
+use crate::apply::state::State;
+use crate::apply::step::Step;
+
+/// Returns the refusal to replace a host that has a server of a group without a master.
+pub fn last_copy(host: &str, group: u32) -> String {
+    format!(
+        "{host} may have the last copy of group {group}, which has no running master: wait for its \
+         failover, or see \"A second fault\" in docs/runbook.md"
+    )
+}
+
+impl State {
+    /// Returns why `host` is not lost, if one of its processes answers.
+    pub fn answer_of(&self, host: &str) -> Option<String> {
+        let answering = self.answers.keys().filter(|it| self.info(it).is_some());
+        let proxies = self.proxies.iter().filter(|it| *it.1).map(|it| it.0);
+        let addr = answering.chain(proxies).find(|it| host_of(it) == host)?;
+        Some(format!(
+            "{addr} answers, so {host} is not lost: check the address, or turn that host off"
+        ))
+    }
+
+    /// Describes each group whose last copy `host` may have.
+    pub fn last_copies_at(&self, host: &str) -> Vec<String> {
+        let serves = |master: &String| self.info(master).is_some_and(|it| it.master.is_none());
+        let groups = self.groups.iter();
+        let endangered = groups.filter(|(_, group)| {
+            let is_served = group.servers.first().is_some_and(serves) && !group.is_changing;
+            !is_served && group.servers.iter().any(|it| host_of(it) == host)
+        });
+        endangered.map(|(id, _)| last_copy(host, *id)).collect()
+    }
+}
+
+impl Planner<'_> {
+    pub(super) fn is_lost(&self, addr: &str) -> bool {
+        self.wanted.is_lost(host_of(addr))
+    }
+
+    /// Plans for the proxies, spares and zones. Servers and sentinels are removed in their turn.
+    pub(super) fn remove_lost_hosts(&mut self) {
+        let (wanted, state) = (self.wanted, self.state);
+        for host in wanted.cluster.iter().flat_map(|it| it.lost_hosts()) {
+            let host = host.to_string();
+            let answer = state.answer_of(&host);
+            for objection in answer.into_iter().chain(state.last_copies_at(&host)) {
+                self.wait(objection);
+            }
+            if state.placement.zones.contains_key(&host) {
+                self.plan.steps.push(Step::Zone { host, zone: None });
+            }
+        }
+        let is_lost = |addr: &&String| wanted.is_lost(host_of(addr));
+        let proxies = state.proxies.keys().filter(is_lost).cloned();
+        let spares = state.placement.idle().filter(is_lost).cloned();
+        let steps = &mut self.plan.steps;
+        steps.extend(proxies.map(|addr| Step::RemoveProxy { addr }));
+        steps.extend(spares.map(|addr| Step::RemoveSpare { addr }));
+    }
+}

@@ -1,0 +1,96 @@
+//! The commands that create a cluster. They need no dashboard.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use codis_core::units::ByteSize;
+
+const INIT_HELP: &str =
+    "A HOST is an IPv4 address, a name, or NAME=ADDRESS. Append @ZONE to each if \
+some can fail together.
+Repeat the command to renew the certificates; it keeps the passwords and the placement.
+
+Examples:
+  codis-admin init shop 10.0.0.1 10.0.0.2 10.0.0.3 --data 12gb
+  codis-admin init shop a@rack-1 b@rack-2 c@rack-3 --tls --sentinel-masters mymaster
+  codis-admin init shop 10.0.0.4
+  codis-admin init shop --replace 10.0.0.2=10.0.0.12";
+
+const JOIN_HELP: &str = "Run it as root. It overwrites no edited file, and restarts nothing.
+
+Examples:
+  codis-admin join 10.0.0.1.tar --new
+  codis-admin join 10.0.0.4.tar --dry-run";
+
+/// A command that [`super::Command`] lacks.
+#[derive(Debug, Subcommand)]
+pub(crate) enum SetupCommand {
+    /// Describe a new cluster or change its hosts, and write a bundle for each host
+    #[command(after_help = INIT_HELP)]
+    Init(Init),
+    /// Check this host, write the files of its bundle, and start its services
+    #[command(after_help = JOIN_HELP)]
+    Join(Join),
+}
+
+/// The arguments of `init`.
+#[derive(Args, Debug, Default)]
+pub(crate) struct Init {
+    /// The folder for the description, the secrets and the bundles; it names a new cluster
+    pub folder: PathBuf,
+    /// Three hosts or more; for an existing cluster, those to add
+    #[arg(value_name = "HOST")]
+    pub hosts: Vec<String>,
+    /// The memory that all your data takes in one Redis [default: 1gb]
+    #[arg(long, value_name = "SIZE")]
+    pub data: Option<ByteSize>,
+    /// The number of groups, or shards [default: one for each host with servers]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub groups: Option<u16>,
+    /// The replicas of each group [default: 1]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=5))]
+    pub replicas: Option<u8>,
+    /// A full server evicts the least recently used keys, instead of refusing writes
+    #[arg(long)]
+    pub cache: bool,
+    /// Pin database 0 too: every command works in it, but it must fit into one server
+    #[arg(long)]
+    pub pin_db0: bool,
+    /// Answer clients in Sentinel mode for these master names, separated by commas
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub sentinel_masters: Vec<String>,
+    /// Use TLS on every port, and not only for etcd
+    #[arg(long)]
+    pub tls: bool,
+    /// Use this etcd, with the login in CODIS_ETCD_AUTH, instead of running one
+    #[arg(long, value_name = "ADDR", conflicts_with = "zookeeper")]
+    pub etcd: Option<String>,
+    /// Use this ZooKeeper, with the login in CODIS_ZOOKEEPER_AUTH
+    #[arg(long, value_name = "ADDR")]
+    pub zookeeper: Option<String>,
+    /// Put an empty host in the place of a lost one; without =NEW, it has the same address
+    #[arg(long, value_name = "LOST[=NEW]", conflicts_with = "hosts")]
+    pub replace: Option<String>,
+    /// Replace it although a group has no running master, and give up its copy of that group
+    #[arg(long, requires = "replace")]
+    pub accept_loss: bool,
+    /// Rebuild a lost folder; run it as root on a host with a dashboard
+    #[arg(long, conflicts_with_all = [
+        "hosts", "data", "groups", "replicas", "cache", "pin_db0", "sentinel_masters", "tls",
+        "etcd", "zookeeper", "replace",
+    ])]
+    pub recover: bool,
+}
+
+/// The arguments of `join`.
+#[derive(Args, Debug)]
+pub(crate) struct Join {
+    /// The bundle that `init` has written for this host
+    pub bundle: PathBuf,
+    /// The cluster does not exist yet. Never use it for a host of one that has run
+    #[arg(long)]
+    pub new: bool,
+    /// Check and print what would change, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+}

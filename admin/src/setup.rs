@@ -1,0 +1,77 @@
+//! `init` and `join`, which write the files of a cluster (docs/design/0052).
+//!
+//! [`layout`] places the processes, [`files`] renders the settings of a host, and `join::decide`
+//! says what may happen on a host. These three do no I/O.
+
+mod bundle;
+mod certificates;
+mod description;
+mod files;
+mod folder;
+mod init;
+mod join;
+mod layout;
+mod running;
+mod secrets;
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::os::unix::fs::{PermissionsExt as _, fchown};
+use std::path::Path;
+
+use anyhow::Context as _;
+
+pub use files::{ADMIN_VARIABLES, HEADER};
+pub use folder::Folder;
+pub use init::run as init;
+pub use join::run as join;
+pub use running::accepts_connections;
+pub use secrets::Secret;
+
+const UNCHANGED: &str = "nothing was changed";
+
+/// The mode of a file, and its user and group if they are not those of this process.
+#[derive(Clone, Copy, Debug)]
+struct Access {
+    mode: u32,
+    owner: Option<(u32, u32)>,
+}
+
+impl Access {
+    const PRIVATE: Self = Self {
+        mode: 0o600,
+        owner: None,
+    };
+}
+
+/// Replaces a file atomically and durably. No other user can read it before it has its owner.
+fn write_file(path: &Path, content: &[u8], access: Access) -> anyhow::Result<()> {
+    let folder = path.parent().unwrap_or(Path::new("/"));
+    let write = || -> anyhow::Result<()> {
+        let mut file = tempfile::NamedTempFile::new_in(folder)?;
+        file.write_all(content)?;
+        if let Some((user, group)) = access.owner {
+            fchown(file.as_file(), Some(user), Some(group))?;
+        }
+        (file.as_file()).set_permissions(fs::Permissions::from_mode(access.mode))?;
+        file.as_file().sync_all()?;
+        file.persist(path)?;
+        Ok(File::open(folder)?.sync_all()?)
+    };
+    write().with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Fails with all problems, if there are any.
+fn refuse(problems: &[String]) -> anyhow::Result<()> {
+    anyhow::ensure!(problems.is_empty(), crate::apply::list(problems));
+    Ok(())
+}
+
+/// Quotes a word of a printed command, if a shell would change it.
+pub fn shell_word(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
+    match word.chars().all(is_plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}

@@ -1,0 +1,483 @@
+//! The files and the units of one host. Nothing here does I/O.
+
+#[cfg(test)]
+mod tests;
+
+use anyhow::Context as _;
+use codis_core::write_ack::WriteAck;
+use serde_json::json;
+use toml::de::DeTable;
+
+use super::layout::Layout;
+use super::secrets::{Secret, Secrets};
+use crate::apply::cluster::{
+    DASHBOARD_PORT, ETCD_PEER_PORT, ETCD_PORT, Host, PAGE_PORT, PROXY_ADMIN_PORT, PROXY_PORT,
+    PROXY_SENTINEL_PORT, PROXY_TLS_PORT, Role,
+};
+
+/// The first line of each settings file.
+pub const HEADER: &str = "# Written by `codis-admin join`, which keeps this file if you edit it.";
+pub const ADMIN_VARIABLES: &str = "/etc/codis/admin.env";
+pub const DESCRIPTION: &str = "/etc/codis/cluster.toml";
+pub const ETCD_UNIT: &str = "etcd.service";
+pub const ETCD_DROP_IN: &str = "/etc/systemd/system/etcd.service.d/codis.conf";
+/// While it exists, etcd may start without data.
+pub const ETCD_FIRST_START: &str = "/run/codis-etcd-first-start";
+pub const PROXY_UNIT: &str = "codis-proxy.service";
+const ETCD_VARIABLES: &str = "/etc/codis-coordinator/etcd.env";
+const RECOMMENDED: &str = include_str!("../../../conf/recommended.toml");
+const SERVER: &str = include_str!("../../../conf/server.conf");
+
+/// The files of the packages that `join` replaces, as they are shipped.
+const PACKAGED: [(&str, &str); 7] = [
+    (
+        "/etc/codis/dashboard.toml",
+        include_str!("../../../conf/dashboard.toml"),
+    ),
+    (
+        "/etc/codis/proxy.toml",
+        include_str!("../../../conf/proxy.toml"),
+    ),
+    (
+        "/etc/codis/sentinel.conf",
+        include_str!("../../../conf/sentinel.conf"),
+    ),
+    (
+        "/etc/default/codis-dashboard",
+        include_str!("../../../packages/root/etc/default/codis-dashboard"),
+    ),
+    (
+        "/etc/default/codis-fe",
+        include_str!("../../../packages/root/etc/default/codis-fe"),
+    ),
+    (
+        "/etc/default/codis-proxy",
+        include_str!("../../../packages/root/etc/default/codis-proxy"),
+    ),
+    (
+        "/etc/default/codis-server",
+        include_str!("../../../packages/root/etc/default/codis-server"),
+    ),
+];
+
+/// `conf/recommended.toml`.
+pub struct Recommended {
+    pub write_ack: WriteAck,
+    dashboard: Vec<String>,
+    proxy: Vec<String>,
+}
+
+/// All that a host gets.
+#[derive(Clone, Default)]
+pub struct Installation {
+    pub files: Vec<File>,
+    /// In the order of their start.
+    pub units: Vec<Unit>,
+}
+
+#[derive(Clone)]
+pub struct File {
+    pub path: String,
+    pub text: String,
+    /// The account `etcd` reads it too.
+    pub is_for_etcd: bool,
+    /// The unit that needs a restart after a change. Certificates are reloaded.
+    pub unit: Option<String>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Unit {
+    pub name: String,
+    /// The package that has it.
+    pub package: &'static str,
+    pub ports: Vec<u16>,
+}
+
+struct Writer<'a> {
+    layout: &'a Layout,
+    host: &'a Host,
+    secrets: &'a Secrets,
+    done: Installation,
+}
+
+impl Recommended {
+    pub fn read() -> anyhow::Result<Self> {
+        let root = DeTable::parse(RECOMMENDED)?.into_inner();
+        let get = |key: &str| root.get(key).map(|it| it.get_ref());
+        let lines = |name| {
+            let table = get(name).and_then(|it| it.as_table()).into_iter().flatten();
+            let spans = table.map(|(key, value)| key.span().start..value.span().end);
+            spans.map(|it| RECOMMENDED[it].to_owned()).collect()
+        };
+        let mode = get("write_ack").and_then(|it| it.as_str()?.parse().ok());
+        Ok(Self {
+            write_ack: mode.context("no write mode is recommended")?,
+            dashboard: lines("dashboard"),
+            proxy: lines("proxy"),
+        })
+    }
+}
+
+impl File {
+    /// Returns what the packages install at its path.
+    pub fn packaged(&self) -> Option<&'static str> {
+        PACKAGED.iter().find(|it| it.0 == self.path).map(|it| it.1)
+    }
+}
+
+/// Returns the data directory of the cluster's etcd. Debian's own has another one.
+pub fn etcd_data(layout: &Layout) -> String {
+    format!("/var/lib/etcd/codis-{}", layout.cluster.name)
+}
+
+pub fn etcd_peer_url(address: impl std::fmt::Display) -> String {
+    format!("https://{address}:{ETCD_PEER_PORT}")
+}
+
+/// Returns the address of etcd for a client with these files.
+pub fn etcd_address(servers: &[String], ca: &str, identity: &str) -> String {
+    format!(
+        "{}?ca={ca}&cert={identity}&key={identity}",
+        servers.join(",")
+    )
+}
+
+/// Returns the installation of `host`, from the secrets of its bundle.
+pub fn render(layout: &Layout, host: &Host, secrets: &Secrets) -> anyhow::Result<Installation> {
+    let mut writer = Writer {
+        layout,
+        host,
+        secrets,
+        done: Installation::default(),
+    };
+    writer.common();
+    if host.has(Role::Etcd) {
+        writer.etcd();
+    }
+    if let Some(port) = layout.wanted.sentinel_port(host) {
+        writer.sentinel(port)?;
+    }
+    writer.servers()?;
+    if host.has(Role::Dashboard) {
+        writer.dashboard()?;
+    }
+    if host.has(Role::Proxy) {
+        writer.proxy()?;
+    }
+    Ok(writer.done)
+}
+
+fn setting(key: &str, value: &str) -> String {
+    format!("{key} = {}", json!(value))
+}
+
+impl Writer<'_> {
+    fn file(&mut self, path: &str, unit: Option<&str>, text: String) {
+        self.done.files.push(File {
+            path: path.to_owned(),
+            text: text + "\n",
+            is_for_etcd: self.host.has(Role::Etcd) && path.starts_with("/etc/codis-coordinator/"),
+            unit: unit.map(str::to_owned),
+        });
+    }
+
+    fn settings(&mut self, path: &str, unit: Option<&str>, lines: &[String]) {
+        self.file(path, unit, format!("{HEADER}\n{}", lines.join("\n")));
+    }
+
+    fn unit(&mut self, name: &str, package: &'static str, ports: &[u16]) {
+        self.done.units.push(Unit {
+            name: name.to_owned(),
+            package,
+            ports: ports.to_vec(),
+        });
+    }
+
+    fn dashboards(&self) -> String {
+        let cluster = &self.layout.cluster;
+        cluster.addrs(Role::Dashboard, DASHBOARD_PORT).join(",")
+    }
+
+    /// Returns the TLS settings of all programs, by their keys in the TOML files.
+    fn tls(&self) -> Vec<(&'static str, String)> {
+        let all = [
+            ("tls_redis", "on".to_owned()),
+            ("tls_http", "on".to_owned()),
+            ("tls_ca_file", Secret::TlsCa.on_host()),
+            ("tls_cert_file", Secret::TlsIdentity.on_host()),
+            ("tls_key_file", Secret::TlsIdentity.on_host()),
+        ];
+        Vec::from_iter(all.into_iter().filter(|_| self.layout.cluster.uses_tls))
+    }
+
+    /// Returns the lines for the port of a server or a sentinel.
+    fn listener(&self, port: u16) -> Vec<String> {
+        let mut lines = vec![format!("bind {} 127.0.0.1", self.host.address)];
+        let (ca, identity) = (Secret::TlsCa.on_host(), Secret::TlsIdentity.on_host());
+        match self.layout.cluster.uses_tls {
+            false => lines.push(format!("port {port}")),
+            true => lines.extend([
+                "port 0".to_owned(),
+                format!("tls-port {port}"),
+                "tls-replication yes".to_owned(),
+                format!("tls-ca-cert-file {ca}"),
+                format!("tls-cert-file {identity}"),
+                format!("tls-key-file {identity}"),
+            ]),
+        }
+        lines
+    }
+
+    /// Adds the secrets, the description, and the variables for `codis-admin` and `etcdctl`.
+    fn common(&mut self) {
+        let (layout, host) = (self.layout, self.host);
+        for (secret, text) in &self.secrets.0 {
+            // etcd reads its CAs only when it starts.
+            let is_read_once = *secret == Secret::EtcdCa && host.has(Role::Etcd);
+            self.file(
+                &secret.on_host(),
+                is_read_once.then_some(ETCD_UNIT),
+                text.clone(),
+            );
+        }
+        let description = layout.wanted.text(&layout.cluster);
+        self.file(DESCRIPTION, None, description.trim_end().to_owned());
+        let tls = self.tls().into_iter();
+        let mut variables =
+            Vec::from_iter(tls.map(|(key, it)| format!("CODIS_{}={it}", key.to_uppercase())));
+        if !variables.is_empty() {
+            self.settings("/etc/codis/tls/environment", None, &variables);
+        }
+        if self.secrets.get(Secret::Admin).is_none() {
+            return;
+        }
+        variables.extend([
+            format!("CODIS_DASHBOARD={}", self.dashboards()),
+            format!("CODIS_ADMIN_AUTH_FILE={}", Secret::Admin.on_host()),
+            format!("CODIS_PRODUCT_AUTH_FILE={}", Secret::Server.on_host()),
+        ]);
+        if host.has(Role::Etcd) {
+            variables.extend([
+                format!("ETCDCTL_ENDPOINTS=https://{}", host.addr(ETCD_PORT)),
+                format!("ETCDCTL_CACERT={}", Secret::EtcdCa.on_host()),
+                format!("ETCDCTL_CERT={}", Secret::EtcdIdentity.on_host()),
+                format!("ETCDCTL_KEY={}", Secret::EtcdIdentity.on_host()),
+            ]);
+        }
+        let exported = Vec::from_iter(variables.iter().map(|it| format!("export {it}")));
+        self.settings(ADMIN_VARIABLES, None, &exported);
+    }
+
+    /// The list of members is only in [`ETCD_FIRST_START`], and later in etcd's data.
+    fn etcd(&mut self) {
+        let (address, data) = (self.host.address, etcd_data(self.layout));
+        let (clients, peers) = (self.host.addr(ETCD_PORT), etcd_peer_url(address));
+        let (ca, identity) = (Secret::EtcdCa.on_host(), Secret::EtcdIdentity.on_host());
+        let mut lines = vec![
+            format!("ETCD_NAME={address}"),
+            format!("ETCD_DATA_DIR={data}"),
+            format!("ETCD_LISTEN_CLIENT_URLS=https://{clients}"),
+            format!("ETCD_ADVERTISE_CLIENT_URLS=https://{clients}"),
+            format!("ETCD_LISTEN_PEER_URLS={peers}"),
+            format!("ETCD_INITIAL_ADVERTISE_PEER_URLS={peers}"),
+            "ETCD_INITIAL_CLUSTER_STATE=existing".to_owned(),
+            "ETCD_AUTO_COMPACTION_MODE=periodic".to_owned(),
+            "ETCD_AUTO_COMPACTION_RETENTION=1h".to_owned(),
+        ];
+        for prefix in ["ETCD", "ETCD_PEER"] {
+            lines.extend([
+                format!("{prefix}_CERT_FILE={identity}"),
+                format!("{prefix}_KEY_FILE={identity}"),
+                format!("{prefix}_TRUSTED_CA_FILE={ca}"),
+                format!("{prefix}_CLIENT_CERT_AUTH=true"),
+            ]);
+        }
+        self.settings(ETCD_VARIABLES, Some(ETCD_UNIT), &lines);
+        let drop_in = format!(
+            "[Unit]\n\
+             # A member without data has forgotten its votes, so only `join` starts it.\n\
+             AssertPathExistsGlob=|{data}/member/wal/*.wal\n\
+             AssertPathExists=|{ETCD_FIRST_START}\n\
+             StartLimitIntervalSec=0\n\n\
+             [Service]\n\
+             EnvironmentFile={ETCD_VARIABLES}\n\
+             EnvironmentFile=-{ETCD_FIRST_START}\n\
+             # Do not delay other units until etcd has a quorum, and retry until the host has its \
+             address.\n\
+             Type=simple\nRestart=always\nRestartSec=3"
+        );
+        self.settings(ETCD_DROP_IN, Some(ETCD_UNIT), &[drop_in]);
+        self.unit(ETCD_UNIT, "etcd-server", &[ETCD_PORT, ETCD_PEER_PORT]);
+    }
+
+    fn sentinel(&mut self, port: u16) -> anyhow::Result<()> {
+        const UNIT: &str = "codis-sentinel.service";
+        let password = self.secrets.require(Secret::Sentinel)?;
+        let mut lines = self.listener(port);
+        lines.extend((self.layout.cluster.uses_tls).then(|| "tls-verify-name yes".to_owned()));
+        lines.extend([
+            format!("requirepass \"{password}\""),
+            format!("sentinel sentinel-pass \"{password}\""),
+            format!("sentinel announce-ip {}", self.host.address),
+            "sentinel deny-scripts-reconfig yes".to_owned(),
+        ]);
+        self.settings("/etc/codis/sentinel.conf", Some(UNIT), &lines);
+        self.unit(UNIT, "codis-sentinel", &[port]);
+        Ok(())
+    }
+
+    /// A server's file is the shipped one without its comments, and with these values instead.
+    fn servers(&mut self) -> anyhow::Result<()> {
+        let Layout { wanted, cluster } = self.layout;
+        let ports = wanted.server_ports(self.host);
+        for &port in &ports {
+            let password = self.secrets.require(Secret::Server)?;
+            let mut lines = self.listener(port);
+            lines.extend([
+                format!("requirepass \"{password}\""),
+                format!("masterauth \"{password}\""),
+                format!("maxmemory {}", cluster.maxmemory.bytes()),
+            ]);
+            lines.extend((cluster.is_cache).then(|| "maxmemory-policy allkeys-lru".to_owned()));
+            let key = |line: &str| line.split(' ').next().unwrap_or_default().to_owned();
+            let own: Vec<String> = lines.iter().map(|it| key(it)).collect();
+            let shipped = SERVER
+                .lines()
+                .filter(|it| !it.is_empty() && !it.starts_with('#'));
+            lines.push("# As in /usr/share/codis/server.conf, which explains them.".to_owned());
+            lines.extend(
+                shipped
+                    .filter(|it| !own.contains(&key(it)))
+                    .map(str::to_owned),
+            );
+            let unit = format!("codis-server@{port}.service");
+            self.settings(
+                &format!("/etc/codis/server/{port}.conf"),
+                Some(&unit),
+                &lines,
+            );
+            self.unit(&unit, "codis-server", &[port]);
+        }
+        if !ports.is_empty() {
+            let lines = [
+                format!("CODIS_SENTINELS={}", wanted.all_sentinels().join(",")),
+                format!("CODIS_SENTINEL_AUTH_FILE={}", Secret::Sentinel.on_host()),
+            ];
+            // Only a start and a stop read it.
+            self.settings("/etc/default/codis-server", None, &lines);
+        }
+        Ok(())
+    }
+
+    /// Returns the lines that `dashboard.toml` and `proxy.toml` share.
+    fn product(&self) -> anyhow::Result<Vec<String>> {
+        let mut lines = vec![
+            setting("product_name", &self.layout.cluster.name),
+            setting("product_auth", self.secrets.require(Secret::Server)?),
+            setting(
+                "sentinel_auth_pass",
+                self.secrets.require(Secret::Sentinel)?,
+            ),
+            setting("admin_auth", self.secrets.require(Secret::Admin)?),
+        ];
+        lines.extend(self.tls().iter().map(|(key, value)| setting(key, value)));
+        Ok(lines)
+    }
+
+    fn dashboard(&mut self) -> anyhow::Result<()> {
+        const UNIT: &str = "codis-dashboard.service";
+        const PAGE: &str = "codis-fe.service";
+        let Layout { wanted, cluster } = self.layout;
+        let (ca, identity) = (Secret::EtcdCa.on_host(), Secret::EtcdIdentity.on_host());
+        let (kind, addr) = match &cluster.coordinator {
+            Some(it) => (it.kind, it.addr.clone()),
+            None => (
+                "etcd",
+                etcd_address(&cluster.addrs(Role::Etcd, ETCD_PORT), &ca, &identity),
+            ),
+        };
+        let login = self.secrets.get(Secret::CoordinatorLogin);
+        let mut lines = self.product()?;
+        lines.extend([
+            setting("coordinator_name", kind),
+            setting("coordinator_addr", &addr),
+        ]);
+        lines.extend(login.map(|it| setting("coordinator_auth", it)));
+        lines.push(format!(
+            "sentinel_quorum = {}",
+            wanted.all_sentinels().len() / 2 + 1
+        ));
+        lines.extend((cluster.is_cache).then(|| "migration_allow_eviction = true".to_owned()));
+        lines.extend(Recommended::read()?.dashboard);
+        self.settings("/etc/codis/dashboard.toml", Some(UNIT), &lines);
+        let options = format!(
+            "OPTIONS=\"--host-admin={}\"",
+            self.host.addr(DASHBOARD_PORT)
+        );
+        self.settings("/etc/default/codis-dashboard", Some(UNIT), &[options]);
+        self.unit(UNIT, "codis-dashboard", &[DASHBOARD_PORT]);
+
+        let mut lines = vec![
+            format!(
+                "OPTIONS=\"--listen={} --{kind}={addr}\"",
+                self.host.addr(PAGE_PORT)
+            ),
+            format!("CODIS_ADMIN_AUTH_FILE={}", Secret::Admin.on_host()),
+        ];
+        let (variable, file) = (kind.to_uppercase(), Secret::CoordinatorLogin.on_host());
+        lines.extend(login.map(|_| format!("CODIS_{variable}_AUTH_FILE={file}")));
+        self.settings("/etc/default/codis-fe", Some(PAGE), &lines);
+        self.unit(PAGE, "codis-fe", &[PAGE_PORT]);
+        Ok(())
+    }
+
+    fn proxy(&mut self) -> anyhow::Result<()> {
+        const PACKAGE: &str = "codis-proxy";
+        let cluster = &self.layout.cluster;
+        let mut lines = self.product()?;
+        lines.push(setting(
+            "session_auth",
+            self.secrets.require(Secret::Client)?,
+        ));
+        lines.push(setting("ha_cache", "/var/lib/codis/proxy.routes"));
+        self.unit(
+            "codis-proxy.socket",
+            PACKAGE,
+            &[PROXY_PORT, PROXY_ADMIN_PORT],
+        );
+        if cluster.uses_tls {
+            lines.push(setting(
+                "proxy_tls_addr",
+                &format!("0.0.0.0:{PROXY_TLS_PORT}"),
+            ));
+            lines.push("proxy_tls_only = true".to_owned());
+            self.unit("codis-proxy-tls.socket", PACKAGE, &[PROXY_TLS_PORT]);
+        }
+        if !cluster.sentinel_masters.is_empty() {
+            lines.push(setting(
+                "proxy_sentinel_addr",
+                &format!("0.0.0.0:{PROXY_SENTINEL_PORT}"),
+            ));
+            lines.push(setting(
+                "proxy_sentinel_masters",
+                &cluster.sentinel_masters.join(","),
+            ));
+            self.unit(
+                "codis-proxy-sentinel.socket",
+                PACKAGE,
+                &[PROXY_SENTINEL_PORT],
+            );
+        }
+        lines.extend(Recommended::read()?.proxy);
+        self.settings("/etc/codis/proxy.toml", Some(PROXY_UNIT), &lines);
+        let options = format!(
+            "OPTIONS=\"--host-admin={} --host-proxy={} --dashboard={}\"",
+            self.host.addr(PROXY_ADMIN_PORT),
+            self.host.addr(PROXY_PORT),
+            self.dashboards()
+        );
+        self.settings("/etc/default/codis-proxy", Some(PROXY_UNIT), &[options]);
+        self.unit(PROXY_UNIT, PACKAGE, &[]);
+        Ok(())
+    }
+}

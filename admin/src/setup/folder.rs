@@ -1,0 +1,228 @@
+//! The folder of `init`: the description, the secrets, and the bundles.
+
+use std::fs::{self, File};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail, ensure};
+use codis_core::units::ByteSize;
+use codis_runtime::config::read_text;
+use codis_runtime::peer::Login;
+use serde::{Deserialize, Serialize};
+
+use super::layout::Layout;
+use super::running;
+use super::secrets::{Authority, ETCD, Secret, Secrets, TLS};
+use super::{Access, write_file};
+use crate::apply::cluster::{Cluster, Host};
+use crate::apply::file;
+
+const DESCRIPTION: &str = "cluster.toml";
+const STATE: &str = "state.json";
+const SECRETS: &str = "secrets";
+const RESTORE: &str = "restore the folder from its backup, or see \"A lost folder\" in \
+                       docs/reference/hosts.md";
+
+#[derive(Clone, Debug)]
+pub struct Folder {
+    pub(super) path: PathBuf,
+}
+
+/// What `init` remembers besides the description.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct State {
+    /// Of the last bundles.
+    pub serial: i64,
+    /// `apply` has begun to create the cluster.
+    pub is_created: bool,
+    /// The last `--data`. Repeating it after the cluster has grown changes no limit.
+    pub data: Option<ByteSize>,
+    /// The CAs are those of `--recover`, and the hosts may not trust them yet.
+    pub has_new_authorities: bool,
+}
+
+/// Returns the CAs that a cluster has.
+pub(super) fn authorities(cluster: &Cluster) -> impl Iterator<Item = Authority> + use<> {
+    let etcd = cluster.coordinator.is_none().then_some(ETCD);
+    etcd.into_iter().chain(cluster.uses_tls.then_some(TLS))
+}
+
+impl Folder {
+    /// Returns the folder of a description with hosts, if it is in one.
+    pub fn of_description(file: &str) -> Option<Self> {
+        let path = Path::new(file).parent()?;
+        let folder = Self::at(path);
+        let is_one =
+            Path::new(file).is_file() && path.join(SECRETS).is_dir() && path.join(STATE).is_file();
+        (is_one && file::load(file).is_ok_and(|it| it.cluster.is_some())).then_some(folder)
+    }
+
+    pub(super) fn at(path: &Path) -> Self {
+        let is_here = path.as_os_str().is_empty();
+        let path = if is_here {
+            ".".into()
+        } else {
+            path.components().collect()
+        };
+        Self { path }
+    }
+
+    pub fn file(&self, secret: Secret) -> PathBuf {
+        self.path.join(SECRETS).join(secret.file_name())
+    }
+
+    pub(super) fn description(&self) -> PathBuf {
+        self.path.join(DESCRIPTION)
+    }
+
+    pub(super) fn bundle(&self, host: &Host) -> PathBuf {
+        self.path.join(format!("{}.tar", host.label()))
+    }
+
+    /// Returns false if the folder is missing or empty, and an error if it is not one of `init`.
+    pub(super) fn exists(&self) -> anyhow::Result<bool> {
+        let shown = self.path.display();
+        let is_empty = match fs::read_dir(&self.path) {
+            Ok(mut entries) => entries.next().is_none(),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => true,
+            Err(error) => return Err(error).context(format!("cannot read the folder {shown}")),
+        };
+        if !is_empty && !self.description().exists() {
+            match self.path.join(SECRETS).exists() {
+                true => bail!("{shown} has no {DESCRIPTION}: copy it from /etc/codis of a host"),
+                false => bail!("{shown} has other files: name a new folder"),
+            }
+        }
+        Ok(!is_empty)
+    }
+
+    /// Keeps other runs of `init` out, until the result is dropped.
+    pub(super) fn lock(&self) -> anyhow::Result<File> {
+        let folder = File::open(&self.path)?;
+        let shown = self.path.display();
+        ensure!(folder.try_lock().is_ok(), "another `init` is using {shown}");
+        Ok(folder)
+    }
+
+    pub(super) fn layout(&self) -> anyhow::Result<Layout> {
+        let file = self.description().display().to_string();
+        Layout::of(file::load(&file)?).context(file)
+    }
+
+    fn read(&self, secret: Secret, to: &mut Secrets) -> anyhow::Result<()> {
+        let file = self.file(secret);
+        let text = read_text(&file).map_err(anyhow::Error::from);
+        let read = text.and_then(|text| to.insert(secret, &text));
+        read.with_context(|| format!("cannot use {}: {RESTORE}", file.display()))
+    }
+
+    /// Reads all that `cluster` needs. No missing secret is ever created again.
+    pub(super) fn secrets(&self, cluster: &Cluster) -> anyhow::Result<Secrets> {
+        let has = |secret| self.file(secret).exists();
+        let (had_tls, had_etcd) = (has(Secret::TlsCa), has(Secret::EtcdCa));
+        ensure!(
+            had_tls == cluster.uses_tls && had_etcd == cluster.coordinator.is_none(),
+            "the CAs in {} do not fit the description. `tls` and the coordinator are fixed when \
+             the folder is created: undo that change, or {RESTORE}",
+            self.path.join(SECRETS).display()
+        );
+        let mut secrets = Secrets::default();
+        let login = Some(Secret::CoordinatorLogin).filter(|it| has(*it));
+        let authorities = authorities(cluster).flat_map(|it| [it.certificates, it.key]);
+        for secret in Secret::PASSWORDS
+            .into_iter()
+            .chain(login)
+            .chain(authorities)
+        {
+            self.read(secret, &mut secrets)?;
+        }
+        Ok(secrets)
+    }
+
+    fn password(&self, secret: Secret) -> anyhow::Result<String> {
+        let mut secrets = Secrets::default();
+        self.read(secret, &mut secrets)?;
+        Ok(secrets.require(secret)?.to_owned())
+    }
+
+    pub fn server_login(&self) -> anyhow::Result<Login> {
+        Ok(Login::with_password(&self.password(Secret::Server)?))
+    }
+
+    /// Sets the TLS policy of this process, and returns the password of the dashboards.
+    pub fn log_in(&self) -> anyhow::Result<String> {
+        if self.file(Secret::TlsCa).exists() {
+            running::use_tls(self.file(Secret::TlsCa), self.file(Secret::TlsIdentity))?;
+        }
+        self.password(Secret::Admin)
+    }
+
+    pub(super) fn state(&self) -> anyhow::Result<State> {
+        let file = self.path.join(STATE);
+        let text = read_text(&file).map_err(anyhow::Error::from);
+        let state = text.and_then(|text| Ok(serde_json::from_str(&text)?));
+        state.with_context(|| format!("cannot use {}: {RESTORE}", file.display()))
+    }
+
+    pub(super) fn store_state(&self, state: &State) -> anyhow::Result<()> {
+        let text = serde_json::to_string_pretty(state)? + "\n";
+        write_file(&self.path.join(STATE), text.as_bytes(), Access::PRIVATE)
+    }
+
+    /// Makes later bundles refuse `join --new`.
+    pub fn note_created(&self) -> anyhow::Result<()> {
+        let state = self.state()?;
+        match state.is_created {
+            true => Ok(()),
+            false => self.store_state(&State {
+                is_created: true,
+                ..state
+            }),
+        }
+    }
+
+    pub(super) fn store_secret(&self, secret: Secret, text: &str) -> anyhow::Result<()> {
+        let text = format!("{}\n", text.trim_end());
+        write_file(&self.file(secret), text.as_bytes(), Access::PRIVATE)
+    }
+
+    pub(super) fn store_layout(&self, layout: &Layout) -> anyhow::Result<()> {
+        let text = layout.wanted.text(&layout.cluster);
+        write_file(&self.description(), text.as_bytes(), Access::PRIVATE)
+    }
+
+    /// Creates the folder with all its secrets, or not at all.
+    pub(super) fn create(
+        &self,
+        layout: &Layout,
+        secrets: &Secrets,
+        state: &State,
+    ) -> anyhow::Result<()> {
+        let create = || -> anyhow::Result<()> {
+            let path = fs::canonicalize(&self.path).or_else(|_| std::path::absolute(&self.path))?;
+            ensure!(
+                std::env::current_dir().is_ok_and(|here| here != path),
+                "it is the current directory: run `init` in the one above"
+            );
+            let parent = path.parent().context("it is the root directory")?;
+            let mut builder = tempfile::Builder::new();
+            let builder = builder
+                .prefix(".codis-init")
+                .permissions(fs::Permissions::from_mode(0o700));
+            let temporary = builder.tempdir_in(parent)?;
+            let new = Self::at(temporary.path());
+            fs::DirBuilder::new()
+                .mode(0o700)
+                .create(new.path.join(SECRETS))?;
+            for (secret, text) in &secrets.0 {
+                new.store_secret(*secret, text)?;
+            }
+            new.store_layout(layout)?;
+            new.store_state(state)?;
+            fs::rename(temporary.path(), &path)?;
+            Ok(File::open(parent)?.sync_all()?)
+        };
+        create().with_context(|| format!("cannot create {}", self.path.display()))
+    }
+}

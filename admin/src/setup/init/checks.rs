@@ -1,0 +1,135 @@
+//! Asks the running cluster whether `init` may replace a host, or use the CAs of `--recover`.
+
+use anyhow::{Context as _, ensure};
+use codis_core::addr::host_of;
+use codis_runtime::peer::{Login, Peer};
+use futures_util::future::join_all;
+
+use super::Content;
+use crate::apply::cluster::{DASHBOARD_PORT, ETCD_PORT, Host, Role};
+use crate::apply::observe;
+use crate::changes::Changes;
+use crate::command::{Common, Init};
+use crate::dashboard::Dashboard;
+use crate::setup::folder::Folder;
+use crate::setup::running::{self, ANSWER_MAX, accepts_connections};
+use crate::setup::secrets::Secret;
+use crate::setup::{files, refuse};
+
+/// `stored` is the content before this run.
+pub async fn run(
+    folder: &Folder,
+    stored: &Content,
+    lost: Option<&Host>,
+    command: &Init,
+    common: &Common,
+) -> anyhow::Result<()> {
+    if lost.is_none() && !stored.state.has_new_authorities {
+        return Ok(());
+    }
+    let password = folder.log_in()?;
+    let cluster = &stored.layout.cluster;
+    let others = cluster.hosts.iter();
+    let others: Vec<&Host> = others
+        .filter(|it| {
+            lost.is_none_or(|lost| {
+                lost.address != it.address && !it.replaces.contains(&lost.address)
+            })
+        })
+        .collect();
+    if stored.state.has_new_authorities {
+        let asked = join_all(others.iter().map(|it| check_trust(folder, stored, it))).await;
+        let problems = asked.into_iter().filter_map(Result::err);
+        refuse(&Vec::from_iter(problems.map(|it| format!("{it:#}"))))?;
+    }
+    let Some(lost) = lost else {
+        return Ok(());
+    };
+    check_silence(stored, lost).await?;
+    let addrs = |role, port| {
+        Vec::from_iter(
+            others
+                .iter()
+                .filter(|it| it.has(role))
+                .map(|it| it.addr(port)),
+        )
+    };
+    if cluster.coordinator.is_none() {
+        etcd(folder, &addrs(Role::Etcd, ETCD_PORT))?.peers().await.context(
+            "etcd has no quorum, or this machine does not reach it: see \"The coordinator has lost \
+             its quorum\" in docs/runbook.md",
+        )?;
+    }
+    let client = crate::client(&password, common, &Changes::default());
+    let dashboard = Dashboard::connect(client, addrs(Role::Dashboard, DASHBOARD_PORT)).await;
+    let stats = async { dashboard?.fresh_stats().await }.await;
+    let stats = stats.context(
+        "only a leading dashboard knows where the copies are. If the lost host has led, repeat \
+         this in 15 s",
+    )?;
+    let (state, host) = (observe::state(&stats), lost.address.to_string());
+    refuse(state.answer_of(&host).as_slice())?;
+    match command.accept_loss {
+        true => Ok(()),
+        false => refuse(&state.last_copies_at(&host)),
+    }
+}
+
+fn etcd(folder: &Folder, servers: &[String]) -> anyhow::Result<codis_coordinator::Etcd> {
+    running::etcd(
+        servers,
+        &folder.file(Secret::EtcdCa),
+        &folder.file(Secret::EtcdIdentity),
+    )
+}
+
+async fn check_silence(stored: &Content, lost: &Host) -> anyhow::Result<()> {
+    let layout = &stored.layout;
+    let Some(host) = layout.cluster.host(lost.address) else {
+        return Ok(());
+    };
+    let units = files::render(layout, host, &stored.secrets)?.units;
+    let addrs = Vec::from_iter(
+        units
+            .iter()
+            .flat_map(|it| &it.ports)
+            .map(|it| host.addr(*it)),
+    );
+    let answers = join_all(addrs.iter().map(|it| accepts_connections(it))).await;
+    let answering = addrs.iter().zip(answers).find(|it| it.1).map(|it| it.0);
+    ensure!(
+        answering.is_none(),
+        "{} answers, so {} is not lost: check the address, or turn that host off",
+        answering.map_or("", |it| it),
+        host.label()
+    );
+    Ok(())
+}
+
+/// A host that does not trust the new CAs would refuse the next connections of the others.
+async fn check_trust(folder: &Folder, stored: &Content, host: &Host) -> anyhow::Result<()> {
+    let advice = format!(
+        "{} does not accept the new CA yet: run `join` there with the bundle of --recover, and \
+         restart what it names",
+        host.label()
+    );
+    if host.has(Role::Etcd) {
+        let member = etcd(folder, &[host.addr(ETCD_PORT)])?;
+        member.peers().await.context(advice.clone())?;
+    }
+    let wanted = &stored.layout.wanted;
+    let servers = wanted.all_servers().map(|it| (it, Secret::Server));
+    let sentinels = wanted
+        .all_sentinels()
+        .iter()
+        .map(|it| (it, Secret::Sentinel));
+    let all = servers
+        .chain(sentinels)
+        .filter(|_| stored.layout.cluster.uses_tls);
+    for (addr, secret) in all.filter(|it| host_of(it.0) == host.address.to_string()) {
+        let login = Login::with_password(stored.secrets.require(secret)?);
+        let peer = Peer::connect_unchecked(addr, &login, ANSWER_MAX).await;
+        peer.context(advice.clone())?;
+    }
+    Ok(())
+}

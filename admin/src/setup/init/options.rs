@@ -1,0 +1,228 @@
+//! Applies the options of `init` to a new or an existing layout.
+
+use std::path::Path;
+
+use anyhow::{Context as _, bail, ensure};
+use codis_core::paths::check_product_name;
+use codis_core::units::ByteSize;
+
+use super::hosts::{Named, resolve};
+use crate::apply::cluster::{Cluster, Coordinator, Host, is_master_name};
+use crate::command::Init;
+use crate::setup::folder::State;
+use crate::setup::layout::{Layout, Machine};
+use crate::setup::refuse;
+
+const DATA_DEFAULT: ByteSize = ByteSize::from_mib(1024);
+const HOSTS_MAX: usize = 256;
+
+pub fn new_layout(command: &Init, folder: &Path) -> anyhow::Result<Layout> {
+    ensure!(
+        command.replace.is_none() && !command.hosts.is_empty(),
+        "there is no folder {}. For a new cluster, name its hosts too. Otherwise run this beside \
+         the folder, or see \"A lost folder\" in docs/reference/hosts.md",
+        folder.display()
+    );
+    let name = folder.file_name().unwrap_or_default().to_string_lossy();
+    ensure!(
+        name.parse::<std::net::Ipv4Addr>().is_err(),
+        "the first argument is the name of the cluster, and the hosts follow it"
+    );
+    ensure!(
+        check_product_name(&name).is_ok(),
+        "the folder names the cluster, and {name:?} may have only letters, digits, `_`, `.` and `-`"
+    );
+    let cluster = Cluster {
+        name: name.into_owned(),
+        is_cache: command.cache,
+        uses_tls: command.tls,
+        sentinel_masters: sentinel_masters(command)?,
+        coordinator: coordinator(command)?,
+        ..Cluster::default()
+    };
+    let machines = resolve(&named(command)?, &[])?;
+    let mut layout = Layout::new(cluster, &machines, command.pin_db0)?;
+    // A pinned database 0 leaves nothing to shard, so a third host has another copy.
+    let (groups, replicas) = match command.pin_db0 {
+        true => (1, 2),
+        false => (layout.server_hosts().len(), 1),
+    };
+    let replicas = command.replicas.map_or(replicas, usize::from);
+    layout.add_groups(command.groups.map_or(groups, usize::from), replicas)?;
+    layout.size_for(data(command)?.unwrap_or(DATA_DEFAULT));
+    refuse(&layout.wanted.problems(&layout.cluster))?;
+    Ok(layout)
+}
+
+/// Changes an existing layout. Returns the host that it has replaced.
+pub fn change(
+    command: &Init,
+    layout: &mut Layout,
+    state: &mut State,
+) -> anyhow::Result<Option<Host>> {
+    check_fixed(command, layout)?;
+    let lost = command.replace.as_deref().map(|it| replace(it, layout));
+    let lost = lost.transpose()?;
+    let added = add_hosts(command, layout)?;
+    let count = layout.wanted.groups.len();
+    // A repeated command line has the old number beside a new host.
+    let new = command
+        .groups
+        .map_or(added, |it| usize::from(it).saturating_sub(count));
+    ensure!(
+        command.groups.is_none_or(|it| usize::from(it) >= count),
+        "the cluster has {count} groups: to remove one, delete it in cluster.toml, and run `apply \
+         --prune`"
+    );
+    layout.add_groups(new, replicas(layout))?;
+    layout.cluster.is_cache |= command.cache;
+    if !command.sentinel_masters.is_empty() {
+        layout.cluster.sentinel_masters = sentinel_masters(command)?;
+    }
+    if let Some(data) = data(command)?.filter(|it| state.data != Some(*it)) {
+        layout.size_for(data);
+        state.data = Some(data);
+    }
+    refuse(&layout.wanted.problems(&layout.cluster))?;
+    Ok(lost)
+}
+
+/// Refuses the options that cannot change an existing folder.
+fn check_fixed(command: &Init, layout: &Layout) -> anyhow::Result<()> {
+    let Layout { wanted, cluster } = layout;
+    let is_pinned = wanted.pins.as_ref().is_some_and(|it| it.contains_key(&0));
+    let coordinator = coordinator(command)?;
+    let changes = [
+        ("--tls", command.tls && !cluster.uses_tls),
+        ("--pin-db0", command.pin_db0 && !is_pinned),
+        (
+            "the coordinator",
+            coordinator.is_some() && coordinator != cluster.coordinator,
+        ),
+        (
+            "--replicas",
+            command
+                .replicas
+                .is_some_and(|it| usize::from(it) != replicas(layout)),
+        ),
+    ];
+    match changes.into_iter().find(|it| it.1) {
+        None => Ok(()),
+        Some((what, _)) => bail!(
+            "{what} differs from the existing folder. If no host has joined yet, delete the \
+             folder. Otherwise see \"Change the description\" in docs/reference/hosts.md"
+        ),
+    }
+}
+
+/// Returns the number of replicas of the last group.
+fn replicas(layout: &Layout) -> usize {
+    let last = layout.wanted.groups.values().last();
+    last.map_or(1, |it| it.len().saturating_sub(1))
+}
+
+/// Returns how many hosts were added.
+fn add_hosts(command: &Init, layout: &mut Layout) -> anyhow::Result<usize> {
+    let (known, new): (Vec<_>, Vec<_>) =
+        (named(command)?.into_iter()).partition(|it| it.find(&layout.cluster).is_some());
+    let is_named = |host: &&Host| {
+        known
+            .iter()
+            .any(|it| it.find(&layout.cluster) == Some(host))
+    };
+    if let Some(host) = layout.cluster.hosts.iter().find(|it| !is_named(it)) {
+        ensure!(
+            known.is_empty() || new.is_empty(),
+            "the cluster also has the host {0}. To add a host, name only that one. To replace a \
+             lost one, use --replace {0}=NEW",
+            host.label()
+        );
+    }
+    for named in &known {
+        let zone = named
+            .find(&layout.cluster)
+            .and_then(|it| layout.wanted.zone_of(it));
+        ensure!(
+            named.zone().is_none_or(|it| Some(it) == zone),
+            "a host has another zone already: change [zones] in cluster.toml"
+        );
+    }
+    let addresses: Vec<_> = layout.cluster.hosts.iter().map(|it| it.address).collect();
+    for machine in resolve(&new, &addresses)? {
+        layout.add_host(&machine)?;
+    }
+    Ok(new.len())
+}
+
+/// Returns the lost host. After an interrupted run, the layout has its successor already.
+fn replace(text: &str, layout: &mut Layout) -> anyhow::Result<Host> {
+    let (old, new) = match text.split_once('=') {
+        Some((old, new)) => (old, Some(Named::parse(new)?)),
+        None => (text, None),
+    };
+    let named = Named::parse(old)?;
+    let Some(lost) = named.find(&layout.cluster).cloned() else {
+        let successor = new.as_ref().and_then(|it| it.find(&layout.cluster));
+        let both = successor.zip(named.address());
+        let (successor, address) = both
+            .filter(|it| it.0.replaces.contains(&it.1))
+            .with_context(|| {
+                let hosts: Vec<String> = layout.cluster.hosts.iter().map(Host::label).collect();
+                format!("{old} is not one of the hosts: {}", hosts.join(" "))
+            })?;
+        return Ok(Host {
+            address,
+            name: None,
+            ..successor.clone()
+        });
+    };
+    let others = layout.cluster.hosts.iter().map(|it| it.address);
+    let others: Vec<_> = others.filter(|it| *it != lost.address).collect();
+    let machine = resolve(new.as_slice(), &others)?.pop();
+    let machine = machine.unwrap_or_else(|| Machine {
+        address: lost.address,
+        name: lost.name.clone(),
+        zone: None,
+    });
+    layout.replace(lost.address, &machine)?;
+    Ok(lost)
+}
+
+fn named(command: &Init) -> anyhow::Result<Vec<Named>> {
+    ensure!(
+        command.hosts.len() <= HOSTS_MAX,
+        "name at most {HOSTS_MAX} hosts"
+    );
+    command.hosts.iter().map(|it| Named::parse(it)).collect()
+}
+
+fn data(command: &Init) -> anyhow::Result<Option<ByteSize>> {
+    ensure!(
+        command.data.is_none_or(|it| it >= ByteSize::from_mib(1)),
+        "--data is less than a megabyte: add a unit, as in 12gb"
+    );
+    Ok(command.data)
+}
+
+fn sentinel_masters(command: &Init) -> anyhow::Result<Vec<String>> {
+    ensure!(
+        command.sentinel_masters.iter().all(|it| is_master_name(it)),
+        "--sentinel-masters takes names of letters, digits and `._-:`, separated by commas"
+    );
+    Ok(command.sentinel_masters.clone())
+}
+
+fn coordinator(command: &Init) -> anyhow::Result<Option<Coordinator>> {
+    let mut given = Coordinator::KINDS
+        .into_iter()
+        .zip([&command.etcd, &command.zookeeper]);
+    let Some((kind, addr)) = given.find_map(|(kind, addr)| Some((kind, addr.clone()?))) else {
+        return Ok(None);
+    };
+    ensure!(
+        Coordinator::is_addr(&addr),
+        "--{kind} takes host:port,host:port. Put a login into CODIS_{}_AUTH",
+        kind.to_uppercase()
+    );
+    Ok(Some(Coordinator { kind, addr }))
+}

@@ -1,0 +1,231 @@
+//! What `init` prints: the layout, and the next commands.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use jiff::civil::Date;
+use serde::Serialize;
+
+use crate::apply::cluster::{Host, Role};
+use crate::apply::note_line;
+use crate::output::{Answer, bytes, table};
+use crate::setup::folder::{Folder, authorities};
+use crate::setup::layout::Layout;
+use crate::setup::secrets::Secret;
+use crate::setup::shell_word;
+
+/// What the operator does next.
+pub enum Next {
+    Create,
+    /// These hosts get other files.
+    Change(Vec<Host>),
+    Replace {
+        lost: Box<Host>,
+        new: Box<Host>,
+    },
+    /// All hosts get the CAs of `--recover`.
+    Trust,
+}
+
+/// Also the value of `--output json`.
+#[derive(Serialize)]
+pub struct Report {
+    name: String,
+    groups: usize,
+    maxmemory: u64,
+    hosts: Vec<Row>,
+    /// The last day of the certificates for `etcd` and for `tls`.
+    certificates: BTreeMap<&'static str, String>,
+    steps: Vec<Step>,
+    warnings: Vec<String>,
+    #[serde(skip)]
+    folder: String,
+}
+
+#[derive(Serialize)]
+struct Row {
+    host: String,
+    address: String,
+    zone: Option<String>,
+    roles: Vec<&'static str>,
+    /// Each port, with its group.
+    servers: Vec<String>,
+    /// The bytes that the host needs.
+    memory: u64,
+    bundle: String,
+}
+
+#[derive(Serialize)]
+struct Step {
+    text: String,
+    commands: Vec<String>,
+}
+
+impl Report {
+    pub fn new(folder: &Folder, layout: &Layout, next: Next, today: Date) -> Self {
+        let cluster = &layout.cluster;
+        let issued = authorities(cluster).filter(|_| !matches!(next, Next::Trust));
+        let certificates = issued.map(|it| {
+            let is_etcd = it.identity == Secret::EtcdIdentity;
+            (
+                if is_etcd { "etcd" } else { "tls" },
+                it.expiry(today).to_string(),
+            )
+        });
+        let mut warnings = Vec::from_iter(layout.critical_zone().map(|zone| {
+            format!(
+                "zone {zone} has most sentinels, so its loss stops the cluster: use three zones"
+            )
+        }));
+        if let Next::Replace { lost, .. } = &next {
+            warnings.push(format!(
+                "the lost machine must stay off until its disk is erased: {} still has the \
+                 secrets, and its services start when it boots",
+                lost.label()
+            ));
+        }
+        Self {
+            name: cluster.name.clone(),
+            groups: layout.wanted.groups.len(),
+            maxmemory: cluster.maxmemory.bytes().unsigned_abs(),
+            hosts: cluster
+                .hosts
+                .iter()
+                .map(|it| row(folder, layout, it))
+                .collect(),
+            certificates: certificates.collect(),
+            steps: steps(folder, layout, next),
+            warnings,
+            folder: folder.path.display().to_string(),
+        }
+    }
+
+    pub fn answer(&self) -> anyhow::Result<Answer> {
+        let notes = self
+            .warnings
+            .iter()
+            .map(|it| note_line(&format!("warning: {it}")));
+        Answer::lines_and_notes(self.to_string(), notes.collect(), self)
+    }
+}
+
+fn row(folder: &Folder, layout: &Layout, host: &Host) -> Row {
+    let wanted = &layout.wanted;
+    let server = |port: u16| {
+        let mut groups = wanted.groups.iter();
+        match groups.find(|it| it.1.contains(&host.addr(port))) {
+            Some((id, _)) => format!("{port} (group {id})"),
+            None => format!("{port} (spare)"),
+        }
+    };
+    let sentinel = wanted.sentinel_port(host).map(|_| "sentinel");
+    let roles = host.roles.iter().copied().map(Role::as_str);
+    Row {
+        host: host.label(),
+        address: host.address.to_string(),
+        zone: wanted.zone_of(host).cloned(),
+        roles: sentinel.into_iter().chain(roles).collect(),
+        servers: wanted.server_ports(host).into_iter().map(server).collect(),
+        memory: wanted.memory_of(&layout.cluster, host),
+        bundle: folder.bundle(host).display().to_string(),
+    }
+}
+
+fn steps(folder: &Folder, layout: &Layout, next: Next) -> Vec<Step> {
+    let step = |text: &str, commands: Vec<String>| Step {
+        text: text.to_owned(),
+        commands,
+    };
+    let joins = |hosts: &[Host], flag: &str| {
+        let join = |it: &Host| format!("sudo codis-admin join {}.tar{flag}", it.label());
+        hosts.iter().map(join).collect()
+    };
+    let word = |path: &std::path::Path| shell_word(&path.display().to_string());
+    let apply = |wait| {
+        vec![format!(
+            "codis-admin apply {} --wait {wait}",
+            word(&folder.description())
+        )]
+    };
+    let (all, copy) = (
+        &layout.cluster.hosts,
+        "Copy each of these bundles to its host, and run there:",
+    );
+    let others = "On each other host, one at a time, do the same, and restart what it names:";
+    match next {
+        Next::Create => vec![
+            step(copy, joins(all, " --new")),
+            step("Finish here:", apply("2m")),
+        ],
+        Next::Change(hosts) => vec![
+            step(copy, joins(&hosts, "")),
+            step("Finish here:", apply("30m")),
+        ],
+        Next::Replace { lost, new } => {
+            let first = "Copy the bundle to the new host, and run there:";
+            let mut steps = vec![step(first, joins(std::slice::from_ref(&new), ""))];
+            if lost.address != new.address {
+                let survivors = Vec::from_iter(all.iter().filter(|it| **it != *new).cloned());
+                steps.push(step(others, joins(&survivors, "")));
+            }
+            steps.push(step("Finish here:", apply("30m")));
+            steps
+        }
+        Next::Trust => vec![step(
+            "Copy each bundle to its host. On one at a time, run this, and restart what it names:",
+            joins(all, ""),
+        )],
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, groups, each) = (&self.name, self.groups, bytes(self.maxmemory));
+        let plural = if groups == 1 { "" } else { "s" };
+        writeln!(
+            f,
+            "{name} has {groups} group{plural}. Each server has a maxmemory of {each}.\n"
+        )?;
+        let or_none = |text: String| {
+            if text.is_empty() {
+                "-".to_owned()
+            } else {
+                text
+            }
+        };
+        let cells = |it: &Row| {
+            let zone = it.zone.iter().map(|zone| format!("@{zone}"));
+            let address = (it.host != it.address).then(|| format!("={}", it.address));
+            vec![
+                [it.host.clone()]
+                    .into_iter()
+                    .chain(address)
+                    .chain(zone)
+                    .collect(),
+                bytes(it.memory),
+                or_none(it.roles.join(", ")),
+                or_none(it.servers.join(", ")),
+            ]
+        };
+        let rows = self.hosts.iter().map(cells).collect();
+        writeln!(f, "{}", table("HOST NEEDS ROLES SERVERS", rows))?;
+        writeln!(
+            f,
+            "Back up the folder {}: it has all secrets, and the bundles.",
+            self.folder
+        )?;
+        for (kind, day) in &self.certificates {
+            writeln!(
+                f,
+                "The certificates for {kind} expire on {day}. `init` and `join` renew them."
+            )?;
+        }
+        for (number, step) in (1..).zip(&self.steps) {
+            writeln!(f, "\n{number}. {}", step.text)?;
+            step.commands
+                .iter()
+                .try_for_each(|it| writeln!(f, "     {it}"))?;
+        }
+        Ok(())
+    }
+}

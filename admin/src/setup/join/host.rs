@@ -1,0 +1,245 @@
+//! Checks the machine that `join` runs on.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, bail};
+use codis_runtime::tls::{self, Mode};
+use tempfile::TempDir;
+
+use super::decide::Action;
+use super::distribution;
+use super::record::Record;
+use super::systemd::Units;
+use crate::apply::cluster::Host;
+use crate::output::bytes;
+use crate::setup::bundle::Bundle;
+use crate::setup::description::port_of;
+use crate::setup::files::{ETCD_UNIT, Installation, PROXY_UNIT, etcd_data};
+use crate::setup::layout::Layout;
+
+const STATE: &str = "/var/lib/codis";
+const REDIS_MIN: [u32; 2] = [6, 2];
+
+/// The ids of the owners of files.
+pub struct Accounts {
+    pub codis_group: u32,
+    /// The user, if the host gets a member of etcd.
+    pub etcd: Option<u32>,
+}
+
+impl Accounts {
+    pub fn read(has_etcd: bool) -> anyhow::Result<Self> {
+        let id = |flag: &str, account: &str, package: &str| {
+            let id = printed("id", &[flag, account]).and_then(|it| it.trim().parse().ok());
+            id.with_context(|| format!("the account {account} is missing: install {package}"))
+        };
+        Ok(Self {
+            codis_group: id("-g", "codis", "codis-common")?,
+            etcd: has_etcd
+                .then(|| id("-u", "etcd", "etcd-server"))
+                .transpose()?,
+        })
+    }
+}
+
+fn printed(program: &str, arguments: &[&str]) -> Option<String> {
+    let output = Command::new(program).args(arguments).output().ok()?;
+    (output.status.success()).then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Returns `None` if the file does not exist.
+pub fn read(path: &str) -> anyhow::Result<Option<Vec<u8>>> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error).with_context(|| format!("cannot read {path}")),
+    }
+}
+
+/// Creates a folder in memory that only root can read.
+pub fn private_folder() -> anyhow::Result<TempDir> {
+    let mut builder = tempfile::Builder::new();
+    let builder = builder
+        .prefix("codis-join")
+        .permissions(fs::Permissions::from_mode(0o700));
+    builder.tempdir_in("/run").context("cannot write to /run")
+}
+
+/// A socket that is connected to an address of this machine sends from that address. Binding to it
+/// would prove nothing under `ip_nonlocal_bind`. No packet is sent.
+fn has_address(host: &Host) -> bool {
+    let source = || {
+        let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+        socket.connect((host.address, 9))?;
+        socket.local_addr()
+    };
+    source().is_ok_and(|it| it.ip() == host.address)
+        || (fs::read_to_string("/proc/sys/net/ipv4/ip_nonlocal_bind")
+            .is_ok_and(|it| it.trim() == "0")
+            && UdpSocket::bind((host.address, 0)).is_ok())
+}
+
+pub fn check_address(bundle: &Bundle) -> anyhow::Result<()> {
+    if has_address(&bundle.host) {
+        return Ok(());
+    }
+    let advice = match bundle
+        .layout
+        .cluster
+        .hosts
+        .iter()
+        .find(|it| has_address(it))
+    {
+        Some(host) => format!("use {}.tar here", host.label()),
+        None => {
+            "copy it to that host. If that is this one, `init` needs an address of `ip address`"
+                .to_owned()
+        }
+    };
+    let address = bundle.host.address;
+    bail!("the bundle is for {address}, which is no address of this host: {advice}")
+}
+
+pub fn check_dates(identity: PathBuf) -> anyhow::Result<()> {
+    let options = tls::Options {
+        redis: Mode::On,
+        cert_file: Some(identity.clone()),
+        key_file: Some(identity.clone()),
+        ca_file: Some(identity),
+        ..tls::Options::default()
+    };
+    options.check(tls::Role::Client).context(
+        "the bundle's certificate is not valid now: check the clocks here and where `init` runs, \
+         and repeat `init`",
+    )
+}
+
+fn has_entries(folder: &Path) -> bool {
+    fs::read_dir(folder).is_ok_and(|mut it| it.next().is_some())
+}
+
+pub fn has_etcd_data(layout: &Layout) -> bool {
+    let entries = fs::read_dir(format!("{}/member/wal", etcd_data(layout)));
+    let mut entries = entries.into_iter().flatten().flatten();
+    entries.any(|it| it.path().extension().is_some_and(|it| it == "wal"))
+}
+
+pub fn has_server_data(addr: &str) -> bool {
+    has_entries(Path::new(&format!("{STATE}/server-{}", port_of(addr))))
+}
+
+/// Describes the settings and the data that no join for this cluster has made.
+pub fn foreign_data(
+    bundle: &Bundle,
+    record: &Record,
+    actions: &BTreeMap<String, Action>,
+) -> Vec<String> {
+    let edited = actions.iter().filter(|it| *it.1 == Action::Foreign);
+    let mut found = Vec::from_iter(edited.map(|it| it.0.clone()));
+    if record.name.is_none() {
+        let entries = fs::read_dir(STATE).into_iter().flatten().flatten();
+        let paths = entries
+            .map(|it| it.path())
+            .chain([etcd_data(&bundle.layout).into()]);
+        let is_data = |path: &PathBuf| has_entries(path) || path.ends_with("proxy.routes");
+        let data = paths.filter(|it| !it.ends_with("lost+found") && is_data(it));
+        found.extend(data.map(|it| it.display().to_string()));
+    }
+    let problem = format!(
+        "this host has settings or data that `join` has not written: {}. If no cluster needs them, \
+         stop their services, and move them away",
+        found.join(" ")
+    );
+    Vec::from_iter((!found.is_empty()).then_some(problem))
+}
+
+/// Describes the ports that other processes have. Those of `to_disable` will be free.
+pub fn used_ports(
+    installation: &Installation,
+    units: &Units,
+    record: &Record,
+    to_disable: &[String],
+) -> Vec<String> {
+    let mut problems = Vec::new();
+    let freed = Vec::from_iter(to_disable.iter().flat_map(|it| distribution::ports(it)));
+    for unit in &installation.units {
+        let name = unit.name.as_str();
+        // A proxy opens its ports itself if their socket is stopped.
+        let is_open =
+            units.is_running(name) || (name.ends_with(".socket") && units.is_running(PROXY_UNIT));
+        if units.is_running(name) && record.name.is_none() && name != ETCD_UNIT {
+            problems.push(format!(
+                "{name} runs already: if no cluster needs it, stop it"
+            ));
+        }
+        for port in unit
+            .ports
+            .iter()
+            .filter(|it| !is_open && !freed.contains(it))
+        {
+            if TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_err() {
+                let other = match unit.package {
+                    "codis-server" => ", or change that port in cluster.toml and repeat `init`",
+                    _ => "",
+                };
+                problems.push(format!(
+                    "port {port} of {name} is in use: stop what `ss -ltnp sport = :{port}` \
+                     shows{other}"
+                ));
+            }
+        }
+    }
+    problems
+}
+
+/// Checks the memory and the server program, if a server gets a new file.
+pub fn unfit_for_servers(bundle: &Bundle, actions: &BTreeMap<String, Action>) -> Vec<String> {
+    let mut written = actions.iter().filter(|it| *it.1 == Action::Write);
+    if !written.any(|it| it.0.starts_with("/etc/codis/server/")) {
+        return Vec::new();
+    }
+    let Layout { wanted, cluster } = &bundle.layout;
+    let (needed, total) = (wanted.memory_of(cluster, &bundle.host), memory());
+    let memory = (total < needed).then(|| {
+        format!(
+            "this host has {} of memory, and needs {} for {} servers with a maxmemory of {}: add \
+             memory, or repeat `init` with a lower --data",
+            bytes(total),
+            bytes(needed),
+            wanted.server_ports(&bundle.host).len(),
+            cluster.maxmemory
+        )
+    });
+    let programs = ["redis-server", "valkey-server"].into_iter();
+    let version = programs.filter_map(|it| printed(it, &["--version"])).next();
+    let program = match version.as_deref().and_then(version_of) {
+        Some(version) if version >= REDIS_MIN => None,
+        Some([major, minor]) => Some(format!(
+            "Redis {major}.{minor} is too old: install 6.2 or newer"
+        )),
+        None => Some("neither redis-server nor valkey-server runs here: install one".to_owned()),
+    };
+    memory.into_iter().chain(program).collect()
+}
+
+/// Returns the memory of the machine, or the limit of its container.
+fn memory() -> u64 {
+    let system = rustix::system::sysinfo();
+    let total = system.totalram * u64::from(system.mem_unit);
+    let measured = codis_runtime::usage::measure_memory(Path::new("/"), std::process::id());
+    let limit = measured.and_then(|it| it.0.container);
+    limit.map_or(total, |it| it.1)
+}
+
+/// Reads `Redis server v=7.0.15 sha=...`.
+fn version_of(text: &str) -> Option<[u32; 2]> {
+    let version = text.split(' ').find_map(|it| it.strip_prefix("v="))?;
+    let mut numbers = version.split('.').map(|it| it.parse().ok());
+    Some([numbers.next()??, numbers.next()??])
+}

@@ -1,0 +1,174 @@
+//! The passwords, keys and certificates of a cluster, and which host gets which.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Write as _};
+
+use anyhow::{Context as _, anyhow, ensure};
+
+use crate::apply::cluster::{Host, Role};
+use crate::apply::file::Description;
+
+/// The folder of a host's passwords.
+pub const PASSWORDS: &str = "/etc/codis/secrets";
+const PASSWORD_BYTES: usize = 24;
+
+/// One file of a folder or a bundle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Secret {
+    Client,
+    Server,
+    Sentinel,
+    Admin,
+    /// `user:password` at a coordinator that exists already.
+    CoordinatorLogin,
+    /// All trusted CAs, the current one last.
+    EtcdCa,
+    EtcdCaKey,
+    /// A key and its certificate: of a host in a bundle, and of `codis-admin` in the folder.
+    EtcdIdentity,
+    TlsCa,
+    TlsCaKey,
+    TlsIdentity,
+}
+
+/// Their contents.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Secrets(pub BTreeMap<Secret, String>);
+
+/// The files of one CA.
+#[derive(Clone, Copy, Debug)]
+pub struct Authority {
+    pub certificates: Secret,
+    pub key: Secret,
+    pub identity: Secret,
+    /// How long its certificates are valid.
+    pub days: i64,
+}
+
+/// No finding warns before these certificates expire.
+pub const ETCD: Authority = Authority {
+    certificates: Secret::EtcdCa,
+    key: Secret::EtcdCaKey,
+    identity: Secret::EtcdIdentity,
+    days: 3650,
+};
+/// Some browsers refuse a certificate of more than 825 days.
+pub const TLS: Authority = Authority {
+    certificates: Secret::TlsCa,
+    key: Secret::TlsCaKey,
+    identity: Secret::TlsIdentity,
+    days: 820,
+};
+
+impl Secret {
+    pub const PASSWORDS: [Self; 4] = [Self::Client, Self::Server, Self::Sentinel, Self::Admin];
+    pub const ALL: [Self; 11] = [
+        Self::Client,
+        Self::Server,
+        Self::Sentinel,
+        Self::Admin,
+        Self::CoordinatorLogin,
+        Self::EtcdCa,
+        Self::EtcdCaKey,
+        Self::EtcdIdentity,
+        Self::TlsCa,
+        Self::TlsCaKey,
+        Self::TlsIdentity,
+    ];
+
+    pub const fn file_name(self) -> &'static str {
+        match self {
+            Self::Client => "client-password",
+            Self::Server => "server-password",
+            Self::Sentinel => "sentinel-password",
+            Self::Admin => "admin-password",
+            Self::CoordinatorLogin => "coordinator-login",
+            Self::EtcdCa => "etcd-ca.pem",
+            Self::EtcdCaKey => "etcd-ca.key",
+            Self::EtcdIdentity => "etcd.pem",
+            Self::TlsCa => "tls-ca.pem",
+            Self::TlsCaKey => "tls-ca.key",
+            Self::TlsIdentity => "tls.pem",
+        }
+    }
+
+    /// Returns its path on a host that has it.
+    pub fn on_host(self) -> String {
+        match self {
+            Self::EtcdCa => "/etc/codis-coordinator/ca.pem".to_owned(),
+            Self::EtcdIdentity => "/etc/codis-coordinator/host.pem".to_owned(),
+            Self::TlsCa => "/etc/codis/tls/ca.pem".to_owned(),
+            Self::TlsIdentity => "/etc/codis/tls/host.pem".to_owned(),
+            _ => format!("{PASSWORDS}/{}", self.file_name()),
+        }
+    }
+
+    /// Returns true if a process of `host` needs it.
+    pub fn is_for(self, host: &Host, wanted: &Description) -> bool {
+        let is_operated = host.has(Role::Proxy) || host.has(Role::Dashboard);
+        match self {
+            Self::Client => host.has(Role::Proxy),
+            Self::Server => is_operated || !wanted.server_ports(host).is_empty(),
+            Self::Admin => is_operated,
+            Self::Sentinel | Self::TlsCa | Self::TlsIdentity => true,
+            Self::CoordinatorLogin => host.has(Role::Dashboard),
+            Self::EtcdCa | Self::EtcdIdentity => host.has(Role::Etcd) || host.has(Role::Dashboard),
+            Self::EtcdCaKey | Self::TlsCaKey => false,
+        }
+    }
+}
+
+impl Secrets {
+    /// Creates the passwords.
+    pub fn generate() -> anyhow::Result<Self> {
+        let password = |secret| {
+            let mut bytes = [0; PASSWORD_BYTES];
+            getrandom::fill(&mut bytes).map_err(|it| anyhow!("no random numbers: {it}"))?;
+            Ok((secret, hex(&bytes)))
+        };
+        let passwords = Secret::PASSWORDS.into_iter().map(password);
+        passwords.collect::<anyhow::Result<_>>().map(Self)
+    }
+
+    /// Adds the text of a file, without the line break that an editor may have changed.
+    pub fn insert(&mut self, secret: Secret, text: &str) -> anyhow::Result<()> {
+        let text = text.replace("\r\n", "\n").trim().to_owned();
+        let is_plain = |c: char| c.is_ascii_graphic() && !"\"'\\".contains(c);
+        ensure!(!text.is_empty(), "the file is empty");
+        ensure!(
+            !Secret::PASSWORDS.contains(&secret) || text.chars().all(is_plain),
+            "a password must be one line of ASCII, without spaces, quotes and backslashes"
+        );
+        self.0.insert(secret, text);
+        Ok(())
+    }
+
+    pub fn get(&self, secret: Secret) -> Option<&str> {
+        self.0.get(&secret).map(String::as_str)
+    }
+
+    pub fn require(&self, secret: Secret) -> anyhow::Result<&str> {
+        let name = secret.file_name();
+        self.get(secret)
+            .with_context(|| format!("{name} is missing"))
+    }
+}
+
+/// Omits the contents.
+impl fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.0.keys()).finish()
+    }
+}
+
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        let _infallible = write!(text, "{byte:02x}");
+        text
+    })
+}
+
+/// Returns the SHA-256 of `bytes` in hexadecimal.
+pub fn digest(bytes: &[u8]) -> String {
+    hex(&<sha2::Sha256 as sha2::Digest>::digest(bytes))
+}

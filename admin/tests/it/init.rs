@@ -1,0 +1,190 @@
+//! `init` with its folder. `packages/test` and `playbooks/test install_page` run `join`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use crate::tool::{stderr, stdout};
+
+/// No machine has these addresses, and no test connects to them.
+const NEW: &str = "init shop 192.0.2.1 192.0.2.2 192.0.2.3 --data 12gb --tls";
+
+fn run(folder: &Path, line: &str) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_codis-admin"));
+    command
+        .current_dir(folder)
+        .args(line.split(' '))
+        .output()
+        .unwrap()
+}
+
+#[track_caller]
+fn done(folder: &Path, line: &str) -> String {
+    let output = run(folder, line);
+    assert!(output.status.success(), "{}", stderr(&output));
+    stdout(&output)
+}
+
+/// Asserts that the command fails, and changes no file.
+#[track_caller]
+fn refused(folder: &Path, line: &str, cause: &str) {
+    let before = files(folder);
+    let output = run(folder, line);
+    let error = stderr(&output);
+    assert!(
+        output.status.code() == Some(1) && error.contains(cause),
+        "{line}: {error}"
+    );
+    assert!(files(folder) == before, "{line} has changed a file");
+}
+
+fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut all = BTreeMap::new();
+    for path in fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()) {
+        match path.is_dir() {
+            true => all.extend(files(&path)),
+            false => drop(all.insert(path.clone(), fs::read(path).unwrap())),
+        }
+    }
+    all
+}
+
+fn text(folder: &Path, path: &str) -> String {
+    String::from_utf8_lossy(&fs::read(folder.join("shop").join(path)).unwrap()).into_owned()
+}
+
+#[codis_bed::test]
+fn only_the_owner_reads_the_secrets_and_no_bundle_has_the_key_of_a_ca() {
+    let folder = tempfile::tempdir().unwrap();
+    let (folder, mode) = (folder.path(), |it: &Path| {
+        fs::metadata(it).unwrap().permissions().mode()
+    });
+    let printed = done(folder, NEW);
+    for part in [
+        "Back up the folder shop",
+        "expire on",
+        "join 192.0.2.3.tar --new",
+        "apply shop/",
+    ] {
+        assert!(printed.contains(part), "{printed}");
+    }
+    assert!(files(folder).keys().all(|it| mode(it) & 0o777 == 0o600));
+    assert_eq!(mode(&folder.join("shop")) & 0o777, 0o700);
+    let public = printed + &text(folder, "cluster.toml") + &done(folder, "init shop --output json");
+    let bundle = text(folder, "192.0.2.1.tar");
+    for name in ["client", "server", "sentinel", "admin"] {
+        let password = text(folder, &format!("secrets/{name}-password"));
+        assert!(bundle.contains(password.trim()) && !public.contains(password.trim()));
+    }
+    for key in ["secrets/etcd-ca.key", "secrets/tls-ca.key"] {
+        assert!(!bundle.contains(text(folder, key).trim()));
+    }
+}
+
+#[codis_bed::test]
+fn a_repetition_keeps_the_secrets_and_the_placement_and_renews_the_bundles() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    done(folder, NEW);
+    let kept = |name| text(folder, name);
+    let names = [
+        "cluster.toml",
+        "secrets/client-password",
+        "secrets/etcd-ca.pem",
+        "secrets/tls-ca.key",
+    ];
+    let (before, bundle) = (names.map(kept), text(folder, "192.0.2.1.tar"));
+    done(folder, NEW);
+    assert!(names.map(kept) == before && text(folder, "192.0.2.1.tar") != bundle);
+
+    for _ in 0..2 {
+        done(folder, &NEW.replace(" --data", " 192.0.2.4 --data"));
+    }
+    let grown = text(folder, "cluster.toml");
+    let old_lines = before[0].lines().filter(|it| !it.starts_with('#'));
+    assert!(
+        old_lines.into_iter().all(|it| grown.contains(it)),
+        "{grown}"
+    );
+    assert!(grown.contains("id = 4\nservers = [\"192.0.2.4:6379\"") && !grown.contains("id = 5"));
+}
+
+#[codis_bed::test]
+fn a_mistake_is_named_before_anything_changes() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let hosts = |third: &str| format!("init shop 192.0.2.1 192.0.2.2 {third}");
+    for (third, cause) in [
+        ("--tls", "three hosts or more"),
+        ("192.0.2.2", "two hosts have the address"),
+        ("192.0.2.300", "invalid host"),
+        ("192.0.2.3:6379", "without a port"),
+        ("127.0.0.1", "cannot reach"),
+        ("localhost", "loopback address"),
+        ("::1", "only IPv4"),
+        ("192.0.2.3@rack", "zone of every host"),
+        ("192.0.2.3 --data 12", "add a unit"),
+        ("192.0.2.3 --replicas 3", "lower --replicas"),
+        ("192.0.2.3 --etcd user:secret@a:1", "CODIS_ETCD_AUTH"),
+    ] {
+        refused(folder, &hosts(third), cause);
+    }
+    refused(
+        folder,
+        "init 192.0.2.1 192.0.2.2 192.0.2.3 192.0.2.4",
+        "name of the cluster",
+    );
+    refused(folder, "init shop --replace 192.0.2.1", "no folder shop");
+
+    done(folder, &hosts("192.0.2.3"));
+    refused(folder, &hosts("192.0.2.33"), "also has the host 192.0.2.3");
+    refused(folder, "init shop --tls", "--tls differs");
+    refused(folder, "init shop --groups 2", "has 3 groups");
+    refused(
+        folder,
+        "init shop --replace 192.0.2.9",
+        "not one of the hosts",
+    );
+    refused(
+        folder,
+        "join shop/192.0.2.1.tar --new",
+        "no address of this host",
+    );
+    refused(folder, "join shop/cluster.toml", "not a tar file");
+    fs::remove_file(folder.join("shop/secrets/admin-password")).unwrap();
+    refused(folder, "init shop", "admin-password: restore the folder");
+}
+
+#[codis_bed::test]
+fn a_description_works_as_editors_save_it_and_a_misspelt_one_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    done(folder, NEW);
+    let (file, clean) = (
+        folder.join("shop/cluster.toml"),
+        text(folder, "cluster.toml"),
+    );
+    let windows = format!("\u{feff}{}", clean.replace('\n', "\r\n"));
+    let utf16 = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for saved in [windows.into_bytes(), utf16] {
+        fs::write(&file, &saved).unwrap();
+        done(folder, "init shop");
+        assert_eq!(fs::read(&file).unwrap(), saved);
+    }
+    for (from, to, cause) in [
+        ("maxmemory", "max_memory", "unknown key `max_memory`"),
+        ("\"proxy\"", "\"prxy\"", "`roles` must be"),
+        ("tls = true", "tls = \"yes\"", "true or false"),
+        (
+            "tls = true",
+            "tls = false",
+            "fixed when the folder is created",
+        ),
+        ("\"shop\"", "\u{201c}shop\u{201d}", "U+201C"),
+    ] {
+        fs::write(&file, clean.replace(from, to)).unwrap();
+        refused(folder, "init shop", cause);
+    }
+}
