@@ -1,229 +1,322 @@
 #!/usr/bin/env python3
-"""Follows docs/install.md word for word on three bare systems, and cuts the power of each.
+"""Follows docs/install.md word for word on bare systems, which then lose their power and their disks.
 
-`playbooks/test install_page` starts it.
+`playbooks/test install_page` starts it. Arguments name the steps to run; the default is all.
 """
 
-import os
 import re
+import shutil
 import subprocess
 import time
+from functools import partial
 
 import hosts
-from hosts import ADDRESS, PACKAGES, PLAYBOOKS, Failed, expect, power, ssh, wait_until
+from hosts import ADDRESS, Failed, expect, power
+from install_clients import Clients, await_values, await_writes
+from install_protection import check_ports, check_secrets, expect_answer, get
+from install_refusals import ADDRESSES, dry_run, harmless, used_etcd, used_host, used_redis, wrong_commands
+from install_shell import (
+    BACKUP,
+    LONG_SECONDS,
+    as_root,
+    back_up,
+    blocks,
+    eventually,
+    execute,
+    expect_in,
+    expect_not_in,
+    install,
+    join,
+    main,
+    on_each,
+    output,
+    refused,
+    restart_as_told,
+    run,
+    secret,
+    send,
+    substitute,
+)
+from install_state import (
+    await_certificate,
+    await_well,
+    expect_groups,
+    expect_members,
+    expect_records,
+    masters,
+    processes,
+    served_certificate,
+)
 
-HOSTS = ["codis01", "codis02", "codis03"]
-DASHBOARDS = HOSTS[:2]
-SECRETS = hosts.POWER.parent / "codis-secrets"
-PAGE = (PLAYBOOKS.parent / "docs/install.md").read_text()
+FOUNDERS = ["codis01", "codis02", "codis03"]
+# It has the folder.
+FIRST = FOUNDERS[0]
+DASHBOARDS = FOUNDERS[:2]
+ADDED = "codis04"
+NEW_ADDRESS = "10.0.10.31"
+# The hosts that have joined so far.
+JOINED = list(FOUNDERS)
+# The folder as the first `init` has left it.
+ORIGINAL = BACKUP.parent / "original"
+CLIENTS = Clients()
 
-
-class Shell:
-    """The shell of an operator on a host, which stays open from block to block."""
-
-    def __init__(self, host):
-        self.host = host
-        self.process = subprocess.Popen(
-            ["ssh", "-F", hosts.SSH, host, "cd packages && exec bash --login -e"],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-        )
-
-    def begin(self, block):
-        self.process.stdin.write(f"{block}\necho; echo BLOCK ENDS\n")
-        self.process.stdin.flush()
-
-    def end(self):
-        lines = []
-        for line in self.process.stdout:
-            if line == "BLOCK ENDS\n":
-                return "".join(lines)
-            lines.append(line)
-        raise Failed(f"{self.host}: a command of the page failed:\n{''.join(lines)}")
-
-
-def blocks(title):
-    """The blocks of a section, each with the sentence before it."""
-    section = re.search(rf"^## {title}\n(.*?)(?=^## |\Z)", PAGE, re.M | re.S)
-    if not section:
-        raise Failed(f"docs/install.md has no section {title}")
-    return re.findall(r"([^\n]*)\n\n```\n(.*?)```", section[1], re.S)
-
-
-def follow(title):
-    """Runs all blocks of a section on the hosts that the page names."""
-    for sentence, block in blocks(title):
-        where = sentence.rsplit(". ", 1)[-1]
-        count = 1 if "first host" in where else 2 if "first two hosts" in where else len(HOSTS)
-        shells = [SHELLS[host] for host in HOSTS[:count]]
-        for shell in shells:
-            shell.begin(block)
-        for shell in shells:
-            shell.end()
-
-
-SHELLS = {}
+_, INIT, JOIN, FINISH = blocks("Create a cluster", 4)
 
 
-def password(name):
-    return re.search(rf"^{name}_password=(\w+)$", (SECRETS / "passwords").read_text(), re.M)[1]
+def join_by_page(host: str, block: str, example: str) -> str:
+    """Runs a block with the host's own bundle in the place of the page's example."""
+    name = f"{ADDRESS[host]}.tar"
+    if host != FIRST:
+        send(host, BACKUP / name)
+    return run(host, substitute(block, example, f"shop/{name}" if host == FIRST else name))
 
 
-def admin(host, arguments, check=True):
-    return ssh(host, f". /etc/codis/admin.env && codis-admin {arguments} 2>&1", check=check)
+def packages() -> None:
+    """section Create a cluster: the packages, on hosts that do not resolve each other's names"""
+    on_each(FOUNDERS, install)
 
 
-def client(host, command):
-    return ssh(host, f"REDISCLI_AUTH={password('client')} redis-cli -h {ADDRESS[host]} -p 19000 {command}").strip()
+def init() -> None:
+    """section Create a cluster: init"""
+    expect_in("shop has 3 groups", run(FIRST, INIT))
+    back_up(FIRST)
+    shutil.copytree(BACKUP, ORIGINAL)
 
 
-def http_status(host, port, path, auth=None):
-    """Returns the status of a GET from the host itself, because codis-fe listens on 127.0.0.1."""
-    script = f"""
-import base64, http.client
-auth = {auth!r}
-headers = dict(Authorization=b'Basic ' + base64.b64encode(b'admin:' + auth.encode())) if auth else dict()
-connection = http.client.HTTPConnection('127.0.0.1', {port}, timeout=5)
-connection.request('GET', {path!r}, headers=headers)
-print(connection.getresponse().status)"""
-    return int(ssh(host, f'python3 -c "{script}"'))
+def kill_join(host: str) -> None:
+    """Kills `join` when it has begun to write its files."""
+    name = f"{ADDRESS[host]}.tar"
+    send(host, BACKUP / name)
+    script = f"""codis-admin join {name} --new &
+        while [ ! -e /etc/codis/joined.json ] && kill -0 $!; do sleep 0.01; done
+        kill -KILL $!
+        wait $! || echo "join has exited with $?" """
+    expect_in("join has exited with 137", run(host, as_root(script)))
+    expect_in('"is_complete": false', run(host, "sudo cat /etc/codis/joined.json"))
 
 
-def etcd_answers(host, port, options=""):
-    request = r"printf 'GET /version HTTP/1.0\r\n\r\n'"
-    command = f"{request} | openssl s_client -quiet -connect {ADDRESS[host]}:{port} {options}"
-    return "etcdserver" in ssh(host, command, check=False)
+def create() -> None:
+    """section Create a cluster: the hosts join in turn, one after a killed attempt; apply"""
+    for host in FOUNDERS:
+        if host == "codis02":
+            kill_join(host)
+        join_by_page(host, JOIN, "10.0.10.20.tar")
+    printed = run(FIRST, FINISH, seconds=LONG_SECONDS)
+    expect_in("shop is ready", printed)
+    expect_in("\nOK\n", printed)
+    back_up(FIRST)
+    for host in FOUNDERS:
+        await_well(host)
+        await_values(host, "v", ["k"])
+    expect_groups(FIRST, 3)
+    expect_members(FOUNDERS)
 
 
-def wait_for_status(host, text):
-    """Returns the first status that contains the text."""
-    seen = [""]
-
-    def has_text():
-        seen.append(admin(host, "status", check=False))
-        return text in seen[-1]
-
-    try:
-        wait_until(f"the status on {host} has {text!r}", has_text)
-    except Failed as error:
-        raise Failed(f"{error}\n{seen[-1]}") from None
-    return seen[-1]
+def protection() -> None:
+    """every port requires a secret, and no secret is public"""
+    check_ports(JOINED, FIRST)
+    check_secrets(JOINED)
 
 
-def copy_packages():
-    """section Secrets; they and the packages are copied to the hosts"""
-    for _, block in blocks("Secrets"):
-        home = {"HOME": str(SECRETS.parent)}
-        subprocess.run(["bash", "-ec", block], env=os.environ | home, capture_output=True, check=True)
-    files = [SECRETS, *(PACKAGES / "1.0").glob("*.deb")]
-    for host in HOSTS:
-        # The page must not depend on hosts that resolve each other's names.
-        ssh(host, f"printf '127.0.0.1 localhost\\n127.0.1.1 {host}\\n' >/etc/hosts")
-        ssh(host, "mkdir packages")
-        subprocess.run(["scp", "-qrp", "-F", hosts.SSH, *files, f"{host}:packages/"], check=True)
-        SHELLS[host] = Shell(host)
+def renew() -> None:
+    """init and join again renew the certificates, restart nothing, and keep an edited file"""
+    file = "/etc/codis/proxy.toml"
+    edited = run(FIRST, as_root(f"echo '# An edit.' >>{file}; sha256sum {file}"))
+    before = {host: (processes(host), served_certificate(host, 2379, "etcd")) for host in FOUNDERS}
+    run(FIRST, INIT)
+    back_up(FIRST)
+    for host in FOUNDERS:
+        printed = join(host, ADDRESS[host])
+        if host == FIRST:
+            expect_in(f"{file} has your edits", printed)
+        else:
+            expect_not_in("systemctl restart", printed)
+        await_certificate(host, ADDRESS[host], 2379, "etcd")
+        expect(f"{host} has its old certificate", False, served_certificate(host, 2379, "etcd") == before[host][1])
+    await_well(FIRST)
+    for host in FOUNDERS:
+        expect(f"the processes of {host}", before[host][0], processes(host))
+    expect("the edited file", edited, run(FIRST, f"sudo sha256sum {file}"))
 
 
-def install():
-    """sections Install, Edit and Start"""
-    follow("Install")
-    follow("Edit")
-    follow("Start")
+def wrong_bundles() -> None:
+    """a host refuses an older bundle, and one from another folder of the same name"""
+    name = f"{ADDRESS[FIRST]}.tar"
+    send(FIRST, ORIGINAL / name)
+    harmless(FIRST, f"sudo codis-admin join {name}", "has used a newer bundle")
+    run(FIRST, f"mkdir other; codis-admin init other/shop {ADDRESSES} --data 1gb")
+    for options in ["", "--new"]:
+        harmless(FIRST, f"sudo codis-admin join other/shop/{name} {options}", "it is from another folder")
+    run(FIRST, f"rm -r other {name}")
 
 
-def first_product():
-    """section The first product"""
-    follow("The first product")
-    status = wait_for_status(HOSTS[0], "all is well")
-    if "Less than the standard product" in status:
-        raise Failed(status)
-    for host in HOSTS:
-        wait_until(f"the proxy of {host} has the key", lambda host=host: client(host, "get k") == "v")
+def start_clients() -> None:
+    """checked clients start"""
+    CLIENTS.start(JOINED)
 
 
-def protection():
-    """every port requires a login, and other accounts can read no secret"""
-    certificate = "-cert /etc/codis-coordinator/host.pem -key /etc/codis-coordinator/host.key"
-    secrets = " ".join(f"-e {password(name)}" for name in ["client", "server", "sentinel", "admin"])
-    for host in HOSTS:
-        for port in [6379, 19000, 26379]:
-            expect(f"{host}:{port}", "NOAUTH", ssh(host, f"redis-cli -p {port} info 2>&1", check=False)[:6])
-        pages = {11080: "/proxy"} | ({18080: "/topom", 18090: "/list"} if host in DASHBOARDS else {})
-        for port, path in pages.items():
-            expect(f"{host}:{port}", 401, http_status(host, port, path))
-            expect(f"{host}:{port} with the password", 200, http_status(host, port, path, password("admin")))
-        for port in [2379, 2380]:
-            expect(f"{host}:{port} answers", False, etcd_answers(host, port))
-            expect(f"{host}:{port} answers with a certificate", True, etcd_answers(host, port, certificate))
-        # The settings of etcd are public, and show that the search works.
-        patterns = f"{secrets} -e 'PRIVATE KEY' -e ^ETCD_INITIAL_CLUSTER="
-        search = f"runuser -u nobody -- grep -rls {patterns} /etc /var/lib/codis /var/log"
-        expect(f"readable on {host}", "/etc/default/etcd\n", ssh(host, search, check=False))
-
-
-def lose(lost):
-    """Cuts the power of a host, uses the product from the others, and waits until the host has rejoined."""
-    others = [host for host in HOSTS if host != lost]
-    group = 100 + HOSTS.index(lost)
-    wait_until("both replicas are in sync", lambda: admin(lost, "group list").count("in-sync") == len(others))
-    expect("the write before the cut", "OK", client(lost, f"set before {lost}"))
+def lose_power(lost: str) -> None:
+    """Cuts the power of a host, uses the cluster from the others, and waits until the host has rejoined."""
+    others = [host for host in FOUNDERS if host != lost]
+    group = 100 + FOUNDERS.index(lost)
+    await_well(lost)
+    await_writes(lost, f"before {lost}")
     power("off", lost)
     began = time.monotonic()
     for host in others:
-        wait_until(f"a write on {host}", lambda host=host: client(host, f"set during {lost}") == "OK")
-        expect(f"the earlier write on {host}", lost, client(host, "get before"))
+        await_values(host, f"before {lost}")
+    for host in others:
+        await_writes(host, f"without {lost}")
     written = time.monotonic() - began
 
-    def has_changed():
+    def change_records() -> None:
         # A call that fails may still have created the group.
-        admin(others[0], f"group create {group}", check=False)
-        admin(others[1], f"group remove {group}")
-        return True
+        execute(others[0], f"sudo codis-admin group create {group}")
+        run(others[1], f"sudo codis-admin group remove {group}")
 
-    wait_until("a change of the records", has_changed)
+    eventually("a change of the records", change_records)
     changed = time.monotonic() - began
     for host in others:
-        wait_for_status(host, f"host-down:{ADDRESS[lost]}")
+        shows_loss = partial(refused, host, "sudo codis-admin status", f"host-down:{ADDRESS[lost]}")
+        eventually(f"the status on {host} shows the loss", shows_loss)
         if host in DASHBOARDS:
-            page = (host, 18090, "/topom?forward=codis-demo", password("admin"))
-            wait_until(f"the web page of {host} reaches a dashboard", lambda page=page: http_status(*page) == 200)
+            request = get("/topom?forward=shop", secret("admin-password"))
+            eventually("the web page reaches a dashboard", partial(expect_answer, host, 18090, request, " 200"))
 
     # Without its cache, a proxy serves only after it has reached a dashboard.
-    ssh(others[1], "systemctl stop codis-proxy.socket codis-proxy && rm /var/lib/codis/proxy.routes")
-    ssh(others[1], "systemctl start codis-proxy.socket codis-proxy")
-    wait_until("a restarted proxy serves", lambda: client(others[1], "get during") == lost)
+    units = "codis-proxy.socket codis-proxy"
+    run(others[1], as_root(f"systemctl stop {units}; rm /var/lib/codis/proxy.routes; systemctl start {units}"))
+    await_values(others[1], f"without {lost}")
+    CLIENTS.await_progress()
 
     power("on", lost)
-    wait_until(f"the proxy of {lost} serves", lambda: client(lost, "get during") == lost)
+    await_values(lost, f"without {lost}")
     if lost in DASHBOARDS:
-        wait_until(f"the dashboard of {lost} is ready", lambda: http_status(lost, 18080, "/ready") == 200)
-    wait_for_status(lost, "all is well")
-    SHELLS[lost].process.kill()
-    SHELLS[lost] = Shell(lost)
+        eventually(f"the dashboard of {lost} is ready", partial(expect_answer, lost, 18080, get("/ready"), " 200"))
+    await_well(lost)
     hosts.say(f"          without {lost}: writes after {written:.1f} s, changes after {changed:.1f} s")
 
 
-def power_cuts():
+def power_cuts() -> None:
     """each host loses its power in turn"""
-    for host in HOSTS:
-        lose(host)
+    for host in FOUNDERS:
+        lose_power(host)
 
 
-def upgrade():
+def replace_running() -> None:
+    """init --replace refuses a host that runs"""
+    digests = "sha256sum shop/cluster.toml shop/state.json shop/*.tar"
+    before = run(FIRST, digests)
+    address = ADDRESS["codis02"]
+    for hosts_named in [address, f"{address}={NEW_ADDRESS}"]:
+        refused(FIRST, f"codis-admin init shop --replace {hosts_named}", f"so {address} is not lost")
+    expect("the folder", before, run(FIRST, digests))
+
+
+def lose_disk(host: str, address: str) -> None:
+    """Puts an empty machine with the packages in the place of a host."""
+    await_well(FIRST)
+    power("off", host)
+    eventually(f"{host} has no master", lambda: ADDRESS[host] not in masters(FIRST))
+    await_writes(FIRST, f"without the disk of {host}")
+    subprocess.run([hosts.POWER, "new", host, address], check=True)
+    ADDRESS[host] = address
+    install(host)
+
+
+def replace(host: str, lost_address: str) -> None:
+    """Follows the section Replace a lost host."""
+    name_hosts, join_new, apply = blocks("Replace a lost host", 3)
+    has_moved = ADDRESS[host] != lost_address
+    if not has_moved:
+        name_hosts = substitute(name_hosts, f"10.0.10.21={NEW_ADDRESS}", lost_address)
+    # It is refused until another dashboard leads.
+    eventually("init accepts the replacement", lambda: run(FIRST, name_hosts))
+    back_up(FIRST)
+    join_by_page(host, join_new, f"{NEW_ADDRESS}.tar")
+    for other in [it for it in FOUNDERS if has_moved and it != host]:
+        restart_as_told(other, join_by_page(other, join_new, f"{NEW_ADDRESS}.tar"))
+        await_values(other, f"without the disk of {host}")
+    run(FIRST, apply, seconds=LONG_SECONDS)
+    await_well(host)
+    await_values(host, f"without the disk of {host}")
+    expect_groups(FIRST, 3)
+    expect_members(FOUNDERS)
+    expect_records(FIRST, "sentinels", FOUNDERS)
+    expect_records(FIRST, "proxies", FOUNDERS)
+    CLIENTS.use(JOINED)
+    CLIENTS.await_progress()
+
+
+def replace_in_place() -> None:
+    """section Replace a lost host, at the same address; the host's first bundle does no harm"""
+    host = "codis03"
+    address = ADDRESS[host]
+    lose_disk(host, address)
+    send(host, ORIGINAL / f"{address}.tar")
+    harmless(host, f"sudo codis-admin join {address}.tar --new", "so --new is wrong")
+    harmless(host, f"sudo codis-admin join {address}.tar", f"--replace {address}")
+    replace(host, address)
+
+
+def replace_elsewhere() -> None:
+    """section Replace a lost host, at a new address"""
+    host = "codis02"
+    lost_address = ADDRESS[host]
+    lose_disk(host, NEW_ADDRESS)
+    replace(host, lost_address)
+
+
+def add_host() -> None:
+    """section Add a host"""
+    name_host, join_new, apply = blocks("Add a host", 3)
+    install(ADDED)
+    JOINED.append(ADDED)
+    printed = run(FIRST, name_host)
+    back_up(FIRST)
+    expect_in(f"join {ADDRESS[ADDED]}.tar", printed)
+    names = {ADDRESS[host]: host for host in JOINED}
+    for address in re.findall(r"codis-admin join (\S+)\.tar", printed):
+        join_by_page(names[address], join_new, "10.0.10.23.tar")
+    run(FIRST, apply, seconds=LONG_SECONDS)
+    await_well(ADDED)
+    expect_groups(ADDED, 4)
+    expect_members(FOUNDERS)
+    expect_records(ADDED, "sentinels", FOUNDERS)
+    expect_records(ADDED, "proxies", JOINED)
+    await_writes(ADDED, "added")
+    CLIENTS.use(JOINED)
+
+
+def read_back() -> str:
+    """no acknowledged write is lost"""
+    return CLIENTS.stop()
+
+
+def upgrade() -> None:
     """section Upgrade: the packages; all processes go on"""
-    before = ssh(HOSTS[0], "pgrep codis")
-    follow("Upgrade")
-    if ssh(HOSTS[0], "pgrep codis") != before:
-        raise Failed("the upgrade of the packages restarted a process")
+    (block,) = blocks("Upgrade", 1)
+    before = {host: processes(host) for host in JOINED}
+    on_each(JOINED, lambda host: run(host, as_root(block), seconds=LONG_SECONDS))
+    for host in JOINED:
+        expect(f"the processes of {host}", before[host], processes(host))
+    await_well(FIRST)
 
 
-def remove():
+def remove() -> None:
     """section Remove"""
-    follow("Remove")
+    for block in blocks("Remove", 2):
+        on_each(JOINED, partial(run, command=as_root(block), seconds=LONG_SECONDS))
     paths = "/etc/codis* /var/lib/{codis,etcd} /usr/bin/codis-* /etc/{default,systemd/system}/{codis,etcd}*"
-    for host in HOSTS:
-        if left := ssh(host, f"ls -d {paths} packages/codis-secrets; pgrep -l 'codis|etcd|redis'", check=False):
-            raise Failed(f"left behind on {host}: {left}")
+    search = as_root(f"ls -d {paths} 2>/dev/null || true; pgrep -l 'codis|etcd|redis' || true")
+    for host in JOINED:
+        if left := output(execute(host, search)):
+            raise Failed(f"left behind on {host}:\n{left}")
 
 
 if __name__ == "__main__":
-    hosts.run([copy_packages, install, first_product, protection, power_cuts, upgrade, remove])
+    main([
+        packages, init, wrong_commands, used_redis, used_etcd, used_host, dry_run, create, protection, renew,
+        wrong_bundles, start_clients, power_cuts, replace_running, replace_in_place, replace_elsewhere, add_host,
+        read_back, protection, upgrade, remove,
+    ])
