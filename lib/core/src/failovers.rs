@@ -65,12 +65,22 @@ pub fn join(sentinels: &[(String, Vec<Record>)]) -> Vec<Failover> {
         let key = (record.name.as_str(), record.epoch);
         records.entry(key).or_default().push(record);
     }
-    let mut failovers: Vec<Failover> = records
+    let failovers: Vec<Failover> = records
         .values()
         .filter_map(|records| one(records, &addrs))
         .collect();
-    failovers.sort_by_key(|failover| std::cmp::Reverse((failover.start_unix_ms, failover.epoch)));
-    failovers
+    // Attempts to replace one master all begin at about its last reply, and clocks differ. So
+    // within a group the epochs decide: no failover sorts before an earlier one.
+    let mut keyed = Vec::new();
+    for of_group in failovers.chunk_by(|one, next| one.name == next.name) {
+        let mut latest = 0;
+        for failover in of_group {
+            latest = failover.start_unix_ms.max(latest);
+            keyed.push((latest, failover.clone()));
+        }
+    }
+    keyed.sort_by_key(|(latest, failover)| std::cmp::Reverse((*latest, failover.epoch)));
+    keyed.into_iter().map(|(_, failover)| failover).collect()
 }
 
 /// The sentinel that led has the most exact record, one that received the result the least.
@@ -158,6 +168,18 @@ mod tests {
             loss: None,
             in_sync: None,
         }
+    }
+
+    #[test]
+    fn a_promotion_follows_the_attempts_of_earlier_epochs_whatever_their_times() {
+        let mut failed = record("a", Role::Candidate, 7);
+        failed.start_unix_ms = 9500;
+        let mut other = record("a", Role::Leader, 3);
+        (other.name, other.start_unix_ms) = ("demo-2".to_owned(), 9900);
+        let records = vec![failed, other, record("a", Role::Leader, 8)];
+        let failovers = join(&[("s:1".to_owned(), records)]);
+        let epochs = Vec::from_iter(failovers.iter().map(|failover| failover.epoch.0));
+        assert_eq!(epochs, [3, 8, 7]);
     }
 
     #[test]
