@@ -58,6 +58,7 @@ pub fn read(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Re
         Line::Request(request, flags) if flags == LaterFlags::default() => Ok(request),
         Line::Request(..) => Err(unsupported("--newer")),
         Line::Setup(..) => Err(unsupported("init and join")),
+        Line::Zone(..) => Err(unsupported("zone")),
     }
 }
 
@@ -79,8 +80,10 @@ pub(crate) fn lacks_dashboard(words: Vec<String>) -> bool {
     subcommands::is_meant(words.get(1..).unwrap_or_default())
         && matches!(
             subcommands::parse(words, Some(DASHBOARD_VARIABLE.to_owned())),
-            Ok(CommandLine(Line::Request(Request { command: Command::Dashboard(_), common }, _)))
-                if common.dashboard.as_deref() == Some(DASHBOARD_VARIABLE)
+            Ok(CommandLine(
+                Line::Request(Request { command: Command::Dashboard(_), common }, _)
+                | Line::Zone(_, common)
+            )) if common.dashboard.as_deref() == Some(DASHBOARD_VARIABLE)
         )
 }
 

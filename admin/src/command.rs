@@ -6,6 +6,7 @@ mod objects;
 mod operations;
 mod setup;
 mod values;
+mod zones;
 
 use clap::{Arg, Args, Subcommand, ValueEnum};
 use codis_coordinator::Named;
@@ -21,6 +22,7 @@ pub use operations::{
 };
 pub(crate) use setup::{Init, Join, SetupCommand};
 pub use values::{Databases, ProxyName, Slots};
+pub(crate) use zones::{ZoneCommand, ZoneRoot};
 
 const APPLY_HELP: &str = r#"The file is TOML. Only the groups are required:
   write_ack = "sync"      # or a number of replicas
@@ -74,6 +76,7 @@ pub struct CommandLine(pub(crate) Line);
 pub(crate) enum Line {
     Request(Request, LaterFlags),
     Setup(SetupCommand, Common),
+    Zone(ZoneCommand, Common),
 }
 
 /// The flags of single commands that a [`Request`] lacks.

@@ -23,6 +23,7 @@ pub(crate) mod status;
 mod views;
 pub(crate) mod wait;
 pub(crate) mod write_ack;
+pub(crate) mod zones;
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};

@@ -37,8 +37,10 @@ use codis_runtime::tls::Role;
 use crate::changes::Changes;
 use crate::cli::Invocation;
 use crate::command::{
-    Command, CommandLine, Common, DashboardCommand, Format, LaterFlags, Line, Request, SetupCommand,
+    Command, CommandLine, Common, DashboardCommand, Format, LaterFlags, Line, Request,
+    SetupCommand, ZoneCommand,
 };
+use crate::dashboard::{Dashboard, addresses, zones};
 use crate::output::Answer;
 use crate::setup::Folder;
 use crate::verbose_client::VerboseClient;
@@ -67,16 +69,37 @@ pub async fn execute(request: &Request) -> anyhow::Result<ExitCode> {
 
 /// Like [`execute`], but also prints an error, with what the command has changed before it.
 pub async fn execute_and_report(line: &CommandLine) -> ExitCode {
-    let (request, flags) = match &line.0 {
-        Line::Request(request, flags) => (request, flags),
-        Line::Setup(command, common) => return Box::pin(set_up(command, common)).await,
-    };
     let changes = Changes::default();
+    match &line.0 {
+        Line::Request(request, flags) => {
+            let work = Box::pin(execute_with(request, *flags, &changes));
+            let has_outcome = request.command.has_outcome();
+            report(work, has_outcome, &request.common, &changes).await
+        }
+        Line::Zone(command, common) => {
+            let work = Box::pin(change_zones(command, common, &changes));
+            let only_reads = matches!(
+                command,
+                ZoneCommand::List | ZoneCommand::Takeover { confirm: false, .. }
+            );
+            report(work, !only_reads, common, &changes).await
+        }
+        Line::Setup(command, common) => Box::pin(set_up(command, common)).await,
+    }
+}
+
+/// Runs `work`, and prints its error and what it has changed.
+async fn report(
+    work: impl Future<Output = anyhow::Result<ExitCode>>,
+    has_outcome: bool,
+    common: &Common,
+    changes: &Changes,
+) -> ExitCode {
     let mut failure = ExitCode::FAILURE;
     let result = tokio::select! {
         biased;
-        result = execute_with(request, *flags, &changes) => result,
-        Some(signal) = interruption(&changes), if request.command.has_outcome() => {
+        result = work => result,
+        Some(signal) = interruption(changes), if has_outcome => {
             // As a shell reports a program that the signal has ended.
             failure = ExitCode::from(128 + signal as u8);
             Err(anyhow::anyhow!("interrupted by {}", codis_runtime::signals::name(signal)))
@@ -85,11 +108,11 @@ pub async fn execute_and_report(line: &CommandLine) -> ExitCode {
     let summary = changes.summary(result.is_err());
     let is_shown = match result {
         Ok(_) => summary.is_warning(),
-        Err(_) => request.command.has_outcome() || summary.is_warning(),
+        Err(_) => has_outcome || summary.is_warning(),
     };
     let summary = is_shown.then_some(summary);
     let error = result.as_ref().err().map(|error| format!("{error:#}"));
-    output::report(error, summary, request.common.output == Format::Json);
+    output::report(error, summary, common.output == Format::Json);
     result.unwrap_or(failure)
 }
 
@@ -127,30 +150,51 @@ async fn execute_with(
     changes: &Changes,
 ) -> anyhow::Result<ExitCode> {
     let common = &request.common;
-    let as_json = common.output == Format::Json;
     let folder = match &request.command {
         Command::Dashboard(DashboardCommand::Apply(it)) => Folder::of_description(&it.file),
         _ => None,
     };
     let password = match folder {
         Some(folder) => folder.log_in()?,
-        None => {
-            install_tls(request)?;
-            let password = Secret::of("CODIS_ADMIN_AUTH").read(common.admin_auth.as_deref())?;
-            password.unwrap_or_default()
-        }
+        None => log_in(urls(request), common)?,
     };
     let client = client(&password, common, changes);
+    let ask = async || answer(request, flags, client.clone()).await;
+    show(ask, request.command.prints_outcome(), common, changes).await
+}
+
+async fn change_zones(
+    command: &ZoneCommand,
+    common: &Common,
+    changes: &Changes,
+) -> anyhow::Result<ExitCode> {
+    let addrs = common.dashboard.as_deref().unwrap_or_default();
+    let client = client(&log_in(Some(addrs), common)?, common, changes);
+    let ask = async || {
+        let connected = Dashboard::connect(client.clone(), addresses::parse(addrs)?).await?;
+        zones::run(&connected, command).await
+    };
+    show(ask, false, common, changes).await
+}
+
+/// Prints the answer once, or repeatedly for `--watch`.
+async fn show(
+    ask: impl AsyncFn() -> anyhow::Result<Answer>,
+    prints_outcome: bool,
+    common: &Common,
+    changes: &Changes,
+) -> anyhow::Result<ExitCode> {
+    let as_json = common.output == Format::Json;
     let Some(seconds) = common.watch else {
-        let mut answer = answer(request, flags, client).await?;
+        let mut answer = ask().await?;
         let outcome = changes.summary(matches!(answer, Answer::Unwell(_))).outcome;
-        if request.command.prints_outcome() && outcome != Outcome::Refused {
+        if prints_outcome && outcome != Outcome::Refused {
             answer.add_outcome(outcome);
         }
         answer.show(as_json)?;
         return Ok(answer.exit_code());
     };
-    while output::refresh(answer(request, flags, client.clone()).await, as_json)? {
+    while output::refresh(ask().await, as_json)? {
         tokio::time::sleep(Duration::from_secs(seconds.into())).await;
     }
     Ok(ExitCode::SUCCESS)
@@ -167,18 +211,26 @@ fn client(password: &str, common: &Common, changes: &Changes) -> VerboseClient {
     VerboseClient::new(client, common.verbose, changes.clone())
 }
 
-/// Sets the TLS policy, unless the command opens no connection.
-fn install_tls(request: &Request) -> anyhow::Result<()> {
-    let urls = match &request.command {
-        Command::Dashboard(_) => request.common.dashboard.as_deref(),
-        Command::Proxy(call) => Some(call.addr.as_str()),
-        Command::Store(..) => None,
-        Command::Convert(_) | Command::Completions { .. } | Command::Flags => return Ok(()),
-    };
-    check_address("the address", urls.unwrap_or_default())?;
-    let urls: Vec<&str> = urls.unwrap_or_default().split(',').collect();
-    let options = request.common.tls.options()?.for_urls(&urls)?;
-    Ok(options.install(Role::Client)?)
+/// Returns the addresses that a command calls by HTTP; `None` if it opens no connection.
+fn urls(request: &Request) -> Option<&str> {
+    match &request.command {
+        Command::Dashboard(_) => Some(request.common.dashboard.as_deref().unwrap_or_default()),
+        Command::Proxy(call) => Some(&call.addr),
+        Command::Store(..) => Some(""),
+        Command::Convert(_) | Command::Completions { .. } | Command::Flags => None,
+    }
+}
+
+/// Sets the TLS policy for these addresses, and returns the password of the admin ports.
+fn log_in(urls: Option<&str>, common: &Common) -> anyhow::Result<String> {
+    if let Some(urls) = urls {
+        check_address("the address", urls)?;
+        let urls: Vec<&str> = urls.split(',').collect();
+        let options = common.tls.options()?.for_urls(&urls)?;
+        options.install(Role::Client)?;
+    }
+    let password = Secret::of("CODIS_ADMIN_AUTH").read(common.admin_auth.as_deref())?;
+    Ok(password.unwrap_or_default())
 }
 
 async fn answer(

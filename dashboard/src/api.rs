@@ -20,6 +20,7 @@ mod proxies;
 mod records;
 mod sentinels;
 mod slots;
+mod zones;
 
 use std::sync::Arc;
 
@@ -181,6 +182,7 @@ pub fn router(app: App) -> Router {
         .merge(inspect::routes())
         .merge(operations::routes())
         .merge(placement::routes())
+        .merge(zones::routes())
         .merge(records::routes())
         .merge(backups::routes())
         .layer(from_fn_with_state(app.clone(), audited::audited))

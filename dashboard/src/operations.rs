@@ -11,3 +11,4 @@ pub mod rebalance;
 pub(crate) mod recover;
 pub(crate) mod server_settings;
 pub(crate) mod spares;
+pub(crate) mod zones;

@@ -10,7 +10,7 @@ const SECTIONS: [(&str, &str); 4] = [
     ),
     (
         "Maintenance commands",
-        "proxy sentinel server host spare db write-ack import records",
+        "proxy sentinel server host zone spare db write-ack import records",
     ),
 ];
 /// clap adds the command `help` only while it parses.

@@ -6,6 +6,7 @@ use super::{NO_DASHBOARD, Refusal, grammar, sections};
 use crate::actions::ACTIONS;
 use crate::command::{
     Command, CommandLine, Common, DashboardCommand, LaterFlags, Line, Request, SetupCommand,
+    ZoneCommand, ZoneRoot,
 };
 
 /// Words that print a part of the overview when they stand alone.
@@ -63,7 +64,8 @@ fn command() -> clap::Command {
     let with_newer = |backup: clap::Command| backup.mut_subcommand("restore", |it| it.arg(newer));
     let released = Request::command().mut_subcommand("backup", with_newer);
     let about = released.get_about().cloned().unwrap_or_default();
-    SetupCommand::augment_subcommands(released).about(about).after_help(format!(
+    let all = ZoneRoot::augment_subcommands(SetupCommand::augment_subcommands(released));
+    all.about(about).after_help(format!(
         "{EXAMPLES}\n\nThese flags work too, and `codis-admin flags` explains them: --version {}",
         flags.join(" ")
     ))
@@ -85,6 +87,23 @@ pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<CommandLin
             None => Ok(CommandLine(Line::Setup(command, common))),
         };
     }
+    let dashboard = dashboard.filter(|it| !it.is_empty());
+    if matches
+        .subcommand_name()
+        .is_some_and(ZoneRoot::has_subcommand)
+    {
+        let ZoneRoot::Zone(command) =
+            ZoneRoot::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
+        let mut common = Common::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
+        common.dashboard = common.dashboard.or(dashboard);
+        return match (&common.dashboard, common.watch, &command) {
+            (None, ..) => refuse(NO_DASHBOARD),
+            (_, None, _) | (_, _, ZoneCommand::List) => {
+                Ok(CommandLine(Line::Zone(command, common)))
+            }
+            _ => refuse(NOT_WATCHED),
+        };
+    }
     let mut request = Request::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
     let backup = matches.subcommand_matches("backup");
     let restore = backup.and_then(|backup| backup.subcommand_matches("restore"));
@@ -92,10 +111,7 @@ pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<CommandLin
         newer: restore.is_some_and(|restore| restore.get_flag("newer")),
     };
     let common = &mut request.common;
-    common.dashboard = common
-        .dashboard
-        .take()
-        .or(dashboard.filter(|it| !it.is_empty()));
+    common.dashboard = common.dashboard.take().or(dashboard);
     if common.watch.is_some() && !request.command.can_be_watched() {
         return refuse(NOT_WATCHED);
     }

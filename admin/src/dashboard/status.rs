@@ -4,13 +4,16 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::Context as _;
-use codis_core::api::{Finding, FullStatus, MissingProtection, Overview, Severity, Status};
+use codis_core::api::{
+    Finding, FullStatus, MissingProtection, Overview, Severity, Status, ZoneRole,
+};
 use codis_core::failovers::Failover;
 use codis_core::findings::{self, Judge};
+use codis_core::sites::Role;
 use codis_runtime::http::ClientError;
 use serde::Serialize;
 
-use super::{Dashboard, failovers, hosts, spares, standard, views};
+use super::{Dashboard, failovers, hosts, spares, standard, views, zones};
 use crate::output::{Answer, elapsed, local_time, note, printable, table, zoned_time};
 use crate::verbose_client::is_locked;
 
@@ -31,6 +34,8 @@ struct Report {
     status: Status,
     failovers: Vec<Failover>,
     missing_protections: Vec<MissingProtection>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    zone_roles: Vec<ZoneRole>,
 }
 
 fn now() -> i64 {
@@ -109,6 +114,7 @@ pub async fn run(dashboard: anyhow::Result<Dashboard>, waits: bool) -> anyhow::R
             status,
             failovers,
             missing_protections,
+            zone_roles: full.zone_roles,
         })
     };
     let report = read.await.unwrap_or_else(|error| Report {
@@ -119,6 +125,7 @@ pub async fn run(dashboard: anyhow::Result<Dashboard>, waits: bool) -> anyhow::R
         },
         failovers: Vec::new(),
         missing_protections: Vec::new(),
+        zone_roles: Vec::new(),
     });
     let answer = Answer::lines(text(&report), &report)?;
     Ok(answer.unwell_if(!report.status.ok))
@@ -160,6 +167,8 @@ fn text(report: &Report) -> String {
     blocks.extend((!status.sentinels.is_empty()).then(|| views::sentinel_table(status)));
     blocks.extend((!status.spares.is_empty()).then(|| spares::spare_table(&status.spares)));
     blocks.extend((!status.backups.is_empty()).then(|| backup_table(status)));
+    let has_roles = report.zone_roles.iter().any(|it| it.role != Role::Active);
+    blocks.extend(has_roles.then(|| zones::zone_table(&report.zone_roles)));
     blocks.extend((status.hosts.len() > 1).then(|| hosts::loss_table(status)));
     let unchecked = printable(&status.without_ids.join(", "));
     blocks.extend(

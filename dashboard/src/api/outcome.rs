@@ -26,6 +26,8 @@ const FOR_PROXIES: &[&str] = &[
     "reload",
     "sentinels/resync-all",
     "slots/assign",
+    "zone/switch/",
+    "zone/takeover/",
 ];
 /// Those that store work which the dashboard does after its answer.
 const QUEUED: &[&str] = &[
@@ -40,6 +42,8 @@ const QUEUED: &[&str] = &[
     "slots/action/discard",
     "slots/rebalance/",
     "write-ack/",
+    "zone/role/",
+    "zone/skip",
 ];
 /// Those of them that must reach each proxy, and so cannot end while one does not answer.
 const QUEUED_FOR_PROXIES: &[&str] = &["host/drain/", "host/resume/", "sentinels/"];

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use codis_core::addr::host_of;
 use codis_core::api::{Overview, Stats, Status, Switchover};
+use codis_core::model::Group;
 use codis_core::records::Drain;
 use codis_runtime::peer::Error;
 use codis_topom::edit::{self, Lent};
@@ -34,6 +35,8 @@ const DRAIN_MAX: Duration = Duration::from_secs(45);
 /// How long the proxies may take to confirm a new master.
 const CONFIRM_MAX: Duration = Duration::from_secs(5);
 const SWITCHOVERS_AT_ONCE: usize = 4;
+/// Those groups serve no client, so their promotions delay none.
+const TAKEOVERS_AT_ONCE: usize = 64;
 
 /// The product as of the last polls.
 struct Polled(Status, Stats);
@@ -155,17 +158,28 @@ pub(crate) fn is_known(context: &Context, host: &str) -> bool {
     hosts.iter().any(|it| it.host == host)
 }
 
-/// Refuses to move a master that answers to a drained host.
+/// Refuses to move a master that answers to a drained host, or to a zone that it would leave again.
 pub fn check_promotion(context: &Context, (group, server): &(u32, String)) -> Result<(), Failure> {
     let cluster = context.state.cluster();
     let is_drained = |addr| cluster.maintenance().drained.contains_key(host_of(addr));
     let (master, host) = (cluster.master(*group), host_of(server));
-    if is_drained(server) && !is_drained(master) && context.polls.server(master).is_some() {
-        return Err(Failure::new(format!(
+    let zone = |addr| cluster.zone_at(addr).unwrap_or_default();
+    let why = if context.polls.server(master).is_none() {
+        return Ok(());
+    } else if is_drained(server) && !is_drained(master) {
+        format!(
             "host {host} is drained, so it gets no master: run codis-admin host resume {host} first"
-        )));
-    }
-    Ok(())
+        )
+    } else if cluster.is_distant(server) {
+        let zone = zone(server);
+        format!("{server} is in the standby zone {zone}: run codis-admin zone switch {zone}")
+    } else if cluster.role_at(server) > cluster.role_at(master) && !is_drained(master) {
+        let zone = zone(master);
+        format!("the masters stay in zone {zone}: run codis-admin zone prefer {zone} --unset first")
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new(why))
 }
 
 /// Returns why a promotion would do harm. A newer version is no reason: upgrades need that.
@@ -188,9 +202,19 @@ pub async fn switch(
     audit: &Audit,
     moves: Vec<Switchover>,
 ) -> Result<(), Failure> {
+    promote_all(context, audit, moves, Silent::MayLive).await
+}
+
+/// Like [`switch`]. `silent` decides whether masters that do not answer may be replaced at a loss.
+pub(crate) async fn promote_all(
+    context: &Arc<Context>,
+    audit: &Audit,
+    moves: Vec<Switchover>,
+    silent: Silent,
+) -> Result<(), Failure> {
     let switch = |Switchover { group, to, .. }: Switchover| async move {
         let whom = (group, to.clone());
-        let mut outcome = promote::promote(context, audit.clone(), whom, Silent::MayLive).await;
+        let mut outcome = promote::promote(context, audit.clone(), whom, silent).await;
         if outcome
             .as_ref()
             .is_err_and(|late| late.kind() == Kind::ProxiesBehind)
@@ -206,9 +230,13 @@ pub async fn switch(
                 .failure(format!("cannot promote {to}: {error}"))
         })
     };
+    let at_once = match silent == Silent::IsDead {
+        true => TAKEOVERS_AT_ONCE,
+        false => SWITCHOVERS_AT_ONCE,
+    };
     let switched = stream::iter(moves.clone())
         .map(switch)
-        .buffer_unordered(SWITCHOVERS_AT_ONCE);
+        .buffer_unordered(at_once);
     let outcomes: Vec<_> = switched.collect().await;
     let Some(failure) = outcomes.into_iter().find_map(Result::err) else {
         return Ok(());
@@ -228,19 +256,28 @@ pub async fn switch(
     Err(kind.failure(failure.to_string()).with_warnings(made))
 }
 
-/// Moves the masters off drained hosts until the term ends.
+/// Moves the masters off drained hosts, and to the zones with the best role, until the term ends.
 pub async fn evacuate(context: Arc<Context>) {
     loop {
         sleep(CHECK_EVERY).await;
         let cluster = context.state.cluster();
         let drained = &cluster.maintenance().drained;
         let mut masters = cluster.groups().map(|it| cluster.master(it.id));
-        if !masters.any(|it| drained.contains_key(host_of(it))) {
+        let has_better_zone = |group: &Group| {
+            let role = cluster.role_at(cluster.master(group.id));
+            let mut servers = group.servers.iter();
+            servers.any(|it| cluster.role_at(&it.addr) < role)
+        };
+        let (what, warning) = if masters.any(|it| drained.contains_key(host_of(it))) {
+            ("host/drain", "a master stays on a drained host")
+        } else if cluster.groups().any(has_better_zone) {
+            ("zone/switch", "a master stays in its zone")
+        } else {
             continue;
-        }
-        let moves = Polled::read(&context).hosts(&cluster).evacuations();
-        if let Err(error) = switch(&context, &Audit::own("host/drain"), moves).await {
-            tracing::warn!(%error, "a master stays on a drained host; retrying");
+        };
+        let moves = Polled::read(&context).hosts(&cluster).relocations();
+        if let Err(error) = switch(&context, &Audit::own(what), moves).await {
+            tracing::warn!(%error, "{warning}; retrying");
             sleep(RETRY_PAUSE).await;
         }
     }

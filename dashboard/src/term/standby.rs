@@ -3,7 +3,10 @@
 
 mod probes;
 mod proof;
+mod unpolled;
 
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -11,14 +14,10 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use axum::response::{IntoResponse as _, Response};
-use codis_core::api::{
-    GroupSection, Overview, ProxySection, SentinelSection, SlotActionSection, Stats, Status,
-    WriteAckSection,
-};
+use codis_core::api::{Overview, Status};
 use codis_core::findings;
 use codis_core::model::Topom;
 use codis_core::records::Term;
-use codis_core::write_ack::WriteAck;
 use codis_runtime::build;
 use codis_runtime::http::forward::{ForwardError, Forwarder, Hop};
 use codis_runtime::http::{self, json};
@@ -97,6 +96,7 @@ pub struct Standby {
     proof: Proof,
     prober: Prober,
     records: Mutex<Option<Records>>,
+    has_read_failed: AtomicBool,
     /// The error of the last attempt to lead, if the coordinator had no space for it.
     no_space: watch::Sender<Option<String>>,
 }
@@ -120,6 +120,7 @@ impl Standby {
             proof,
             prober: Prober::default(),
             records: Mutex::new(None),
+            has_read_failed: AtomicBool::new(false),
         }
     }
 
@@ -167,7 +168,9 @@ impl Standby {
             if leads.wait_for(|leads| !leads).await.is_err() {
                 return;
             }
-            match tokio::time::timeout(READ_EVERY, self.store.load()).await {
+            let read = tokio::time::timeout(READ_EVERY, self.store.load()).await;
+            (self.has_read_failed).store(!matches!(read, Ok(Ok(_))), Relaxed);
+            match read {
                 Ok(Ok(records)) => self.set_records(Arc::new(Cluster::load(records))),
                 Ok(Err(error)) => tracing::debug!(cause = error.cause, "{error}"),
                 Err(_) => tracing::debug!("records not read in time"),
@@ -327,16 +330,21 @@ impl Standby {
         let known = self.known.borrow();
         let vacant = known.leader.is_none().then(|| known.since.elapsed());
         let since = unixtime().saturating_sub_unsigned(vacant.unwrap_or_default().as_secs());
-        let finding = match &*self.no_space.borrow() {
-            Some(error) => findings::full_coordinator(since, error),
-            None => findings::no_leader(since),
+        let unread = self.lock().as_ref().map(|records| records.read.elapsed());
+        let is_lost = |age: &Duration| self.has_read_failed.load(Relaxed) && *age >= READ_EVERY;
+        let finding = match (&*self.no_space.borrow(), unread.filter(is_lost)) {
+            (Some(error), _) => findings::full_coordinator(since, error),
+            (None, Some(age)) => {
+                findings::no_coordinator(unixtime().saturating_sub_unsigned(age.as_secs()))
+            }
+            (None, None) => findings::no_leader(since),
         };
         Overview {
             version: build::version(),
             compile: build::compile(),
             config: self.settings.shown(),
             model: self.model.clone(),
-            stats: stats(cluster, finding),
+            stats: unpolled::stats(cluster, finding),
         }
     }
 
@@ -381,46 +389,6 @@ fn view<'a>(method: &Method, path: &'a str) -> Option<(View, Option<&'a str>)> {
         "stats" => Some((View::Stats, Some(xauth))),
         "slots" if !xauth.contains('/') => Some((View::Slots, Some(xauth))),
         _ => None,
-    }
-}
-
-/// Statistics without polls: a standby polls no peer.
-fn stats(cluster: &Cluster, finding: codis_core::api::Finding) -> Stats {
-    let mut proxies: Vec<_> = cluster.proxies().cloned().collect();
-    proxies.sort_by_key(|proxy| proxy.id);
-    let fence = cluster.fence();
-    Stats {
-        write_ack: WriteAckSection {
-            mode: fence
-                .write_ack
-                .or(fence.sync.then_some(WriteAck::Sync))
-                .unwrap_or_default(),
-            stored: fence.write_ack.is_some(),
-            ..WriteAckSection::default()
-        },
-        closed: false,
-        drained: cluster.maintenance().drained.clone(),
-        server_settings: cluster.server_settings().clone(),
-        placement: cluster.placement().clone(),
-        spares: Vec::new(),
-        replacements: Vec::new(),
-        findings: Some(vec![finding]),
-        problems: Vec::new(),
-        pins: cluster.pins().clone(),
-        slots: cluster.slots().to_vec(),
-        group: GroupSection {
-            models: cluster.groups().cloned().collect(),
-            ..GroupSection::default()
-        },
-        proxy: ProxySection {
-            models: proxies,
-            ..ProxySection::default()
-        },
-        slot_action: SlotActionSection::default(),
-        sentinels: SentinelSection {
-            model: cluster.sentinel().clone(),
-            ..SentinelSection::default()
-        },
     }
 }
 

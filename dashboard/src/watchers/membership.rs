@@ -25,9 +25,18 @@ pub fn of(cluster: &Cluster, proxy: &Proxy) -> Membership {
     }
 }
 
+/// Like [`of`]. A proxy in a standby zone is drained too, while an active one is ready.
+fn current(context: &Context, cluster: &Cluster, proxy: &Proxy) -> Membership {
+    let is_standby = |proxy: &Proxy| cluster.site_at(&proxy.admin_addr).is_some();
+    let serves = |other: &Proxy| !is_standby(other) && context.polls.is_proxy_ready(&other.token);
+    let mut membership = of(cluster, proxy);
+    membership.is_drained |= is_standby(proxy) && cluster.proxies().any(serves);
+    membership
+}
+
 /// Sends a proxy its membership. An old one refuses it, which must not hold up anything else.
 pub async fn send(context: &Context, proxy: &Proxy) {
-    let membership = of(&context.state.cluster(), proxy);
+    let membership = current(context, &context.state.cluster(), proxy);
     if let Err(error) = context.proxies.membership(proxy, &membership).await {
         tracing::debug!(proxy = proxy.admin_addr, %error, "the proxy did not accept its peers");
     }
@@ -40,13 +49,14 @@ pub async fn manage(context: Arc<Context>) {
         let cluster = views.borrow_and_update().cluster.clone();
         let is_outdated = |proxy: &&Proxy| {
             let reported = context.polls.membership(&proxy.token);
-            reported.is_some_and(|it| it != of(&cluster, proxy).digest())
+            reported.is_some_and(|it| it != current(&context, &cluster, proxy).digest())
         };
         let outdated: Vec<_> = cluster.proxies().filter(is_outdated).collect();
         join_all(outdated.into_iter().map(|it| send(&context, it))).await;
         // Migrations change the records all the time.
         let concerns = |view: &crate::term::state::View| {
             view.cluster.maintenance().drained != cluster.maintenance().drained
+                || view.cluster.placement().zones != cluster.placement().zones
                 || !view.cluster.proxies().eq(cluster.proxies())
         };
         let due = beat::after(tokio::time::Instant::now(), CHECK_EVERY);

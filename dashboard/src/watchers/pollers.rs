@@ -11,7 +11,7 @@ mod followed;
 mod kernel;
 mod losses;
 mod probes;
-mod sentinels;
+pub(crate) mod sentinels;
 mod servers;
 pub(crate) mod spares;
 

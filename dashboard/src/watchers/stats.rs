@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use codis_core::api::{
     Blocked, FullStatus, GroupSection, MissingProtection, Overview, ProxyReport, ProxySection,
-    SentinelSection, SentinelStats, ServerStats, SlotRange, Stats, Status, Usage,
+    SentinelSection, SentinelStats, ServerStats, SlotRange, Stats, Status, Usage, ZoneRole,
 };
 use codis_core::findings::{Facts, Judge};
 use codis_core::model::SlotMapping;
@@ -30,7 +30,9 @@ pub fn overview(context: &Context) -> Overview {
 
 /// `GET /topom/status`.
 pub(crate) fn full_status(context: &Context) -> FullStatus {
-    let mut full = FullStatus::from(status(context));
+    let (status, stats) = status_with_stats(context);
+    let mut full = FullStatus::from(status);
+    full.zone_roles = ZoneRole::all_of(&stats, &context.settings.product_name);
     full.missing_protections = Some(missing_protections(context, &full.status));
     full
 }
@@ -42,13 +44,17 @@ pub(crate) fn missing_protections(context: &Context, status: &Status) -> Vec<Mis
 
 /// The part of `GET /topom/status` that a [`Status`] has.
 pub fn status(context: &Context) -> Status {
+    status_with_stats(context).0
+}
+
+fn status_with_stats(context: &Context) -> (Status, Stats) {
     let overview = overview(context);
     let stats = overview.stats.clone();
     let mut status = Status::of(overview, unixtime());
     (status.hosts, status.zones) = placement::if_lost(context, &status, &stats);
     status.backups = crate::watchers::backups::targets::status(context);
     context.health.series().set_rates(&mut status);
-    status
+    (status, stats)
 }
 
 /// `GET /topom/stats`, from the newest snapshot and the last answers.
@@ -73,7 +79,7 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
         false => Default::default(),
     };
     let mut stats = Stats {
-        placement: cluster.placement().clone(),
+        placement: cluster.placement().shown(),
         spares,
         replacements,
         closed: false,

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use codis_core::addr::host_of;
 use codis_core::api::{GroupStatus, Health, HostStatus, Stats, Status, Switchover, ZoneStatus};
 use codis_core::applies::Abilities;
+use codis_core::sites::Role;
 
 use crate::judge::{self, Harm, Process, Product};
 
@@ -59,6 +60,10 @@ impl<'a> Hosts<'a> {
         Some(self.stats.group.stats.get(addr)?.stats.get(name)?)
     }
 
+    fn role(&self, addr: &str) -> Role {
+        (self.stats.placement).role_at(addr, &self.stats.group.models)
+    }
+
     fn abilities(&self, addr: &str) -> Abilities {
         Abilities::read(|name| self.field(addr, name))
     }
@@ -84,6 +89,7 @@ impl<'a> Hosts<'a> {
             group.paused.is_none() && group.servers.iter().take(1).all(|it| is_up(&it.health));
         self.copies(group)
             .filter(move |it| is_open && self.field(it, "slave_priority") != Some("0"))
+            .filter(|it| self.role(it) != Role::Standby)
     }
 
     fn is_harmful(&self, master: &str, successor: &str) -> bool {
@@ -101,17 +107,56 @@ impl<'a> Hosts<'a> {
 
     /// Returns the switchovers that take the masters off the drained hosts, as far as possible now.
     pub fn evacuations(&self) -> Vec<Switchover> {
+        self.switchovers(|master| !self.stays(master), |_, _, _| true)
+    }
+
+    /// Returns those, and the switchovers to zones with a better role.
+    pub fn relocations(&self) -> Vec<Switchover> {
+        let is_better = |group, master: &str, to: &str| {
+            !self.stays(master)
+                || (self.role(to) < self.role(master)
+                    && !self.is_harmful(master, to)
+                    && self.keeps_copies(group, master, to))
+        };
+        self.switchovers(|_| true, is_better)
+    }
+
+    /// Returns true unless a switchover would cost the group a member: the old master could not
+    /// follow the new one, or it becomes distant before a second active server has joined.
+    fn keeps_copies(&self, group: &'a GroupStatus, master: &str, to: &str) -> bool {
+        if self.role(master) != Role::Standby {
+            return self.abilities(master).defect(self.abilities(to)).is_none();
+        }
+        let running = group.servers.iter().filter(|it| {
+            is_up(&it.health)
+                && self.role(&it.addr) != Role::Standby
+                && self.stays(&it.addr)
+                && self.field(&it.addr, "slave_priority") != Some("0")
+        });
+        self.candidates(group).count() >= running.count().min(2)
+    }
+
+    /// Returns the best switchover of each master that `may_move`. `is_due` judges a group, its
+    /// master and a candidate.
+    fn switchovers(
+        &self,
+        may_move: impl Fn(&str) -> bool,
+        is_due: impl Fn(&'a GroupStatus, &str, &str) -> bool,
+    ) -> Vec<Switchover> {
         let (mut counts, mut moves) = (self.masters_by_host(), Vec::new());
         for group in &self.status.groups {
-            let Some(master) = group.servers.first().filter(|it| !self.stays(&it.addr)) else {
+            let Some(master) = group.servers.first().filter(|it| may_move(&it.addr)) else {
                 continue;
             };
             // The oldest version first, because the others can replicate it.
             let rank = |it: &&str| {
                 let (version, count) = (self.abilities(it).version, counts.get(host_of(it)));
-                (self.is_harmful(&master.addr, it), version, count.copied())
+                let is_harmful = self.is_harmful(&master.addr, it);
+                (is_harmful, self.role(it), version, count.copied())
             };
-            if let Some(to) = self.candidates(group).min_by_key(rank) {
+            let due = self.candidates(group);
+            let due = due.filter(|it| is_due(group, &master.addr, it));
+            if let Some(to) = due.min_by_key(rank) {
                 *counts.entry(host_of(to)).or_default() += 1;
                 moves.push(Switchover {
                     group: group.id,

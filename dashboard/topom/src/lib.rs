@@ -42,6 +42,7 @@ pub mod replication;
 pub mod resync;
 pub mod row;
 pub mod server_settings;
+pub mod sites;
 pub mod slowness;
 pub mod spares;
 mod stamp;

@@ -132,7 +132,9 @@ impl Survey<'_> {
         } else if calm.is_in_sync(spare) && !calm.is_in_sync(lost) {
             calm.is_outsider(lost).then(|| retire(lost))
         } else if calm.is_in_sync(spare) {
-            let other = others().find(|it| is_lost(it)).map(retire);
+            let is_beside = |it: &&str| self.cluster.site_at(it) == self.cluster.site_at(spare);
+            let other = others().filter(is_beside).find(|it| is_lost(it));
+            let other = other.map(retire);
             other.or_else(|| has_recovered.then(|| action(group, spare, Kind::Keep)))
         } else if has_recovered
             && calm.is_outsider(spare)
@@ -184,7 +186,7 @@ impl Survey<'_> {
             && calm.is_outsider(addr)
             && self.polls.monitors_of(group.id).len() == self.cluster.sentinel().servers.len()
             && !self.may_be_reattached(addr, retired)
-            && addrs(group).skip(1).any(|it| calm.is_in_sync(it));
+            && (addrs(group).skip(1)).any(|it| calm.is_in_sync(it) && !self.cluster.is_distant(it));
         due(Kind::Reuse).filter(|_| is_unused)
     }
 

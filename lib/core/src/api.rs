@@ -16,6 +16,7 @@ mod problem;
 mod protections;
 mod proxy;
 mod recovery;
+mod sites;
 mod status;
 mod sync;
 mod traffic;
@@ -51,6 +52,7 @@ pub use proxy::{
     RuntimeGc, RuntimeGeneral, RuntimeHeap, Rusage, RusageRaw, Sessions, Slot,
 };
 pub use recovery::{Overlap, ProxyWitness, Recovery, RecoveryRequest};
+pub use sites::{GroupTakeover, Takeover, ZoneRole};
 pub use status::{
     GroupStatus, Health, ProxyStatus, SentinelStatus, ServerStatus, Status, Switchover,
 };

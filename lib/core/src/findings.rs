@@ -18,6 +18,7 @@ mod connections;
 mod copies;
 mod groups;
 mod identities;
+mod links;
 mod load;
 mod masters;
 mod observed;
@@ -32,6 +33,7 @@ mod requests;
 mod resources;
 mod sentinels;
 mod sickness;
+mod sites;
 mod slots;
 mod spares;
 mod symptom;
@@ -311,6 +313,8 @@ impl Judge {
         backups::check(seen, &mut symptoms);
         symptoms.extend(causes::dead_hosts(seen));
         partitions::correct_hosts(seen, &mut symptoms);
+        sites::check(seen, &mut symptoms);
+        links::check(seen, &mut symptoms);
         symptoms.extend(causes::tls_failures(seen));
         records::check_store(seen, &mut symptoms);
         symptoms.extend(
@@ -395,6 +399,21 @@ pub fn no_leader(since: i64) -> Finding {
         .summary("No dashboard is the leader.")
         .effect("The state of the product is unknown, and it cannot be changed.")
         .advice("A standby takes over within seconds. If none does, check the coordinator.");
+    Finding {
+        since,
+        ..symptom.finding
+    }
+}
+
+/// Returns the finding of a standby that reaches no leader, and cannot read the coordinator.
+pub fn no_coordinator(since: i64) -> Finding {
+    let symptom = Symptom::new(Severity::Critical, Code::NoLeader, "")
+        .summary("No dashboard can lead, because the coordinator does not answer.")
+        .effect("Nothing can be changed. If most sentinels are lost too, all requests fail.")
+        .advice(
+            "Start its members, or repair the network. If they are lost, follow \"A lost quorum\" \
+             in the runbook; with a standby zone, \"Take over without a witness\".",
+        );
     Finding {
         since,
         ..symptom.finding

@@ -40,6 +40,7 @@ pub mod rng;
 pub mod series;
 pub mod server_settings;
 pub mod sickness;
+pub mod sites;
 pub mod slot;
 pub mod stamp;
 pub mod table;

@@ -32,7 +32,7 @@ pub fn is_host(name: &str) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Placement {
-    /// The zone of each host that an operator has named.
+    /// The zone of each host that an operator has named, and the marks of [`crate::sites`].
     pub zones: BTreeMap<String, String>,
     /// The pool: servers that belong to no group.
     pub spares: BTreeSet<String>,
@@ -88,8 +88,7 @@ impl Placement {
         &'a self,
         groups: impl IntoIterator<Item = &'a Group>,
     ) -> BTreeMap<&'a str, &'a str> {
-        let named = self.zones.iter().map(|it| (it.0.as_str(), it.1.as_str()));
-        let mut zones: BTreeMap<&str, &str> = named.collect();
+        let mut zones: BTreeMap<&str, &str> = self.host_zones().collect();
         let servers = groups.into_iter().flat_map(|it| &it.servers);
         for server in servers.filter(|it| !it.datacenter.is_empty()) {
             let host = host_of(&server.addr);

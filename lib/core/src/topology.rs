@@ -119,7 +119,7 @@ pub struct Replica {
     /// Whether its link to its master is up.
     #[serde(default)]
     pub link_up: bool,
-    /// `replica-priority`; 0 is never promoted.
+    /// `replica-priority`, or 0 for a distant replica. No failover chooses one with 0.
     #[serde(default)]
     pub priority: u32,
     /// Age in milliseconds of the INFO that this was read from; absent when none was.

@@ -61,7 +61,8 @@ impl Control {
     pub fn readiness_for(&self, traffic: Traffic) -> Result<(), String> {
         self.check_serving()?;
         if self.membership.borrow().is_drained {
-            return Err("its host is drained (codis-admin host resume)".to_owned());
+            let why = "its host is drained (codis-admin host resume), or in a standby zone";
+            return Err(why.to_owned());
         }
         let findings = self.findings();
         let refusing = findings.iter().filter(|it| it.refuses.contains(&traffic));

@@ -20,6 +20,7 @@ pub(crate) mod published;
 pub(crate) mod replicas;
 pub(crate) mod restarts;
 pub(crate) mod selection;
+pub(crate) mod timeline;
 pub(crate) mod votes;
 pub(crate) mod writes;
 
@@ -39,6 +40,7 @@ use self::published::Published;
 use self::replicas::Replicas;
 use self::restarts::Restarts;
 use self::selection::Selection;
+use self::timeline::Timeline;
 use self::votes::Votes;
 use self::writes::Writes;
 use crate::core::Core;
@@ -86,6 +88,7 @@ pub(crate) struct Master {
     pub(crate) leases: Leases,
     pub(crate) in_sync: InSync,
     pub(crate) samples: Samples,
+    pub(crate) timeline: Timeline,
     pub(crate) witness: crate::safety::older::Witness,
     /// Until then, the client that has added this monitor may still be sending its settings.
     pub(crate) settings_due: Time,
@@ -130,6 +133,7 @@ impl Master {
             witness: Default::default(),
             in_sync: InSync::default(),
             samples: Samples::default(),
+            timeline: Timeline::default(),
             obstacles: Obstacles::default(),
             published: Published::default(),
         };

@@ -14,4 +14,5 @@ pub(crate) mod leases;
 pub(crate) mod loss;
 pub(crate) mod older;
 pub(crate) mod restart;
+pub(crate) mod sites;
 pub(crate) mod unreplicated;

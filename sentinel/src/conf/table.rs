@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use codis_core::sites::{REMOVED_OPTION, SITES_OPTION};
 use codis_core::stamp::ProductId;
 use codis_core::table::Floor;
 use codis_sentinel_proto::settings::{MasterSettings, WriteCheck};
@@ -80,7 +81,21 @@ pub(super) const EXTENSIONS: &[Setting] = &[
         as_millis
     ),
     setting!("product-sentinels", product_sentinels, count::<0>),
-    setting!("product-servers", product_servers, str::parse),
+    Setting {
+        name: "product-servers",
+        set: |settings, text| text.parse().map(|list| settings.set_servers(list)),
+        get: |settings| settings.product_servers.to_string(),
+    },
+    Setting {
+        name: SITES_OPTION,
+        set: |settings, text| text.parse().map(|list| settings.set_sites(list)),
+        get: |settings| settings.sites().to_string(),
+    },
+    Setting {
+        name: REMOVED_OPTION,
+        set: |settings, text| (text.parse()).map(|list| settings.set_removed_sentinels(list)),
+        get: |settings| settings.removed_sentinels().to_string(),
+    },
     setting!("product-ids", product_ids, str::parse),
     setting!("product-id", product_id, product_id, as_product_id),
     setting!("product-version", product_version, version),

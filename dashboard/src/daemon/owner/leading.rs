@@ -331,12 +331,13 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     tasks.spawn(sentinels::listen_all(context.clone()));
     tasks.spawn(crate::operations::recover::holds::release(context.clone()));
     tasks.spawn(crate::operations::recover::unlisted::watch(context.clone()));
-    let changing: [BoxFuture<'static, ()>; 13] = [
+    let changing: [BoxFuture<'static, ()>; 14] = [
         Box::pin(crate::watchers::backups::keep_cutting(context.clone())),
         Box::pin(crate::watchers::resync::manage(context.clone())),
         Box::pin(crate::peers::identities::manage(context.clone())),
         Box::pin(crate::operations::hosts::evacuate(context.clone())),
         Box::pin(crate::operations::hosts::rank_replicas(context.clone())),
+        Box::pin(crate::operations::zones::end_skips(context.clone())),
         Box::pin(crate::watchers::membership::manage(context.clone())),
         Box::pin(crate::operations::server_settings::manage(context.clone())),
         Box::pin(crate::watchers::parking::manage(context.clone())),

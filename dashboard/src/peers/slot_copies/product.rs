@@ -7,7 +7,9 @@ use std::time::Duration;
 use codis_core::copy::{Lag, Unconfirmed};
 use codis_core::model::ActionState;
 use codis_core::pins::Pins;
+use codis_core::sites::Skip;
 use codis_core::slot::SlotId;
+use codis_topom::sites::PRICE_OF_SKIP;
 use codis_transfer::{Copying, Limits, Obstacle, Product, Witness};
 
 use super::stops::Stops;
@@ -114,7 +116,12 @@ impl Product for Leader {
         });
         let members = set.map(|set| set.members).unwrap_or_default();
         // Beside a member, a replica that is neither in the set nor about to join is not needed.
+        let skips_standby = cluster.placement().skip() == Some(Skip::Open);
         let is_needed = |addr: &String| {
+            if cluster.site_at(addr).is_some() && !members.contains(addr) {
+                // The source's standby deletes its keys, so the target's must have them.
+                return !skips_standby;
+            }
             let link = || {
                 self.context
                     .polls
@@ -212,6 +219,10 @@ impl Product for Leader {
             }
             Unconfirmed::History => format!(
                 "{master} of group-[{group}] restarted or was replaced, and may lack the copy"
+            ),
+            Unconfirmed::Replica(addr, lag) if cluster.is_distant(addr) => format!(
+                "waiting for the standby of {master}: {addr} {lag}; repair it or its link, or \
+                 continue without it with `codis-admin zone skip --force` ({PRICE_OF_SKIP})"
             ),
             Unconfirmed::Replica(addr, lag @ Lag::Skips(_)) => format!(
                 "waiting for the replicas of {master}: {addr} {lag}; restart it with the version, \

@@ -38,6 +38,11 @@ impl Polls {
         held(&self.proxies).newest(token)?.membership
     }
 
+    /// Returns true if a proxy has answered its last poll, and was ready.
+    pub(crate) fn is_proxy_ready(&self, token: &str) -> bool {
+        held(&self.proxies).newest(token).and_then(|it| it.ready) == Some(true)
+    }
+
     /// Returns true if both servers answer, and their replies to `INFO` pass a test.
     pub(crate) fn test_pair(&self, one: &str, other: &str, test: fn(&str, &str) -> bool) -> bool {
         let servers = held(&self.servers);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use codis_core::time::Time;
 use codis_topom::dashboard::{Input, Task};
 use codis_topom::watchlist::{self, Leasing, Options, Order, Plan, Wanted, Watchlist, stamps};
-use codis_topom::{Cluster, write_ack};
+use codis_topom::{Cluster, sites, write_ack};
 use redis::Value;
 
 use super::command::command;
@@ -26,6 +26,8 @@ use codis_runtime::sentinels;
 pub struct SentinelSync {
     addr: String,
     list: Watchlist,
+    /// The removed sentinels in numbers, separated by commas.
+    removed: String,
 }
 
 impl SentinelSync {
@@ -34,7 +36,23 @@ impl SentinelSync {
         Self {
             addr: addr.to_owned(),
             list: Watchlist::default(),
+            removed: String::new(),
         }
+    }
+
+    /// Resolves the addresses of the removed sentinels.
+    pub(super) async fn resolve_removed(&mut self, cluster: &Cluster) {
+        self.removed = super::wanted::removed_sentinels(cluster).await;
+    }
+
+    fn site_orders(
+        &self,
+        context: &Context,
+        cluster: &Cluster,
+        seen: &BTreeMap<String, Fields>,
+    ) -> Vec<Order> {
+        let product = (context.settings.product_name.as_str(), cluster);
+        sites::orders(product, &context.polls.aliases(), &self.removed, seen)
     }
 
     /// Returns true if this is the process that was last configured.
@@ -54,6 +72,7 @@ impl SentinelSync {
         let mut plan = self.list.compare(now, wanted, &options, seen, false);
         plan.orders.extend(stamps::recorded_masters(wanted, seen));
         plan.orders.extend(stamp_orders(context, cluster, seen));
+        plan.orders.extend(self.site_orders(context, cluster, seen));
         self.list.handle_plan(now, &plan);
         plan
     }
@@ -114,6 +133,10 @@ impl SentinelSync {
             if !plan.orders.iter().any(is_monitor) {
                 break;
             }
+        }
+        self.resolve_removed(cluster).await;
+        for order in self.site_orders(context, cluster, &seen) {
+            give(context, audit, &mut peer, &order).await?;
         }
         let stamp = stamp_orders(context, cluster, &seen);
         if store_stamp(context, audit, &mut peer, &stamp).await? {

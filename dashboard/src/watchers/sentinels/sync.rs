@@ -145,6 +145,7 @@ impl Known {
             return Ok(held.wanted.clone());
         }
         let wanted = wanted::wanted(context, &view.cluster).await?;
+        self.sync.resolve_removed(&view.cluster).await;
         self.wanted = Some(Resolved {
             revision: view.revision,
             has_names,

@@ -100,6 +100,24 @@ async fn retired(cluster: &Cluster, group: u32) -> BTreeMap<String, Epoch> {
     found
 }
 
+/// Returns the removed sentinels in numbers, separated by commas. It omits those whose address a
+/// sentinel on record has now.
+pub(super) async fn removed_sentinels(cluster: &Cluster) -> String {
+    let sentinels = &cluster.sentinel().servers;
+    let resolve = async |addr: &str| {
+        let addr: Addr = addr.parse().ok()?;
+        let ip = address_for(&addr, sentinels).await.ok()?;
+        Some(Addr::new(ip, addr.port()).to_string())
+    };
+    let removed = join_all(cluster.placement().removed_sentinels().map(resolve)).await;
+    let mut removed = BTreeSet::from_iter(removed.into_iter().flatten());
+    if !removed.is_empty() {
+        let listed = join_all(sentinels.iter().map(|addr| resolve(addr))).await;
+        removed.retain(|addr| !listed.iter().flatten().any(|it| it == addr));
+    }
+    Vec::from_iter(removed).join(",")
+}
+
 /// Adds what polls have shown: whether servers sync each write, and the other addresses by which
 /// the sentinels may know the masters.
 pub fn add_polled(context: &Context, cluster: &Cluster, wanted: &mut [Wanted]) {

@@ -37,6 +37,7 @@ pub use syncs::{create_sync, remove_sync};
 pub(crate) use actions::without_cancel;
 pub(crate) use lent::all_lent;
 pub(crate) use placement::{change_placement, tidy_placement};
+pub(crate) use sentinels::abandon_sentinel;
 pub(crate) use servers::place;
 pub(crate) use syncs::{server, with_action};
 

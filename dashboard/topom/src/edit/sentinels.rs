@@ -4,8 +4,11 @@ use codis_core::addr::Addr;
 use codis_core::model::Sentinel;
 use codis_core::records::LeavingSentinels;
 
-use super::Edit;
+use super::{Edit, change_placement};
 use crate::{Change, Cluster, Refusal};
+
+/// The most removed sentinels that the records remember.
+const REMOVED_MAX: usize = 64;
 
 /// Adds a sentinel that has answered. This cancels a pending removal.
 pub fn add_sentinel(cluster: &Cluster, addr: &str) -> Edit {
@@ -20,6 +23,7 @@ pub fn add_sentinel(cluster: &Cluster, addr: &str) -> Edit {
     sentinel.out_of_sync = true;
     let mut changes = vec![Change::PutSentinel(sentinel)];
     changes.extend(without_leaving(cluster, addr));
+    changes.extend(change_placement(cluster, |it| it.set_removed(addr, false)));
     Ok(changes)
 }
 
@@ -45,6 +49,19 @@ pub fn remove_sentinel(cluster: &Cluster, addr: &str) -> Edit {
 /// Records that a removed sentinel has stopped monitoring the product, or does not need to.
 pub fn sentinel_left(cluster: &Cluster, addr: &str) -> Edit {
     Ok(without_leaving(cluster, addr).into_iter().collect())
+}
+
+/// Like [`sentinel_left`] for one that has not confirmed that. The others must ignore it.
+pub(crate) fn abandon_sentinel(cluster: &Cluster, addr: &str) -> Edit {
+    let mut changes = sentinel_left(cluster, addr)?;
+    changes.extend(change_placement(cluster, |record| {
+        let surplus = record.removed_sentinels().nth(REMOVED_MAX - 1);
+        if let Some(surplus) = surplus.map(str::to_owned) {
+            record.set_removed(&surplus, false);
+        }
+        record.set_removed(addr, true);
+    }));
+    Ok(changes)
 }
 
 fn without_leaving(cluster: &Cluster, addr: &str) -> Option<Change> {

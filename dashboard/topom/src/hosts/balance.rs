@@ -55,6 +55,7 @@ impl<'a> Hosts<'a> {
         };
         let others = self.candidates(group).filter(leads_all);
         let others = others.filter(|it| !self.is_harmful(present, it));
+        let others = others.filter(|it| self.role(it) <= self.role(present));
         Some(Choice {
             group: group.id,
             present,

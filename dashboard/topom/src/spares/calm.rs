@@ -11,6 +11,7 @@ use codis_core::model::Group;
 use codis_core::placement::Retired;
 
 use super::{Poll, Polls, Server, Survey, addrs};
+use crate::Cluster;
 use crate::watchlist::{Fields, IN_SYNC_SET, ROSTER};
 
 /// The flags of a master that is down, or about to be replaced.
@@ -24,6 +25,7 @@ pub(super) struct Calm<'a> {
     set: Option<InSyncSet>,
     /// The monitors of that majority.
     monitors: Vec<&'a SentinelMonitored>,
+    cluster: &'a Cluster,
     polls: &'a Polls,
 }
 
@@ -58,6 +60,7 @@ impl<'a> Survey<'a> {
             epoch,
             set,
             monitors,
+            cluster: self.cluster,
             polls: self.polls,
         });
         calm.ok_or("no majority of the sentinels confirms the master of the group")
@@ -151,7 +154,8 @@ impl Calm<'_> {
     pub fn is_in_sync(&self, addr: &str) -> bool {
         let is_copy = |it: &Server| {
             (it.is_linked && self.is_followed_by(it) && !self.polls.syncs.contains(addr))
-                && self.set.as_ref().is_none_or(|set| set.has(&it.run_id))
+                && (self.set.as_ref().is_none_or(|set| set.has(&it.run_id))
+                    || self.cluster.is_distant(addr))
         };
         self.is_master(addr) || self.polls.server(addr).is_some_and(is_copy)
     }

@@ -62,7 +62,13 @@ impl<'a> Survey<'a> {
             self.polls
                 .is_same(&format!("{}:{port}", host_of(addr)), server)
         };
-        if let Some(server) = staying.find(is_neighbour) {
+        let site = |addr: &str| self.cluster.site_at(addr);
+        if let Some(lost) = gone.first().filter(|lost| site(lost) != site(addr)) {
+            Some(match site(lost) {
+                Some(zone) => format!("it is not in the standby zone {zone}"),
+                None => "it is in a standby zone".to_owned(),
+            })
+        } else if let Some(server) = staying.find(is_neighbour) {
             Some(format!("it shares its host with {server}"))
         } else if let Some(defect) = spare.abilities.defect(master.abilities) {
             Some(defect.to_string())

@@ -108,11 +108,11 @@ impl Polls {
     }
 
     /// Returns true if a sentinel means the server `addr` by `shown`.
-    pub(super) fn is_same(&self, shown: &str, addr: &str) -> bool {
+    pub(crate) fn is_same(&self, shown: &str, addr: &str) -> bool {
         shown == addr || self.aliases.server_at(shown) == Some(addr)
     }
 
-    pub(super) fn monitors_of(&self, group: u32) -> &[SentinelMonitored] {
+    pub(crate) fn monitors_of(&self, group: u32) -> &[SentinelMonitored] {
         self.monitors.get(&group).map_or(&[], Vec::as_slice)
     }
 }

@@ -73,8 +73,10 @@ impl<'a> Survey<'a> {
         if self.is_paused(group) {
             return Err("the failover of the group is paused");
         }
+        // A standby that is cut off must not keep a spare from an active replica.
         let times = missing.iter().map(|it| (self.time_left(&calm, it), *it));
-        let (left, lost) = times.min().ok_or("no replica is lost")?;
+        let first = times.min_by_key(|it| (self.cluster.is_distant(it.1), *it));
+        let (left, lost) = first.ok_or("no replica is lost")?;
         Ok(Need {
             left: left?,
             candidates: self.candidates(&calm, &[lost]),

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::Status;
+use super::{Status, ZoneRole};
 use crate::findings::Code;
 
 const LAST_WRITES: &str = "a failover can lose the last acknowledged writes";
@@ -21,6 +21,9 @@ pub struct FullStatus {
     /// `None` if the dashboard does not compute them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missing_protections: Option<Vec<MissingProtection>>,
+    /// The zones with their roles.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub zone_roles: Vec<ZoneRole>,
 }
 
 /// A part of the recommended configuration that a product lacks.
@@ -58,7 +61,7 @@ impl From<Status> for FullStatus {
     fn from(status: Status) -> Self {
         Self {
             status,
-            missing_protections: None,
+            ..Self::default()
         }
     }
 }
@@ -69,7 +72,10 @@ impl TryFrom<Value> for FullStatus {
 
     fn try_from(mut value: Value) -> Result<Self, Self::Error> {
         let missing = value.get_mut("missing_protections").map(Value::take);
+        let roles = value.get_mut("zone_roles").map(Value::take);
+        let roles: Option<_> = serde_json::from_value(roles.unwrap_or_default())?;
         Ok(Self {
+            zone_roles: roles.unwrap_or_default(),
             missing_protections: serde_json::from_value(missing.unwrap_or_default())?,
             status: serde_json::from_value(value)?,
         })

@@ -114,6 +114,10 @@ codes! {
     ReplyLimit "reply-limit",
     ConnectionFails "connection-fails",
     ConnectionsUnchecked "connections-unchecked",
+    LinkDown "link-down",
+    ZoneLost "zone-lost",
+    ZoneSwitching "zone-switching",
+    StandbyBehind "standby-behind",
 }
 
 impl Code {

@@ -13,7 +13,7 @@ use crate::model::Group;
 /// A master that has answered a sentinel so recently is running.
 pub(super) const REACHED_MILLIS: u64 = 3000;
 /// The dashboard notices the death of a server at most so many seconds after its last answer.
-const POLLED_SECONDS: i64 = 4;
+pub(super) const POLLED_SECONDS: i64 = 4;
 
 /// A sentinel that sees the master serving.
 struct Sighting<'a> {

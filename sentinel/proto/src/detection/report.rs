@@ -163,6 +163,7 @@ impl Master {
             self.writes.note_trouble(core.awake(), &info);
             self.add_listed_replicas(core, &info.replicas);
             self.replicas.note_successor(&self.config, &info);
+            self.note_position(id, &info);
         }
         let now = core.now;
         self.note_followed(core, who, &info);

@@ -200,6 +200,10 @@ impl Master {
         info: &Info,
         reasons: &mut Vec<Unfit>,
     ) {
+        if self.is_distant(core, replica) {
+            let text = "it is in a standby zone; only a takeover or a forced promotion chooses it";
+            return reasons.push(Unfit::lossy(unfit::NEEDS_FORCE, text));
+        }
         if !sets::may_promote(self.policy(), false, self.consent(core)).is_empty() {
             return reasons.push(self.refusal_by_set(core, replica));
         }

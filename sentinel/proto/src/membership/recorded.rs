@@ -8,15 +8,58 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use codis_core::addr::Addr;
+use codis_core::sites::SiteList;
 
 use crate::core::Core;
 use crate::instance::{Replica, Server};
 use crate::master::{INSTANCES_MAX, Master};
 use crate::schedule::Who;
+use crate::settings::MasterSettings;
 
-/// A comma-separated list of addresses.
+/// The servers on record, whose text is a comma-separated list of addresses. It also carries the
+/// lists that [`MasterSettings`] has no field for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ServerList(Vec<Addr>);
+pub struct ServerList {
+    addrs: Vec<Addr>,
+    sites: SiteList,
+    removed_sentinels: Vec<Addr>,
+}
+
+impl MasterSettings {
+    /// Replaces `product-servers`.
+    pub fn set_servers(&mut self, servers: ServerList) {
+        self.product_servers.addrs = servers.addrs;
+    }
+
+    /// Returns `product-sites`: the servers in standby zones.
+    pub const fn sites(&self) -> &SiteList {
+        &self.product_servers.sites
+    }
+
+    /// Replaces them.
+    pub fn set_sites(&mut self, sites: SiteList) {
+        self.product_servers.sites = sites;
+    }
+
+    /// Returns `removed-sentinels`: the sentinels whose hellos are ignored.
+    pub fn removed_sentinels(&self) -> ServerList {
+        ServerList::of(self.product_servers.removed_sentinels.clone())
+    }
+
+    /// Replaces them.
+    pub fn set_removed_sentinels(&mut self, sentinels: ServerList) {
+        self.product_servers.removed_sentinels = sentinels.addrs;
+    }
+}
+
+impl ServerList {
+    fn of(addrs: Vec<Addr>) -> Self {
+        Self {
+            addrs,
+            ..Self::default()
+        }
+    }
+}
 
 impl FromStr for ServerList {
     type Err = String;
@@ -27,13 +70,13 @@ impl FromStr for ServerList {
         let addrs = addrs.ok().filter(|addrs| addrs.len() <= INSTANCES_MAX);
         let invalid =
             || format!("`{text}`: must be at most {INSTANCES_MAX} comma-separated addresses");
-        addrs.map(Self).ok_or_else(invalid)
+        addrs.map(Self::of).ok_or_else(invalid)
     }
 }
 
 impl fmt::Display for ServerList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let addrs: Vec<String> = self.0.iter().map(Addr::to_string).collect();
+        let addrs: Vec<String> = self.addrs.iter().map(Addr::to_string).collect();
         f.write_str(&addrs.join(","))
     }
 }
@@ -42,7 +85,7 @@ impl Master {
     /// Returns the replicas on record that we do not monitor. If we know as many as the record has,
     /// they are assumed to be the same servers under other addresses.
     pub(crate) fn unmonitored(&self, core: &Core) -> Vec<Addr> {
-        let recorded = &self.settings.product_servers.0;
+        let recorded = &self.settings.product_servers.addrs;
         if recorded.len() <= self.replicas.len() + 1 {
             return Vec::new();
         }
@@ -55,13 +98,13 @@ impl Master {
 
     /// Returns true if it is a replica on record, which is never forgotten.
     pub(crate) fn is_recorded(&self, core: &Core, who: &Who) -> bool {
-        let mut recorded = self.settings.product_servers.0.iter();
+        let mut recorded = self.settings.product_servers.addrs.iter();
         matches!(who, Who::Replica(addr) if recorded.any(|it| self.known(core, it) == *addr))
     }
 
     /// Returns true if the record does not list this replica, under any address.
     pub(crate) fn is_off_record(&self, core: &Core, replica: &Replica) -> bool {
-        let recorded = &self.settings.product_servers.0;
+        let recorded = &self.settings.product_servers.addrs;
         let is_another = |addr: &Addr| {
             let known = self.known(core, addr);
             let listed = self.replicas.get(&known).map(|it| &it.server);
@@ -72,6 +115,12 @@ impl Master {
             known == *self.addr() || listed.is_some_and(|it| !is_same(it))
         };
         !recorded.is_empty() && recorded.iter().all(is_another)
+    }
+
+    /// Returns true if an operator has removed the sentinel at `addr`, which may still run.
+    pub(crate) fn is_removed(&self, core: &Core, addr: &Addr) -> bool {
+        let mut removed = self.settings.product_servers.removed_sentinels.iter();
+        removed.any(|it| core.hosts.same(it, addr))
     }
 
     /// Forgets sentinels that are down until no more are left than a dashboard has just counted.

@@ -303,7 +303,9 @@ impl Master {
         for (addr, replica) in replicas.filter(|(addr, _)| !restart.outdates(addr, &master)) {
             let told = replica.server.info.as_ref();
             let fresh = told.filter(|(at, _)| *at >= restart.seen());
-            let usable = self.is_usable(core, replica);
+            // An empty master waits for an operator rather than empty a standby.
+            let usable =
+                self.is_usable(core, replica) || (is_emptied && Self::may_be_forced(core, replica));
             let is_witness = |at: Time, info: &Info| {
                 let was_linked = restart.was_in_sync(linked_at(at, info));
                 self.is_witness(
@@ -435,6 +437,11 @@ impl Master {
 
     /// Returns true if a replica passes the promotion checks that do not fluctuate.
     pub(crate) fn is_usable(&self, core: &Core, replica: &Replica) -> bool {
+        Self::may_be_forced(core, replica)
+            && (!self.is_distant(core, replica) || self.in_sync.is_member(replica))
+    }
+
+    fn may_be_forced(core: &Core, replica: &Replica) -> bool {
         let node = &replica.server.node;
         let failed = replica.failed_until.is_some_and(|until| core.now < until);
         let never = replica.info().is_some_and(|info| info.priority == 0);

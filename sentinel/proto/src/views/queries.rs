@@ -187,7 +187,8 @@ impl Master {
                 run_id: replica.server.run_id.clone(),
                 offset: info.map_or(0, |info| info.offset),
                 link_up: info.is_some_and(|info| info.master_link_up),
-                priority: info.map_or(0, |info| info.priority),
+                priority: (info.filter(|_| !self.is_distant(core, replica)))
+                    .map_or(0, |info| info.priority),
                 info_age_ms: at.map(|at| now.since(at).as_millis() as u64),
                 flags: text(self.replica_flags(core, replica)),
             }

@@ -2,6 +2,7 @@
 
 use codis_core::orders::UNFENCED_FIELD;
 use codis_core::resp::Value;
+use codis_core::sites::{AGES_FIELD, REMOVED_OPTION, SITES_OPTION, format_ages};
 use codis_sentinel_proto::machine::OrderError;
 
 use super::super::render::{self, bulk};
@@ -22,6 +23,12 @@ fn entry(context: &Context<'_>, name: &str) -> Option<Value> {
     if let Some(unfenced) = context.machine.unfenced(name) {
         let addrs = Vec::from_iter(unfenced.iter().map(ToString::to_string));
         fields.text(UNFENCED_FIELD, addrs.join(","));
+    }
+    let (settings, _) = context.machine.settings_of(name)?;
+    fields.text(SITES_OPTION, settings.sites().to_string());
+    fields.text(REMOVED_OPTION, settings.removed_sentinels().to_string());
+    if let Some(ages) = context.machine.replica_ages(context.now, name) {
+        fields.text(AGES_FIELD, format_ages(&ages));
     }
     Some(fields.into())
 }

@@ -34,6 +34,8 @@ const OWN_FIELDS: &[&str] = &[
     "product-version",
     "product-sentinels",
     "product-servers",
+    "product-sites",
+    "removed-sentinels",
     "promotion-refused",
     "refused-after-milliseconds",
     "restart-loss",

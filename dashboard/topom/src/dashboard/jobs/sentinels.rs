@@ -158,7 +158,7 @@ impl Job for Remove {
         match (&self.stage, results.outcome()) {
             // An earlier removal could not reach it, and the operator accepts that.
             (Stage::Start, _) if self.force && is_leaving => {
-                self.store(Stage::Ending, edit::sentinel_left)
+                self.store(Stage::Ending, edit::abandon_sentinel)
             }
             (Stage::Start, _) => self.store(Stage::Dropping, edit::remove_sentinel),
             (Stage::Dropping, Ok(())) => {
@@ -174,7 +174,7 @@ impl Job for Remove {
                     "cannot make the sentinel stop monitoring this cluster"
                 );
                 if self.force {
-                    return self.store(Stage::Ending, edit::sentinel_left);
+                    return self.store(Stage::Ending, edit::abandon_sentinel);
                 }
                 self.store(Stage::Returning, edit::add_sentinel)
             }

@@ -85,6 +85,7 @@ impl Master {
         let is_detached = replica.info().is_some_and(|it| it.is_detached);
         self.in_sync.is_late(member)
             || is_detached
+            || self.is_distant(core, replica)
             || (self.in_sync.is_behind(core.now, replica) && !is_excused)
             || self.in_sync.report(&replica.server).is_some_and(is_unfit)
             || self.has_restarted(core, member)

@@ -46,6 +46,7 @@ impl Master {
             .info()
             .is_some_and(|it| it.priority > 0 && is_id(&it.run_id))
             && !self.is_off_record(core, replica)
+            && !self.is_distant(core, replica)
             && replica.server.orders.refusal.is_none()
             && node.s_down.is_none()
             && core.link_is_up(node.link)
@@ -110,7 +111,9 @@ impl Master {
         let defect = reports.and_then(|(it, (_, master))| it.abilities.defect(master.abilities));
         let round_trip = self.distance(core, replica).as_millis();
         let advice = "check its SLOWLOG, its load and the network";
-        if let Some(defect) = defect {
+        if self.is_distant(core, replica) {
+            "it is in a standby zone; see codis-admin zone --help".to_owned()
+        } else if let Some(defect) = defect {
             format!("{defect}; follow the advice of codis-admin status")
         } else if replica.info().is_some_and(|it| !it.master_link_up) {
             "its link to the master is not up; wait for its sync, or check its log".to_owned()

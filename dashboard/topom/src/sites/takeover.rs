@@ -1,0 +1,148 @@
+//! Decides whether a zone may replace the lost masters, with which servers, and at which loss.
+
+use std::time::Duration;
+
+use codis_core::addr::Addr;
+use codis_core::api::{GroupTakeover, SentinelMonitored, Takeover};
+use codis_core::epoch::Epoch;
+use codis_core::model::Group;
+use codis_core::sites::{self, Skip};
+
+use super::{Roles, Survey};
+use crate::Cluster;
+use crate::spares::Server;
+use crate::watchlist::Fields;
+
+/// More elections than removed sentinels can hold in years.
+const FLOOR_STEP: u64 = 100_000_000;
+
+/// Returns the epoch above which a takeover must elect, if removed sentinels may still elect too.
+pub fn epoch_floor(cluster: &Cluster) -> Option<Epoch> {
+    cluster.placement().removed_sentinels().next()?;
+    let highest = cluster.groups().map(|it| cluster.epoch(it.id)).max()?;
+    Some(Epoch(highest.0.saturating_add(FLOOR_STEP)))
+}
+
+/// Returns true unless the sentinel has this server as down.
+fn is_reached(fields: &Fields) -> bool {
+    let flags = fields.get("flags").map_or("", String::as_str);
+    !flags.split(',').any(|flag| flag == "s_down")
+}
+
+impl Survey<'_> {
+    /// Decides a takeover by `zone`. The time of the polls must not be later than the questions to
+    /// the sentinels.
+    ///
+    /// # Errors
+    /// A master may still serve, or too few sentinels answer.
+    pub fn takeover(&self, zone: &str) -> Result<(Roles, Takeover), String> {
+        let after = self.only_active(zone)?;
+        let mut plan = Takeover::default();
+        for group in self.elsewhere(zone) {
+            self.check_lost(group, zone)?;
+            let (row, obstacle) = self.successor(group, zone);
+            plan.groups.push(row);
+            plan.obstacles.extend(obstacle);
+            plan.obstacles.extend(self.survivor(group, zone));
+            plan.obstacles.extend(self.too_few(&after, group));
+        }
+        Ok((self.roles(after, plan.obstacles.clone()), plan))
+    }
+
+    fn monitors(&self, group: &Group) -> &[SentinelMonitored] {
+        self.polls.monitors_of(group.id)
+    }
+
+    fn check_lost(&self, group: &Group, zone: &str) -> Result<(), String> {
+        let (id, master) = (group.id, self.cluster.master(group.id));
+        let (monitors, all) = (self.monitors(group), self.cluster.sentinel().servers.len());
+        let answering = monitors.len();
+        if answering <= all / 2 {
+            Err(format!(
+                "only {answering} of {all} sentinels answer for group {id}. If the others are \
+                 lost, follow \"Take over without a witness\" in the manual"
+            ))
+        } else if monitors.iter().any(|it| is_reached(&it.master)) {
+            Err(format!(
+                "a sentinel still reaches the master {master} of group {id}, so it may be serving \
+                 clients. If only a link has failed, repair it, or stop that zone first. To move \
+                 running masters, run codis-admin zone switch {zone}"
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns a running replica beside the lost master, which probably has later writes.
+    fn survivor(&self, group: &Group, zone: &str) -> Option<String> {
+        let replicas = self.monitors(group).iter().flat_map(|it| &it.slaves);
+        let reached = Vec::from_iter(replicas.filter(|it| is_reached(it)).filter_map(|it| {
+            let port = it.get("port")?.parse().ok()?;
+            Some(Addr::new(it.get("ip")?.as_str(), port).to_string())
+        }));
+        let mut addrs = group.servers.iter().skip(1).map(|server| &server.addr);
+        let found = addrs.find(|addr| {
+            self.cluster.zone_at(addr) != Some(zone)
+                && !self.cluster.is_distant(addr)
+                && reached.iter().any(|it| self.polls.is_same(it, addr))
+        })?;
+        let id = group.id;
+        Some(format!(
+            "{found} of group {id} still runs, and may have later writes than zone {zone}"
+        ))
+    }
+
+    /// Chooses the server of `zone` with the latest writes. Also returns why it is unfit.
+    fn successor(&self, group: &Group, zone: &str) -> (GroupTakeover, Option<String>) {
+        let (id, mut row) = (group.id, GroupTakeover::default());
+        (row.group, row.from) = (id, self.cluster.master(id).to_owned());
+        let addrs = group.servers.iter().map(|server| &server.addr);
+        let there = addrs.filter(|addr| self.cluster.zone_at(addr) == Some(zone));
+        let rated = there.filter_map(|addr| {
+            let server = self.polls.server(addr)?;
+            let age = self.age(group, server);
+            let defect = self.defect(addr, server, age);
+            Some((defect, age.is_none(), age, !server.has_keys, addr))
+        });
+        // Replicas that have reached the same sample can still differ.
+        let best = rated.min_by_key(|it| (it.0, it.1, it.2, self.lead(group, it.4), it.3));
+        let Some((defect, _, age, _, addr)) = best else {
+            let text = format!("no server of group {id} in zone {zone} answers");
+            return (row, Some(text));
+        };
+        row.to.clone_from(addr);
+        let seconds = age.map(sites::whole_seconds);
+        row.missing_since = seconds.map(|it| self.polls.now.saturating_sub_unsigned(it));
+        row.may_lack_slots =
+            self.cluster.placement().skip().is_some_and(
+                |skip| !matches!(skip, Skip::Ended(at) if row.missing_since > Some(at)),
+            );
+        let obstacle = defect.filter(|_| self.cluster.is_in_use(id));
+        (row, obstacle.map(|it| format!("{addr} of group {id} {it}")))
+    }
+
+    fn age(&self, group: &Group, server: &Server) -> Option<Duration> {
+        let monitors = self.monitors(group).iter().map(|it| &it.master);
+        let sentinels = self.cluster.sentinel().servers.len();
+        sites::age(&server.run_id, monitors, sentinels)
+    }
+
+    /// Returns a key by which the replica with the highest offset sorts first.
+    fn lead(&self, group: &Group, addr: &str) -> std::cmp::Reverse<Option<u64>> {
+        let run_id = self.polls.server(addr).map(|server| &server.run_id);
+        let replicas = self.monitors(group).iter().flat_map(|it| &it.slaves);
+        let own = replicas.filter(|it| it.get("runid") == run_id);
+        let offsets = own.filter_map(|it| it.get("slave-repl-offset")?.parse().ok());
+        std::cmp::Reverse(offsets.max())
+    }
+
+    fn defect(&self, addr: &str, server: &Server, age: Option<Duration>) -> Option<&'static str> {
+        if server.is_loading || (self.polls.syncs.contains(addr) && age.is_none()) {
+            Some("is in a full sync")
+        } else if !server.has_keys && age.is_none() {
+            Some("is empty")
+        } else {
+            None
+        }
+    }
+}
