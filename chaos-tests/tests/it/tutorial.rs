@@ -131,9 +131,10 @@ fn names_its_differences(log: &str, state: &Path) {
         ("sentinel_failover_timeout", "a failover after 10s"),
         ("proxy_max_clients", "takes 1000 clients"),
     ];
-    let folders = std::fs::read_dir(state)
-        .unwrap()
-        .map(|it| it.unwrap().path());
+    let children = |folder| std::fs::read_dir(folder).into_iter().flatten();
+    let hosts = children(state.to_owned());
+    let folders = hosts.flat_map(|host| children(host.unwrap().path()));
+    let folders = folders.map(|it| it.unwrap().path());
     let files = folders.flat_map(|it| ["dashboard.toml", "proxy.toml"].map(|name| it.join(name)));
     let text: String = files.flat_map(std::fs::read_to_string).collect();
     let recommended =
