@@ -82,6 +82,16 @@ def zones(hosts: Iterable[str], hostvars: Mapping[str, Any]) -> dict[str, list[s
     return {zone: sorted(addresses) for zone, addresses in sorted(found.items())}
 
 
+def role_faults(known: Iterable[str], standby: Any, preferred: Any) -> list[str]:
+    """Returns what is wrong with `codis_standby_zones` and `codis_preferred_zones`, given the zones of all hosts."""
+    lists = [standby or [], preferred or []]
+    if faults := [f"{it} is no list" for it in lists if not isinstance(it, list)]:
+        return faults
+    first, second = (set(map(text, it)) for it in lists)
+    faults = [f"no host is in {zone}" for zone in sorted((first | second).difference(known))]
+    return faults + [f"{zone} is in both" for zone in sorted(first & second)]
+
+
 def spare_faults(spares: Any, grouped: list[str], hosts: list[str]) -> list[str]:
     """Returns what is wrong with `codis_spares`, given the servers of all groups and the hosts of `servers`."""
     if not isinstance(spares, list):
@@ -234,4 +244,5 @@ class FilterModule:
             "codis_twemproxy_pools": twemproxy_pools,
             "codis_twemproxy_replace": twemproxy_replace,
             "codis_zones": zones,
+            "codis_role_faults": role_faults,
         }

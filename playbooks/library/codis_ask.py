@@ -16,6 +16,7 @@ module: codis_ask
 short_description: Reads from an HTTP port or a server, with TLS if this host uses it
 description:
   - Returns the C(content) of the answer, and C(json) if it is JSON. Any HTTP status but 200 is a failure.
+  - A proxy counts as ready if only a standby zone or a drained host keeps new clients from it.
 options:
   address: {description: Host and port., type: str, required: true}
   path: {description: The path of a GET request., type: str}
@@ -23,13 +24,16 @@ options:
   password: {description: The password of that port., type: str, default: ''}
 """
 
+# In the answer to /ready of a proxy that serves, while clients should prefer another one.
+IN_RESERVE = "or in a standby zone"
+
 
 def ask(address: str, path: str | None, info: str, password: str) -> str:
     if path is None:
         with closing(Redis(address, password, timeout=30)) as server:
             return str(server.call("INFO", info).decode(errors="replace"))
     status, content = http_get(address, path, password)
-    if status != 200:
+    if status != 200 and not (status == 503 and path == "/ready" and IN_RESERVE in content):
         raise CodisError(f"status {status} for {path}: {content[:500]}")
     return content
 

@@ -20,7 +20,9 @@ DOCUMENTATION = r"""
 module: codis_groups
 short_description: Waits until all groups are in sync, and returns their servers
 description:
-  - Returns C(servers), the value of C(codis-admin --group-status --output=json).
+  - Returns C(servers), the value of C(codis-admin --group-status --output=json). Each has its C(zone_role),
+    and a master has its C(successor), which is empty if the dashboard would promote no replica.
+  - A replica in a standby zone is never a member, and is no copy for a server of another zone.
 options:
   require:
     description: With C(failover) each master must also be replaceable. With C(healthy) no data may be at risk either.
@@ -46,17 +48,42 @@ REFUSED = {
 }
 
 
-def find_faults(admin: Admin, params: dict[str, Any], servers: list[dict[str, Any]]) -> list[str]:
-    """Also replaces the content of `servers`."""
+def zone_roles(stats: dict[str, Any]) -> dict[str, str]:
+    """Returns the role of the zone of each server. Without another zone, a host is in the data centre of a server."""
+    zones = stats.get("placement", {}).get("zones", {})
+    servers = [it for group in stats["group"]["models"] for it in group["servers"]]
+    hosts = {it["server"]: it["server"].rpartition(":")[0] for it in servers}
+    named = {hosts[it["server"]]: it["datacenter"] for it in reversed(servers) if it.get("datacenter")} | zones
+    return {server: zones.get(f"zone:{named.get(host, '')}", "active") for server, host in hosts.items()}
+
+
+def successor(master: dict[str, Any], servers: list[dict[str, Any]]) -> str:
+    """Returns the replica to hand over to. Members of the in-sync set come first: only they are promoted."""
+    peers = [it for it in servers if it["group"] == master["group"] and it is not master and it["zone_role"] != "standby"]
+    if master["zone_role"] == "preferred":
+        peers = [it for it in peers if it["zone_role"] == "preferred" and it.get("in_sync") is not False]
+    peers.sort(key=lambda it: (not it.get("in_sync"), it["zone_role"] != "preferred"))
+    return str(peers[0]["server"]) if peers else ""
+
+
+def find_faults(
+    admin: Admin, params: dict[str, Any], servers: list[dict[str, Any]], roles: dict[str, str] | None = None
+) -> list[str]:
+    """Also replaces the content of `servers`. `roles` are those of `zone_roles`."""
     refused = REFUSED.get(params["require"], set())
     findings = admin.findings() if refused else []
-    servers[:] = admin("--group-status")
+    servers[:] = [line | {"zone_role": (roles or {}).get(line["server"], "active")} for line in admin("--group-status")]
+    for line in servers:
+        line["successor"] = successor(line, servers) if line.get("index") == 0 else ""
+    active = [line for line in servers if line["zone_role"] != "standby"]
     copies = Copies(admin, servers)
     faults = [copies.describe(it) for it in findings if stops_writes(it) or it["code"] in refused]
     if params["linked"] and (fault := copies.link_fault(params["linked"])):
         faults.append(fault)
-    if any(line["server"] == params["member"] and line.get("in_sync") is False for line in servers):
+    if any(line["server"] == params["member"] and line.get("in_sync") is False for line in active):
         faults.append(copies.fault_of(params["member"], f"{params['member']} is not in the in-sync set"))
+    if any(line["server"] == params["stopping"] for line in active):
+        copies = Copies(admin, active)
     return faults + (copies.stop_faults(params["stopping"]) if params["stopping"] else [])
 
 
@@ -75,7 +102,7 @@ def main() -> None:
     )
     admin = Admin(take_secrets(module)["env"], module.warn)
     servers: list[dict[str, Any]] = []
-    wait_for(module, "not all groups are ready", lambda: find_faults(admin, module.params, servers))
+    wait_for(module, "not all groups are ready", lambda: find_faults(admin, module.params, servers, zone_roles(admin("stats"))))
     module.exit_json(changed=False, servers=servers)
 
 

@@ -36,6 +36,8 @@ options:
   sentinels: {description: Addresses of the sentinels., type: list, elements: str, default: []}
   spares: {description: Addresses of the spare servers., type: list, elements: str, default: []}
   zones: {description: Addresses of the hosts by zone., type: dict, default: {}}
+  standby: {description: The standby zones. No switch or takeover is undone., type: list, elements: str, default: []}
+  preferred: {description: The preferred zones., type: list, elements: str, default: []}
   remove_host: {description: "IP address of a dead host, whose servers, spares, sentinel and proxy are removed.", type: str}
   has_served:
     description: Proxies are running, so a product without groups has lost its records and is refused.
@@ -87,8 +89,10 @@ def describe_inventory(params: dict[str, Any], stats: dict[str, Any], is_unfinis
         params["pin"] and is_new,
         params["zones"],
         sentinels=sentinels,
-        # An older codis-admin refuses this key, even with an empty list.
+        # An older codis-admin refuses these keys, even with an empty list.
         spares=params["spares"] or None,
+        standby=params.get("standby") or None,
+        preferred=params.get("preferred") or None,
         write_ack=mode,
         rebalance=params["rebalance"],
     )
@@ -165,6 +169,8 @@ def main() -> None:
             "sentinels": {"type": "list", "elements": "str", "default": []},
             "spares": {"type": "list", "elements": "str", "default": []},
             "zones": {"type": "dict", "default": {}},
+            "standby": {"type": "list", "elements": "str", "default": []},
+            "preferred": {"type": "list", "elements": "str", "default": []},
             "remove_host": {"type": "str"},
             "has_served": {"type": "bool", "default": False},
             "rebalance": {"type": "bool", "default": False},

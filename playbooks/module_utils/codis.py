@@ -171,7 +171,11 @@ class Admin:
         """Runs `codis-admin apply` on the text of a product file, and returns the changes."""
         if not self.can_apply():
             raise CodisError("the installed codis-admin has no `apply`: run upgrade.yml first")
-        return [change["text"] for change in self("apply", "-", *flags, text=text)["changes"]]
+        report = self("apply", "-", *flags, text=text)
+        for note in report.get("notes", []):
+            if self.warn and note.startswith("the roles of the zones stay"):
+                self.warn(f"codis_standby_zones and codis_preferred_zones: {note}")
+        return [change["text"] for change in report["changes"]]
 
     def apply_and_migrate(self, text: Callable[[], str], *flags: str) -> None:
         """Like `apply`, and waits for the migrations for as long as they make progress.

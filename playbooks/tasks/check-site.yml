@@ -31,6 +31,16 @@
     names: "{{ codis_zone_addresses | reject('match', form) | list }}"
   run_once: true
 
+- name: Check the roles of the zones
+  ansible.builtin.assert:
+    that: faults | length == 0
+    fail_msg: "Nothing was changed. codis_standby_zones and codis_preferred_zones must be lists of different
+      values of codis_zone, but {{ faults | join(', and ') }}."
+    quiet: true
+  vars:
+    faults: "{{ codis_zone_addresses | codis_role_faults(codis_standby_zones, codis_preferred_zones) }}"
+  run_once: true
+
 - name: Check that the files can hold the passwords
   ansible.builtin.assert:
     that:

@@ -24,7 +24,7 @@ class Inventory(unittest.TestCase):
             inventory["all"]["hosts"][host]["codis_zone"] = zone
         (folder / "hosts.yml").write_text(yaml.safe_dump(inventory))
         tasks = yaml.safe_load((PLAYBOOKS / "tasks/check-site.yml").read_text())
-        checks = [it for it in tasks if it["name"] in ("Check the spares", "Check the zones")]
+        checks = [it for it in tasks if it["name"] in ("Check the spares", "Check the zones", "Check the roles of the zones")]
         (folder / "play.json").write_text(json.dumps([{
             "hosts": "codis01", "connection": "local", "roles": ["codis"], "vars_files": ["roles/firewall/vars/main.yml"],
             "vars": {"firewall_listening": {}}, "tasks": [*checks, {"assert": {"that": that}}],
@@ -51,6 +51,14 @@ class Inventory(unittest.TestCase):
             self.check(["true"], {}, codis_spares=["codis01:6379"])
         with self.assertRaisesRegex(AssertionError, "Correct rack 2"):
             self.check(["true"], {"codis01": "rack-1", "codis05": "rack 2"})
+
+    def test_a_role_needs_the_zone_of_a_host(self) -> None:
+        zones = {"codis01": "west", "codis02": 2}
+        self.check(["true"], zones, codis_standby_zones=[2], codis_preferred_zones=None)
+        with self.assertRaisesRegex(AssertionError, "but no host is in East, and west is in both"):
+            self.check(["true"], zones, codis_standby_zones=["East", "west"], codis_preferred_zones=["west"])
+        with self.assertRaisesRegex(AssertionError, "but west is no list"):
+            self.check(["true"], zones, codis_preferred_zones="west")
 
     def test_each_fault_of_a_spare_is_named(self):
         faults = runpy.run_path(str(PLAYBOOKS / "filter_plugins/codis.py"))["spare_faults"]

@@ -23,9 +23,12 @@ from real_servers import Persistence, Waits
 from recipes import OpenPorts, Recipes, Upgrades
 from rendering import AWKWARD, rendered_files
 from spares import Inventory, Replacements
+from standby import Standby
 
 # unittest finds the imported tests too.
-__all__ = ["AwkwardText", "Creation", "Inventory", "OpenPorts", "Persistence", "Recipes", "Replacements", "Upgrades", "Waits"]
+__all__ = [
+    "AwkwardText", "Creation", "Inventory", "OpenPorts", "Persistence", "Recipes", "Replacements", "Standby", "Upgrades", "Waits",
+]
 
 FILTERS = runpy.run_path(str(PLAYBOOKS / "filter_plugins/codis.py"))
 
@@ -206,6 +209,11 @@ class ProductFile(unittest.TestCase):
     def test_spares_and_zones_are_listed(self):
         placement = {"spares": ["c:1"], "zones": {"eu.west": ["a", "c"], "1": ["b"]}}
         self.assertEqual(self.describe(0, **placement), self.describe(0) | placement)
+
+    def test_roles_are_listed_only_if_there_are_some(self) -> None:
+        roles = {"zones": {"east": ["b"], "west": ["a"]}, "standby": ["east"], "preferred": ["west"]}
+        self.assertEqual(self.describe(0, **roles), self.describe(0) | roles)
+        self.assertEqual(self.describe(0, standby=[], preferred=[]), self.describe(0))
 
     def test_the_mode_of_the_inventory_replaces_only_a_stored_one(self):
         self.assertEqual(self.describe(1, stored=True, write_ack="1")["write_ack"], "1")

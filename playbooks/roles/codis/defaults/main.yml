@@ -19,6 +19,10 @@ codis_groups:
 codis_spares: []
 # A variable of each host: the hosts of a zone, such as a rack, may fail together. Empty: none.
 codis_zone: ""
+# Zones whose replicas no write waits for and no failover chooses, such as [east], and zones that get
+# the masters. The plays remove no role, and undo no `zone switch` or `zone takeover`.
+codis_standby_zones: []
+codis_preferred_zones: []
 
 # Whether a new product pins the databases 1 to 15, spread over its groups. Every Redis command works
 # in a pinned database, which is limited to one group. An existing product is never changed.

@@ -5,6 +5,8 @@
     sentinels: "{{ codis_sentinel_addresses.split(',') }}"
     spares: "{{ codis_spare_addresses }}"
     zones: "{{ codis_zone_addresses }}"
+    standby: "{{ codis_standby_zones | default([], true) | map('codis_text') | list }}"
+    preferred: "{{ codis_preferred_zones | default([], true) | map('codis_text') | list }}"
     remove_host: "{{ product_remove_host | default(omit) }}"
     has_served: "{{ proxies_run | default(false) }}"
     rebalance: "{{ product_rebalance | default(false) }}"

@@ -15,8 +15,8 @@
     restart_servers: "{{ restart_status.servers | default([]) }}"
     restart_group: "{{ restart_servers | selectattr('server', 'eq', restart_address) | map(attribute='group') | list }}"
     restart_peers: "{{ restart_servers | selectattr('group', 'in', restart_group) | list }}"
-    # Members of the in-sync set first: only they are promoted.
-    restart_others: "{{ (restart_peers | selectattr('in_sync', 'defined') | selectattr('in_sync') | list + restart_peers)
+    restart_successor: "{{ restart_peers | selectattr('server', 'eq', restart_address) | map(attribute='successor') | join }}"
+    restart_others: "{{ restart_peers | rejectattr('zone_role', 'eq', 'standby')
       | map(attribute='server') | reject('eq', restart_address) | list }}"
   block:
     - name: Wait until all groups are in sync, and another server has the data on disk
@@ -29,13 +29,14 @@
       register: restart_status
       failed_when: restart_status is failed and not ansible_check_mode
 
+    # The dashboard moves no master out of a preferred zone. Its unit then hands over when it stops.
     - name: Hand over to a replica
       codis_promote:
         group: "{{ restart_group[0] }}"
-        server: "{{ restart_others[0] }}"
+        server: "{{ restart_successor }}"
         env: "{{ codis_environment }}"
       # A spare may have joined a group since its role was read.
-      when: restart_role == 'master' and restart_others | length > 0 and restart_peers[0].server == restart_address
+      when: restart_role == 'master' and restart_successor | length > 0
 
     # The switchover may have started a full sync of the only other server that had its file.
     - name: Wait until another server still has the data on disk
@@ -44,7 +45,7 @@
         stopping: "{{ restart_address }}"
         sync_seconds: "{{ codis_sync_seconds }}"
         env: "{{ codis_environment }}"
-      when: restart_role == 'master' and restart_others | unique | length > 1 and not ansible_check_mode
+      when: restart_role == 'master' and restart_others | length > 1 and not ansible_check_mode
 
     - name: Let a server without another copy save its data
       codis_persistence: {step: save, address: "{{ codis_address }}", ports: ["{{ restart_unit.split('@')[1] }}"]}
