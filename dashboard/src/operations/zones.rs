@@ -104,17 +104,14 @@ pub(crate) async fn take_over(
     is_forced: bool,
 ) -> Result<Takeover, Failure> {
     let (roles, plan) = plan_takeover(context, zone).await?;
-    store(context, audit.clone(), roles, is_forced).await?;
-    let partial = |why: String| {
-        Kind::Partial.failure(format!(
-            "{why}. Repeat this command, or see codis-admin status"
-        ))
-    };
-    let floor = sites::epoch_floor(&context.state.cluster());
-    if let Some(floor) = floor.filter(|_| !plan.groups.is_empty()) {
-        let raised = raise_floor(context, &audit, floor).await;
-        raised.map_err(|error| partial(format!("cannot raise the epoch floor: {error}")))?;
+    check(&roles, is_forced)?;
+    // The new roles allow promotions in that zone, so the floor comes first.
+    if let Some(floor) = sites::epoch_floor(&context.state.cluster())
+        && !plan.groups.is_empty()
+    {
+        raise_floor(context, &audit, floor).await?;
     }
+    store(context, audit.clone(), roles, is_forced).await?;
     let mut moves = Vec::new();
     for row in plan.groups.iter().filter(|row| !row.to.is_empty()) {
         let (group, from, to) = (row.group, row.from.clone(), row.to.clone());
@@ -136,8 +133,9 @@ pub(crate) async fn take_over(
         return Ok(plan);
     }
     let cause = promoted.err().map(|error| format!(" ({error})"));
-    Err(partial(format!(
-        "group {remaining} has no master in zone {zone} yet{}",
+    Err(Kind::Partial.failure(format!(
+        "group {remaining} has no master in zone {zone} yet{}. Repeat this command, or see \
+         codis-admin status",
         cause.unwrap_or_default()
     )))
 }
@@ -199,6 +197,16 @@ async fn decide(
     ask(Survey::new(&cluster, &placement::polls(context, &cluster))).map_err(Failure::new)
 }
 
+fn check(roles: &Roles, is_forced: bool) -> Result<(), Failure> {
+    if roles.harms().is_empty() || is_forced {
+        return Ok(());
+    }
+    let harms = roles.harms().join("; ");
+    Err(Failure::new(format!(
+        "{harms}. Repair that first, or use --force"
+    )))
+}
+
 /// Stores new roles. Returns the harms that force has accepted.
 async fn store(
     context: &Context,
@@ -206,11 +214,8 @@ async fn store(
     roles: Roles,
     is_forced: bool,
 ) -> Result<Vec<String>, Failure> {
+    check(&roles, is_forced)?;
     let harms = roles.harms().to_vec();
-    if !harms.is_empty() && !is_forced {
-        let text = format!("{}. Repair that first, or use --force", harms.join("; "));
-        return Err(Failure::new(text));
-    }
     let edit = move |cluster: &Cluster| roles.store(cluster);
     context.state.edit(audit, edit).await?;
     Ok(harms)
@@ -225,8 +230,8 @@ fn elsewhere(cluster: &Cluster, zone: &str) -> String {
     Vec::from_iter(groups.map(|group| group.id.to_string())).join(", ")
 }
 
-/// Raises the floor of each group at the sentinels that answer. Any of them may lead an election.
-async fn raise_floor(context: &Context, audit: &Audit, floor: Epoch) -> Result<(), Error> {
+/// Raises the floor of each group at all sentinels, since any of them may lead an election.
+async fn raise_floor(context: &Context, audit: &Audit, floor: Epoch) -> Result<(), Failure> {
     let cluster = context.state.cluster();
     let raise = async |addr: &String| {
         let login = context.settings.sentinel_login();
@@ -237,9 +242,16 @@ async fn raise_floor(context: &Context, audit: &Audit, floor: Epoch) -> Result<(
             command.arg("SET").arg(name).arg("epoch-floor").arg(floor.0);
             orders::give::<redis::Value>(context, audit, &mut peer, &command).await?;
         }
-        Ok(())
+        Ok::<(), Error>(())
     };
-    let all = cluster.sentinel().servers.iter();
-    let answering = all.filter(|addr| context.polls.sentinel(addr).is_some());
-    join_all(answering.map(raise)).await.into_iter().collect()
+    let outcomes = join_all(cluster.sentinel().servers.iter().map(raise)).await;
+    let errors = Vec::from_iter(outcomes.iter().filter_map(|it| it.as_ref().err()));
+    // A sentinel that is down learns the floor from the epochs of the others.
+    let is_majority = errors.len() * 2 < outcomes.len();
+    match errors.iter().find(|it| it.is_refusal() || !is_majority) {
+        Some(error) => Err(Failure::new(format!(
+            "cannot raise the epoch floor: {error}. Repair that sentinel, and repeat this command"
+        ))),
+        None => Ok(()),
+    }
 }

@@ -9,15 +9,17 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use codis_core::addr::host_of;
 use codis_core::model::{ActionState, Group};
 use codis_core::placement::{Placement, is_zone};
 use codis_core::sites::{Role, SITES_OPTION, Skip};
 
 use crate::edit::{Edit, change_placement};
 use crate::spares::Polls;
+use crate::watchlist::Fields;
 use crate::{Change, Cluster, Refusal};
 
-pub use monitors::{orders, site_list};
+pub use monitors::orders;
 pub use takeover::epoch_floor;
 
 /// What is lost if migrations do not wait for the standby zones.
@@ -130,6 +132,16 @@ impl<'a> Survey<'a> {
                 return Err(format!(
                     "group {id} has no server in zone {zone}: add one first"
                 ));
+            } else if !self
+                .active(&after, group)
+                .any(|it| self.may_lead(group, it))
+            {
+                harms.push(format!(
+                    "the servers of group {id} in zone {zone} are drained, or have \
+                     replica-priority 0"
+                ));
+            } else if self.is_paused(group) {
+                harms.push(format!("the failover of group {id} is paused"));
             } else if !self.active(&after, group).any(is_linked) {
                 harms.push(format!(
                     "no server of group {id} in zone {zone} replicates its master (if that is \
@@ -218,6 +230,30 @@ impl<'a> Survey<'a> {
         addrs.filter(|addr| after.role_at(addr, self.cluster.groups()) != Role::Standby)
     }
 
+    /// Iterates over what the sentinels show of a server that answers the dashboard.
+    fn shown(&self, group: &Group, addr: &str) -> impl Iterator<Item = &'a Fields> {
+        let run_id = self.polls.server(addr).map(|server| &server.run_id);
+        let monitors = self.polls.monitors_of(group.id).iter();
+        let replicas = monitors.flat_map(|monitor| &monitor.slaves);
+        replicas.filter(move |fields| run_id.is_some() && fields.get("runid") == run_id)
+    }
+
+    /// Returns true if a server has priority 0, which no force overrides.
+    fn is_barred(&self, group: &Group, addr: &str) -> bool {
+        let mut shown = self.shown(group, addr);
+        shown.any(|fields| fields.get("slave-priority").is_some_and(|it| it == "0"))
+    }
+
+    fn may_lead(&self, group: &Group, addr: &str) -> bool {
+        let drained = &self.cluster.maintenance().drained;
+        !self.is_barred(group, addr) && !drained.contains_key(host_of(addr))
+    }
+
+    fn is_paused(&self, group: &Group) -> bool {
+        let pause = self.cluster.maintenance().paused.get(&group.id);
+        pause.is_some_and(|pause| self.polls.now < pause.until)
+    }
+
     /// Returns why the active servers of a group could not confirm its writes.
     fn too_few(&self, after: &Placement, group: &Group) -> Option<String> {
         let monitors = self.polls.monitors.get(&group.id)?.iter();
@@ -245,6 +281,26 @@ impl<'a> Survey<'a> {
 pub fn is_migrating(cluster: &Cluster) -> bool {
     let mut actions = cluster.slots().iter().map(|slot| slot.action.state);
     actions.any(|state| state != ActionState::Nothing) || !cluster.slot_actions().flips.is_empty()
+}
+
+/// Returns why no slot may migrate to a master: a standby zone has other groups, but not its own.
+pub fn lacks_standby(cluster: &Cluster, master: &str) -> Option<String> {
+    let placement = cluster.placement();
+    let (target, _) = cluster.find_server(master)?;
+    let has = |group: &Group, zone: &str| {
+        let mut servers = group.servers.iter();
+        servers.any(|server| cluster.zone_at(&server.addr) == Some(zone))
+    };
+    let is_missing =
+        |zone: &&str| !has(target, zone) && cluster.groups().any(|group| has(group, zone));
+    let zone = placement.standby_zones().find(is_missing)?;
+    let id = target.id;
+    (placement.skip() != Some(Skip::Open)).then(|| {
+        format!(
+            "waiting for a standby of group-[{id}] in zone {zone}: add a server there, or continue \
+             without it with `codis-admin zone skip --force` ({PRICE_OF_SKIP})"
+        )
+    })
 }
 
 /// Lets the queued migrations continue without the standby zones.

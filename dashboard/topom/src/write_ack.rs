@@ -69,6 +69,9 @@ impl Observed<'_> {
         let mode = write_ack.unwrap_or(self.file);
         let obstacles = match mode {
             WriteAck::Sync => self.obstacles(),
+            WriteAck::Replicas(_) if self.cluster.placement().standby_zones().next().is_some() => {
+                vec!["a standby zone needs \"sync\"; see codis-admin zone list".to_owned()]
+            }
             WriteAck::Replicas(count) => self.short_groups(count),
         };
         if !obstacles.is_empty() {

@@ -24,6 +24,8 @@ pub(crate) mod timeline;
 pub(crate) mod votes;
 pub(crate) mod writes;
 
+use std::collections::BTreeMap;
+
 use codis_core::addr::Addr;
 use codis_core::time::Time;
 
@@ -72,6 +74,8 @@ pub(crate) struct Master {
     pub(crate) followed: Option<Addr>,
     pub(crate) replicas: Replicas,
     pub(crate) peers: Peers,
+    /// The ids that the removed sentinels have announced, by their addresses.
+    pub(crate) removed_ids: BTreeMap<Addr, SentinelId>,
 
     // Failure detection.
     pub(crate) o_down: ObjectiveDown,
@@ -121,6 +125,7 @@ impl Master {
             followed: None,
             replicas: Replicas::default(),
             peers: Peers::default(),
+            removed_ids: BTreeMap::new(),
             o_down: ObjectiveDown::default(),
             writes: Writes::default(),
             restarts: Restarts::default(),

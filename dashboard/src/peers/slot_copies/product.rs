@@ -9,7 +9,7 @@ use codis_core::model::ActionState;
 use codis_core::pins::Pins;
 use codis_core::sites::Skip;
 use codis_core::slot::SlotId;
-use codis_topom::sites::PRICE_OF_SKIP;
+use codis_topom::sites::{self, PRICE_OF_SKIP};
 use codis_transfer::{Copying, Limits, Obstacle, Product, Witness};
 
 use super::stops::Stops;
@@ -103,7 +103,9 @@ impl Product for Leader {
         let cluster = self.context.state.cluster();
         let group = cluster.find_server(master).map(|(group, _)| group);
         let servers = group.iter().flat_map(|group| &group.servers);
-        let others = servers.filter(|server| server.addr != master);
+        // No copy is read across the link between two sites.
+        let is_near = |addr: &str| cluster.site_at(addr) == cluster.site_at(master);
+        let others = servers.filter(|server| server.addr != master && is_near(&server.addr));
         others.map(|server| server.addr.clone()).collect()
     }
 
@@ -118,7 +120,8 @@ impl Product for Leader {
         // Beside a member, a replica that is neither in the set nor about to join is not needed.
         let skips_standby = cluster.placement().skip() == Some(Skip::Open);
         let is_needed = |addr: &String| {
-            if cluster.site_at(addr).is_some() && !members.contains(addr) {
+            let is_elsewhere = cluster.site_at(addr) != cluster.site_at(master);
+            if is_elsewhere && !members.contains(addr) {
                 // The source's standby deletes its keys, so the target's must have them.
                 return !skips_standby;
             }
@@ -171,7 +174,8 @@ impl Product for Leader {
     }
 
     async fn stop_reason(&self, target: &str) -> Option<String> {
-        self.stops.check(target).await.err()
+        let unguarded = sites::lacks_standby(&self.context.state.cluster(), target);
+        self.stops.check(target).await.err().or(unguarded)
     }
 
     fn stop(&self, target: &str, obstacle: &Obstacle) {
@@ -220,10 +224,12 @@ impl Product for Leader {
             Unconfirmed::History => format!(
                 "{master} of group-[{group}] restarted or was replaced, and may lack the copy"
             ),
-            Unconfirmed::Replica(addr, lag) if cluster.is_distant(addr) => format!(
-                "waiting for the standby of {master}: {addr} {lag}; repair it or its link, or \
+            Unconfirmed::Replica(addr, lag) if cluster.site_at(addr) != cluster.site_at(master) => {
+                format!(
+                    "waiting for the standby of {master}: {addr} {lag}; repair it or its link, or \
                  continue without it with `codis-admin zone skip --force` ({PRICE_OF_SKIP})"
-            ),
+                )
+            }
             Unconfirmed::Replica(addr, lag @ Lag::Skips(_)) => format!(
                 "waiting for the replicas of {master}: {addr} {lag}; restart it with the version, \
                  modules and settings of its master and without its data files, or continue \

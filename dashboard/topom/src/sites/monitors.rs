@@ -2,27 +2,45 @@
 
 use std::collections::BTreeMap;
 
+use codis_core::addr::Addr;
+use codis_core::in_sync::InSyncSet;
 use codis_core::model::Group;
 use codis_core::paths::monitored_group;
 use codis_core::sites::{REMOVED_OPTION, SITES_OPTION, SiteList};
 
 use crate::Cluster;
 use crate::aliases::Aliases;
-use crate::watchlist::{Fields, Order};
+use crate::watchlist::{Fields, IN_SYNC_SET, Order};
 
-/// Returns the servers of a group that are in standby zones, by all their addresses. The master's
-/// zone counts as active, so that its successor can join the in-sync set.
-pub fn site_list(cluster: &Cluster, group: &Group, aliases: &Aliases) -> SiteList {
+/// Returns the servers of a group that are in standby zones, by all their addresses.
+///
+/// While the master is in a standby zone, that zone counts as active, so that its successor can
+/// join the in-sync set. So do the members that the monitor `shown` has: they keep the copies.
+pub(super) fn site_list(
+    cluster: &Cluster,
+    group: &Group,
+    aliases: &Aliases,
+    shown: &Fields,
+) -> SiteList {
+    let is_switching = cluster.site_at(cluster.master(group.id)).is_some();
+    let set = shown.get(IN_SYNC_SET).filter(|_| is_switching);
+    let set = set.and_then(|text| text.parse::<InSyncSet>().ok());
     let mut list = Vec::new();
     for server in &group.servers {
         let Some(zone) = cluster.site_at(&server.addr) else {
             continue;
         };
-        let site = Some(zone).filter(|_| cluster.is_distant(&server.addr));
         let addrs = aliases.of(&server.addr).into_iter();
         let addrs = addrs.chain([server.addr.clone()]);
-        let addrs = addrs.filter_map(|addr| addr.parse().ok());
-        list.extend(addrs.map(|addr| (addr, site.unwrap_or_default().to_owned())));
+        let addrs = Vec::from_iter(addrs.filter_map(|addr| addr.parse::<Addr>().ok()));
+        let mut members = set.iter().flat_map(|set| &set.members);
+        let is_member = members.any(|member| addrs.contains(&member.addr));
+        let site = if cluster.is_distant(&server.addr) && !is_member {
+            zone
+        } else {
+            ""
+        };
+        list.extend(addrs.into_iter().map(|addr| (addr, site.to_owned())));
     }
     SiteList::from_iter(list)
 }
@@ -38,7 +56,10 @@ pub fn orders(
     let order = |(name, fields): (&String, &Fields)| {
         let group = cluster.group(monitored_group(product, name)?).ok()?;
         let wanted = [
-            (SITES_OPTION, site_list(cluster, group, aliases).to_string()),
+            (
+                SITES_OPTION,
+                site_list(cluster, group, aliases, fields).to_string(),
+            ),
             (REMOVED_OPTION, removed.to_owned()),
         ];
         // A sentinel that does not show an option would refuse it.

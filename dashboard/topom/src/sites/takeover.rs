@@ -6,7 +6,7 @@ use codis_core::addr::Addr;
 use codis_core::api::{GroupTakeover, SentinelMonitored, Takeover};
 use codis_core::epoch::Epoch;
 use codis_core::model::Group;
-use codis_core::sites::{self, Skip};
+use codis_core::sites::{self, AGES_FIELD, Skip};
 
 use super::{Roles, Survey};
 use crate::Cluster;
@@ -46,6 +46,8 @@ impl Survey<'_> {
             plan.obstacles.extend(self.survivor(group, zone));
             plan.obstacles.extend(self.too_few(&after, group));
         }
+        let lacking = self.elsewhere(zone).find_map(|it| self.lacks_votes(it));
+        plan.obstacles.extend(lacking);
         Ok((self.roles(after, plan.obstacles.clone()), plan))
     }
 
@@ -101,7 +103,7 @@ impl Survey<'_> {
         let rated = there.filter_map(|addr| {
             let server = self.polls.server(addr)?;
             let age = self.age(group, server);
-            let defect = self.defect(addr, server, age);
+            let defect = self.defect(group, addr, server);
             Some((defect, age.is_none(), age, !server.has_keys, addr))
         });
         // Replicas that have reached the same sample can still differ.
@@ -123,26 +125,49 @@ impl Survey<'_> {
 
     fn age(&self, group: &Group, server: &Server) -> Option<Duration> {
         let monitors = self.monitors(group).iter().map(|it| &it.master);
-        let sentinels = self.cluster.sentinel().servers.len();
+        let mut sentinels = self.cluster.sentinel().servers.len();
+        // The successors of removed sentinels have never seen the master.
+        if self
+            .cluster
+            .placement()
+            .removed_sentinels()
+            .next()
+            .is_some()
+        {
+            let ages = monitors.clone().filter_map(|it| it.get(AGES_FIELD));
+            sentinels = ages.filter(|ages| !ages.is_empty()).count();
+        }
         sites::age(&server.run_id, monitors, sentinels)
     }
 
     /// Returns a key by which the replica with the highest offset sorts first.
     fn lead(&self, group: &Group, addr: &str) -> std::cmp::Reverse<Option<u64>> {
-        let run_id = self.polls.server(addr).map(|server| &server.run_id);
-        let replicas = self.monitors(group).iter().flat_map(|it| &it.slaves);
-        let own = replicas.filter(|it| it.get("runid") == run_id);
+        let own = self.shown(group, addr);
         let offsets = own.filter_map(|it| it.get("slave-repl-offset")?.parse().ok());
         std::cmp::Reverse(offsets.max())
     }
 
-    fn defect(&self, addr: &str, server: &Server, age: Option<Duration>) -> Option<&'static str> {
-        if server.is_loading || (self.polls.syncs.contains(addr) && age.is_none()) {
+    fn defect(&self, group: &Group, addr: &str, server: &Server) -> Option<&'static str> {
+        let is_whole = self.age(group, server).is_some();
+        if self.is_barred(group, addr) {
+            Some("has replica-priority 0, which no force overrides")
+        } else if server.is_loading || (self.polls.syncs.contains(addr) && !is_whole) {
             Some("is in a full sync")
-        } else if !server.has_keys && age.is_none() {
+        } else if !server.has_keys && !is_whole {
             Some("is empty")
         } else {
             None
         }
+    }
+
+    /// Returns why the sentinels that answer could elect no leader.
+    fn lacks_votes(&self, group: &Group) -> Option<String> {
+        let monitors = self.monitors(group);
+        let quorums = monitors.iter().filter_map(|it| it.master.get("quorum"));
+        let quorum: usize = quorums.filter_map(|it| it.parse().ok()).max()?;
+        let answering = monitors.len();
+        (answering < quorum).then(|| {
+            format!("{answering} sentinels answer, and an election needs {quorum}: add new ones")
+        })
     }
 }

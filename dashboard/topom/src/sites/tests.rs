@@ -119,7 +119,8 @@ impl Product {
 
     fn sites(&self) -> String {
         let group = self.cluster.group(1).unwrap();
-        site_list(&self.cluster, group, &Aliases::default()).to_string()
+        let shown = &self.polls.monitors[&1][0].master;
+        monitors::site_list(&self.cluster, group, &Aliases::default(), shown).to_string()
     }
 
     fn takeover(&self) -> Takeover {
@@ -156,6 +157,42 @@ fn a_switch_lets_the_new_zone_join_before_the_old_one_becomes_distant() {
     group.servers.swap(0, 2);
     product.apply(vec![Change::PutGroup(group)]);
     assert_eq!(product.sites(), "m:1=west,r:1=west");
+}
+
+#[test]
+fn a_member_in_a_second_former_zone_stays_until_its_master_has_moved() {
+    let mut product = Product::with_standby();
+    product.apply(edit::set_zone(&product.cluster, "r", Some("north")).unwrap());
+    product.store(product.survey().switch("east"));
+    assert_eq!(product.sites(), "m:1=,r:1=north");
+    product.show("in-sync-set=1/m/h/r@r:1");
+    assert_eq!(product.sites(), "m:1=,r:1=");
+}
+
+#[test]
+fn no_slot_migrates_to_a_group_that_the_standby_zone_lacks() {
+    let mut product = Product::with_standby();
+    product.apply(edit::create_group(&product.cluster, 2).unwrap());
+    let mut group = product.cluster.group(2).unwrap().clone();
+    group.servers.push(GroupServer {
+        addr: "m:2".to_owned(),
+        ..GroupServer::default()
+    });
+    product.apply(vec![Change::PutGroup(group)]);
+    assert_eq!(lacks_standby(&product.cluster, "m:1"), None);
+    assert!(lacks_standby(&product.cluster, "m:2").is_some());
+    product.apply(begin_skip(&product.cluster));
+    assert_eq!(lacks_standby(&product.cluster, "m:2"), None);
+}
+
+#[test]
+fn a_takeover_avoids_priority_0_and_needs_the_quorum() {
+    let mut product = Product::without_west();
+    product.show("quorum=3");
+    product.monitors()[0].slaves = vec![fields("runid=f slave-priority=0")];
+    let plan = product.takeover();
+    assert_eq!(plan.groups[0].to, "e:1");
+    assert!(plan.obstacles[0].contains("an election needs 3"));
 }
 
 #[test]

@@ -10,6 +10,16 @@ use super::{Code, Symptom};
 use crate::api::Severity::Warning;
 use crate::paths::monitored_group;
 
+/// The symptoms that a cut link explains, if their object is on its far side.
+const EXPLAINED: [Code; 6] = [
+    Code::MasterDown,
+    Code::ReplicaDown,
+    Code::ProxyDown,
+    Code::SentinelDown,
+    Code::CoordinatorMemberDown,
+    Code::StandbyBehind,
+];
+
 /// What one observer knows of one server.
 struct Contact<'a> {
     observer: &'a str,
@@ -31,7 +41,7 @@ struct Cut<'a> {
 }
 
 pub(super) fn check(seen: &Observed<'_>, symptoms: &mut Vec<Symptom>) {
-    let hints = [Code::HostDown, Code::MasterDown, Code::MasterDownThere];
+    let hints = [Code::MasterDown, Code::MasterDownThere, Code::ReplicaDown];
     if !symptoms.iter().any(|it| hints.contains(&it.code)) {
         return;
     }
@@ -46,12 +56,9 @@ pub(super) fn check(seen: &Observed<'_>, symptoms: &mut Vec<Symptom>) {
             continue;
         }
         let link = describe(&cut);
-        let wrong = symptoms.extract_if(.., |it| is_wrong(it));
-        let wrong = BTreeSet::from_iter(wrong.map(|it| it.finding.id));
+        symptoms.retain(|it| !is_wrong(it));
         for symptom in symptoms.iter_mut() {
-            let explained = [Code::MasterDown, Code::StandbyBehind].contains(&symptom.code);
-            if symptom.causes.iter().any(|id| wrong.contains(id)) || explained && is_there(symptom)
-            {
+            if EXPLAINED.contains(&symptom.code) && is_there(symptom) {
                 symptom.causes.insert(0, link.finding.id.clone());
             }
         }
@@ -149,7 +156,7 @@ fn contacts<'a>(seen: &Observed<'a>) -> Vec<Contact<'a>> {
                 server,
                 at: poll.unixtime.saturating_sub_unsigned(silence / 1000),
                 is_reached: silence < REACHED_MILLIS && !has("s_down") && !has("disconnected"),
-                is_missed: has("s_down"),
+                is_missed: has("s_down") && fields.number("last-ping-reply") >= REACHED_MILLIS,
             })
         }));
     }

@@ -18,6 +18,7 @@ pub(super) fn check(seen: &Observed<'_>, symptoms: &mut Vec<Symptom>) {
     let zones = ZoneRole::all_of(seen.stats, seen.facts.product);
     let standby = || zones.iter().filter(|zone| zone.role == Role::Standby);
     symptoms.extend(standby().filter_map(behind));
+    symptoms.extend(standby().filter_map(|row| incomplete(seen, row)));
     symptoms.extend(standby().filter_map(switching));
     let Some(lost) = lost(seen, &zones) else {
         return;
@@ -45,6 +46,25 @@ fn behind(row: &ZoneRole) -> Option<Symptom> {
         .effect("A takeover would lose the writes of that time, and migrations wait.")
         .advice("Check the link to that zone, its bandwidth, and its replicas.")
         .admin("group list");
+    Some(symptom)
+}
+
+/// Reports the groups that have no server in a standby zone. Other findings explain why the age
+/// of a server is unknown.
+fn incomplete(seen: &Observed<'_>, row: &ZoneRole) -> Option<Symptom> {
+    let (placement, groups, zone) = (&seen.stats.placement, &seen.stats.group.models, &row.zone);
+    let lacking = groups.iter().filter(|group| {
+        let mut addrs = group.servers.iter().map(|server| &server.addr);
+        row.unknown_groups.contains(&group.id)
+            && !addrs.any(|addr| placement.zone_at(addr, groups) == Some(zone))
+    });
+    let gid = lacking.map(|group| group.id).next()?;
+    let symptom = Symptom::new(Warning, Code::StandbyBehind, zone)
+        .group(gid)
+        .summary(format!("Standby zone {zone} has no copy of group {gid}."))
+        .effect("A takeover would lose all keys of that group.")
+        .advice("Add a server, then make it a replica.")
+        .admin(format!("group add-server {gid} HOST:PORT"));
     Some(symptom)
 }
 

@@ -102,7 +102,8 @@ impl Master {
         if wanted && core.disk.refuses() {
             return core.answer(request, None);
         }
-        let is_forgotten = self.peers.forgotten().contains(&candidate);
+        let is_forgotten =
+            self.peers.forgotten().contains(&candidate) || self.is_removed(&candidate);
         let free = !self.course.is_leading() && !self.is_bound(core, &candidate);
         if wanted && free && !is_forgotten {
             self.vote_for(core, candidate, epoch);

@@ -36,8 +36,8 @@ impl Machine {
         if self.core.is_me(&hello.id) || !is_address(&hello.from) || !is_address(&hello.master) {
             return;
         }
-        let master = self.masters.get(&id);
-        if master.is_some_and(|it| it.is_removed(&self.core, &hello.from)) {
+        let master = self.masters.get_mut(&id);
+        if master.is_some_and(|it| it.ignores(&self.core, hello)) {
             return;
         }
         let told = [hello.current_epoch, hello.config_epoch];

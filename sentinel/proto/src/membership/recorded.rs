@@ -11,6 +11,8 @@ use codis_core::addr::Addr;
 use codis_core::sites::SiteList;
 
 use crate::core::Core;
+use crate::hello::Hello;
+use crate::ids::SentinelId;
 use crate::instance::{Replica, Server};
 use crate::master::{INSTANCES_MAX, Master};
 use crate::schedule::Who;
@@ -117,10 +119,20 @@ impl Master {
         !recorded.is_empty() && recorded.iter().all(is_another)
     }
 
-    /// Returns true if an operator has removed the sentinel at `addr`, which may still run.
-    pub(crate) fn is_removed(&self, core: &Core, addr: &Addr) -> bool {
+    /// Returns true if an operator has removed the sender of a hello, and then notes its id.
+    pub(crate) fn ignores(&mut self, core: &Core, hello: &Hello) -> bool {
+        let removed = &self.settings.product_servers.removed_sentinels;
+        self.removed_ids.retain(|addr, _| removed.contains(addr));
+        let found = removed.iter().find(|it| core.hosts.same(it, &hello.from));
+        self.removed_ids
+            .extend(found.map(|addr| (addr.clone(), hello.id.clone())));
+        found.is_some()
+    }
+
+    /// Returns true if a removed sentinel has announced this id. It gets no vote.
+    pub(crate) fn is_removed(&self, id: &SentinelId) -> bool {
         let mut removed = self.settings.product_servers.removed_sentinels.iter();
-        removed.any(|it| core.hosts.same(it, addr))
+        removed.any(|addr| self.removed_ids.get(addr) == Some(id))
     }
 
     /// Forgets sentinels that are down until no more are left than a dashboard has just counted.

@@ -38,6 +38,14 @@ impl Master {
         self.site(core, &replica.server.node.addr) != self.site(core, self.addr())
     }
 
+    /// Returns true if the master has no key, and a distant replica has. An operator must decide.
+    pub(crate) fn would_empty_standby(&self, core: &Core) -> bool {
+        let master = self.server.info.as_ref();
+        let has_keys = |replica: &Replica| replica.info().is_some_and(|it| it.data.keys > Some(0));
+        master.is_some_and(|(_, info)| info.data.keys == Some(0))
+            && (self.replicas.values()).any(|it| self.is_distant(core, it) && has_keys(it))
+    }
+
     /// Adds the master's reply to the command `id` to the timeline.
     pub(crate) fn note_position(&mut self, id: CommandId, info: &Info) {
         if self.settings.sites().is_empty() {
