@@ -114,6 +114,14 @@ pub struct Stats {
     pub retired: u64,
     /// Spares that returned to the pool.
     pub reused: u64,
+    /// Groups whose master a switch moved to the standby zone.
+    pub switches: u64,
+    /// Groups that the standby zone took over.
+    pub takeovers: u64,
+    /// Those that lost writes, and announced since when.
+    pub timed_losses: u64,
+    /// Takeovers that were refused while only the link was cut.
+    pub refused_takeovers: u64,
     /// Sentinels that were added to the records.
     pub added: u64,
     /// Sentinels that were removed from them.
@@ -194,6 +202,10 @@ impl Stats {
         self.replacements += other.replacements;
         self.retired += other.retired;
         self.reused += other.reused;
+        self.switches += other.switches;
+        self.takeovers += other.takeovers;
+        self.timed_losses += other.timed_losses;
+        self.refused_takeovers += other.refused_takeovers;
         self.added += other.added;
         self.removed += other.removed;
         self.jobs += other.jobs;
@@ -256,6 +268,8 @@ impl Stats {
             ("large losses", self.large_losses),
             ("leftovers", self.leftovers),
             ("forced", self.forced),
+            ("switches", self.switches),
+            ("takeovers", self.takeovers),
             ("rollbacks", self.rollbacks),
             ("recoveries", self.recoveries),
             ("added", self.added),

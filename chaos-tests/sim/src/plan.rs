@@ -4,6 +4,7 @@ mod moves;
 mod orders;
 mod product;
 mod spares;
+mod zones;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use crate::rng::Rng;
 
 pub use moves::{SLOTS, Wish};
 pub use product::SITES;
+pub use zones::{Story, Zone, ZoneOrder};
 
 /// The topology, settings and faults of a run.
 #[derive(Clone, Debug)]
@@ -394,7 +396,10 @@ impl Plan {
     pub const fn configures_sentinels(&self) -> bool {
         self.changes_sentinels()
             || self.provokes_orders()
-            || matches!(self.profile, Profile::Rollback | Profile::Spares)
+            || matches!(
+                self.profile,
+                Profile::Rollback | Profile::Spares | Profile::Sites
+            )
     }
 
     /// Whether an operator changes the list of sentinels.

@@ -119,6 +119,9 @@ pub enum Profile {
     Orders,
     /// The same without delayed orders, while some sentinels or servers lack the order fence.
     Unfenced,
+    /// With an in-sync set, a standby zone and a witness: an operator switches zones, or lets the
+    /// standby take over.
+    Sites,
 }
 
 impl Profile {
@@ -214,6 +217,7 @@ impl Profile {
             Self::Power | Self::Outage => weights::POWER,
             Self::Runbook | Self::Repairs => weights::RUNBOOK,
             Self::Spares => weights::SPARES,
+            Self::Sites => weights::SITES,
             Self::Quorum => weights::QUORUM,
             Self::Apps | Self::Confirmed => weights::APPS,
         }
@@ -306,6 +310,7 @@ impl Parts {
                 Profile::Spares,
                 Profile::Orders,
                 Profile::Unfenced,
+                Profile::Sites,
             ],
         }
     }

@@ -161,11 +161,15 @@ pub enum Sabotage {
     UnfencedOrders,
     /// A server keeps the marked connections that a leader closes.
     NoKills,
+    /// A dashboard does not tell the sentinels which servers are in a standby zone.
+    NoSites,
+    /// The ages of replicas are computed as if each had the offset of its master.
+    LevelStandby,
 }
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 38] = [
+    pub const FIXES: [(&str, Self); 40] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("sweep-proof", Self::UnprovenSweep),
@@ -204,6 +208,8 @@ impl Sabotage {
         ("loss-agreement", Self::OwnEyes),
         ("order-fence", Self::UnfencedOrders),
         ("order-kills", Self::NoKills),
+        ("site-list", Self::NoSites),
+        ("replica-ages", Self::LevelStandby),
     ];
 
     /// The name of the safeguard that it switches off, if the command line has one.

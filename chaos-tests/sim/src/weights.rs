@@ -417,6 +417,20 @@ pub const SPARES: Weights = &[
     (Kind::ForceFailover, 1),
 ];
 
+pub const SITES: Weights = &[
+    (Kind::KillServer, 5),
+    (Kind::FreezeMaster, 2),
+    (Kind::FreezeNode, 1),
+    (Kind::CutReplication, 2),
+    (Kind::CrashSentinel, 2),
+    (Kind::StallSentinel, 1),
+    (Kind::CutSentinels, 2),
+    (Kind::CrashBoard, 2),
+    (Kind::CrashProxy, 1),
+    (Kind::Flap, 1),
+    (Kind::ForceFailover, 2),
+];
+
 pub const APPS: Weights = &[
     (Kind::Island, 5),
     (Kind::CutLink, 4),

@@ -114,6 +114,11 @@ pub enum Rule {
     WrongServer,
     /// A server is in one group or in the pool, and is replaced only if most sentinels miss it.
     Replacement,
+    /// A server of a standby zone is no member, and only an operator promotes it.
+    Standby,
+    /// A takeover loses no write from before the time that it announces, and is refused while the
+    /// masters may serve.
+    Takeover,
 }
 
 /// A broken rule.

@@ -8,7 +8,7 @@ mod answers;
 mod fence;
 mod lock;
 mod orders;
-mod polls;
+pub mod polls;
 mod routes;
 mod sentinels;
 mod store;

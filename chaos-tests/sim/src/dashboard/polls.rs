@@ -23,7 +23,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 const FRESH_MAX: Duration = Duration::from_secs(3);
 
 /// By address, the last result of a poll, and the time of the last answer or the first failure.
-pub(super) type Cache = BTreeMap<String, (Answer, Time)>;
+pub type Cache = BTreeMap<String, (Answer, Time)>;
 
 impl Process {
     /// Stores the result of a poll.
@@ -61,7 +61,8 @@ impl Process {
     }
 }
 
-fn polls(cache: &Cache, now: Time) -> Polls {
+/// Returns the answers that are not outdated.
+pub fn polls(cache: &Cache, now: Time) -> Polls {
     let mut polls = Polls {
         // The clocks of two dashboards differ by minutes.
         now: now.since_origin().as_secs() as i64,

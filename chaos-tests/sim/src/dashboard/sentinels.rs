@@ -11,8 +11,10 @@ use codis_core::paths::monitor_name;
 use codis_core::records::GroupIdentity;
 use codis_core::stamp::Stamp;
 use codis_core::time::Time;
+use codis_topom::aliases::Aliases;
 use codis_topom::dashboard::{self, GroupReport, Input, Reading, SentinelCall, SyncStatus, View};
 use codis_topom::watchlist::{Fields, Options, Order, Wanted, Watchlist, stamps};
+use codis_topom::{Cluster, sites};
 
 use super::Process;
 use super::routes::{Kind, Route};
@@ -149,6 +151,9 @@ impl Process {
             }
             let stamp = stamps::to_store(stamp, self.machine.is_witnessed());
             round.orders.extend(stamps::orders(stamp, &seen));
+            if self.sabotage != Sabotage::NoSites {
+                round.orders.extend(site_orders(cluster, &seen));
+            }
             round.passes += 1;
         }
         known.polled = Some(monitors);
@@ -198,6 +203,17 @@ impl Process {
         let reports: BTreeMap<_, _> = asked.map(report).collect();
         Some(read(id, Reading::Groups(reports)))
     }
+}
+
+/// Only a product with a standby zone gets these orders. The known seeds of the runbook profiles
+/// depend on a run without `removed-sentinels`.
+fn site_orders(cluster: &Cluster, seen: &BTreeMap<String, Fields>) -> Vec<Order> {
+    let placement = cluster.placement();
+    if placement.standby_zones().next().is_none() {
+        return Vec::new();
+    }
+    let removed = Vec::from_iter(placement.removed_sentinels()).join(",");
+    sites::orders((PRODUCT, cluster), &Aliases::default(), &removed, seen)
 }
 
 fn is_monitored(order: &Order, seen: &BTreeMap<String, Fields>) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use codis_core::paths::monitor_name;
 use codis_topom::mover::Limits;
 
-use super::{Group, PRODUCT, Plan};
+use super::{Group, PRODUCT, Plan, ZoneOrder};
 use crate::fault::{self, Fault};
 use crate::moment::Moment;
 use crate::profile::Profile;
@@ -41,6 +41,8 @@ pub enum Wish {
     Interval { micros: i64 },
     /// Pause or resume all migrations.
     Disable(bool),
+    /// A command for the zones.
+    Zone(ZoneOrder),
 }
 
 impl Plan {

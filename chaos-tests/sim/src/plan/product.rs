@@ -42,6 +42,9 @@ impl Plan {
         if self.profile == Profile::Spares {
             self.spares = 1 + rng.index(3);
         }
+        if let Some(story) = self.story() {
+            return self.draw_zones(rng, story);
+        }
         self.draw_sites(rng);
         // The first replicas join their sets in that time.
         let joined = Duration::from_secs(if self.has_sets() { 2 } else { 0 });
@@ -140,7 +143,7 @@ impl Plan {
     }
 
     /// Starts migrations just before and after faults, so that they overlap.
-    fn move_around_faults(&mut self, rng: &mut Rng) {
+    pub(super) fn move_around_faults(&mut self, rng: &mut Rng) {
         for (at, _) in &self.faults {
             let at = Moment(at.0.max(FIRST_FAULT.0) - 200_000) + rng.millis(0..2_000);
             let first = rng.index(6) as u16;

@@ -89,6 +89,7 @@ pub(super) fn store<'a>(
         }));
     }
     records.extend(super::spares::records(plan));
+    records.extend(super::zones::record(plan));
     let rate = 1_000_000 - plan.drift_ppm + plan.seed % 3 * plan.drift_ppm;
     let clock = Clock::new(Moment(0), Duration::ZERO, rate);
     Store::new(clock, records, sabotage == Sabotage::NoGuard)
@@ -361,6 +362,7 @@ impl World {
             if answer == StoreAnswer::Done {
                 self.stats.commits += 1;
                 self.follow_placement();
+                self.follow_zones();
             }
         }
         if !self.reaches(from, self.plan.store_host()) {

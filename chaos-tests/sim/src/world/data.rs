@@ -274,6 +274,7 @@ impl World {
                 lost.extend(self.history.roll_back(key, kept));
             }
         }
+        self.check_zone(master, &lost);
         self.stats.small_losses += u64::from(!lost.is_empty());
         let servers = Vec::from_iter(self.nodes.iter().filter(|it| it.node.group == group));
         let is_erased = servers.iter().any(|it| it.boot.was_erased);

@@ -90,6 +90,8 @@ pub(super) enum Happening {
     Wish(Wish),
     /// An operator continues to change the list of sentinels.
     ChangeList,
+    /// An operator and the leading dashboard act on the zones.
+    Zones,
     /// A loss of data of this group must have been reported by now.
     Report(usize),
     /// A planned fault is injected.
@@ -196,6 +198,7 @@ impl World {
             Happening::Apps => self.tick_apps(),
             Happening::Wish(wish) => self.wish(wish),
             Happening::ChangeList => self.change_list(),
+            Happening::Zones => self.tend_zones(),
             Happening::Report(group) => self.check_report(group),
             Happening::Strike(index) => {
                 let fault = self.plan.faults[index].1.clone();

@@ -62,6 +62,12 @@ impl Sets {
         naming.last().map(|(epoch, _)| epoch)
     }
 
+    /// The members of the binding sets.
+    pub(super) fn members(&self, group: usize) -> impl Iterator<Item = &Addr> {
+        let members = self.binding(group).flat_map(|(_, set)| &set.members);
+        members.map(|it| &it.addr)
+    }
+
     fn is_in_a_set(&self, group: usize, run_id: &str) -> bool {
         self.last_naming(group, run_id).is_some()
     }
@@ -96,6 +102,7 @@ impl World {
                 Some(_) => {}
                 None => {
                     self.check_kept(group, set);
+                    self.check_standby(group, set);
                     // A leader that has paused may store its result after a later one.
                     let is_outdated = self.sets.stored.get(&group) > Some(&epoch);
                     if !is_outdated && !self.sets.is_in_a_set(group, &set.master) {
@@ -297,6 +304,7 @@ impl World {
                 info.data.history.clone_from(&master.data.history);
             }
             Sabotage::EarlyJoin => info.offset = info.offset.max(master.offset),
+            Sabotage::LevelStandby => info.data.offset = info.data.offset.max(master.offset),
             Sabotage::BlindKeep if master.life == Life::Dead => {
                 let followed = info.master.as_ref().and_then(|it| self.node_at(it));
                 if let Some(followed) = followed.map(|it| &self.nodes[it].node) {

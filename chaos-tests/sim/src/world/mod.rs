@@ -5,7 +5,7 @@
 //! | Part | Modules |
 //! |---|---|
 //! | sentinels | `shell`, `storage`, `clockwork`, `operator`; their connections: `transport` |
-//! | dashboards and their store | `dashboards`, `wishes`, `runbook` |
+//! | dashboards and their store | `dashboards`, `wishes`, `runbook`, `zones` |
 //! | proxies and clients | `proxies`, `links`, `clients`, `apps` |
 //! | requests to sentinels | `letters`, `monitors` |
 //! | servers | `boot`, `server`, `jobs`, `commands`, `copy`, `replication`, `spares` |
@@ -49,6 +49,7 @@ mod storage;
 mod strike;
 mod transport;
 mod wishes;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -120,6 +121,7 @@ pub struct World {
     /// For each group, the replication offset that was acknowledged to clients.
     confirmed: BTreeMap<usize, u64>,
     sets: in_sync::Sets,
+    zones: zones::Zones,
     hosts: BTreeMap<Addr, Host>,
     phase: phase::Phase,
     safety: Safety,

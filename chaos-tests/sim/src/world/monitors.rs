@@ -3,12 +3,13 @@
 use codis_core::addr::Addr;
 use codis_core::api::SentinelMonitored;
 use codis_core::epoch::Epoch;
+use codis_core::sites::{AGES_FIELD, REMOVED_OPTION, SITES_OPTION, format_ages};
 use codis_core::stamp::ProductId;
 use codis_core::table::Floor;
 use codis_core::time::Time;
 use codis_sentinel_proto::Machine;
 use codis_sentinel_proto::settings::MasterSettings;
-use codis_sentinel_proto::view::{InstanceView, WitnessView};
+use codis_sentinel_proto::view::{InstanceView, ReplicaView, WitnessView};
 use codis_topom::watchlist::{Fields, Order};
 
 use super::letters::Letter;
@@ -136,7 +137,9 @@ fn set(settings: &mut MasterSettings, planned: &MasterSettings, option: &str, va
             settings.lease_floor.raise(floor.unwrap_or_default());
         }
         "product-sentinels" => settings.product_sentinels = value.parse().expect("a number"),
-        "product-servers" => settings.product_servers = value.parse().expect("addresses"),
+        "product-servers" => settings.set_servers(value.parse().expect("addresses")),
+        SITES_OPTION => settings.set_sites(value.parse().expect("sites")),
+        REMOVED_OPTION => settings.set_removed_sentinels(value.parse().expect("addresses")),
         "product-ids" => settings.product_ids = value.parse().expect("a roster"),
         "product-id" => settings.product_id = value.parse().ok(),
         "product-version" => {
@@ -159,6 +162,8 @@ fn show(machine: &Machine, now: Time, name: &str) -> Option<SentinelMonitored> {
         ("product-sentinels", view.product_sentinels.to_string()),
         ("product-servers", view.product_servers),
         ("product-ids", view.product_ids),
+        (SITES_OPTION, settings.sites().to_string()),
+        (REMOVED_OPTION, settings.removed_sentinels().to_string()),
     ];
     let spans = [
         ("down-after-milliseconds", settings.down_after),
@@ -170,11 +175,12 @@ fn show(machine: &Machine, now: Time, name: &str) -> Option<SentinelMonitored> {
     let options = options.chain(show_witness(&view.witness));
     let set = machine.in_sync_set(name);
     let options = options.chain(set.map(|it| ("in-sync-set", it.to_string())));
+    let ages = machine.replica_ages(now, name);
+    let options = options.chain(ages.map(|it| (AGES_FIELD, format_ages(&it))));
     let mut master = show_instance(&view.instance);
     master.extend(options.map(|(option, value)| (option.to_owned(), value)));
     let replicas = machine.replicas(now, name)?;
-    let slaves = replicas.iter().map(|it| show_instance(&it.instance));
-    let slaves = slaves.collect();
+    let slaves = replicas.iter().map(show_replica).collect();
     Some(SentinelMonitored { master, slaves })
 }
 
@@ -185,6 +191,12 @@ pub(super) fn show_witness(view: &WitnessView) -> [(&'static str, String); 3] {
         ("product-version", view.stamp.version.to_string()),
         ("leased-version", view.leased_version.to_string()),
     ]
+}
+
+fn show_replica(view: &ReplicaView) -> Fields {
+    let mut fields = show_instance(&view.instance);
+    fields.insert("slave-repl-offset".to_owned(), view.offset.to_string());
+    fields
 }
 
 fn show_instance(view: &InstanceView) -> Fields {

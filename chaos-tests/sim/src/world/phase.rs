@@ -216,6 +216,7 @@ impl World {
             }
             self.judge_writes()?;
         }
+        self.judge_zones()?;
         self.judge_dashboards()
     }
 

@@ -12,7 +12,7 @@ use codis_sentinel_proto::settings::{MasterSettings, Settings};
 
 use super::{
     Happening, Member, Process, Sabotage, World, apps, boot, clients, copy, dashboards, data,
-    in_sync, links, log, phase, proxies, spares,
+    in_sync, links, log, phase, proxies, spares, zones,
 };
 use crate::brain::Brain;
 use crate::check::{History, Judgement, Safety};
@@ -22,7 +22,7 @@ use crate::moment::{Clock, Moment};
 use crate::net::Net;
 use crate::node::{Link, Node};
 use crate::outcome::Stats;
-use crate::plan::{Plan, SITES};
+use crate::plan::{Plan, SITES, Story};
 use crate::queue::Queue;
 use crate::rng::Rng;
 use crate::stock::Stock;
@@ -70,6 +70,7 @@ impl World {
             stats: Stats::default(),
             confirmed: BTreeMap::new(),
             sets: in_sync::Sets::default(),
+            zones: zones::Zones::default(),
             peer_rng: rng.fork("peers"),
             proxies: (0..plan.proxies)
                 .map(|_| proxies::Stand::default())
@@ -274,7 +275,7 @@ pub(super) fn settings(plan: &Plan, sabotage: Sabotage) -> MasterSettings {
         write_ack_sync: plan.has_sets(),
         // It stands in for the operator after a second fault.
         unclean_after: match sabotage {
-            _ if !plan.has_sets() => Duration::ZERO,
+            _ if !plan.has_sets() || plan.story() == Some(Story::Switch) => Duration::ZERO,
             Sabotage::AnyMember => Duration::from_millis(1),
             _ => Duration::from_secs(6 + plan.seed % 15),
         },

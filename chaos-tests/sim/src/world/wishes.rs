@@ -33,6 +33,7 @@ impl World {
             Wish::Promote { server } => {
                 return self.call_leader(Input::Promote(server));
             }
+            Wish::Zone(order) => return self.order_zone(order),
             Wish::Interval { micros } => Box::new(move |it| edit::set_interval(it, micros)),
             Wish::Disable(disabled) => Box::new(move |it| edit::set_disabled(it, disabled)),
         };

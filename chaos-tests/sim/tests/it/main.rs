@@ -9,5 +9,6 @@ mod product;
 mod runbook;
 mod runs;
 mod seeds;
+mod sites;
 mod spares;
 mod topom;
