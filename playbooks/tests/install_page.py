@@ -238,6 +238,11 @@ def replace(host: str, lost_address: str) -> None:
         restart_as_told(other, join_by_page(other, join_new, f"{NEW_ADDRESS}.tar"))
         await_values(other, f"without the disk of {host}")
     run(FIRST, apply, seconds=LONG_SECONDS)
+    # Until the new sentinel votes, the cluster would not survive the loss of another host.
+    login = "REDISCLI_AUTH=$(cat shop/secrets/sentinel-password)"
+    info = run(FIRST, f"{login} redis-cli -h {ADDRESS[host]} -p 26379 info sentinel")
+    expect_in("sentinel_masters:3", info)
+    expect_not_in("sentinel_rejoining", info)
     await_well(host)
     await_values(host, f"without the disk of {host}")
     expect_groups(FIRST, 3)

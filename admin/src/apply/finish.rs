@@ -89,13 +89,23 @@ impl Run<'_> {
         if faults.is_empty() && !status.ok {
             faults.push("the dashboard has not polled all processes yet".to_owned());
         }
+        // If another host failed now, this sentinel could never rejoin.
+        let sentinels = self.dashboard.fresh_stats().await?.sentinels.stats;
+        let rejoining = sentinels
+            .iter()
+            .filter(|(_, poll)| poll.stats.contains_key("sentinel_rejoining"));
+        faults.extend(rejoining.map(|(addr, _)| {
+            format!("the sentinel {addr} is new, and votes only once the others have answered")
+        }));
         let is_up = |addr: &String| {
             let mut proxies = status.proxies.iter();
             proxies.any(|it| it.admin_addr == *addr && it.health.state == "up")
         };
         let proxies = cluster.addrs(Role::Proxy, PROXY_ADMIN_PORT);
         let absent = proxies.iter().filter(|it| !is_up(it));
-        faults.extend(absent.map(|it| format!("the proxy {it} is not online: run `join` there")));
+        faults.extend(absent.map(|it| {
+            format!("the proxy {it} is not online: run `join` there, or see `codis-admin status`")
+        }));
         for (port, what) in [(DASHBOARD_PORT, "dashboard"), (PAGE_PORT, "web page")] {
             for addr in cluster.addrs(Role::Dashboard, port) {
                 if !accepts_connections(&addr).await {
