@@ -18,7 +18,7 @@ use crate::command::{Command, CommandLine, LaterFlags, Line, Request};
 /// The environment variable that names the dashboard if no option does.
 pub const DASHBOARD_VARIABLE: &str = "CODIS_DASHBOARD";
 pub(crate) const NO_DASHBOARD: &str = "no dashboard given: add --dashboard=ADDR, or set \
-    CODIS_DASHBOARD. On a host that has joined a cluster, use sudo";
+    CODIS_DASHBOARD. On a joined host with a proxy or a dashboard, use sudo";
 
 /// A command line with the flags of Codis 3.2 that passed its checks.
 #[derive(Debug)]

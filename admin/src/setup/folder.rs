@@ -40,6 +40,10 @@ pub(super) struct State {
     pub data: Option<ByteSize>,
     /// The CAs are those of `--recover`, and the hosts may not trust them yet.
     pub has_new_authorities: bool,
+    /// The name in the last bundles.
+    pub name: Option<String>,
+    /// The groups in the last bundles.
+    pub groups: Vec<u32>,
 }
 
 /// Returns the CAs that a cluster has.

@@ -20,9 +20,9 @@ use super::layout::Layout;
 use super::secrets::{Secret, Secrets};
 use super::{Access, UNCHANGED, write_file};
 use crate::apply::cluster::Host;
-use crate::apply::file;
+use crate::apply::{file, note_line};
 use crate::command::{Common, Init};
-use crate::output::Answer;
+use crate::output::{Answer, note};
 
 /// What one run stores.
 struct Content {
@@ -52,6 +52,7 @@ pub async fn run(command: &Init, common: &Common) -> anyhow::Result<Answer> {
         "{UNCHANGED}: {} exists, so it needs no --recover",
         folder.path.display()
     );
+    check_edits(&folder, &before).context(UNCHANGED)?;
     let mut lost = None;
     if exists && !command.recover {
         lost = options::change(command, &mut layout, &mut state).context(UNCHANGED)?;
@@ -68,6 +69,8 @@ pub async fn run(command: &Init, common: &Common) -> anyhow::Result<Answer> {
         checked.await.context(UNCHANGED)?;
         state.has_new_authorities = false;
     }
+    state.name = Some(layout.cluster.name.clone());
+    state.groups = layout.wanted.groups.keys().copied().collect();
     state.serial = now.as_second().max(state.serial + 1);
     let after = Content {
         layout,
@@ -77,6 +80,27 @@ pub async fn run(command: &Init, common: &Common) -> anyhow::Result<Answer> {
     store(&folder, &before, &after, command.accept_loss, today)?;
     let next = next(command, &before, &after, lost.as_ref());
     Report::new(&folder, &after.layout, next, today).answer()
+}
+
+/// Refuses another name for a cluster that exists, and warns of groups that the file has lost.
+fn check_edits(folder: &Folder, stored: &Content) -> anyhow::Result<()> {
+    let Content { layout, state, .. } = stored;
+    let (file, name) = (folder.description(), &layout.cluster.name);
+    let file = file.display();
+    if let Some(former) = state.name.as_ref().filter(|_| state.is_created) {
+        ensure!(
+            former == name,
+            "{file} names the cluster {name}, but it was created as {former}: restore that name"
+        );
+    }
+    let groups = state.groups.iter();
+    for group in groups.filter(|id| !layout.wanted.groups.contains_key(id)) {
+        note(&note_line(&format!(
+            "warning: group {group} is no longer in {file}; if that is a mistake, restore it, and \
+             repeat this command"
+        )));
+    }
+    Ok(())
 }
 
 fn created(command: &Init, folder: &Folder, today: Date) -> anyhow::Result<Content> {

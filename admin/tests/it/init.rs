@@ -188,3 +188,26 @@ fn a_description_works_as_editors_save_it_and_a_misspelt_one_is_refused() {
         refused(folder, "init shop", cause);
     }
 }
+
+#[codis_bed::test]
+fn a_cluster_that_exists_keeps_its_name_and_a_missing_group_is_reported() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    done(folder, NEW);
+    let edit = |file: &str, old: &str, new: &str| {
+        let before = text(folder, file);
+        assert!(before.contains(old), "{before}");
+        fs::write(folder.join("shop").join(file), before.replacen(old, new, 1)).unwrap();
+    };
+    edit(
+        "state.json",
+        "\"is_created\": false",
+        "\"is_created\": true",
+    );
+    edit("cluster.toml", "name = \"shop\"", "name = \"shpo\"");
+    refused(folder, "init shop", "was created as shop");
+    edit("cluster.toml", "name = \"shpo\"", "name = \"shop\"");
+    edit("cluster.toml", "id = 3\n", "id = 4\n");
+    let notes = stderr(&run(folder, "init shop"));
+    assert!(notes.contains("group 3 is no longer in"), "{notes}");
+}

@@ -21,19 +21,26 @@ impl State {
         let proxies = self.proxies.iter().filter(|it| *it.1).map(|it| it.0);
         let addr = answering.chain(proxies).find(|it| host_of(it) == host)?;
         Some(format!(
-            "{addr} answers, so {host} is not lost: check the address, or turn that host off"
+            "{addr} answers, so {host} is not lost: check the address, or turn that host off. If \
+             it has just stopped, repeat this in a few seconds"
         ))
     }
 
     /// Describes each group whose last copy `host` may have.
     pub fn last_copies_at(&self, host: &str) -> Vec<String> {
+        let groups = self.groups_without_master_at(host).into_iter();
+        groups.map(|id| last_copy(host, id)).collect()
+    }
+
+    /// Returns the groups that have a server on `host`, and no running master.
+    pub fn groups_without_master_at(&self, host: &str) -> Vec<u32> {
         let serves = |master: &String| self.info(master).is_some_and(|it| it.master.is_none());
         let groups = self.groups.iter();
         let endangered = groups.filter(|(_, group)| {
             let is_served = group.servers.first().is_some_and(serves) && !group.is_changing;
             !is_served && group.servers.iter().any(|it| host_of(it) == host)
         });
-        endangered.map(|(id, _)| last_copy(host, *id)).collect()
+        endangered.map(|(id, _)| *id).collect()
     }
 }
 

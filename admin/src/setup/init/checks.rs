@@ -7,10 +7,11 @@ use futures_util::future::join_all;
 
 use super::Content;
 use crate::apply::cluster::{DASHBOARD_PORT, ETCD_PORT, Host, Role};
-use crate::apply::observe;
+use crate::apply::{note_line, observe};
 use crate::changes::Changes;
 use crate::command::{Common, Init};
 use crate::dashboard::Dashboard;
+use crate::output::note;
 use crate::setup::folder::Folder;
 use crate::setup::running::{self, ANSWER_MAX, accepts_connections};
 use crate::setup::secrets::Secret;
@@ -69,10 +70,22 @@ pub async fn run(
     )?;
     let (state, host) = (observe::state(&stats), lost.address.to_string());
     refuse(state.answer_of(&host).as_slice())?;
-    match command.accept_loss {
-        true => Ok(()),
-        false => refuse(&state.last_copies_at(&host)),
+    let mut last_copies = state.last_copies_at(&host);
+    if command.accept_loss {
+        for group in state.groups_without_master_at(&host) {
+            note(&note_line(&format!(
+                "warning: group {group} gives up its copy on {host}; it keeps what its other \
+                 servers have"
+            )));
+        }
+    } else if !last_copies.is_empty() {
+        last_copies.push(format!(
+            "if {host} will never return, --accept-loss gives up its copies. With a second lost \
+             host, follow \"Two lost hosts\" in docs/reference/hosts.md"
+        ));
+        refuse(&last_copies)?;
     }
+    Ok(())
 }
 
 fn etcd(folder: &Folder, servers: &[String]) -> anyhow::Result<codis_coordinator::Etcd> {

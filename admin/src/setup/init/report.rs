@@ -147,9 +147,9 @@ fn steps(folder: &Folder, layout: &Layout, next: Next) -> Vec<Step> {
             word(&folder.description())
         )]
     };
-    let (all, copy) = (
-        &layout.cluster.hosts,
-        "Copy each of these bundles to its host, and run there:",
+    let (all, path) = (&layout.cluster.hosts, folder.path.display());
+    let copy = &format!(
+        "Copy each of these bundles to its host, and run there (on this one, after `cd {path}`):"
     );
     let others = "On each other host, one at a time, do the same, and restart what it names:";
     match next {
