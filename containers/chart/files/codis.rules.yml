@@ -385,6 +385,20 @@ groups:
             These writes are lost if the master dies now. Check network and load of its host, and
             `redis-cli -u redis://{{ $labels.server }} SLOWLOG GET`.
 
+      - alert: CodisStandbyBehind
+        # Only with a standby zone. The time is unknown during the first sync of a replica there.
+        expr: |
+          max by (product) (codis_dashboard_standby_behind_seconds_max) > 30
+          or min by (product) (min_over_time(codis_dashboard_standby_groups_unknown[5m])) > 0
+        for: 1m
+        keep_firing_for: 2m
+        labels: {severity: warn}
+        annotations:
+          summary: 'A standby zone of {{ $labels.product }} is more than 30 s behind, or it is unknown how far.'
+          description: >-
+            A takeover would lose the writes of that time, and migrations wait. Check the link to that zone
+            and its replicas, as "Watch the standby" in docs/sites.md describes.
+
       - alert: CodisMemoryNearFull
         expr: |
           max by (product, group, server) (codis_dashboard_server_memory_bytes)

@@ -3,11 +3,12 @@
 
 mod members;
 mod syncs;
+mod zones;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use codis_core::api::{MissingProtection, Overview, Stats, Status};
+use codis_core::api::{MissingProtection, Overview, Stats, Status, ZoneRole};
 use codis_core::model::ActionState;
 use codis_runtime::metrics::{Metrics, put};
 use codis_topom::Cluster;
@@ -78,6 +79,8 @@ impl Collector for ClusterMetrics {
         let cluster = context.state.cluster();
         let stats = stats::with_servers(&context, context.polls.figures());
         protections(out, &context, stats.clone())?;
+        let roles = ZoneRole::all_of(&stats, &context.settings.product_name);
+        zones::encode(out, &roles)?;
         let (servers, blocked) = (stats.group.stats, stats.group.blocked);
         members::findings(out, &stats.findings.unwrap_or_default())?;
         syncs::encode(out, &cluster, &stats.group.syncs)?;

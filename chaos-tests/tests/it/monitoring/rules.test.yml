@@ -344,6 +344,20 @@ tests:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m, exp_samples: [{labels: 'ALERTS{alertname="CodisGroupOverloaded", alertstate="firing", severity="warn", product="p", object="group-1"}', value: 1}]}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
 
+  - name: a standby warns if it is over 30 s behind, or if that is unknown for minutes
+    interval: 15s
+    input_series:
+      - {series: 'codis_dashboard_standby_behind_seconds_max{product="p", node="n5"}', values: '2 30 45+15x6 2x60'}
+      - {series: 'codis_dashboard_standby_groups_unknown{product="p", node="n5"}', values: '0x39 1x40'}
+      - {series: 'codis_dashboard_standby_behind_seconds_max{product="q", node="n5"}', values: '30x3 45 60 2x74'}
+      - {series: 'codis_dashboard_standby_groups_unknown{product="q", node="n5"}', values: '0x39 1x15 0x24'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m15s, exp_samples: []}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 2m, exp_samples: &standby [{labels: 'ALERTS{alertname="CodisStandbyBehind", alertstate="firing", severity="warn", product="p"}', value: 1}]}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 15m, exp_samples: []}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 16m30s, exp_samples: *standby}
+
   - name: a sick process warns at once
     interval: 15s
     input_series:
