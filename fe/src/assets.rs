@@ -52,6 +52,7 @@ const EMBEDDED: &[(&str, &[u8])] = embedded![
     "views/traffic.js",
     "zh-findings.js",
     "zh.js",
+    "zones.js",
 ];
 
 /// The page loads nothing from other origins, and no other site may frame it.

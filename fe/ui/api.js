@@ -140,3 +140,5 @@ export const query = async (product, route, body) => (await call("POST", url(pro
 export const allowed = (product) => get(url(product, { route: "server/allowed" }));
 /** @param {string} product @returns {Promise<{group: number, from: string, to: string}[]>} */
 export const balancePlan = (product) => get(url(product, { route: "group/balance" }));
+/** @param {string} product @param {string} zone @returns {Promise<Takeover>} */
+export const takeoverPlan = (product, zone) => get(url(product, { route: "zone/takeover", parameters: [zone] }));

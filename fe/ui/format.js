@@ -22,11 +22,11 @@ export function latency(micros) {
   return `${value.toLocaleString("en", { maximumSignificantDigits: value < 100 ? 2 : 3 })} ${unit}`;
 }
 
-/** @param {number} seconds */
-export function duration(seconds) {
+/** @param {number} seconds @param {(value: number) => number} [round] for minutes and hours */
+export function duration(seconds, round = Math.floor) {
   const n = Math.max(0, Math.round(seconds));
   if (n < 120) return t("{n} s", { n });
-  return n < 7200 ? t("{n} min", { n: Math.floor(n / 60) }) : t("{n} h", { n: Math.floor(n / 3600) });
+  return n < 7200 ? t("{n} min", { n: round(n / 60) }) : t("{n} h", { n: round(n / 3600) });
 }
 
 /** @param {number} seconds since 1970 */

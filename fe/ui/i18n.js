@@ -25,7 +25,9 @@ const fixed = (/** @type {string} */ key) => key.replace(/\{\w+\}/g, "").length;
 /** The sentences of findings, those with the most fixed text first. */
 const PATTERNS = Object.keys(ZH).filter((key) => key.endsWith(".")).sort((a, b) => fixed(b) - fixed(a)).map((key) => {
   const escaped = key.replace(/[.*+?^$()|[\]\\]/g, "\\$&");
-  return { key, pattern: new RegExp(`^${escaped.replace(/\{(\w+)\}/g, "(?<$1>.+?)")}$`) };
+  // A name that occurs again stands for the same value.
+  const source = escaped.replace(/\{(\w+)\}/g, (whole, name, at) => (escaped.indexOf(whole) < at ? `\\k<${name}>` : `(?<${name}>.+?)`));
+  return { key, pattern: new RegExp(`^${source}$`) };
 });
 
 /**

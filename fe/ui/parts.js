@@ -1,7 +1,7 @@
 // Small elements that several views use.
 
 import { h, svg } from "./dom.js";
-import { bytes, count, duration } from "./format.js";
+import { bytes, count, duration, hostOf } from "./format.js";
 import { t } from "./i18n.js";
 import { href } from "./route.js";
 
@@ -120,6 +120,16 @@ export function health({ state, down_since: since = 0, replication, sync }, now)
 
 /** @param {Health & {replication?: string, sync?: Sync}} process @param {number} now */
 export const healthBadge = (process, now) => badge(...health(process, now), process.error);
+
+/** @param {Status} status */
+export const standbyZones = ({ zone_roles: roles = [] }) => roles.filter(({ role }) => role === "standby").map(({ zone }) => zone);
+
+/** Returns true if the process at `addr` is in a standby zone. @param {Status} status @param {string} addr */
+export const isStandby = (status, addr) =>
+  standbyZones(status).some((zone) => status.hosts?.some((it) => it.zone === zone && it.host === hostOf(addr)));
+
+/** Marks a process in a standby zone. @param {Status} status @param {string} addr */
+export const standbyMark = (status, addr) => isStandby(status, addr) && [" ", badge("info", t("Standby"), t("It is in a standby zone"))];
 
 /** @param {Server} server */
 export const memory = ({ memory: used, memory_max: max }) => (max ? `${bytes(used)} / ${bytes(max)}` : bytes(used));

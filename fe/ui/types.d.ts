@@ -45,7 +45,7 @@ interface Status {
   quorum: number; slots: SlotRange[]; databases?: Database[];
   drained?: Record<string, { by: string; at: number; note: string }>;
   hosts?: { host: string; zone: string; if_lost: string[] }[]; zones?: { zone: string; if_lost: string[] }[]; spares?: Spare[];
-  backups?: Backup[]; missing_protections?: MissingProtection[];
+  backups?: Backup[]; missing_protections?: MissingProtection[]; zone_roles?: ZoneRole[];
   server_settings?: { all: Record<string, string>; groups: Record<number, Record<string, string>> };
   migration: {
     interval: number; disabled: boolean; progress: { status: string };
@@ -56,6 +56,15 @@ interface Status {
 
 interface Backup { target: string; oldest_ms: number; newest_ms: number; followed: boolean }
 interface Spare { addr: string; zone: string; state: string; group: number; detail: string }
+
+interface ZoneRole {
+  zone: string; role: string; masters: number; replicas: number; behind_seconds: number | null; unknown_groups: number[];
+}
+
+interface Takeover {
+  groups: { group: number; from: string; to: string; missing_since: number | null; may_lack_slots: boolean }[];
+  obstacles: string[];
+}
 
 interface Summary { product: string; findings: Finding[]; groups: number; requests: number; memory: number; missing_protections?: MissingProtection[] }
 

@@ -1,6 +1,7 @@
 //! Every dialog is submitted with its defaults, and has its effect.
 
 mod operations;
+mod zones;
 
 use std::path::Path;
 
@@ -68,8 +69,8 @@ impl Operator<'_> {
     }
 }
 
-/// Returns the titles of all dialogs in the source of the page.
-fn titles() -> Vec<String> {
+/// Returns the titles of all dialogs in the source files of the page whose names pass a test.
+fn titles(is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
     let ui = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui");
     let files = [ui.clone(), ui.join("views")].map(|dir| std::fs::read_dir(dir).unwrap());
     let files = files.into_iter().flatten().map(|it| it.unwrap().path());
@@ -77,7 +78,7 @@ fn titles() -> Vec<String> {
     for file in files.filter(|it| it.extension().is_some_and(|it| it == "js")) {
         let source = std::fs::read_to_string(&file).unwrap();
         let dialogs = source.matches(" effect:").count() + source.matches(" effect(").count();
-        if dialogs == 0 {
+        if dialogs == 0 || !is_wanted(&file.file_name().unwrap().to_string_lossy()) {
             continue;
         }
         let lines = source.lines().filter(|it| it.contains(" title: "));
@@ -134,7 +135,8 @@ async fn every_dialog_works_with_its_defaults() {
 
     operator.page.check();
     operator.submitted.sort();
-    assert_eq!(operator.submitted, titles(), "submit each dialog once");
+    let titles = titles(|file| file != zones::FILE);
+    assert_eq!(operator.submitted, titles, "submit each dialog once");
 }
 
 /// Leaves group 2 with `server` as its master.

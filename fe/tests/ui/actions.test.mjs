@@ -5,6 +5,7 @@ import test from "node:test";
 
 import * as actions from "../../ui/actions.js";
 import { reason, url } from "../../ui/api.js";
+import * as zones from "../../ui/zones.js";
 
 const [master, replica] = ["m:1", "r:1"].map((addr) => ({ addr, state: "up", replication: "in-sync", reads: false }));
 const group = { id: 1, slots: 1024, servers: [master, replica] };
@@ -43,6 +44,15 @@ const TABLE = [
   [actions.addSentinel(), { addr: "s:1" }, "sentinels/add s:1", "sentinel add s:1"],
   [actions.removeSentinel({ addr: "s:1" }), { force: false }, "sentinels/del s:1 0 ?check=1", "sentinel remove s:1"],
   [actions.resyncSentinels(), {}, "sentinels/resync-all", "sentinel resync"],
+  [zones.makeStandby("e"), { force: false }, "zone/role e standby", "zone standby e"],
+  [zones.makeStandby("e"), { force: true }, "zone/role e standby ?force=1", "zone standby e --force"],
+  [zones.makeActive("e"), {}, "zone/role e active", "zone standby e --unset"],
+  [zones.prefer("w"), {}, "zone/role w preferred", "zone prefer w"],
+  [zones.unprefer("w"), {}, "zone/role w active", "zone prefer w --unset"],
+  [zones.switchTo("e"), { force: false }, "zone/switch e", "zone switch e"],
+  [zones.takeOver("demo", "e"), { force: false }, "zone/takeover e", "zone takeover e --confirm"],
+  [zones.takeOver("demo", "e"), { force: true }, "zone/takeover e ?force=1", "zone takeover e --confirm --force"],
+  [zones.skipStandby(), {}, "zone/skip ?force=1", "zone skip --force"],
 ];
 
 test("each action has its calls, its commands and an effect", () => {
@@ -87,4 +97,17 @@ test("an error is shown by its cause", () => {
   assert.equal(reason(800, '{"Cause": "group-[1] already exists", "Stack": null}'), "group-[1] already exists");
   assert.equal(reason(502, "dashboard of demo: refused\n"), "dashboard of demo: refused");
   assert.equal(reason(500, ""), "HTTP 500");
+});
+
+test("the plan of a takeover has each group's loss, and the obstacles", () => {
+  const lines = zones.planLines({ obstacles: ["no server answers"], groups: [
+    { group: 1, from: "w:1", to: "e:1", missing_since: 60, may_lack_slots: false },
+    { group: 2, from: "w:2", to: "", missing_since: null, may_lack_slots: true },
+  ] });
+  assert.match(lines[0], /^Group 1: w:1 → e:1\. Writes since .+:00 may be missing\.$/);
+  assert.deepEqual(lines.slice(1), [
+    "Group 2: w:2 → –. Writes since an unknown time may be missing. So may all keys of slots that have migrated without the standby.",
+    "Obstacle: no server answers",
+  ]);
+  assert.deepEqual(zones.planLines({ groups: [], obstacles: [] }), ["No master would move."]);
 });

@@ -4,12 +4,13 @@ import assert from "node:assert/strict";
 import test from "node:test";
 
 import { ceiling, path } from "../../ui/chart.js";
-import { pageOf } from "../../ui/parts.js";
+import { isStandby, pageOf } from "../../ui/parts.js";
 import { href, parse } from "../../ui/route.js";
 import { parseRange, progress } from "../../ui/slots.js";
 import { fromAudit, known } from "../../ui/views/failovers.js";
 import { gauges, rated } from "../../ui/views/groups.js";
 import { describe, folded, who } from "../../ui/views/history.js";
+import { behind, zoneActions } from "../../ui/views/hosts.js";
 
 test("any name survives an address", () => {
   const route = { product: "a/b?c#中 %", section: "history", entity: "steps", query: { q: "x&y=?" } };
@@ -111,4 +112,38 @@ test("a split vote and the election after it are one failover", () => {
   assert.deepEqual(shown(split), [3]);
   assert.deepEqual(shown({ ...won, name: "demo-2" }, split), [4, 3]);
   assert.deepEqual(shown({ ...won, start_unix_ms: 600_000 }, split), [4, 3]);
+});
+
+test("a standby is never shown as less far behind than it may be", () => {
+  const shown = [[1, []], [179, []], [7201, []], [null, [2, 3]], [null, []]].map(([behind_seconds, unknown_groups]) => behind({ behind_seconds, unknown_groups }));
+  assert.deepEqual(shown, ["at most 1 s", "at most 3 min", "at most 3 h", "unknown for group 2, 3", ""]);
+});
+
+test("only the processes of a standby zone are marked", () => {
+  const hosts = [{ host: "w", zone: "west" }, { host: "[::1]", zone: "east" }, { host: "n", zone: "" }];
+  const zone_roles = [{ zone: "west", role: "preferred" }, { zone: "east", role: "standby" }];
+  assert.deepEqual(["w:1", "[::1]:1", "n:1", "x:1"].filter((addr) => isStandby({ hosts, zone_roles }, addr)), ["[::1]:1"]);
+  assert.equal(isStandby({ hosts }, "[::1]:1"), false, "an older dashboard");
+});
+
+test("a zone offers the dialogs of its role, and a takeover while the masters are lost", () => {
+  const offered = (role, replicas, ...findings) =>
+    zoneActions({ product: "demo", status: { findings } }, { zone: "e", role, replicas }).map(({ title }) => title);
+  assert.deepEqual(offered("standby", 1), ["Switch to it", "Take over", "Make it active"]);
+  assert.deepEqual(offered("preferred", 1), ["End preference", "Make it a standby"]);
+  assert.deepEqual(offered("active", 1, { code: "zone-lost" }), ["Prefer", "Make it a standby", "Take over"]);
+  assert.deepEqual(offered("active", 0, { code: "zone-lost" }), ["Prefer", "Make it a standby"]);
+});
+
+test("the history names the changes of zones", () => {
+  for (const [what, text, from] of [
+    ["zone/role/e/standby forced", "Made zone e a standby (forced)"],
+    ["zone/role/w/preferred", "Preferred zone w"],
+    ["zone/role/w/active", "Made zone w active"],
+    ["zone/switch/e", "Switched to zone e"],
+    ["zone/switch", "Moved a master to a zone with a better role", "dashboard"],
+    ["zone/takeover/e", "Took over with zone e"],
+    ["zone/skip forced", "Let migrations skip the standby (forced)"],
+    ["zone/skip", "Made migrations wait for the standby again", "dashboard"],
+  ]) assert.equal(describe({ what, from }), text);
 });

@@ -17,7 +17,7 @@ export function sectionOf({ code, groups }) {
   if (/proxy/.test(code)) return "proxies";
   if (/sentinel|quorum|-there/.test(code)) return "sentinels";
   if (/^slots|migration|^copy/.test(code)) return "slots";
-  if (code === "host-drained") return "hosts";
+  if (/^(host-drained|link-down|standby-behind|zone-.+)$/.test(code)) return "hosts";
   if (code === "requests-fail") return "traffic";
   return code === "no-group" || (groups.length && code !== "settling") ? "groups" : "overview";
 }

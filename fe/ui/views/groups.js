@@ -7,7 +7,7 @@ import { h } from "../dom.js";
 import { bytes, count, groupName, moment, share } from "../format.js";
 import { t } from "../i18n.js";
 import { drainGroup, removeDrained, takers } from "../operations.js";
-import { badge, bar, button, empty, filter, health, healthBadge, levelName, matches, memory, mono, numeric, paged, section, sign, table, worst } from "../parts.js";
+import { badge, bar, button, empty, filter, health, healthBadge, levelName, matches, memory, mono, numeric, paged, section, sign, standbyMark, table, worst } from "../parts.js";
 import { href } from "../route.js";
 import { failoverList, groupOf, known } from "./failovers.js";
 import { findingList, findingsOf, ownFindings, symptomsOf } from "./findings.js";
@@ -51,7 +51,7 @@ function card(status, group) {
   const servers = group.servers.map((server, index) => {
     const [level, text] = health(server, status.time);
     const lag = server.lag_bytes === undefined ? "" : ` · ${t("lag {size}", { size: bytes(server.lag_bytes) })}`;
-    return h("li", { key: server.addr, class: index > 0 && "replica" }, mono(server.addr),
+    return h("li", { key: server.addr, class: index > 0 && "replica" }, mono(server.addr), standbyMark(status, server.addr),
       h("span", { class: `end ${level === "good" ? "dim" : level}` }, index === 0 && level === "good" ? t("Master") : text + lag));
   });
   return h("a", { key: group.id, class: `panel card ${group.level}`, href: href(status.product, "groups", group.id) },
@@ -105,7 +105,7 @@ function allGroups(view) {
   const head = (label, by, isNumber = true) => ({ label, numeric: isNumber,
     content: h("a", { href: href(product, "groups", "", { ...query, page: "", sort: by }), "aria-current": by === sort && "true" }, label) });
   const filled = gauges(all);
-  const server = (/** @type {Server} */ one) => h("div", { class: "server" }, mono(one.addr), healthBadge(one, status.time));
+  const server = (/** @type {Server} */ one) => h("div", { class: "server" }, mono(one.addr), healthBadge(one, status.time), standbyMark(status, one.addr));
   return [ownFindings(view), section("groups", t("Groups"),
     [filter(view, t("Filter by group or address")), action(actions.allReads()), action(actions.createGroup(status))],
     shown.length === 0 ? empty(t("None")) : paged(view, shown, (some) => table(
@@ -126,7 +126,8 @@ function serverRow({ status, product, action }, group, server) {
     : ["detached", "link-down"].includes(server.replication) || server.action === "synced_failed";
   const info = () => showFields(`INFO ${server.addr}`, api.read(product, `group/info/${encodeURIComponent(server.addr)}`));
   return { key: server.addr, cells: [
-    h("div", {}, mono(server.addr), h("div", { class: "dim" }, [isMaster ? t("Master") : t("Replica"), server.datacenter, server.reads && t("serves reads")].filter(Boolean).join(" · "))),
+    h("div", {}, mono(server.addr), standbyMark(status, server.addr),
+      h("div", { class: "dim" }, [isMaster ? t("Master") : t("Replica"), server.datacenter, server.reads && t("serves reads")].filter(Boolean).join(" · "))),
     healthBadge(server, status.time), server.lag_bytes === undefined ? "–" : bytes(server.lag_bytes),
     memory(server), count(server.keys), count(server.requests),
     h("div", { class: "tools" }, button("INFO", info),

@@ -32,7 +32,7 @@ export function who({ user, for: client, from }) {
 }
 
 /** @param {Entry} entry */
-export function describe({ what, order, to }) {
+export function describe({ what, order, to, from }) {
   if (order) return `${order} → ${to}`;
   const [path, isForced] = what.split(/ (forced)$/);
   /** @type {Record<string, (values: Record<string, string>) => string>} */
@@ -70,6 +70,10 @@ export function describe({ what, order, to }) {
     "host/drain": (v) => t("Drained host {a}", v),
     "host/resume": (v) => t("Resumed host {a}", v),
     "host/zone": (v) => t("Set the zone of host {a}", v),
+    "zone/role": (v) => ({ standby: t("Made zone {a} a standby", v), preferred: t("Preferred zone {a}", v) })[v.b] ?? t("Made zone {a} active", v),
+    "zone/switch": (v) => (v.a ? t("Switched to zone {a}", v) : t("Moved a master to a zone with a better role")),
+    "zone/takeover": (v) => t("Took over with zone {a}", v),
+    "zone/skip": () => (from === "dashboard" ? t("Made migrations wait for the standby again") : t("Let migrations skip the standby")),
     "spare/add": (v) => t("Added the spare {a}", v),
     "spare/remove": (v) => t("Removed the spare {a}", v),
     "spare/replace": (v) => t("Began to replace {b} with {c} in group {a}", v),

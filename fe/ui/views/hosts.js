@@ -1,10 +1,11 @@
-// The hosts by zone, the spare servers, and the settings of the servers.
+// The hosts, the zones with their roles, the spare servers, and the settings of the servers.
 
 import { h } from "../dom.js";
-import { bytes, groupName, hostOf } from "../format.js";
+import { bytes, duration, groupName, hostOf } from "../format.js";
 import { t } from "../i18n.js";
 import { addSpare, balanceMasters, drainHost, removeSpare, resumeHost, reuseServer, setSetting, setZone, unsetSetting } from "../operations.js";
 import { badge, empty, filter, matches, mono, numeric, paged, section, table } from "../parts.js";
+import { makeActive, makeStandby, prefer, switchTo, takeOver, unprefer } from "../zones.js";
 import { ownFindings } from "./findings.js";
 
 /** What the loss of a host or zone would break; nothing if the dashboard does not say. @param {string[] | undefined} harms */
@@ -32,13 +33,43 @@ export function hosts(view) {
       ...own.map(({ length }) => length), h("div", {}, ifLost(judged.get(host)?.if_lost)),
       h("div", {}, action(drain ? resumeHost(host) : drainHost(host)), " ", judged.has(host) && action(setZone(host, zoneOf(host))))] };
   }
-  const zones = (status.zones ?? []).map(({ zone, if_lost: harms }) => ({ key: zone, cells: [
-    zone, [...judged.keys()].filter((host) => zoneOf(host) === zone).length, h("div", {}, ifLost(harms))] }));
   return [ownFindings(view), section("hosts", t("Hosts"), [filter(view, t("Filter by address")), action(balanceMasters(view.product))],
     names.length === 0 ? empty(t("None")) : paged(view, names, (some) => table(
       [t("Zone"), t("Host"), t("State"), ...[t("Masters"), t("Replicas"), t("Proxies"), t("Sentinels")].map(numeric), t("If it is lost"), ""], some.map(row)))),
-  zones.length > 0 && section("zones", t("Zones"), [], table([t("Zone"), numeric(t("Hosts")), t("If it is lost")], zones)),
-  status.spares && spares(view, status.spares)];
+  zones(view), status.spares && spares(view, status.spares)];
+}
+
+/** Returns how far behind a standby zone is; nothing for another zone. @param {ZoneRole} row */
+export function behind({ behind_seconds: seconds, unknown_groups: unknown }) {
+  // An upper bound must not be rounded down.
+  if (seconds !== null) return t("at most {time}", { time: duration(seconds, Math.ceil) });
+  return unknown.length > 0 ? t("unknown for group {groups}", { groups: unknown.join(", ") }) : "";
+}
+
+/** Returns the dialogs that apply to a zone. @param {Pick<View, "product" | "status">} view @param {ZoneRole} row */
+export function zoneActions({ product, status }, { zone, role, replicas }) {
+  if (role === "standby") return [switchTo(zone), takeOver(product, zone), makeActive(zone)];
+  // After an interrupted switch or takeover, the zone is already active.
+  const mayTakeOver = replicas > 0 && status.findings.some(({ code }) => code === "zone-lost");
+  return [role === "preferred" ? unprefer(zone) : prefer(zone), makeStandby(zone), ...mayTakeOver ? [takeOver(product, zone)] : []];
+}
+
+/** An older dashboard reports no roles. @param {View} view */
+function zones(view) {
+  const { status, action } = view;
+  const harms = new Map((status.zones ?? []).map((it) => [it.zone, it.if_lost]));
+  const roles = new Map((status.zone_roles ?? []).map((it) => [it.zone, it]));
+  /** @type {Record<string, string>} */
+  const names = { preferred: t("Preferred"), active: t("Active"), standby: t("Standby") };
+  const rows = [...new Set([...roles.keys(), ...harms.keys()])].map((zone) => {
+    const row = roles.get(zone);
+    return { key: zone, cells: [
+      zone, row && (names[row.role] ?? row.role), row && behind(row), (status.hosts ?? []).filter((it) => it.zone === zone).length,
+      row?.masters, row?.replicas, h("div", {}, ifLost(harms.get(zone))),
+      h("div", { class: "tools" }, row && zoneActions(view, row).map((one) => action(one)))] };
+  });
+  return rows.length > 0 && section("zones", t("Zones"), [], table(
+    [t("Zone"), t("Role"), t("Behind"), ...[t("Hosts"), t("Masters"), t("Replicas")].map(numeric), t("If it is lost"), ""], rows));
 }
 
 /** @param {View} view @param {Spare[]} all */

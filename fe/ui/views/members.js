@@ -6,7 +6,7 @@ import { showFields } from "../dialog.js";
 import { h } from "../dom.js";
 import { count } from "../format.js";
 import { t } from "../i18n.js";
-import { button, empty, filter, healthBadge, matches, mono, numeric, paged, section, table } from "../parts.js";
+import { button, empty, filter, healthBadge, matches, mono, numeric, paged, section, standbyMark, table } from "../parts.js";
 import { ownFindings } from "./findings.js";
 
 /** @param {View} view */
@@ -18,7 +18,8 @@ export function proxies(view) {
     shown.length === 0 ? empty(t("None")) : paged(view, shown, (some) => table(
       [t("Proxy"), t("Admin address"), t("State"), numeric(t("Requests/s")), numeric(t("Clients")), numeric(t("Held requests")), numeric(t("Errors since start")), ""],
       some.map((proxy) => ({ key: proxy.token, cells: [
-        h("div", {}, mono(proxy.addr), h("div", { class: "dim" }, [`#${proxy.id}`, proxy.datacenter].filter(Boolean).join(" · "))),
+        h("div", {}, mono(proxy.addr), standbyMark(status, proxy.admin_addr),
+          h("div", { class: "dim" }, [`#${proxy.id}`, proxy.datacenter].filter(Boolean).join(" · "))),
         mono(proxy.admin_addr), healthBadge(proxy, status.time),
         ...[proxy.requests, proxy.clients, proxy.held, proxy.errors].map((figure) => (proxy.state === "down" ? "–" : count(figure))),
         h("div", { class: "tools" }, isBehind(proxy) && action(actions.resyncProxy(proxy)), action(actions.removeProxy(proxy), t("Remove"))),

@@ -4,9 +4,10 @@ import * as actions from "../actions.js";
 import { h, svg } from "../dom.js";
 import { count, duration, groupName, share, sum } from "../format.js";
 import { t } from "../i18n.js";
-import { bar, numeric, paged, section, table } from "../parts.js";
+import { bar, numeric, paged, section, standbyZones, table } from "../parts.js";
 import { href } from "../route.js";
 import { bySlot, moving, parseRange, progress, size, SLOTS } from "../slots.js";
+import { skipStandby } from "../zones.js";
 import { ownFindings } from "./findings.js";
 
 const SIDE = 32;
@@ -115,7 +116,9 @@ export function migration({ status, series, action }) {
   const now = progress(status, Array.isArray(series) ? series : []);
   const { done, total, inKeys, state, detail } = now;
   const figures = { done: count(done), total: count(total) };
-  return section("migration", t("Migration"), [action(actions.pauseMigration(state !== "paused")), action(actions.cancelMigration([0, SLOTS - 1]))],
+  const tools = [standbyZones(status).length > 0 && action(skipStandby()),
+    action(actions.pauseMigration(state !== "paused")), action(actions.cancelMigration([0, SLOTS - 1]))];
+  return section("migration", t("Migration"), tools,
     h("div", { class: "panel progress" },
       h("p", {}, h("b", {}, `${Math.floor(100 * done / total)} %`),
         inKeys ? t("{done} of about {total} keys are copied", figures) : t("{done} of {total} slots have migrated", figures),
