@@ -79,6 +79,8 @@ const CALLS: &[(&str, &str)] = &[
     ("spare add s:1", "spare/add/X/s:1"),
     ("spare add s:1 --force", "spare/add/X/s:1?force=1"),
     ("spare remove s:1", "spare/remove/X/s:1"),
+    ("zone skip", "zone/skip/X?force=0"),
+    ("zone skip --force", "zone/skip/X?force=1"),
 ];
 
 #[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
@@ -305,4 +307,62 @@ async fn a_call_that_the_dashboard_does_not_have_is_explained() {
         "--sid=1",
     ]));
     assert!(told.contains("does not support this call"), "{told}");
+}
+
+/// A dashboard with the standby zone `e` and the preferred zone `w`.
+async fn with_zones() -> MockDashboard {
+    MockDashboard::start(|asked| {
+        let answer = if asked == "GET /api/topom/stats/X" {
+            json!({ "placement": { "zones": { "zone:e": "standby", "zone:w": "preferred" } } })
+        } else if asked == "GET /topom/status" {
+            json!({ "zone_roles": [{ "zone": "e", "role": "standby", "behind_seconds": 2 }] })
+        } else if asked.contains("/zone/takeover/") {
+            json!({ "groups": [{ "group": 1, "from": "w:1", "to": "e:1" }] })
+        } else {
+            return None;
+        };
+        Some((200, answer.to_string()))
+    })
+    .await
+}
+
+#[codis_bed::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_zone_command_makes_at_most_one_change() {
+    let dashboard = with_zones().await;
+    let option = dashboard.option();
+    let run = |words: &str| {
+        let all = [option.as_str(), "zone"].into_iter();
+        admin(&Vec::from_iter(all.chain(words.split(' '))))
+    };
+    let (age, loss) = ("at most 2 s", "writes since an unknown time");
+    for (words, call, printed) in [
+        ("list", None, age),
+        ("standby n", Some("role/X/n/standby?force=0"), ""),
+        ("standby n --force", Some("role/X/n/standby?force=1"), ""),
+        ("standby e --unset", Some("role/X/e/active?force=0"), ""),
+        ("prefer n", Some("role/X/n/preferred?force=0"), ""),
+        ("prefer w --unset", Some("role/X/w/active?force=0"), ""),
+        ("switch e", Some("switch/X/e?force=0"), age),
+        ("takeover e", None, loss),
+        ("takeover e --confirm", Some("takeover/X/e?force=0"), loss),
+        (
+            "takeover e --confirm --force",
+            Some("takeover/X/e?force=1"),
+            loss,
+        ),
+    ] {
+        let text = stdout(&run(words));
+        assert!(text.contains(printed), "{words}: {text}");
+        let call = call.map(|call| format!("PUT /api/topom/zone/{call}"));
+        assert_eq!(dashboard.changes(), Vec::from_iter(call), "{words}");
+    }
+    for (words, cause) in [
+        ("prefer e", "e is a standby zone"),
+        ("prefer e --unset", "e is a standby zone"),
+        ("standby w --unset", "w is no standby zone"),
+    ] {
+        let text = refusal(&run(words));
+        assert!(text.contains(cause), "{words}: {text}");
+        assert_eq!(dashboard.changes(), Vec::<String>::new(), "{words}");
+    }
 }

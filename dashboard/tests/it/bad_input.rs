@@ -106,6 +106,7 @@ fn fit(parameter: &str) -> String {
         "addr" => "127.0.0.1:1".to_owned(),
         "token" => "nobody".to_owned(),
         "datacenter" => "dc".to_owned(),
+        "role" => "standby".to_owned(),
         "gid" | "src" | "dst" | "sid" => "77".to_owned(),
         _ => "1".to_owned(),
     }

@@ -64,6 +64,7 @@ impl<'a> Calls<'a> {
         self.limit = PEER_TIMEOUT;
         self.pages().await;
         self.placement().await;
+        self.zones().await;
         self.groups().await;
         self.proxies().await;
         self.slots().await;
@@ -143,6 +144,24 @@ impl<'a> Calls<'a> {
         ];
         for change in &changes {
             self.put(change, "", End::Well).await;
+        }
+    }
+
+    /// All processes are in one zone, so it can be no standby, and no master has to move.
+    async fn zones(&mut self) {
+        let plan = format!("/api/topom/zone/takeover/{}/a", xauth::dashboard(PRODUCT));
+        self.put("host/zone/X/127.0.0.1/a", "", End::Well).await;
+        self.get(&plan, End::Well).await;
+        for (change, end) in [
+            ("zone/role/X/a/preferred", End::Well),
+            ("zone/role/X/a/standby", End::Fails),
+            ("zone/switch/X/a", End::Well),
+            ("zone/takeover/X/a", End::Well),
+            ("zone/skip/X?force=1", End::Fails),
+            ("zone/role/X/a/active", End::Well),
+            ("host/zone/X/127.0.0.1", End::Well),
+        ] {
+            self.put(change, "", end).await;
         }
     }
 
