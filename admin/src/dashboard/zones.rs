@@ -43,7 +43,7 @@ fn forced(path: String, force: bool) -> String {
     format!("{path}?force={}", flag(force))
 }
 
-/// Gives a zone a role, or takes that role from it.
+/// Sets the role of a zone, or unsets that role.
 async fn assign(
     dashboard: &Dashboard,
     (zone, role): (&str, Role),

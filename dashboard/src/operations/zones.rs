@@ -30,7 +30,7 @@ const SWITCH_MAX: Duration = Duration::from_secs(45);
 /// How long a new leader may take to poll each server.
 const FIRST_POLLS_MAX: Duration = Duration::from_secs(3);
 
-/// Gives a zone a role. Returns warnings.
+/// Sets the role of a zone. Returns warnings.
 pub(crate) async fn assign(
     context: &Context,
     audit: Audit,

@@ -74,13 +74,13 @@ pub async fn run(
     if command.accept_loss {
         for group in state.groups_without_master_at(&host) {
             note(&note_line(&format!(
-                "warning: group {group} gives up its copy on {host}; it keeps what its other \
+                "warning: group {group} loses its copy on {host}; it keeps what its other \
                  servers have"
             )));
         }
     } else if !last_copies.is_empty() {
         last_copies.push(format!(
-            "if {host} will never return, --accept-loss gives up its copies. With a second lost \
+            "if {host} will never return, --accept-loss abandons its copies. With a second lost \
              host, follow \"Two lost hosts\" in docs/reference/hosts.md"
         ));
         refuse(&last_copies)?;

@@ -15,6 +15,8 @@ use crate::watchlist::Fields;
 
 /// More elections than removed sentinels can hold in years.
 const FLOOR_STEP: u64 = 100_000_000;
+/// A sentinel sends PING at least once a second.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// Returns the epoch above which a takeover must elect, if removed sentinels may still elect too.
 pub fn epoch_floor(cluster: &Cluster) -> Option<Epoch> {
@@ -23,10 +25,19 @@ pub fn epoch_floor(cluster: &Cluster) -> Option<Epoch> {
     Some(Epoch(highest.0.saturating_add(FLOOR_STEP)))
 }
 
-/// Returns true unless the sentinel has this server as down.
-fn is_reached(fields: &Fields) -> bool {
+fn has_flag(fields: &Fields, wanted: &str) -> bool {
     let flags = fields.get("flags").map_or("", String::as_str);
-    !flags.split(',').any(|flag| flag == "s_down")
+    flags.split(',').any(|flag| flag == wanted)
+}
+
+/// Returns true if a replica answers the sentinel. That declares a master down sooner than a
+/// replica, so the flag alone would show the replicas of a lost zone as running for some seconds.
+fn is_running(replica: &Fields) -> bool {
+    let silence = replica.get("last-ok-ping-reply");
+    let silence = silence.and_then(|millis| millis.parse().ok());
+    silence.is_none_or(|millis| Duration::from_millis(millis) < SILENCE_MAX)
+        && !has_flag(replica, "s_down")
+        && !has_flag(replica, "disconnected")
 }
 
 impl Survey<'_> {
@@ -64,7 +75,7 @@ impl Survey<'_> {
                 "only {answering} of {all} sentinels answer for group {id}. If the others are \
                  lost, follow \"Take over without a witness\" in the manual"
             ))
-        } else if monitors.iter().any(|it| is_reached(&it.master)) {
+        } else if monitors.iter().any(|it| !has_flag(&it.master, "s_down")) {
             Err(format!(
                 "a sentinel still reaches the master {master} of group {id}, so it may be serving \
                  clients. If only a link has failed, repair it, or stop that zone first. To move \
@@ -78,7 +89,7 @@ impl Survey<'_> {
     /// Returns a running replica beside the lost master, which probably has later writes.
     fn survivor(&self, group: &Group, zone: &str) -> Option<String> {
         let replicas = self.monitors(group).iter().flat_map(|it| &it.slaves);
-        let reached = Vec::from_iter(replicas.filter(|it| is_reached(it)).filter_map(|it| {
+        let reached = Vec::from_iter(replicas.filter(|it| is_running(it)).filter_map(|it| {
             let port = it.get("port")?.parse().ok()?;
             Some(Addr::new(it.get("ip")?.as_str(), port).to_string())
         }));

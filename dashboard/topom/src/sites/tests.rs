@@ -248,6 +248,10 @@ fn a_takeover_names_a_group_without_a_whole_copy_or_with_a_better_one() {
     product.polls.servers.remove("e:1");
     let obstacles = product.takeover().obstacles;
     assert_eq!(obstacles, ["f:1 of group 1 is in a full sync"]);
+    for lost in ["flags=disconnected", "last-ok-ping-reply=2000"] {
+        product.monitors()[0].slaves = vec![fields(&format!("ip=r port=1 {lost}"))];
+        assert_eq!(product.takeover().obstacles.len(), 1, "{lost}");
+    }
     product.monitors()[0].slaves = vec![fields("ip=r port=1 flags=slave")];
     assert!(product.takeover().obstacles[1].starts_with("r:1 of group 1 still runs"));
 }
