@@ -19,6 +19,7 @@ mod preflight;
 pub(crate) mod running;
 pub(crate) mod sentinels;
 pub(crate) mod sources;
+mod transfers;
 mod unfinished;
 
 use std::io::IsTerminal as _;
@@ -67,6 +68,7 @@ pub async fn run(
     options: Options,
 ) -> anyhow::Result<Answer> {
     let (mut sources, product) = open(source).await?;
+    sources::count_transfers(&mut sources).await?;
     let mut signals = stop_signals().context("install signal handlers")?;
     let outcome = tokio::select! {
         outcome = import(dashboard, options, &mut sources, &product) => outcome,
@@ -189,6 +191,7 @@ pub(crate) fn is_permanent(error: &anyhow::Error) -> bool {
         || error.is::<Danger>()
         || error.is::<Leftovers>()
         || error.is::<sources::Changed>()
+        || error.is::<transfers::Moved>()
         || error.is::<PinsChanged>()
         || error.is::<claim::Taken>()
         || error.downcast_ref().is_some_and(is_obstacle)
@@ -240,12 +243,14 @@ impl Import<'_> {
         let mut claim = Claim::take(self.name, self.sources, (masters, self.product)).await?;
         let evictions = Evictions::count(masters, self.product).await?;
         let mut running = self.copy(masters).await?;
+        self.check_sources().await?;
         if self.is_asked {
             let ended = select_all(running.iter_mut().map(|it| it.ended().boxed()));
             tokio::select! {
                 confirmed = self.confirm() => confirmed?,
                 (failure, ..) = ended => return Err(running::error(failure)),
                 changed = watch(self.dashboard, masters, || {}) => return Err(changed),
+                moved = self.watch_sources() => return Err(moved),
             }
         } else {
             // A sentinel may have been down, or not yet configured, during the preflight.
@@ -294,6 +299,21 @@ impl Import<'_> {
         Ok(())
     }
 
+    /// Checks the sources that may exchange keys, until they do.
+    async fn watch_sources(&self) -> anyhow::Error {
+        loop {
+            tokio::time::sleep(LOOK_EVERY).await;
+            for source in self.sources.iter().filter(|it| it.may_exchange_keys()) {
+                // A source that fails in another way ends its copy.
+                if let Err(error) = source.check().await
+                    && (error.is::<sources::Changed>() || error.is::<transfers::Moved>())
+                {
+                    return error;
+                }
+            }
+        }
+    }
+
     /// Copies all sources concurrently, until all are in sync.
     async fn copy(&self, masters: &Masters) -> anyhow::Result<Vec<Running>> {
         let progress = Arc::new(Progress::default());
@@ -329,6 +349,7 @@ impl Import<'_> {
         tokio::select! {
             running = copying => running,
             changed = watch(self.dashboard, masters, show) => Err(changed),
+            moved = self.watch_sources() => Err(moved),
         }
     }
 

@@ -16,6 +16,7 @@ use redis::Value;
 
 use super::files::{self, Loaded};
 use super::sentinels::Known;
+use super::transfers::Transfers;
 use crate::output::note;
 use url::{Location, locate};
 
@@ -35,6 +36,8 @@ pub struct Source {
     identity: String,
     /// The write counters at the start, if the writes of the server cannot be followed.
     idle_since: Option<Writes>,
+    /// The counters at the start, if keys can move between this server and other sources.
+    transfers: Option<Transfers>,
     /// The process that serves a file.
     loaded: Option<Loaded>,
     /// This process may have paused the server.
@@ -67,6 +70,7 @@ impl Source {
             addr,
             login,
             idle_since: None,
+            transfers: None,
             loaded: None,
             sentinels: Known::default(),
             may_be_paused: AtomicBool::new(false),
@@ -105,6 +109,10 @@ impl Source {
 
     pub const fn is_file(&self) -> bool {
         self.loaded.is_some()
+    }
+
+    pub const fn may_exchange_keys(&self) -> bool {
+        self.transfers.is_some()
     }
 
     /// Returns true if the source is copied without following its writes.
@@ -157,11 +165,15 @@ impl Source {
         self.identity.split(' ').next().unwrap_or_default()
     }
 
-    /// Fails with [`Changed`] if the server is not the one that it was at the start.
+    /// Fails with [`Changed`] if the server is not the one that it was at the start. Also fails
+    /// if it may have exchanged keys with another source.
     pub async fn check(&self) -> anyhow::Result<()> {
         let is_same = identity(&self.addr, &self.login).await? == self.identity;
         ensure!(is_same, Changed(self.addr.clone()));
-        Ok(())
+        match &self.transfers {
+            Some(transfers) => transfers.check(self.server()).await,
+            None => Ok(()),
+        }
     }
 
     /// Ends a pause that this process started. If that fails, the pause ends by its timeout.
@@ -212,7 +224,7 @@ pub async fn info(addr: &str, login: &Login) -> anyhow::Result<Fields> {
     }
 }
 
-/// The run id and the role of a server, and its slots if it is a node of a cluster.
+/// The run id and the role of a server, and the epoch and the slots of a node of a cluster.
 async fn identity(addr: &str, login: &Login) -> anyhow::Result<String> {
     let mut peer = Peer::connect_as(addr, login, ANSWER_MAX).await?;
     let info = peer.info().await?;
@@ -222,8 +234,23 @@ async fn identity(addr: &str, login: &Login) -> anyhow::Result<String> {
         _ => String::new(),
     };
     let own = nodes.lines().find(|line| line.contains(" myself,"));
-    let slots = own.and_then(|line| line.splitn(9, ' ').nth(8));
-    Ok([field("run_id"), field("role"), slots.unwrap_or_default()].join(" "))
+    let word = |at| own.and_then(|line| line.splitn(9, ' ').nth(at));
+    // If a slot leaves and returns, only the epoch of one of its owners shows that.
+    let [epoch, slots] = [6, 8].map(|at| word(at).unwrap_or_default());
+    Ok([field("run_id"), field("role"), epoch, slots].join(" "))
+}
+
+/// Makes [`Source::check`] fail once keys may have moved between servers.
+pub async fn count_transfers(sources: &mut [Source]) -> anyhow::Result<()> {
+    let servers = sources.iter().filter(|it| !it.is_file()).count();
+    for source in sources.iter_mut().filter(|it| !it.is_file()) {
+        let info = info(&source.addr, &source.login).await?;
+        let is_node = info.get("cluster_enabled").is_some_and(|it| it == "1");
+        if is_node || servers > 1 {
+            source.transfers = Some(Transfers::read(source.server(), is_node).await?);
+        }
+    }
+    Ok(())
 }
 
 /// Opens the sources in `from`: a path, or addresses, URLs and paths separated by commas.

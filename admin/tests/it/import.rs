@@ -5,6 +5,7 @@ mod cut_over;
 mod files;
 mod moves;
 mod pinned;
+mod reshardings;
 mod safety;
 mod slips;
 pub mod versions;
@@ -134,7 +135,6 @@ async fn a_cluster_whose_slots_move_is_not_cut_over() {
     let mut import = attended(board, &nodes[0]);
     let other = nodes[1].run(&["CLUSTER", "MYID"]).text();
     nodes[0].run(&["CLUSTER", "SETSLOT", "0", "MIGRATING", &other]);
-    import.enter();
     import.prints("other slots of its cluster");
     assert_eq!(import.finish().0.code(), Some(1));
     assert_eq!(nodes[0].run(&["SET", "b", "not paused"]).text(), "OK");
