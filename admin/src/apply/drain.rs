@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, ensure};
 use codis_runtime::peer::Login;
 
-use super::file::Description;
+use super::file::{Description, Roles};
 use super::plan::Permits;
 use super::state::State;
 use super::step::Step;
@@ -62,6 +62,7 @@ fn without(state: &State, group: u32) -> anyhow::Result<Description> {
         sentinels: None,
         spares: None,
         zones: None,
+        roles: Roles::default(),
         pins: None,
         write_ack: None,
         rebalance: false,

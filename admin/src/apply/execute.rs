@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use codis_core::model::SlotMapping;
+use codis_core::sites::Role;
 use tokio::time::{Instant, timeout_at};
 
 use super::file::Place;
@@ -153,6 +154,7 @@ impl Run<'_> {
                 let command = HostCommand::Zone { host, zone, unset };
                 hosts::run(dashboard, &command).await.map(drop)
             }
+            Step::ZoneRole { zone, to, .. } => self.set_role(&zone, to).await,
             Step::AddSpare { addr } => spare(SpareCommand::Add { addr, force: false }).await,
             Step::RemoveSpare { addr } => spare(SpareCommand::Remove { addr }).await,
             Step::RemoveProxy { addr } => self.remove_proxy(addr).await,
@@ -176,6 +178,17 @@ impl Run<'_> {
     async fn slots(&self, command: SlotsCommand) -> anyhow::Result<()> {
         Box::pin(slots::run(self.dashboard, &command, false)).await?;
         Ok(())
+    }
+
+    async fn set_role(&self, zone: &str, role: Role) -> anyhow::Result<()> {
+        let (parameters, query) = (
+            [zone, role.as_str()],
+            self.permits.force.then_some("force=1"),
+        );
+        let answer = self
+            .dashboard
+            .put_with_query("zone/role", &parameters, query);
+        answer.await.map(drop)
     }
 
     async fn remove_proxy(&self, addr: String) -> anyhow::Result<()> {

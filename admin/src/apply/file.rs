@@ -3,6 +3,7 @@
 //! An unknown key is an error: with `--prune`, a misspelt one could remove servers.
 
 mod hosts;
+mod roles;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +20,7 @@ use serde::Serialize;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+pub use self::roles::Roles;
 use super::cluster::Cluster;
 
 const GROUP_IDS: RangeInclusive<u32> = 1..=9999;
@@ -35,6 +37,7 @@ pub struct Description {
     pub spares: Option<Vec<String>>,
     /// The zone of each host.
     pub zones: Option<BTreeMap<String, String>>,
+    pub roles: Roles,
     pub pins: Option<BTreeMap<u16, Place>>,
     pub write_ack: Option<WriteAck>,
     /// Migrate slots to the groups that have none.
@@ -160,7 +163,7 @@ impl Reader<'_> {
     }
 
     fn description(&mut self, table: &DeTable<'_>) -> Description {
-        const KEYS: [&str; 9] = [
+        const KEYS: [&str; 11] = [
             "groups",
             "sentinels",
             "pins",
@@ -168,6 +171,8 @@ impl Reader<'_> {
             "rebalance",
             "spares",
             "zones",
+            "standby",
+            "preferred",
             "cluster",
             "hosts",
         ];
@@ -180,17 +185,20 @@ impl Reader<'_> {
             self.or_problem(mode, value, text)
         });
         let sentinels = table.get("sentinels");
-        Description {
+        let mut wanted = Description {
             sentinels: sentinels.map(|it| self.addresses("sentinels", it)),
             spares: table.get("spares").map(|it| self.addresses("spares", it)),
             zones: table.get("zones").map(|it| self.zones(it)),
+            roles: Roles::default(),
             pins: table.get("pins").map(|it| self.pins(it, &groups)),
             groups,
             write_ack,
             rebalance: self.flag(table, "rebalance").unwrap_or(true),
             returning: BTreeSet::new(),
             cluster: self.cluster(table),
-        }
+        };
+        self.add_roles(table, &mut wanted);
+        wanted
     }
 
     fn flag(&mut self, table: &DeTable<'_>, key: &str) -> Option<bool> {
@@ -214,11 +222,13 @@ impl Reader<'_> {
 
     /// Reports a key of the product that follows a table header, and so belongs to that table.
     fn is_misplaced<T>(&mut self, key: &Spanned<T>, name: &str) -> bool {
-        let is_misplaced = ["sentinels", "spares", "write_ack", "rebalance"].contains(&name);
-        if is_misplaced {
-            self.problem(key, format!("move `{name}` above [[groups]] and [pins]"));
-        }
-        is_misplaced
+        let tables = match name {
+            "sentinels" | "spares" | "write_ack" | "rebalance" => "[[groups]] and [pins]",
+            _ if roles::KEYS.contains(&name) => "the first table, such as [[groups]] or [zones]",
+            _ => return false,
+        };
+        self.problem(key, format!("move `{name}` above {tables}"));
+        true
     }
 
     fn groups(&mut self, value: &Value<'_>) -> BTreeMap<u32, Vec<String>> {
@@ -282,7 +292,8 @@ impl Reader<'_> {
         let table = self.or_problem(value.get_ref().as_table(), value, FORM);
         for (key, hosts) in table.into_iter().flatten() {
             let zone: &str = key.get_ref();
-            if self.is_misplaced(key, zone) {
+            let lists_zones = table.is_some_and(|it| roles::lists_zones(it, zone, hosts));
+            if (lists_zones || !roles::KEYS.contains(&zone)) && self.is_misplaced(key, zone) {
                 continue;
             } else if !is_zone(zone) {
                 self.problem(key, format!("invalid zone {zone:?}: expected {ZONE_FORM}"));

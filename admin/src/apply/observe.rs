@@ -47,7 +47,12 @@ pub fn state(stats: &Stats) -> State {
             poll.is_some_and(|it| it.stats.is_some() && it.error.is_none() && !it.timeout);
         (proxy.admin_addr.clone(), answers)
     };
+    let zones = stats.placement.zones_of(&stats.group.models).into_iter();
+    let datacenters = zones.filter(|(host, _)| !stats.placement.zones.contains_key(*host));
     State {
+        datacenters: datacenters
+            .map(|it| (it.0.to_owned(), it.1.to_owned()))
+            .collect(),
         processes: servers.chain(proxies).chain(others).cloned().collect(),
         groups: groups.map(|it| (it.id, group(stats, it))).collect(),
         sentinels: stats.sentinels.model.servers.clone(),
@@ -124,6 +129,7 @@ fn answer(fields: &Fields) -> Answer {
         stream: text("master_replid"),
         keys: fields.iter().filter_map(database).collect(),
         has_functions: !["", "0"].contains(&&*text("number_of_libraries")),
+        has_priority_zero: text("slave_priority") == "0",
     })
 }
 

@@ -7,6 +7,7 @@
 mod harms;
 pub mod lost;
 mod placement;
+pub mod roles;
 mod servers;
 #[cfg(test)]
 mod tests;
@@ -43,6 +44,8 @@ pub struct Plan {
 struct Planner<'a> {
     wanted: &'a Description,
     state: &'a State,
+    /// The same with the zones and the roles after the plan.
+    future: &'a State,
     may: Permits,
     /// The present master of each group, or the first one of a new group.
     masters: BTreeMap<u32, &'a String>,
@@ -51,23 +54,29 @@ struct Planner<'a> {
 
 /// Returns the steps that make the product match, and all obstacles.
 pub fn plan(wanted: &Description, state: &State, may: Permits) -> Plan {
+    let future = &roles::future(wanted, state, may);
     let mut planner = Planner {
         wanted,
         state,
+        future,
         may,
-        masters: servers::masters(wanted, state),
+        masters: servers::masters(wanted, future),
         plan: Plan::default(),
     };
     planner.check_aliases();
     planner.remove_lost_hosts();
     let removals = planner.remove_silent_sentinels();
+    planner.prepare_standby();
     planner.add_servers();
     planner.add_sentinels();
     planner.set_zones();
     planner.change_spares();
+    planner.activate_zones();
     planner.set_write_ack();
+    planner.set_roles();
     planner.remove_servers();
     planner.distribute_slots();
+    planner.remove_roles();
     planner.change_pins();
     planner.plan.steps.extend(removals);
     planner.refuse_harms();
@@ -84,7 +93,7 @@ pub fn pending(wanted: &Description, state: &State) -> Vec<String> {
         }
         let is_down = |it: &String| matches!(state.answers.get(it), Some(Answer::Down(_)));
         let servers = servers.iter();
-        let late = servers.filter(|it| !is_down(it) && !state.is_in_sync(*group, it));
+        let late = servers.filter(|it| !is_down(it) && !state.has_caught_up(*group, it));
         pending.extend(late.map(|server| step::not_in_sync(*group, server)));
     }
     if wanted.write_ack.is_some() {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::host_of;
 use codis_core::placement::Placement;
+use codis_core::sites::Role;
 use codis_core::write_ack::WriteAck;
 
 /// The state of a product, and of the processes that are to join it.
@@ -30,6 +31,8 @@ pub struct State {
     pub drained: Vec<String>,
     /// The zones, the spares and their use.
     pub placement: Placement,
+    /// The zones of the hosts that only the data centre of a server names.
+    pub datacenters: BTreeMap<String, String>,
     pub are_migrations_paused: bool,
     /// Why a migration fails, if one does.
     pub migration_error: Option<String>,
@@ -81,6 +84,8 @@ pub struct Info {
     /// By database.
     pub keys: BTreeMap<u16, u64>,
     pub has_functions: bool,
+    /// Only a replica reports its priority.
+    pub has_priority_zero: bool,
 }
 
 impl Info {
@@ -142,6 +147,41 @@ impl State {
         let is_linked = self.info(server).is_some_and(|it| it.is_linked);
         let is_member = record.members.as_ref().is_none_or(|it| it.contains(server));
         server == master || (is_linked && is_member && self.follows(server, master))
+    }
+
+    pub fn zone_at(&self, addr: &str) -> Option<&str> {
+        let named = self.placement.zones.get(host_of(addr));
+        let zone = named.or_else(|| self.datacenters.get(host_of(addr)));
+        zone.map(String::as_str)
+    }
+
+    pub fn role_at(&self, addr: &str) -> Role {
+        let zone = self.zone_at(addr);
+        zone.map_or(Role::Active, |it| self.placement.role(it))
+    }
+
+    /// Returns true if `server` as a replica joins no in-sync set, and gets no promotion.
+    pub fn is_passive(&self, server: &str) -> bool {
+        self.role_at(server) == Role::Standby
+            || self.info(server).is_some_and(|it| it.has_priority_zero)
+    }
+
+    /// Returns true if `server` is in sync, or is passive and linked to the group's master.
+    pub fn has_caught_up(&self, group: u32, server: &String) -> bool {
+        let is_linked = self.info(server).is_some_and(|it| it.is_linked);
+        let mut master = self.servers(group).iter().take(1);
+        self.is_in_sync(group, server)
+            || (self.is_passive(server) && is_linked && master.any(|it| self.follows(server, it)))
+    }
+
+    /// Iterates over those of `servers` that are neither the group's master nor passive.
+    pub fn active_replicas<'a>(
+        &self,
+        group: u32,
+        servers: &'a [String],
+    ) -> impl Iterator<Item = &'a String> {
+        let master = self.servers(group).first();
+        (servers.iter()).filter(move |it| Some(*it) != master && !self.is_passive(it))
     }
 
     /// Returns the number of slots that a group has once the migrations have ended.

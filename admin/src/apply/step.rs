@@ -3,13 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use codis_core::sites::Role;
 use codis_core::slot::SLOTS;
 use codis_core::write_ack::WriteAck;
 use serde::Serialize;
 
 use super::file::{Description, Place};
-use super::plan::{Permits, pending};
+use super::plan::{Permits, pending, roles};
 use super::state::State;
+
+const PASSIVE: &str = "has priority 0 or is in a standby zone";
 
 /// One change of the product.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -55,6 +58,11 @@ pub enum Step {
     Zone {
         host: String,
         zone: Option<String>,
+    },
+    ZoneRole {
+        zone: String,
+        from: Role,
+        to: Role,
     },
     AddSpare {
         addr: String,
@@ -131,6 +139,11 @@ impl Step {
             Self::AddSentinel { addr } => state.sentinels.contains(addr),
             Self::RemoveSentinel { addr, .. } => !state.sentinels.contains(addr),
             Self::Zone { host, zone } => state.placement.zones.get(host) == zone.as_ref(),
+            Self::ZoneRole { zone, from, to } => match to {
+                // A role that the zone has got since the plan stays.
+                Role::Active => state.placement.role(zone) != *from,
+                _ => state.placement.role(zone) == *to,
+            },
             Self::AddSpare { addr } => {
                 state.placement.spares.contains(addr) || state.group_of(addr).is_some()
             }
@@ -154,7 +167,7 @@ impl Step {
         };
         let out_of_sync = |group: &u32| {
             let mut servers = wanted.servers(*group).iter();
-            let late = servers.find(|it| !state.is_in_sync(*group, it))?;
+            let late = servers.find(|it| !state.has_caught_up(*group, it))?;
             Some(Blocker::Other(not_in_sync(*group, late)))
         };
         match self {
@@ -162,20 +175,35 @@ impl Step {
                 let is_changing = state.groups.get(group).is_some_and(|it| it.is_changing);
                 is_changing.then(|| Blocker::Other(changing(*group)))
             }
-            Self::ReplaceMaster { group, .. } => {
-                migrations(&|from, to| from == *group || to == *group).or(out_of_sync(group))
+            Self::ReplaceMaster { group, server } => {
+                let is_last = successor(wanted, state, *group).is_none();
+                migrations(&|from, to| from == *group || to == *group)
+                    .or(out_of_sync(group))
+                    .or(is_last.then(|| Blocker::Other(no_successor(*group, server))))
             }
             // A working copy is removed only when the listed servers have theirs.
-            Self::RemoveServer { group, server } => state.info(server).and(out_of_sync(group)),
+            Self::RemoveServer { group, server } => {
+                let last = last_member(wanted, state, *group, server).filter(|_| !may.force);
+                (state.info(server).and(out_of_sync(group))).or(last.map(Blocker::Other))
+            }
             Self::RemoveGroup { group } => migrations(&|from, _| from == *group)
                 .or_else(|| not_empty(state, *group, may.force)),
             // Writes would fail until enough replicas have their copy.
             Self::WriteAck { to, .. } => wanted.groups.keys().find_map(|group| {
-                let servers = state.servers(*group).iter();
-                let copies = servers.filter(|it| state.is_in_sync(*group, it)).count();
-                let is_short = to.replicas() > 0 && copies <= usize::from(to.replicas());
-                is_short.then(|| out_of_sync(group)).flatten()
+                let replicas = state.active_replicas(*group, state.servers(*group));
+                let copies = replicas.filter(|it| state.is_in_sync(*group, it)).count();
+                (copies < usize::from(to.replicas())).then_some(())?;
+                let passive = wanted
+                    .servers(*group)
+                    .iter()
+                    .find(|it| state.is_passive(it));
+                let text = |it| format!("{it} does not count for write_ack, because it {PASSIVE}");
+                out_of_sync(group).or(passive.map(text).map(Blocker::Other))
             }),
+            Self::ZoneRole {
+                to: Role::Active, ..
+            } => None,
+            Self::ZoneRole { .. } => roles::switched(wanted, state).map(Blocker::Other),
             Self::Rebalance { groups } => {
                 migrations(&|_, _| true).or_else(|| groups.iter().find_map(out_of_sync))
             }
@@ -222,6 +250,10 @@ impl fmt::Display for Step {
                 Some(zone) => format!("put {host} into zone {zone}"),
                 None => format!("remove the zone of {host}"),
             },
+            Self::ZoneRole { zone, to, .. } => match to {
+                Role::Active => format!("make {zone} an active zone"),
+                _ => format!("make {zone} a {} zone", to.as_str()),
+            },
             Self::AddSpare { addr } => format!("add spare {addr}"),
             Self::RemoveSpare { addr } => format!("remove spare {addr}"),
             Self::RemoveProxy { addr } => format!("remove proxy {addr}"),
@@ -260,10 +292,40 @@ pub fn changing(group: u32) -> String {
     format!("group {group} is changing its master")
 }
 
-/// Returns the first listed server that can replace an unlisted master.
+pub fn no_successor(group: u32, master: &str) -> String {
+    format!(
+        "no listed server of group {group} can replace its master {master}, because each \
+         {PASSIVE}: list another one"
+    )
+}
+
+/// Returns why a working replica must stay: all listed replicas are passive, and it is not.
+pub fn last_member(
+    wanted: &Description,
+    state: &State,
+    group: u32,
+    server: &str,
+) -> Option<String> {
+    let (listed, master) = (wanted.servers(group), state.servers(group).first());
+    let is_last = state.info(server).is_some()
+        && !state.is_passive(server)
+        && listed
+            .iter()
+            .any(|it| Some(it) != master && state.is_passive(it))
+        && state.active_replicas(group, listed).next().is_none();
+    is_last.then(|| {
+        format!(
+            "no listed replica of group {group} can take the place of {server}, because each \
+             {PASSIVE}: list another one, or use --force"
+        )
+    })
+}
+
+/// Returns the first listed server with the best role that can replace an unlisted master.
 pub fn successor<'a>(wanted: &'a Description, state: &State, group: u32) -> Option<&'a String> {
-    let mut servers = wanted.servers(group).iter();
-    servers.find(|it| state.is_in_sync(group, it))
+    let replicas = state.active_replicas(group, wanted.servers(group));
+    let copies = replicas.filter(|it| state.is_in_sync(group, it));
+    copies.min_by_key(|it| state.role_at(it))
 }
 
 /// Iterates over the owners of all slots of a new product.

@@ -108,6 +108,10 @@ impl Description {
         for (key, addrs) in [("sentinels", &self.sentinels), ("spares", &self.spares)] {
             (addrs.iter()).for_each(|it| line(format!("{key} = {}", list(it))));
         }
+        let roles = &self.roles;
+        for (key, zones) in [("standby", &roles.standby), ("preferred", &roles.preferred)] {
+            (zones.iter()).for_each(|it| line(format!("{key} = {}", list(it))));
+        }
         if !self.rebalance {
             line("rebalance = false".to_owned());
         }

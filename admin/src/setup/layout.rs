@@ -13,7 +13,7 @@ use codis_core::units::ByteSize;
 use super::description::port_of;
 use super::files::Recommended;
 use crate::apply::cluster::{Cluster, Host, Role};
-use crate::apply::file::{Description, Place};
+use crate::apply::file::{Description, Place, Roles};
 
 const SERVER_PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
@@ -63,6 +63,7 @@ impl Layout {
             sentinels: None,
             spares: None,
             zones: machines[0].zone.as_ref().map(|_| BTreeMap::new()),
+            roles: Roles::default(),
             pins: Some(databases.map(|db| (db, Place::Any)).collect()),
             write_ack: Some(Recommended::read()?.write_ack),
             rebalance: true,
@@ -162,10 +163,16 @@ impl Layout {
         let hosts = self.server_hosts();
         let first = self.wanted.groups.keys().last().map_or(1, |it| it + 1);
         let ids: Vec<u32> = (first..).take(count).collect();
+        let sites = self.sites();
         for copy in 0..=replicas {
+            let mut hosts = hosts.clone();
+            let site = sites.get(copy).and_then(Option::as_ref);
+            hosts.retain(|it| self.wanted.site_of(&it.address.to_string()) == site);
+            let has_standby = sites.iter().any(Option::is_some);
             for &id in &ids {
-                let host = self.host_for(id, &hosts).with_context(|| {
-                    let kind = self.wanted.zones.as_ref().map_or("hosts", |_| "zones");
+                let host = self.host_for(id, &hosts, has_standby).with_context(|| {
+                    let zones = self.wanted.zones.as_ref().filter(|_| !has_standby);
+                    let kind = zones.map_or("hosts", |_| "zones");
                     format!(
                         "the {} copies of a group need as many {kind} with servers, and there are \
                          {copy}: add {kind}, or lower --replicas",
@@ -185,7 +192,20 @@ impl Layout {
         Ok(())
     }
 
-    fn host_for<'a>(&self, group: u32, hosts: &'a [Host]) -> Option<&'a Host> {
+    /// Returns the standby zone of each copy of the last group, the active ones first.
+    fn sites(&self) -> Vec<Option<String>> {
+        let last = self.wanted.groups.values().last().into_iter().flatten();
+        let mut sites = Vec::from_iter(last.map(|it| self.wanted.site_of(host_of(it)).cloned()));
+        sites.sort();
+        sites
+    }
+
+    fn host_for<'a>(
+        &self,
+        group: u32,
+        hosts: &'a [Host],
+        may_share_zone: bool,
+    ) -> Option<&'a Host> {
         let wanted = &self.wanted;
         let has_copy = |host: &Host| {
             let address = host.address.to_string();
@@ -209,8 +229,9 @@ impl Layout {
             .cycle()
             .skip(start.unwrap_or(0))
             .take(hosts.len());
-        let free = ring.filter(|it| !taken.contains(&zone(it)));
-        free.min_by_key(|it| wanted.server_ports(it).len())
+        let shares_zone = |host: &Host| taken.contains(&zone(host));
+        let free = ring.filter(|it| !has_copy(it) && (may_share_zone || !shares_zone(it)));
+        free.min_by_key(|it| (shares_zone(it), wanted.server_ports(it).len()))
     }
 
     /// Sets `maxmemory` for this much data. The data of a store takes three quarters of it.

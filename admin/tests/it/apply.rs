@@ -1,5 +1,7 @@
 //! `apply` on real dashboards, servers and sentinels.
 
+mod zones;
+
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Output, Stdio};
 

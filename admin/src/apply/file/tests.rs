@@ -26,6 +26,7 @@ fn all_keys_are_read_with_any_line_ending() {
     let expected = Description {
         spares: None,
         zones: None,
+        roles: Roles::default(),
         groups: BTreeMap::from([
             (1, texts(&["10.0.0.1:6379"])),
             (2, texts(&["b.x:6379", "a.x:6379"])),
@@ -144,5 +145,53 @@ fn a_host_is_in_one_zone_and_a_spare_in_no_group() {
         "spares = ['a:1']",
     ] {
         assert!(read(wrong).is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn a_role_needs_a_zone_of_the_file() {
+    // `Z` stands for three lines with two zones, of which west has the only server.
+    let read = |text: &str| {
+        let zones = "[zones]\nwest = ['a']\neast = ['b']\n";
+        parse(&text.replace('G', GROUP).replace('Z', zones))
+    };
+    let roles = read("standby = [' east ']\npreferred = []\nGZ")
+        .unwrap()
+        .roles;
+    assert_eq!(roles.standby, Some(["east".to_owned()].into()));
+    assert_eq!(roles.preferred, Some(BTreeSet::new()));
+    let named = read("GZstandby = ['c']").unwrap();
+    assert_eq!(named.zones.unwrap()["c"], "standby");
+    assert_eq!(named.roles, Roles::default());
+    for (text, expected) in [
+        ("standby = 'east'\nGZ", "line 1: `standby` must be a list"),
+        ("preferred = [1]\nGZ", "line 1: `preferred` must be a list"),
+        (
+            "standby = ['east']\nG",
+            "line 1: unknown zone \"east\": list its hosts",
+        ),
+        (
+            "standby = [\n'East']\nGZ",
+            "line 2: unknown zone \"East\": [zones] has hosts in east, west",
+        ),
+        ("standby = ['north']\nGZnorth = []", "line 1: unknown zone"),
+        (
+            "standby = ['east']\npreferred = ['east']\nGZ",
+            "line 2: zone east is also listed",
+        ),
+        (
+            "standby = ['west']\nGZ",
+            "line 1: group 1 needs a server outside",
+        ),
+        ("Gstandby = ['east']\nZ", "line 4: move `standby` above"),
+        ("GZstandby = ['east']", "line 7: move `standby` above"),
+        (
+            "GZ[pins]\npreferred = ['west']",
+            "line 8: move `preferred` above",
+        ),
+    ] {
+        let problems = read(text).unwrap_err();
+        let is_named = problems.len() == 1 && problems[0].starts_with(expected);
+        assert!(is_named, "{text}: {problems:?}");
     }
 }

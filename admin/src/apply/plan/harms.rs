@@ -18,7 +18,7 @@ impl Planner<'_> {
             (false, false) => "list more in the file, or use --force",
             (false, true) => return,
         };
-        let before = product(self.state);
+        let mut before = product(self.state);
         let mut after = before.clone();
         steps.iter().for_each(|it| self.take(it, &mut after));
         for (id, group) in &mut after.groups {
@@ -27,6 +27,16 @@ impl Planner<'_> {
             // The steps wait until these are in sync.
             for server in servers.filter(|it| listed.contains(&it.process.addr)) {
                 server.is_copy = true;
+            }
+            let present = before.groups.get_mut(id).into_iter();
+            // A passive replica that remains is a copy neither before nor after.
+            for server in present.flat_map(|it| &mut it.servers) {
+                let addr = &server.process.addr;
+                let remains = group.servers.iter().any(|it| it.process.addr == *addr);
+                server.is_copy &= !(remains && self.state.is_passive(addr));
+            }
+            for server in &mut group.servers {
+                server.is_copy &= !self.future.is_passive(&server.process.addr);
             }
         }
         self.state.drained.iter().for_each(|it| after.stop(it));
@@ -63,6 +73,7 @@ impl Planner<'_> {
             Step::ReplaceMaster { .. }
             | Step::Replicate { .. }
             | Step::Zone { .. }
+            | Step::ZoneRole { .. }
             | Step::AddSpare { .. }
             | Step::RemoveSpare { .. }
             | Step::RemoveProxy { .. }

@@ -85,21 +85,25 @@ impl Planner<'_> {
         notes
     }
 
+    pub(super) fn set_zone(&mut self, host: &str, zone: &str) {
+        let (host, zone) = (host.to_owned(), Some(zone.to_owned()));
+        let step = Step::Zone { host, zone };
+        if !step.is_done(self.state) && !self.plan.steps.contains(&step) {
+            self.plan.steps.push(step);
+        }
+    }
+
     pub(super) fn set_zones(&mut self) {
-        let (Some(wanted), present) = (&self.wanted.zones, &self.state.placement.zones) else {
+        let (Some(wanted), present) = (&self.wanted.zones, &self.state.placement) else {
             return;
         };
         self.plan.notes.extend(self.doubtful_zones(wanted));
-        let changed = wanted.iter().filter(|it| present.get(it.0) != Some(it.1));
-        self.plan
-            .steps
-            .extend(changed.map(|(host, zone)| Step::Zone {
-                host: host.clone(),
-                zone: Some(zone.clone()),
-            }));
-        for host in present.keys().filter(|it| !wanted.contains_key(*it)) {
+        for (host, zone) in wanted {
+            self.set_zone(host, zone);
+        }
+        for (host, _) in present.host_zones().filter(|it| !wanted.contains_key(it.0)) {
             if !self.wanted.is_lost(host) && self.prunes(&format!("the zone of {host}")) {
-                let (host, zone) = (host.clone(), None);
+                let (host, zone) = (host.to_owned(), None);
                 self.plan.steps.push(Step::Zone { host, zone });
             }
         }

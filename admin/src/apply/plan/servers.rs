@@ -2,18 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use codis_core::sites::Role;
+
 use super::Planner;
 use crate::apply::file::Description;
 use crate::apply::state::{Info, State};
 use crate::apply::step::{self, Step};
 
-/// Returns the master of each group. That of a new group is its first server, unless that one
-/// already replicates another of them, as after a failover in an earlier life of the group.
+/// Returns the master of each group. That of a new group is its first server with the best role,
+/// unless that one already replicates another of them, as after a failover in an earlier life of
+/// the group.
 pub fn masters<'a>(wanted: &'a Description, state: &'a State) -> BTreeMap<u32, &'a String> {
     let first = |(id, servers): (&u32, &'a Vec<String>)| {
-        let (first, others) = servers.split_first()?;
+        let first = servers.iter().min_by_key(|it| state.role_at(it))?;
         let is_master = |it: &&String| state.info(it).is_some_and(|it| it.master.is_none());
-        let mut others = others.iter().filter(is_master);
+        let mut others = servers.iter().filter(is_master);
         let followed = others.find(|it| state.follows(first, it));
         Some((*id, followed.unwrap_or(first)))
     };
@@ -58,6 +61,15 @@ impl Planner<'_> {
                  that server too, or run REPLICAOF NO ONE"
             );
             self.reject_replica(info, text);
+        }
+        if info.master.is_none()
+            && !self.state.is_new()
+            && self.future.role_at(server) == Role::Standby
+        {
+            self.refuse(format!(
+                "group {group} would have its master {server} in a standby zone: list a server of \
+                 an active zone"
+            ));
         }
         // A new product has its own check, and a group with slots gets its keys back.
         let (keys, state) = (info.key_count(), self.state);
@@ -175,8 +187,30 @@ impl Planner<'_> {
                         self.require(needed);
                     }
                 }
+                if index == 0 {
+                    self.check_successor(group, &server);
+                } else if let Some(text) = step::last_member(wanted, self.future, group, &server)
+                    && !self.may.force
+                {
+                    self.refuse(text);
+                }
                 self.plan.steps.extend(Step::removal(group, index, server));
             }
+        }
+    }
+
+    fn check_successor(&mut self, group: u32, master: &str) {
+        let future = self.future;
+        let successors = future.active_replicas(group, self.wanted.servers(group));
+        let best = successors.map(|it| future.role_at(it)).min();
+        if best.is_none() {
+            self.refuse(step::no_successor(group, master));
+        } else if best > Some(future.role_at(master)) && future.info(master).is_some() {
+            let zone = future.zone_at(master).unwrap_or_default();
+            self.refuse(format!(
+                "the master of group {group} stays in the preferred zone {zone}: list a server \
+                 there, or remove that role"
+            ));
         }
     }
 }

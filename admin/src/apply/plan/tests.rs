@@ -1,6 +1,7 @@
 mod lost;
 mod model;
 mod random;
+mod roles;
 
 use super::*;
 use crate::apply::file;

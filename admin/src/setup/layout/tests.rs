@@ -210,3 +210,26 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_standby_zone_outlasts_changes_and_gets_its_copy_of_a_new_group() {
+    let zoned = |host: u8| Machine {
+        zone: Some(if host == 1 { "east" } else { "west" }.to_owned()),
+        ..machine(host)
+    };
+    let mut layout = placed(&Vec::from_iter((1..=3).map(zoned)), 1, 1).unwrap();
+    let addr = |host: u8, port: u16| format!("{}:{port}", machine(host).address);
+    layout
+        .wanted
+        .groups
+        .insert(1, [1, 2, 3].map(|it| addr(it, 6379)).into());
+    layout.wanted.roles = Roles {
+        standby: Some(["east".to_owned()].into()),
+        preferred: Some(["west".to_owned()].into()),
+    };
+    layout.replace(machine(1).address, &machine(9)).unwrap();
+    layout.add_groups(1, 2).unwrap();
+    assert_eq!(layout.wanted.servers(2), [2, 3, 9].map(|it| addr(it, 6380)));
+    let read = crate::apply::file::parse(&layout.wanted.text(&layout.cluster));
+    assert_eq!(Layout::of(read.unwrap()).unwrap(), layout);
+}

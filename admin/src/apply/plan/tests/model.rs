@@ -114,6 +114,7 @@ fn change(state: &mut State, wanted: &Description, may: Permits, step: Step) {
             Some(zone) => drop(state.placement.zones.insert(host, zone)),
             None => drop(state.placement.zones.remove(&host)),
         },
+        Step::ZoneRole { zone, to, .. } => state.placement.set_role(&zone, to),
         Step::AddSpare { addr } => drop(state.placement.spares.insert(addr)),
         Step::RemoveSpare { addr } => drop(state.placement.spares.remove(&addr)),
         Step::RemoveProxy { addr } => drop(state.proxies.remove(&addr)),

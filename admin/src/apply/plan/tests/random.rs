@@ -10,7 +10,7 @@ use proptest::sample::{Index, select};
 use proptest::test_runner::{Config, RngSeed, TestRunner};
 
 use super::model;
-use crate::apply::file::{Description, Place};
+use crate::apply::file::{Description, Place, Roles};
 use crate::apply::plan::{Permits, plan};
 use crate::apply::state::State;
 
@@ -50,6 +50,7 @@ fn description() -> impl Strategy<Value = Description> {
         Description {
             spares: None,
             zones: None,
+            roles: Roles::default(),
             groups: groups.into_iter().map(group).collect(),
             sentinels: sentinels.map(|it| names("s", it)),
             pins: pins.map(|it| it.into_iter().map(place).collect()),
