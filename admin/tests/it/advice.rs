@@ -29,6 +29,7 @@ mod sentinels;
 mod servers;
 mod settings;
 mod sickness;
+mod sites;
 mod syncs;
 mod write_ack;
 
