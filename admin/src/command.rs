@@ -28,6 +28,7 @@ const APPLY_HELP: &str = r#"The file is TOML. Only the groups are required:
   write_ack = "sync"      # or a number of replicas
   sentinels = ["s1:26379", "s2:26379", "s3:26379"]
   spares = ["c:6379"]
+  standby = ["rack-2"]    # zones that writes do not wait for; `preferred` ones get the masters
   rebalance = true        # the default: migrate slots to groups that have none
 
   [[groups]]
@@ -39,6 +40,7 @@ const APPLY_HELP: &str = r#"The file is TOML. Only the groups are required:
 
   [zones]
   rack-1 = ["a", "s1"]
+  rack-2 = ["b", "s2"]
 
 It counts the keys of new servers itself, with the password in CODIS_PRODUCT_AUTH or
 CODIS_PRODUCT_AUTH_FILE. For an ACL user, set CODIS_PRODUCT_AUTH_USER and CODIS_PRODUCT_AUTH_PASS.
