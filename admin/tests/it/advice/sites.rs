@@ -246,7 +246,7 @@ async fn a_standby_proxy_is_ready_only_while_no_active_one_is() {
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_link_that_only_the_dashboard_has_lost_is_named() {
     let bed = Bed::new();
-    let board = bed.dashboard_on("127.0.0.5", free_port(), "", &[]);
+    let board = bed.dashboard_offline("127.0.0.5", free_port(), &[]);
     board.online().await;
     let builder = Product::groups(&[1]).asynchronous();
     let product = builder.start_with(bed, board).await;
