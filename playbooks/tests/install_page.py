@@ -313,7 +313,7 @@ def remove() -> None:
     for block in blocks("Remove", 2):
         on_each(JOINED, partial(run, command=as_root(block), seconds=LONG_SECONDS))
     paths = "/etc/codis* /var/lib/{codis,etcd} /usr/bin/codis-* /etc/{default,systemd/system}/{codis,etcd}*"
-    search = as_root(f"ls -d {paths} 2>/dev/null || true; pgrep -l 'codis|etcd|redis' || true")
+    search = as_root(f"ls -d {paths} 2>/dev/null || true; ps -e -o comm= | grep -E 'codis|etcd|redis' || true")
     for host in JOINED:
         if left := output(execute(host, search)):
             raise Failed(f"left behind on {host}:\n{left}")
