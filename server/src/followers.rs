@@ -1,10 +1,11 @@
 //! Finds replicas of a server that is not running yet, by listening on its port.
 //!
-//! A replica reconnects to its master once a second, and names its own port in the handshake. It
+//! A replica reconnects to its master once a second, and names its address in the handshake. It
 //! may use TLS or not, whatever the settings of this server are. The same listener shows the
 //! dashboard why a server does not start.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::buffers::MIB;
 use codis_core::findings::DISK_IS_FULL;
+use codis_core::placement::is_host;
 use codis_runtime::peer::NOT_OPEN;
 use codis_runtime::tls::{self, Settings, Stream, Tls};
 use codis_runtime::usage;
@@ -90,8 +92,8 @@ async fn listen(
         greeted.spawn(timeout_at(deadline, async move {
             match accept(tcp, &tls).await? {
                 Ok(stream) => {
-                    let port = greet(stream, &reply).await?;
-                    Some(Ok(Addr::new(ip.to_string().as_str(), port)))
+                    let requests = greet(stream, &reply).await;
+                    replica_addr(&requests, &ip.to_string()).map(Ok)
                 }
                 Err(why) => Some(Err(format!("{ip} connects, and may be a replica: {why}"))),
             }
@@ -117,26 +119,49 @@ async fn accept(tcp: TcpStream, tls: &Certificate) -> Option<Result<Stream, Stri
     )
 }
 
-/// Returns the port of the peer if it is a replica.
-async fn greet(mut stream: Stream, reply: &str) -> Option<u16> {
-    let mut heard = Vec::new();
-    while heard.len() < HANDSHAKE_MAX {
-        if stream.read_buf(&mut heard).await.ok()? == 0 {
+/// Returns the requests of a peer. Those of a replica end with its capabilities.
+async fn greet(mut stream: Stream, reply: &str) -> String {
+    let mut received = Vec::new();
+    while received.len() < HANDSHAKE_MAX {
+        let has_more = stream.read_buf(&mut received).await.is_ok_and(|it| it > 0);
+        if !has_more || String::from_utf8_lossy(&received).contains("\r\ncapa\r\n") {
             break;
         }
-        if let Some(port) = listening_port(&String::from_utf8_lossy(&heard)) {
-            return Some(port);
+        // A replica continues its handshake after this answer.
+        if stream.write_all(reply.as_bytes()).await.is_err() || stream.flush().await.is_err() {
+            break;
         }
-        // A replica continues its handshake after this answer to `PING`.
-        stream.write_all(reply.as_bytes()).await.ok()?;
-        stream.flush().await.ok()?;
     }
-    None
+    String::from_utf8_lossy(&received).into_owned()
 }
 
-/// Returns the value of `REPLCONF listening-port`, once it has arrived whole.
-fn listening_port(requests: &str) -> Option<u16> {
-    let (_, rest) = requests.split_once("listening-port\r\n")?;
-    let (_, rest) = rest.split_once("\r\n")?;
-    rest.split_once("\r\n")?.0.parse().ok()
+/// Returns the address of a replica that has connected from `source`. It may announce another one.
+fn replica_addr(requests: &str, source: &str) -> Option<Addr> {
+    let value = |option: &str| {
+        let (_, rest) = requests.split_once(&format!("{option}\r\n"))?;
+        let (_, rest) = rest.split_once("\r\n")?;
+        Some(rest.split_once("\r\n")?.0)
+    };
+    let announced = value("ip-address").filter(|it| is_host(it) || it.parse::<IpAddr>().is_ok());
+    let port = value("listening-port")?.parse().ok()?;
+    Some(Addr::new(announced.unwrap_or(source), port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_is_at_the_address_that_it_announces() {
+        let port = "$14\r\nlistening-port\r\n$4\r\n6380\r\n";
+        let at = |host: &str| {
+            let requests = format!("{port}$10\r\nip-address\r\n$1\r\n{host}\r\n");
+            replica_addr(&requests, "10.0.0.1").unwrap().to_string()
+        };
+        assert_eq!(at("db-2"), "db-2:6380");
+        assert_eq!(at("::1"), "[::1]:6380");
+        assert_eq!(at("a b"), "10.0.0.1:6380");
+        assert_eq!(replica_addr(port, "a"), Some(Addr::new("a", 6380)));
+        assert_eq!(replica_addr(port.trim_end(), "a"), None);
+    }
 }
