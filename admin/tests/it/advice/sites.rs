@@ -267,7 +267,13 @@ async fn a_link_that_only_the_dashboard_has_lost_is_named() {
     link.set(Mode::Mute);
     let summary = board.finding("link-down").await.summary;
     assert!(summary.contains("between west and east"), "{summary}");
-    assert!(summary.contains(&product.sentinels[0].addr), "{summary}");
+    // Each sentinel counts once its own poll shows a later reply.
+    until("it names all that reach the east", async || {
+        let summary = board.finding("link-down").await.summary;
+        let mut sentinels = product.sentinels.iter();
+        sentinels.all(|it| summary.contains(&it.addr))
+    })
+    .await;
     link.set(Mode::Pass);
     until_absent(board, "link-down").await;
 }
