@@ -57,6 +57,7 @@ impl Trial {
         let product = Product::groups(&[1, 0]).slots(&[(0..=1023, 1)]);
         let product = product.proxies(2).start().await;
         until_writes(product.data(), "key").await;
+        product.proxies[0].until_armed().await;
         Self { product, is_frozen }
     }
 

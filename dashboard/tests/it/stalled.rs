@@ -121,13 +121,7 @@ async fn a_proxy_whose_dashboard_is_gone_serves_on_after_a_stop() {
     let product = two_proxies().start().await;
     let mut client = connect(&product.proxies[BAD]).await;
     ask(&mut client, &["SET", "k", "old"], "+OK\r\n").await;
-    until("the fence is armed", async || {
-        product.proxies[BAD]
-            .process
-            .log()
-            .contains("stall fence enabled")
-    })
-    .await;
+    product.proxies[BAD].until_armed().await;
     product.board.process.signal(Signal::STOP);
     product.proxies[BAD].process.signal(Signal::STOP);
     // The stop is what is tested: it must last longer than what raises the fence.

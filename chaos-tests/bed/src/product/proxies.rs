@@ -30,6 +30,17 @@ impl Proxy {
     }
 }
 
+impl Proxy {
+    /// Waits until a dashboard has armed its stall fence. Before that, it counts as serving even
+    /// while it is stopped.
+    pub async fn until_armed(&self) {
+        let is_armed = async || self.process.log().contains("stall fence enabled");
+        until("the stall fence is armed", is_armed).await;
+        // It logs that line before it replies to the dashboard, on the thread that answers here.
+        call(&self.admin, "GET", "/proxy/model", "").await.unwrap();
+    }
+}
+
 impl Bed {
     /// A proxy that no dashboard knows yet.
     pub async fn proxy(&self) -> Proxy {
