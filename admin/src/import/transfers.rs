@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::Context as _;
 use codis_runtime::peer::{Login, Peer};
 
 use super::sources::ANSWER_MAX;
@@ -50,7 +51,7 @@ pub struct Transfers {
 }
 
 impl Transfers {
-    /// Reads the counters. A server that refuses to show them has none.
+    /// Reads the counters. Fails if the server does not show them.
     pub async fn read((addr, login): (&str, &Login), is_node: bool) -> anyhow::Result<Self> {
         let mut peer = Peer::connect_as(addr, login, ANSWER_MAX).await?;
         let answer = peer.call(redis::cmd("INFO").arg("commandstats")).await;
@@ -58,10 +59,21 @@ impl Transfers {
             Err(error) if error.is_unsupported() => String::new(),
             answer => answer?,
         };
-        Ok(Self::parse(&text, is_node))
+        Self::parse(&text, is_node).with_context(|| {
+            let otherwise = if is_node {
+                ""
+            } else {
+                ", or import one source at a time"
+            };
+            format!(
+                "{addr} does not answer INFO commandstats, which shows whether keys move between \
+                 the sources: allow that command{otherwise}"
+            )
+        })
     }
 
-    fn parse(text: &str, is_node: bool) -> Self {
+    fn parse(text: &str, is_node: bool) -> Option<Self> {
+        let text = text.strip_prefix("# Commandstats")?;
         let counter = |line: &str| {
             let (name, figures) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
             let mut commands = (OF_CLUSTER.iter()).chain(OF_OTHERS.iter().filter(|_| !is_node));
@@ -69,7 +81,7 @@ impl Transfers {
             Some((*command, figures.split(',').next()?.parse().ok()?))
         };
         let calls = text.lines().filter_map(counter).collect();
-        Self { is_node, calls }
+        Some(Self { is_node, calls })
     }
 
     /// Fails with [`Moved`] if the server has run one of the commands since.
@@ -98,11 +110,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_missing_section_is_not_taken_for_no_calls() {
+        for text in ["", "# Server\r\nredis_version:7.0.15\r\n"] {
+            assert!(Transfers::parse(text, false).is_none(), "{text}");
+        }
+    }
+
+    #[test]
     fn only_new_calls_that_move_keys_count() {
         let read = |counters: &str, is_node| {
             let line = |it: &str| format!("cmdstat_{},usec=9\r\n", it.replace('=', ":calls="));
             let lines: String = counters.split(' ').map(line).collect();
-            Transfers::parse(&lines, is_node)
+            Transfers::parse(&format!("# Commandstats\r\n{lines}"), is_node).unwrap()
         };
         for (now, is_node, expected) in [
             ("get=8 migrate=5", true, None),
