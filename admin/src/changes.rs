@@ -136,7 +136,7 @@ pub(crate) struct Summary {
 impl Summary {
     /// Returns true if the command has sent a change.
     pub const fn has_calls(&self) -> bool {
-        self.calls.count > 0
+        self.calls.count > 0 || !self.calls.unknown.is_empty()
     }
 
     /// Returns true if even a command that has succeeded must show it.
