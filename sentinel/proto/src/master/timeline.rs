@@ -1,5 +1,7 @@
 //! When the master had which offset, over days. It shows since when a replica lacks writes.
 
+use std::time::Duration;
+
 use codis_core::time::Time;
 
 use crate::info::{Data, Info, Role};
@@ -56,6 +58,11 @@ impl Timeline {
         self.last_reached(replica).map(|index| self.0[index].asked)
     }
 
+    /// Returns how long before the last sample that was.
+    pub(crate) fn lag(&self, replica: &Info) -> Option<Duration> {
+        Some(self.0.last()?.asked.since(self.complete_until(replica)?))
+    }
+
     fn last_reached(&self, replica: &Info) -> Option<usize> {
         let (report, own) = (replica.report(), &replica.data);
         let is_damaged = report.is_loading || report.is_emptied || report.has_skipped;
@@ -71,8 +78,6 @@ impl Timeline {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn at(seconds: u64) -> Time {
@@ -99,6 +104,7 @@ mod tests {
         let rough = until(190_000).unwrap();
         assert!(at(18_000) <= rough && rough <= at(19_000), "{rough:?}");
         assert_eq!(until(9), None);
+        assert_eq!(timeline.lag(&stalled), Some(Duration::from_secs(19_899)));
     }
 
     #[test]

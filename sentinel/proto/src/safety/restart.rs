@@ -117,6 +117,9 @@ impl Master {
         if self.has_outlived_master(replica) {
             return Some("was in sync and has kept running, the master has not".to_owned());
         }
+        if self.has_later_writes(replica) {
+            return Some("has writes that the master's files have lost".to_owned());
+        }
         // An old disk can end with the same commands, if a job repeats them.
         let is_old = self.has_old_disk() || self.server.aof.is_older_than(&replica.server.aof);
         match self.lead_of(replica) {
@@ -303,9 +306,9 @@ impl Master {
         for (addr, replica) in replicas.filter(|(addr, _)| !restart.outdates(addr, &master)) {
             let told = replica.server.info.as_ref();
             let fresh = told.filter(|(at, _)| *at >= restart.seen());
-            // An empty master waits for an operator rather than empty a standby.
-            let usable =
-                self.is_usable(core, replica) || (is_emptied && Self::may_be_forced(core, replica));
+            // The master waits for an operator rather than overwrite a standby that has more.
+            let usable = Self::may_be_forced(core, replica);
+            let has_better_data = self.has_better_aof(replica) || self.has_later_writes(replica);
             let is_witness = |at: Time, info: &Info| {
                 let was_linked = restart.was_in_sync(linked_at(at, info));
                 self.is_witness(
@@ -318,7 +321,7 @@ impl Master {
             match fresh {
                 None if usable => open.push(addr.clone()),
                 None => {}
-                Some((at, info)) if is_witness(*at, info) || self.has_better_aof(replica) => {
+                Some((at, info)) if is_witness(*at, info) || has_better_data => {
                     let found = self.surplus(restart, &master, replica);
                     let text = found.map(|what| format!("{addr} {what}"));
                     if usable && !info.loading {

@@ -38,12 +38,22 @@ impl Master {
         self.site(core, &replica.server.node.addr) != self.site(core, self.addr())
     }
 
-    /// Returns true if the master has no key, and a distant replica has. An operator must decide.
-    pub(crate) fn would_empty_standby(&self, core: &Core) -> bool {
-        let master = self.server.info.as_ref();
-        let has_keys = |replica: &Replica| replica.info().is_some_and(|it| it.data.keys > Some(0));
-        master.is_some_and(|(_, info)| info.data.keys == Some(0))
-            && (self.replicas.values()).any(|it| self.is_distant(core, it) && has_keys(it))
+    /// Returns true if a distant replica may have what the restarted master lacks. An operator must
+    /// decide then.
+    pub(crate) fn would_overwrite_standby(&self, core: &Core) -> bool {
+        let mut replicas = self.replicas.values();
+        replicas.any(|it| self.is_distant(core, it) && self.may_have_surplus(it))
+    }
+
+    /// Returns true if the files of the restarted master have lost writes that a replica has.
+    pub(crate) fn has_later_writes(&self, replica: &Replica) -> bool {
+        let (aof, master) = (&self.server.aof, self.server.info.as_ref());
+        let is_old_stream = |info: &&Info| {
+            master.is_some_and(|(_, master)| master.data.history != info.data.history)
+        };
+        let info = replica.info().filter(is_old_stream);
+        let lag = info.and_then(|it| self.timeline.lag(it));
+        aof.has_lost_writes() && lag.is_some_and(|it| it <= aof.setback().unwrap_or_default())
     }
 
     /// Adds the master's reply to the command `id` to the timeline.

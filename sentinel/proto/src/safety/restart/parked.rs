@@ -22,7 +22,7 @@ impl Master {
             .is_some_and(|at| core.age(at) > self.settings.failover_timeout)
             && self.failover().is_none()
             && replicas.all(|replica| self.refusal(core, replica).is_some())
-            && !self.would_empty_standby(core);
+            && !self.would_overwrite_standby(core);
         self.awaits_opening()
             && !(self.must_yield(core) || self.awaits_load())
             && (has_no_successor || !self.settings.lost_data_failover)
