@@ -11,7 +11,7 @@ caches: SEEDS ?= $(shell seq 21)
 linearizable: SEEDS ?= 1-200
 soak: DURATION ?= 30m
 # What `make test-long` runs; each part is a target too.
-PARTS ?= fresh api audit test-slow sim-long model-long lintian old-hosts upgrade versions backups caches failovers applications crashes kills drills soak linearizable drill-hosts containers
+PARTS ?= fresh api audit test-slow sim-long model-long lintian old-hosts upgrade versions backups caches failovers applications crashes kills drills sites soak linearizable drill-hosts containers
 # The last release, and all from which `make upgrade` tests an upgrade.
 RELEASED = bb76ac30
 UPGRADED ?= $(RELEASED) 17f3b154 8b7686d1 949c9f39 8342883
@@ -19,7 +19,7 @@ UPGRADED ?= $(RELEASED) 17f3b154 8b7686d1 949c9f39 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api audit backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills soak linearizable crashes kills fmt
+.PHONY: help setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api audit backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills sites soak linearizable crashes kills fmt
 
 define HELP
 Common targets:
@@ -78,6 +78,7 @@ Long tests, which take hours together:
   make crashes          kill a dashboard at each store write while sentinels are added, removed and promote a replica
   make kills            move all slots there and back under checked clients, and kill each kind of process, 20 times
   make drills           run each single fault and each combination of faults, random ones, crash loops, old disks and spares; needs root
+  make sites            measure a standby site 30 ms away, switch to it, and take over after 20 losses; needs root
   make soak             check that groups stay redundant under a hard load for 30 minutes, or DURATION=2h; needs root
   make linearizable     check that confirmed reads are linearizable under 200 seeds of faults, or SEEDS="1 2"; needs root
   make drill-hosts      run the playbooks on six systems that boot on this machine, and break them; needs root
@@ -297,6 +298,11 @@ drills: build setup
 	@$(DRILL) run advice --seed 1-50 --jobs 4
 	@$(DRILL) run replace-hosts --seed 1-12 --jobs 3
 	@$(DRILL) run replace-zone --seed 1-12 --jobs 3
+
+sites: build setup
+	@for seed in 1 2 3; do $(DRILL) run site-latency --seed $$seed || exit; done
+	@$(DRILL) run site-switch
+	@$(DRILL) run site-takeover --seed 1-20 --jobs 2
 
 soak: build setup
 	@$(DRILL) run soak --duration $(DURATION) --state run/soak

@@ -19,6 +19,7 @@ mod reboot;
 mod redundancy;
 mod sick;
 mod singles;
+mod sites;
 mod soak;
 mod spares;
 mod stage;
@@ -49,6 +50,9 @@ pub use reboot::{REBOOT_ABOUT, reboot};
 pub use redundancy::redundancy;
 pub use sick::{SICK_ABOUT, SICK_SEEDS, sick};
 pub use singles::singles;
+pub use sites::{
+    LATENCY_ABOUT, SWITCH_ABOUT, TAKEOVER_ABOUT, site_latency, site_switch, site_takeover,
+};
 pub use soak::{SOAK_ABOUT, soak};
 pub use spares::{REPLACE_HOSTS_ABOUT, REPLACE_ZONE_ABOUT, replace_hosts, replace_zone};
 pub use verdict::{Outcome, Verdict};
@@ -89,6 +93,8 @@ pub struct Script {
     /// Changes the settings of the cluster.
     adjust: fn(&mut Settings),
     steps: Vec<Step>,
+    /// Replaces the steps with a drill on two sites.
+    on_sites: Option<sites::Drill>,
 }
 
 impl Script {
@@ -114,6 +120,7 @@ impl Script {
             needs_report: false,
             adjust: |_| (),
             steps: steps.to_vec(),
+            on_sites: None,
         }
     }
 
@@ -220,6 +227,9 @@ pub async fn run(script: &Script, options: &Options) -> anyhow::Result<Verdict> 
     options.settings.write_ack = script.write_ack;
     options.settings.reads = script.reads;
     (script.adjust)(&mut options.settings);
+    if let Some(drill) = &script.on_sites {
+        return sites::run(drill, script, &options).await;
+    }
     let adds_replica = |step: &Step| matches!(step, Step::Inject(Fault::PreferredReplica(_)));
     options.settings.has_spare = script.steps.iter().any(adds_replica);
     let mut cluster = Cluster::up(&options, &Progress::silent()).await?;

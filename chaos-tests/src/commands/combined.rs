@@ -45,6 +45,9 @@ const REBOOT: &str = "reboot";
 const ADVICE: &str = "advice";
 const REPLACE_HOSTS: &str = "replace-hosts";
 const REPLACE_ZONE: &str = "replace-zone";
+const SITE_LATENCY: &str = "site-latency";
+const SITE_SWITCH: &str = "site-switch";
+const SITE_TAKEOVER: &str = "site-takeover";
 const PACKET_LOSS: &str = "packet-loss";
 const PACKET_LOSS_DEFAULT: Duration = Duration::from_secs(10 * 60);
 const SOAK_DEFAULT: Duration = Duration::from_secs(30 * 60);
@@ -109,6 +112,9 @@ pub fn list() -> Vec<(&'static str, String)> {
         (ADVICE, combined::ADVICE_ABOUT),
         (REPLACE_HOSTS, combined::REPLACE_HOSTS_ABOUT),
         (REPLACE_ZONE, combined::REPLACE_ZONE_ABOUT),
+        (SITE_LATENCY, combined::LATENCY_ABOUT),
+        (SITE_SWITCH, combined::SWITCH_ABOUT),
+        (SITE_TAKEOVER, combined::TAKEOVER_ABOUT),
         (SOAK, combined::SOAK_ABOUT),
         (PACKET_LOSS, combined::PACKET_LOSS_ABOUT),
         (REDUNDANCY, "each of the scenarios from here to late-orders"),
@@ -185,6 +191,9 @@ impl Selection {
             ADVICE => Some(combined::advice),
             REPLACE_HOSTS => Some(combined::replace_hosts),
             REPLACE_ZONE => Some(combined::replace_zone),
+            SITE_LATENCY => Some(combined::site_latency),
+            SITE_SWITCH => Some(combined::site_switch),
+            SITE_TAKEOVER => Some(combined::site_takeover),
             _ => None,
         };
         let mut scripts: Vec<_> = if let Some(draw) = draw {
@@ -203,7 +212,7 @@ impl Selection {
                 self.seed.is_empty(),
                 "--seed applies only to `{PAIRS}`, `{LINEARIZABLE}`, `{CRASH_LOOP}`, \
                  `{OLD_DISKS}`, `{SICK}`, `{REBOOT}`, `{ADVICE}`, \
-                 `{REPLACE_HOSTS}` and `{REPLACE_ZONE}`"
+                 `{REPLACE_HOSTS}`, `{REPLACE_ZONE}` and those of `site-`"
             );
             let of = |set, scripts: Vec<Script>| {
                 scripts

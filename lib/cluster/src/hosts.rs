@@ -139,7 +139,16 @@ impl Hosts {
     /// # Errors
     /// Another host is delayed already, or the kernel has no TUN devices.
     pub fn set_round_trip(&self, host: Host, time: Option<Duration>) -> anyhow::Result<()> {
-        self.network.set_round_trip(host, time)
+        let others = Vec::from_iter(Host::ALL.into_iter().filter(|it| *it != host));
+        self.network.set_round_trip(&[&[host], &others], time)
+    }
+
+    /// Delays the packets between hosts of different `places`.
+    ///
+    /// # Errors
+    /// As [`Self::set_round_trip`].
+    pub fn separate(&self, places: &[&[Host]], round_trip: Duration) -> anyhow::Result<()> {
+        self.network.set_round_trip(places, Some(round_trip))
     }
 
     /// Uses up the free space on the disk of `host`, or frees it.

@@ -4,11 +4,15 @@
 //! everywhere and two clusters can run side by side on two nets. On [`Net::ISOLATED`] each host is
 //! a network namespace instead. A group's master and replica are never on the same host.
 
+mod sites;
+
 use std::fmt;
 use std::str::FromStr;
 
 use codis_core::addr::Addr;
 use codis_core::paths;
+
+pub use sites::{EAST, WEST, WITNESS};
 
 /// The product that the cluster serves.
 pub const PRODUCT: &str = "codis-demo";
@@ -238,6 +242,10 @@ impl Layout {
             FRONT_END_PORT,
             FRONT_END_PORT,
         ));
+        Self::of(net, members)
+    }
+
+    fn of(net: Net, members: Vec<Member>) -> Self {
         let slots = [(0, 341), (342, 682), (683, 1023)];
         let groups = (1..=3)
             .zip(slots)

@@ -10,6 +10,7 @@
 pub mod conf;
 mod configure;
 pub mod control;
+mod etcd;
 pub mod hosts;
 pub mod layout;
 pub mod plans;
@@ -42,7 +43,7 @@ use codis_core::records::Term;
 
 use crate::control::{Control, Who};
 use crate::hosts::Hosts;
-use crate::layout::{Layout, Member, Net, Role};
+use crate::layout::{Host, Layout, Member, Net, Role};
 use crate::plans::{Planner, Settings};
 use crate::process::{Process, Stopped};
 use crate::programs::Programs;
@@ -98,6 +99,8 @@ pub struct Cluster {
     restarts: BTreeMap<String, Instant>,
     /// Processes that are not restarted.
     disabled: BTreeSet<String>,
+    /// The running members of etcd.
+    etcd: BTreeMap<Host, Process>,
     hosts: Option<Hosts>,
     progress: Progress,
     _lock: state::Lock,
@@ -117,22 +120,43 @@ impl Cluster {
         if options.settings.has_spare {
             layout = layout.with_spare();
         }
-        let is_isolated = options.net.is_isolated();
-        if is_isolated {
+        if options.net.is_isolated() {
             layout.members.retain(|it| it.role != Role::FrontEnd);
         }
+        Self::launch(layout, Vec::new(), options, progress).await
+    }
+
+    /// Like [`Self::up`], on the isolated hosts of [`layout::WEST`], [`layout::EAST`] and
+    /// [`layout::WITNESS`]. Each place has a member of etcd. No zone is named yet.
+    ///
+    /// # Errors
+    /// As [`Self::up`].
+    pub async fn up_on_sites(options: &Options, progress: &Progress) -> anyhow::Result<Self> {
+        let layout = Layout::two_sites(options.net);
+        let etcd_hosts = layout.sentinels().map(|it| it.host).collect();
+        Self::launch(layout, etcd_hosts, options, progress).await
+    }
+
+    async fn launch(
+        layout: Layout,
+        etcd_hosts: Vec<Host>,
+        options: &Options,
+        progress: &Progress,
+    ) -> anyhow::Result<Self> {
+        let is_isolated = options.net.is_isolated();
         let lock = preflight::check(&layout, &options.programs, &options.state)?;
         let state = std::path::absolute(&options.state)?;
         if options.settings.pins_databases && !state.join(NET_FILE).exists() {
             configure::note_missing_pins(&state)?;
         }
         keep_net(&state, options.net)?;
-        let planner = Planner::new(
+        let mut planner = Planner::new(
             layout.clone(),
             options.programs.clone(),
             state.clone(),
             options.settings.clone(),
         );
+        planner.etcd_hosts = etcd_hosts;
         let hosts =
             is_isolated.then(|| Hosts::create(options.net, &state, options.settings.disk_bytes));
         let mut cluster = Self {
@@ -143,11 +167,13 @@ impl Cluster {
             processes: BTreeMap::new(),
             restarts: BTreeMap::new(),
             disabled: BTreeSet::new(),
+            etcd: BTreeMap::new(),
             hosts: hosts.transpose().context("create the hosts")?,
             progress: progress.clone(),
             _lock: lock,
         };
         cluster.planner.write_scripts().context("write scripts")?;
+        cluster.start_etcd().await?;
         for wave in cluster.start_order() {
             cluster.start_all(&wave, progress)?;
             cluster.wait_ready(&wave, progress).await?;

@@ -19,11 +19,10 @@ use codis_core::guard::Reads;
 use codis_core::write_ack::WriteAck;
 
 use crate::conf::files;
-use crate::hosts;
-use crate::layout::{Layout, Member, PRODUCT, Role};
+use crate::layout::{Host, Layout, Member, PRODUCT, Role};
 use crate::process::Plan;
 use crate::spec::Spec;
-use crate::standard;
+use crate::{etcd, hosts, standard};
 
 /// The variable that names the log file of the scripts.
 pub const SCRIPT_LOG: &str = "CODIS_SCRIPT_LOG";
@@ -90,6 +89,8 @@ pub struct Planner {
     settings: Settings,
     /// The members that run another program than the usual one, by name.
     pub(crate) replaced: BTreeMap<String, PathBuf>,
+    /// The hosts with a member of etcd. Without any, the dashboards share a directory.
+    pub(crate) etcd_hosts: Vec<Host>,
 }
 
 impl Planner {
@@ -106,6 +107,7 @@ impl Planner {
             state,
             settings,
             replaced: BTreeMap::new(),
+            etcd_hosts: Vec::new(),
         }
     }
 
@@ -239,8 +241,14 @@ impl Planner {
 
     fn dashboard(&self, program: PathBuf, member: &Member) -> Spec {
         let quorum = self.layout.sentinels().count() / 2 + 1;
-        let spec = Spec::dashboard(program, self.dir(member), PRODUCT, &member.addr)
-            .coordinator("filesystem", self.coordinator().display())
+        let spec = Spec::dashboard(program, self.dir(member), PRODUCT, &member.addr);
+        let members = self.etcd_hosts.iter();
+        let members = Vec::from_iter(members.map(|host| etcd::addr(self.layout.net, *host)));
+        let spec = match members.is_empty() {
+            true => spec.coordinator("filesystem", self.coordinator().display()),
+            false => spec.coordinator("etcd", members.join(",")),
+        };
+        let spec = spec
             .set_duration("leader_lease", self.settings.leader_lease)
             .set_number("sentinel_quorum", quorum)
             .set_duration("sentinel_down_after", self.settings.down_after);

@@ -161,7 +161,8 @@ impl Cluster {
     /// # Errors
     /// The cluster runs on loopback, or a tool fails.
     pub fn power_on(&mut self, host: Host) -> anyhow::Result<()> {
-        self.hosts()?.switch_on(host)
+        self.hosts()?.switch_on(host)?;
+        self.start_etcd_on(host)
     }
 
     /// Kills the processes of `host` and replaces its disk with an empty one.
@@ -176,11 +177,15 @@ impl Cluster {
     /// Kills every process, which is faster than [`Self::stop`] when the data is not needed.
     pub fn kill(&mut self) {
         self.processes.clear();
+        self.etcd.clear();
     }
 
     fn kill_all_on(&mut self, host: Host) -> anyhow::Result<()> {
         // A process that waits for a stalled disk cannot end.
         self.hosts()?.set_disk_slow(host, false)?;
+        if let Some(mut process) = self.etcd.remove(&host) {
+            process.kill();
+        }
         for member in self.layout.members.iter().filter(|it| it.host == host) {
             if let Some(process) = self.processes.get_mut(&member.name()) {
                 process.kill();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use codis_cluster::layout::Layout;
 use codis_cluster::programs::Programs;
+use codis_core::addr::Addr;
 use codis_core::api::{Finding, Status};
 
 const COMMAND_MAX: Duration = Duration::from_secs(15);
@@ -15,6 +16,7 @@ const FAILING_WRITES: &str = "Writes are failing";
 pub struct Operator {
     program: PathBuf,
     dashboards: String,
+    patience: Duration,
 }
 
 /// The result of a command.
@@ -30,6 +32,16 @@ impl Operator {
         Self {
             program: programs.file("codis-admin"),
             dashboards: format!("--dashboard={}", layout.dashboard_list()),
+            patience: COMMAND_MAX,
+        }
+    }
+
+    /// Returns an operator who calls only this dashboard, and waits so long for a command.
+    pub fn at(&self, dashboard: &Addr, patience: Duration) -> Self {
+        Self {
+            program: self.program.clone(),
+            dashboards: format!("--dashboard={dashboard}"),
+            patience,
         }
     }
 
@@ -49,7 +61,7 @@ impl Operator {
             notes,
             ..Printed::default()
         };
-        match tokio::time::timeout(COMMAND_MAX, output).await {
+        match tokio::time::timeout(self.patience, output).await {
             Ok(Ok(output)) => Printed {
                 is_ok: output.status.success(),
                 table: String::from_utf8_lossy(&output.stdout).into_owned(),

@@ -78,20 +78,25 @@ impl Network {
         run(&["nft", "-f", "-"], &ruleset(self.net, filters))
     }
 
-    pub fn set_round_trip(&self, host: Host, time: Option<Duration>) -> anyhow::Result<()> {
-        let own = self.net.ip(host);
-        let rules = |verb: &str| {
-            format!(
-                "rule {verb} pref 1 iif delay lookup main\nrule {verb} pref 2 iif lo lookup main\n\
-                 rule {verb} pref 3 from {own} lookup 1\nrule {verb} pref 4 to {own} lookup 1\n"
-            )
-        };
+    /// Delays the packets between hosts of different `places`, or ends that.
+    pub fn set_round_trip(&self, places: &[&[Host]], time: Option<Duration>) -> anyhow::Result<()> {
+        let verb = if time.is_some() { "add" } else { "del" };
+        let mut rules = format!(
+            "rule {verb} pref 1 iif delay lookup main\nrule {verb} pref 2 iif lo lookup main\n"
+        );
+        for place in places {
+            let others = places.iter().filter(|it| *it != place).copied().flatten();
+            for (from, to) in others.flat_map(|to| place.iter().map(move |from| (from, to))) {
+                let (from, to) = (self.net.ip(*from), self.net.ip(*to));
+                rules += &format!("rule {verb} pref 3 from {from} to {to} lookup 1\n");
+            }
+        }
         let Some(time) = time else {
-            return ip(&format!("link del delay\n{}", rules("del")));
+            return ip(&format!("link del delay\n{rules}"));
         };
         unsafe_tun::create("delay", time / 2).context("create a device with /dev/net/tun")?;
         ip("link set delay up\nroute add default dev delay table 1\n")?;
-        ip(&rules("add"))
+        ip(&rules)
     }
 
     fn connect(&self, host: Host) -> anyhow::Result<()> {
