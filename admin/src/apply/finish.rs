@@ -89,14 +89,6 @@ impl Run<'_> {
         if faults.is_empty() && !status.ok {
             faults.push("the dashboard has not polled all processes yet".to_owned());
         }
-        // If another host failed now, this sentinel could never rejoin.
-        let sentinels = self.dashboard.fresh_stats().await?.sentinels.stats;
-        let rejoining = sentinels
-            .iter()
-            .filter(|(_, poll)| poll.stats.contains_key("sentinel_rejoining"));
-        faults.extend(rejoining.map(|(addr, _)| {
-            format!("the sentinel {addr} is new, and votes only once the others have answered")
-        }));
         let is_up = |addr: &String| {
             let mut proxies = status.proxies.iter();
             proxies.any(|it| it.admin_addr == *addr && it.health.state == "up")

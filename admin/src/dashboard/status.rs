@@ -8,7 +8,7 @@ use codis_core::api::{
     Finding, FullStatus, MissingProtection, Overview, Severity, Status, ZoneRole,
 };
 use codis_core::failovers::Failover;
-use codis_core::findings::{self, Judge};
+use codis_core::findings::{self, Code, Judge};
 use codis_core::sites::Role;
 use codis_runtime::http::ClientError;
 use serde::Serialize;
@@ -48,10 +48,35 @@ impl Dashboard {
         Ok(self.full_status().await?.status)
     }
 
+    /// Like [`Self::full_status`], for the parts that only a leader knows.
+    pub(crate) async fn leaders_status(&self, part: &str) -> anyhow::Result<FullStatus> {
+        let full = self.full_status().await?;
+        let findings = full
+            .status
+            .findings
+            .iter()
+            .flat_map(Finding::with_consequences);
+        let codes = Vec::from_iter(findings.map(|it| it.code.as_str()));
+        anyhow::ensure!(
+            !codes.contains(&Code::NoLeader.as_str()),
+            "no leading dashboard answers, so the {part} are unknown: see codis-admin status"
+        );
+        Ok(full)
+    }
+
     /// Reads the status. That of an older dashboard is computed here, from two reads, so that it
     /// shows whether requests are failing.
     pub(crate) async fn full_status(&self) -> anyhow::Result<FullStatus> {
         let client = self.client.within(READ_MAX);
+        if self.addrs.len() > 1 {
+            // A standby that is cut off answers from its own records, although a leader runs.
+            let (fresh, current) = (client.fresh_only(), self.current.get());
+            let get = async |addr: &str| fresh.get(addr, "/topom/status").await;
+            if let Ok(status) = self.call_with_retry(get, super::can_retry_read).await {
+                return Ok(status);
+            }
+            self.current.set(current);
+        }
         let get = async |addr: &str| client.get(addr, "/topom/status").await;
         match self.call_with_retry(get, super::can_retry_read).await {
             Err(ClientError::Status { code: 404, .. }) => {}

@@ -68,9 +68,9 @@ async fn assign(
 }
 
 async fn list(dashboard: &Dashboard) -> anyhow::Result<Answer> {
-    let full = dashboard.full_status().await?;
+    let full = dashboard.leaders_status("zones").await?;
     if full.status.hosts.is_empty() && !full.status.groups.is_empty() {
-        bail!("no current dashboard leads, so the zones are unknown: see codis-admin status");
+        bail!("the dashboard is too old to show zones: upgrade it");
     }
     Answer::lines(zone_table(&full.zone_roles), &full.zone_roles)
 }
@@ -108,7 +108,8 @@ async fn take_over(
         let notes = match plan.obstacles.is_empty() {
             true => "Nothing was changed. Add --confirm to take over.\n".to_owned(),
             false => format!(
-                "Nothing was changed. It needs --confirm --force, because {}.\n",
+                "Nothing was changed. A takeover would be refused, because {}. Repair that, or \
+                 add --confirm --force.\n",
                 printable(&plan.obstacles.join("; "))
             ),
         };

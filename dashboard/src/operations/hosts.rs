@@ -8,7 +8,8 @@ use codis_core::addr::host_of;
 use codis_core::api::{Overview, Stats, Status, Switchover};
 use codis_core::model::Group;
 use codis_core::records::Drain;
-use codis_runtime::peer::Error;
+use codis_core::topology::parking;
+use codis_runtime::peer::{Error, Fields};
 use codis_topom::edit::{self, Lent};
 use codis_topom::hosts::{self, Hosts, Others};
 use codis_topom::inquiry::Silent;
@@ -158,14 +159,23 @@ pub(crate) fn is_known(context: &Context, host: &str) -> bool {
     hosts.iter().any(|it| it.host == host)
 }
 
-/// Refuses to move a master that answers to a drained host, or to a zone that it would leave again.
+/// Refuses to move a master that serves to a drained host, or to a zone that it would leave again.
+/// Refuses to replace a lost one by an empty server, if a standby has keys.
 pub fn check_promotion(context: &Context, (group, server): &(u32, String)) -> Result<(), Failure> {
     let cluster = context.state.cluster();
     let is_drained = |addr| cluster.maintenance().drained.contains_key(host_of(addr));
     let (master, host) = (cluster.master(*group), host_of(server));
-    let zone = |addr| cluster.zone_at(addr).unwrap_or_default();
-    let why = if context.polls.server(master).is_none() {
-        return Ok(());
+    let zone = |addr: &str| cluster.zone_at(addr).unwrap_or_default();
+    let is_parked = |info: Fields| info.get("master_addr") == Some(&parking().to_string());
+    let why = if context.polls.server(master).is_none_or(is_parked) {
+        let Some(standby) = emptied_standby(context, *group, server) else {
+            return Ok(());
+        };
+        format!(
+            "{server} has no keys, so the standby replica {standby} would lose its own: promote \
+             that one, or run codis-admin zone takeover {}",
+            zone(&standby)
+        )
     } else if is_drained(server) && !is_drained(master) {
         format!(
             "host {host} is drained, so it gets no master: run codis-admin host resume {host} first"
@@ -180,6 +190,15 @@ pub fn check_promotion(context: &Context, (group, server): &(u32, String)) -> Re
         return Ok(());
     };
     Err(Failure::new(why))
+}
+
+/// Returns a standby replica with keys, if `server` answers and has none.
+fn emptied_standby(context: &Context, group: u32, server: &str) -> Option<String> {
+    let has_keys = |addr: &str| Some(!context.polls.fields_with(addr, "db")?.is_empty());
+    let cluster = context.state.cluster();
+    let mut addrs = cluster.group(group).ok()?.servers.iter().map(|it| &it.addr);
+    let holder = addrs.find(|addr| cluster.is_distant(addr) && has_keys(addr) == Some(true))?;
+    (has_keys(server) == Some(false)).then(|| holder.clone())
 }
 
 /// Returns why a promotion would do harm. A newer version is no reason: upgrades need that.

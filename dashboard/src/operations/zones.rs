@@ -71,29 +71,12 @@ pub(crate) async fn switch(
     }
 }
 
-/// Decides a takeover on new answers of the sentinels.
+/// Decides a takeover without changing anything.
 pub(crate) async fn plan_takeover(
     context: &Context,
     zone: &str,
 ) -> Result<(Roles, Takeover), Failure> {
-    await_polls(context).await;
-    let (cluster, product) = (context.state.cluster(), &context.settings.product_name);
-    let mut polls = placement::polls(context, &cluster);
-    let ask = async |addr: &String| {
-        let login = context.settings.sentinel_login();
-        let mut peer = sentinels::connect(addr, &login, ANSWER_MAX).await?;
-        pollers::sentinels::monitored(&mut peer, product).await
-    };
-    let all = cluster.sentinel().servers.iter();
-    let answers = join_all(all.map(|addr| timeout(ANSWER_MAX, ask(addr)))).await;
-    polls.monitors.clear();
-    for (name, monitor) in answers.into_iter().flatten().flatten().flatten() {
-        if let Some(group) = monitored_group(product, &name) {
-            polls.monitors.entry(group).or_default().push(monitor);
-        }
-    }
-    let decided = Survey::new(&cluster, &polls).takeover(zone);
-    decided.map_err(Failure::new)
+    decide(context, |survey| survey.takeover(zone)).await
 }
 
 /// Promotes the servers of `zone` in place of the lost masters.
@@ -128,7 +111,12 @@ pub(crate) async fn take_over(
     }
     let promoted = hosts::promote_all(context, &audit, moves, Silent::IsDead).await;
     let remaining = elsewhere(&context.state.cluster(), zone);
-    if remaining.is_empty() {
+    if remaining.is_empty() && context.lease.awaits_operator() {
+        return Err(Kind::Partial.failure(format!(
+            "all masters are in zone {zone}, but the proxies get no routes until you confirm the \
+             records: see \"Take over without a witness\" in the manual"
+        )));
+    } else if remaining.is_empty() {
         // The outcome of the route names the proxies that are behind.
         return Ok(plan);
     }
@@ -188,13 +176,28 @@ async fn await_polls(context: &Context) {
     }
 }
 
-async fn decide(
+/// Takes a decision on new answers of the sentinels.
+async fn decide<T>(
     context: &Context,
-    ask: impl FnOnce(Survey<'_>) -> Result<Roles, String>,
-) -> Result<Roles, Failure> {
+    decision: impl FnOnce(Survey<'_>) -> Result<T, String>,
+) -> Result<T, Failure> {
     await_polls(context).await;
-    let cluster = context.state.cluster();
-    ask(Survey::new(&cluster, &placement::polls(context, &cluster))).map_err(Failure::new)
+    let (cluster, product) = (context.state.cluster(), &context.settings.product_name);
+    let mut polls = placement::polls(context, &cluster);
+    let ask = async |addr: &String| {
+        let login = context.settings.sentinel_login();
+        let mut peer = sentinels::connect(addr, &login, ANSWER_MAX).await?;
+        pollers::sentinels::monitored(&mut peer, product).await
+    };
+    let all = cluster.sentinel().servers.iter();
+    let answers = join_all(all.map(|addr| timeout(ANSWER_MAX, ask(addr)))).await;
+    polls.monitors.clear();
+    for (name, monitor) in answers.into_iter().flatten().flatten().flatten() {
+        if let Some(group) = monitored_group(product, &name) {
+            polls.monitors.entry(group).or_default().push(monitor);
+        }
+    }
+    decision(Survey::new(&cluster, &polls)).map_err(Failure::new)
 }
 
 fn check(roles: &Roles, is_forced: bool) -> Result<(), Failure> {

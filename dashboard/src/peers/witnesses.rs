@@ -108,8 +108,17 @@ pub fn check_sentinel(
     addr: &str,
     seen: &BTreeMap<String, Fields>,
 ) -> Result<(), String> {
-    let own = context.state.cluster().stamp();
+    let cluster = context.state.cluster();
+    let own = cluster.stamp();
     let conflict = own.conflict(stamps::of(seen, own.id).0);
+    let was_removed = cluster.placement().removed_sentinels().any(|it| it == addr);
+    if was_removed && conflict == Some(Conflict::Newer) {
+        return Err(format!(
+            "it was removed by force, and knows records that these lack. After a takeover, those \
+             are the lost site's: stop it, delete its state directory, and start it again. \
+             Otherwise run codis-admin records recover --from {addr}"
+        ));
+    }
     let reuse = "use another product_name or other sentinels";
     conflict.map_or(Ok(()), |it| Err(refusal(it, addr, reuse)))
 }

@@ -337,7 +337,10 @@ impl Standby {
             (None, Some(age)) => {
                 findings::no_coordinator(unixtime().saturating_sub_unsigned(age.as_secs()))
             }
-            (None, None) => findings::no_leader(since),
+            (None, None) => match &known.leader {
+                Some(leader) => findings::silent_leader(since, leader),
+                None => findings::no_leader(since),
+            },
         };
         Overview {
             version: build::version(),

@@ -105,6 +105,7 @@ impl<'a> Survey<'a> {
         let mut harms = Vec::new();
         if is_new_standby {
             self.check_sentinels()?;
+            harms.extend(self.unchecked_sentinels());
             for group in self.cluster.groups().filter(|it| !it.servers.is_empty()) {
                 let id = group.id;
                 if self.active(&after, group).next().is_none() {
@@ -142,10 +143,15 @@ impl<'a> Survey<'a> {
                 ));
             } else if self.is_paused(group) {
                 harms.push(format!("the failover of group {id} is paused"));
+            } else if self.polls.server(self.cluster.master(id)).is_none() {
+                // A replica reports a cut link as up until `repl-timeout`.
+                harms.push(format!(
+                    "the master of group {id} does not answer (if its zone is lost, see \
+                     codis-admin zone takeover {zone})"
+                ));
             } else if !self.active(&after, group).any(is_linked) {
                 harms.push(format!(
-                    "no server of group {id} in zone {zone} replicates its master (if that is \
-                     lost, see codis-admin zone takeover {zone})"
+                    "no server of group {id} in zone {zone} replicates its master"
                 ));
             }
             harms.extend(self.too_few(&after, group));
@@ -209,6 +215,19 @@ impl<'a> Survey<'a> {
         } else {
             Ok(())
         }
+    }
+
+    /// Returns why the version of some sentinel is unknown. Only its monitors show it.
+    fn unchecked_sentinels(&self) -> Option<String> {
+        let groups = self.cluster.groups().filter(|it| !it.servers.is_empty());
+        let answering = groups.map(|it| self.polls.monitors_of(it.id).len()).max()?;
+        let all = self.cluster.sentinel().servers.len();
+        (answering < all).then(|| {
+            format!(
+                "only {answering} of {all} sentinels answer, and the others may be too old for \
+                 standby zones"
+            )
+        })
     }
 
     /// Iterates over the groups whose master is not in `zone`.

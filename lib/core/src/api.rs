@@ -52,6 +52,7 @@ pub use proxy::{
     RuntimeGc, RuntimeGeneral, RuntimeHeap, Rusage, RusageRaw, Sessions, Slot,
 };
 pub use recovery::{Overlap, ProxyWitness, Recovery, RecoveryRequest};
+pub(crate) use sites::seconds_behind;
 pub use sites::{GroupTakeover, Takeover, ZoneRole};
 pub use status::{
     GroupStatus, Health, ProxyStatus, SentinelStatus, ServerStatus, Status, Switchover,

@@ -158,6 +158,8 @@ pub struct Probes {
     pub unchecked: BTreeSet<String>,
     /// The files of each server that uses TLS.
     pub server_files: BTreeMap<String, ServerFiles>,
+    /// The sentinels that were removed by force, and still monitor the product.
+    pub removed_sentinels: Vec<String>,
 }
 
 /// The result of [`Judge::judge`].
@@ -399,6 +401,23 @@ pub fn no_leader(since: i64) -> Finding {
         .summary("No dashboard is the leader.")
         .effect("The state of the product is unknown, and it cannot be changed.")
         .advice("A standby takes over within seconds. If none does, check the coordinator.");
+    Finding {
+        since,
+        ..symptom.finding
+    }
+}
+
+/// Returns the finding of a standby that does not reach the leader on record.
+pub fn silent_leader(since: i64, leader: &str) -> Finding {
+    let symptom = Symptom::new(Severity::Warning, Code::NoLeader, "")
+        .summary(format!(
+            "This dashboard does not reach the leader {leader}."
+        ))
+        .effect("The state of the product is unknown, and it cannot be changed.")
+        .advice(
+            "If the leader has failed, a standby takes over within seconds. Otherwise a link is \
+             down: ask the leader from a host that reaches it.",
+        );
     Finding {
         since,
         ..symptom.finding

@@ -76,12 +76,20 @@ impl Stats {
         Sickness::of(|name| info.get(name).map(String::as_str))
     }
 
+    /// Returns true if the sentinel at this address monitors groups, but does not vote yet.
+    pub(crate) fn is_rejoining(&self, addr: &str) -> bool {
+        let poll = self.sentinel_poll(addr).up();
+        poll.is_some_and(|it| {
+            it.stats.contains_key("sentinel_rejoining") && !it.sentinel.is_empty()
+        })
+    }
+
     /// Returns true if the process at this address answers, but cannot do its job. For a proxy,
     /// that is the admin address of one that is not ready while another one is.
     pub fn is_disabled(&self, addr: &str) -> bool {
         let is_ready = |it: &ProxyReport| it.stats.as_ref()?.ready;
         let Some(proxy) = self.proxy.models.iter().find(|it| it.admin_addr == addr) else {
-            return self.sickness(addr).is_some_and(Sickness::disables);
+            return self.sickness(addr).is_some_and(Sickness::disables) || self.is_rejoining(addr);
         };
         let mut findings = self
             .findings

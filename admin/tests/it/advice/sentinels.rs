@@ -2,10 +2,10 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use codis_bed::product::{Bed, Redis, free_port, neighbour, until};
+use codis_bed::product::{Bed, Product, Redis, free_port, neighbour, until};
 
 use super::operator::{
-    advised, attempt, follow_alert, follow_finding, notes_with, run, until_gone,
+    advised, attempt, follow_alert, follow_finding, notes_with, run, until_absent, until_gone,
 };
 use super::relay::Relay;
 use crate::tool::refusal;
@@ -194,4 +194,28 @@ async fn alerts_about_scripts_and_the_disk_of_a_sentinel_show_the_cause() {
     assert_eq!(sentinel.info("sentinel_disk_refuses").await.unwrap(), "1");
     let disk = follow_alert(&board, "CodisSentinelCannotWrite", &values);
     assert!(disk.contains("No such file or directory"), "{disk}");
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_new_sentinel_is_a_finding_until_it_votes() {
+    let product = Product::groups(&[1]).start().await;
+    let (bed, board) = (&product.bed, &product.board);
+    let spec = bed.sentinel_spec(&neighbour("codis-sentinel"), free_port());
+    std::fs::create_dir(bed.path("state")).unwrap();
+    let new = Redis::up(&spec.state_dir(&bed.path("state"))).await;
+    let abstain_for = async |millis| {
+        let words = ["SENTINEL", "DEBUG", "ELECTION-TIMEOUT", millis];
+        new.call(&words).await.unwrap();
+    };
+    abstain_for("600000").await;
+    run(
+        board,
+        &format!("codis-admin sentinel add {}", new.addr),
+        &[],
+    );
+    assert_eq!(board.finding("sentinel-rejoining").await.object, new.addr);
+    assert!(!board.status().await.ok);
+    abstain_for("100").await;
+    until_absent(board, "sentinel-rejoining").await;
+    assert_eq!(new.info("sentinel_rejoining").await, None);
 }

@@ -1,9 +1,11 @@
 //! A standby zone. Loopback addresses stand for hosts: 127.0.0.1 is the west, with the sentinels,
 //! the dashboard and the proxy, and the hosts from 127.0.0.2 on are the east.
 
+mod restarts;
+
 use std::net::TcpListener;
 use std::ops::RangeInclusive;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use codis_bed::operator::{
@@ -11,7 +13,7 @@ use codis_bed::operator::{
     until_served_by, until_writes,
 };
 use codis_bed::oracle::Oracle;
-use codis_bed::process::Signal;
+use codis_bed::process::{Process, Signal};
 use codis_bed::product::{
     Bed, Dashboard, Product, Proxy, Redis, Spec, call, free_port, leads, neighbour, redis_call,
     until, until_leads, until_within,
@@ -94,9 +96,15 @@ async fn a_switch_there_and_back_loses_nothing_and_survives_its_dashboard() {
 
     // The pause keeps the masters where they are until the dashboard has died.
     admin(&product.board, "group pause 1 --for 10m");
-    admin(&product.board, "zone standby west --unset");
-    admin(&product.board, "zone standby east");
+    let mut command = std::process::Command::new(neighbour("codis-admin"));
+    command.args(["--dashboard", &product.board.addr]);
+    command.args(["zone", "switch", "west", "--force"]);
+    let mut switch = Process::start(command, &product.bed.path("admin.log"));
     follow_finding(&product.board, "zone-switching", &[]).await;
+    switch.signal(Signal::INT);
+    until("it has ended", async || switch.status().is_some()).await;
+    let said = switch.log();
+    assert!(said.contains("unknown: zone/switch west"), "{said}");
     product.board.process.kill();
     product.board.process.restart().unwrap();
     until_leads(&product.board).await;
@@ -114,14 +122,7 @@ async fn a_takeover_dates_its_loss_and_the_lost_zone_returns_as_the_standby() {
     let (board, standby) = (&product.board, &east[0]);
     until_writes(product.data(), "before").await;
     let written = now();
-    until("the sentinels know that the standby has it", async || {
-        let zones: Vec<ZoneRole> = json(board, "zone list");
-        // The poll behind that figure can be some seconds old.
-        zones[0]
-            .behind_seconds
-            .is_some_and(|it| now() - it.cast_signed() > written + 4)
-    })
-    .await;
+    until_sampled(board).await;
     // The master stops feeding the standby, which cannot reconnect.
     standby.process.signal(Signal::STOP);
     let master = &product.groups[0][0];
@@ -129,8 +130,7 @@ async fn a_takeover_dates_its_loss_and_the_lost_zone_returns_as_the_standby() {
     master.call(&clients).await.unwrap();
     until_writes(product.data(), "unreplicated").await;
     let lost = now();
-    let dir = master.call(&["CONFIG", "GET", "dir"]).await.unwrap();
-    let dir: Vec<String> = redis::from_redis_value(dir).unwrap();
+    let dir = dir_of(master).await;
     product.groups[0]
         .iter_mut()
         .for_each(|it| it.process.kill());
@@ -152,10 +152,25 @@ async fn a_takeover_dates_its_loss_and_the_lost_zone_returns_as_the_standby() {
     until_standby(board, "west", 0).await;
     let former = &product.groups[0][0];
     until("it has the new writes", async || former.has("after").await).await;
-    assert!(has_text(
-        &Path::new(&dir[1]).join("set-aside"),
-        b"unreplicated"
-    ));
+    assert!(has_text(&dir.join("set-aside"), b"unreplicated"));
+}
+
+/// Waits until the sentinels know that the standby has all earlier writes.
+async fn until_sampled(board: &Dashboard) {
+    let written = now();
+    until("the sentinels know that the standby has it", async || {
+        let zones: Vec<ZoneRole> = json(board, "zone list");
+        // The poll behind that figure can be some seconds old.
+        let behind = zones[0].behind_seconds;
+        behind.is_some_and(|it| now() - it.cast_signed() > written + 4)
+    })
+    .await;
+}
+
+async fn dir_of(server: &Redis) -> PathBuf {
+    let reply = server.call(&["CONFIG", "GET", "dir"]).await.unwrap();
+    let (_, dir): (String, String) = redis::from_redis_value(reply).unwrap();
+    dir.into()
 }
 
 fn has_text(path: &Path, text: &[u8]) -> bool {
@@ -225,6 +240,15 @@ async fn a_standby_replica_is_replaced_only_in_its_zone() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
+async fn a_standby_with_priority_0_is_a_finding() {
+    let (product, east) = with_standby(&[1], "").await;
+    let words = ["CONFIG", "SET", "replica-priority", "0"];
+    east[0].call(&words).await.unwrap();
+    follow_finding(&product.board, "standby-behind", &[]).await;
+    until_absent(&product.board, "standby-behind").await;
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_standby_proxy_is_ready_only_while_no_active_one_is() {
     let (mut product, _east) = with_standby(&[1], "").await;
     let [data, admin_addr] = [(); 2].map(|()| Addr::new("127.0.0.2", free_port()));
@@ -276,6 +300,32 @@ async fn a_link_that_only_the_dashboard_has_lost_is_named() {
     .await;
     link.set(Mode::Pass);
     until_absent(board, "link-down").await;
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_dashboard_that_is_cut_off_names_the_leader_and_the_tool_asks_that() {
+    let (bed, port) = (Bed::new(), free_port());
+    let link = Relay::before(format!("127.0.0.1:{port}")).await;
+    let announced = format!("--host-admin={}", link.addr);
+    let leader = bed.dashboard_offline("127.0.0.1", port, &[&announced]);
+    until_leads(&leader).await;
+    let other = bed.dashboard_offline("127.0.0.1", free_port(), &[]);
+    let lists = async || {
+        attempt(&other, "codis-admin spare list", &[])
+            .status
+            .success()
+    };
+    until("it forwards", lists).await;
+    link.make(Mode::Dark).await;
+    let summary = other.status().await.findings.remove(0).summary;
+    assert!(summary.contains(&link.addr), "{summary}");
+    refused(&other, "codis-admin spare list", "the spares are unknown");
+    let both = format!("{},{}", other.addr, leader.addr);
+    let output = crate::tool::admin_with(&both, &["spare", "list"]);
+    assert!(
+        output.status.success() && output.stderr.is_empty(),
+        "{output:?}"
+    );
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
@@ -337,7 +387,11 @@ async fn removed_sentinels_do_not_undo_a_takeover() {
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(field(kept, "num-other-sentinels").await, "1");
     assert!(standby.has("after").await);
+    let finding = board.finding("sentinel-removed").await;
+    assert!(lost.iter().any(|it| it.addr == finding.object));
+    lost[1].process.signal(Signal::KILL);
     admin(board, &format!("sentinel add {}", lost[0].addr));
+    until_absent(board, "sentinel-removed").await;
     until("it counts again", async || {
         field(kept, "num-other-sentinels").await == "2"
     })

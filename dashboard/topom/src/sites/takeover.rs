@@ -59,6 +59,7 @@ impl Survey<'_> {
         }
         let lacking = self.elsewhere(zone).find_map(|it| self.lacks_votes(it));
         plan.obstacles.extend(lacking);
+        plan.obstacles.extend(self.below_floor(zone));
         Ok((self.roles(after, plan.obstacles.clone()), plan))
     }
 
@@ -97,6 +98,10 @@ impl Survey<'_> {
         let found = addrs.find(|addr| {
             self.cluster.zone_at(addr) != Some(zone)
                 && !self.cluster.is_distant(addr)
+                && self
+                    .polls
+                    .server(addr)
+                    .is_none_or(|it| it.has_keys || it.is_loading)
                 && reached.iter().any(|it| self.polls.is_same(it, addr))
         })?;
         let id = group.id;
@@ -171,6 +176,24 @@ impl Survey<'_> {
         }
     }
 
+    /// Returns a group that removed sentinels could still outrank. The floor takes effect with the
+    /// next election, and a master that is in `zone` already has none.
+    fn below_floor(&self, zone: &str) -> Option<String> {
+        self.cluster.placement().removed_sentinels().next()?;
+        let epoch = |group: &Group| self.cluster.epoch(group.id).0;
+        let base = self.elsewhere(zone).map(epoch).min()?;
+        let group = self.cluster.groups().find(|group| {
+            let master = group.servers.first();
+            master.is_some_and(|it| self.cluster.zone_at(&it.addr) == Some(zone))
+                && epoch(group) < base.saturating_add(FLOOR_STEP / 2)
+        })?;
+        Some(format!(
+            "the master of group {} is in zone {zone} already, so the removed sentinels could \
+             replace it if they still run",
+            group.id
+        ))
+    }
+
     /// Returns why the sentinels that answer could elect no leader.
     fn lacks_votes(&self, group: &Group) -> Option<String> {
         let monitors = self.monitors(group);
@@ -178,7 +201,7 @@ impl Survey<'_> {
         let quorum: usize = quorums.filter_map(|it| it.parse().ok()).max()?;
         let answering = monitors.len();
         (answering < quorum).then(|| {
-            format!("{answering} sentinels answer, and an election needs {quorum}: add new ones")
+            format!("an election needs {quorum} sentinels, and has {answering}: add new ones")
         })
     }
 }

@@ -140,6 +140,9 @@ fn a_standby_needs_hosts_current_sentinels_and_an_active_zone() {
     assert_refused(product.survey().assign("East", Role::Standby), "no host");
     product.monitors()[2].master.remove(SITES_OPTION);
     assert_refused(product.survey().assign("east", Role::Standby), "too old");
+    product.monitors().pop();
+    let roles = product.survey().assign("east", Role::Standby).unwrap();
+    assert!(roles.harms()[0].starts_with("only 2 of 3 sentinels answer"));
 
     let product = Product::with_standby();
     assert_eq!(product.sites(), "e:1=east,f:1=east");
@@ -215,6 +218,9 @@ fn a_switch_names_what_would_keep_it_from_ending_well() {
     product.change("f:1", |it| it.is_linked = false);
     let harms = product.survey().switch("east").unwrap().harms.join("; ");
     assert!(harms.contains("replicates") && harms.contains("ha_min_sync"));
+    product.polls.servers.remove("m:1");
+    let harms = product.survey().switch("east").unwrap().harms;
+    assert!(harms[0].starts_with("the master of group 1 does not answer"));
     product.apply(edit::set_zone(&product.cluster, "r", None).unwrap());
     assert_refused(product.survey().switch("east"), "r:1 is in no zone");
 }
@@ -276,6 +282,20 @@ fn a_sentinel_that_was_removed_by_force_counts_again_once_it_is_added() {
     assert_eq!(epoch_floor(&product.cluster), Some(Epoch(100_000_000)));
     product.apply(edit::add_sentinel(&product.cluster, "x:2").unwrap());
     assert_eq!(epoch_floor(&product.cluster), None);
+}
+
+#[test]
+fn a_takeover_names_a_master_that_removed_sentinels_could_outrank() {
+    let mut product = Product::without_west();
+    let mut group = product.cluster.group(1).unwrap().clone();
+    (group.id, group.servers[0].addr) = (2, "e:2".to_owned());
+    group.servers.truncate(1);
+    product.apply(vec![Change::PutGroup(group)]);
+    assert_eq!(product.takeover().obstacles, [""; 0]);
+    product.apply(edit::remove_sentinel(&product.cluster, "x:2").unwrap());
+    product.apply(edit::abandon_sentinel(&product.cluster, "x:2").unwrap());
+    let obstacles = product.takeover().obstacles;
+    assert!(obstacles[0].contains("group 2 is in zone east already"));
 }
 
 #[test]

@@ -23,7 +23,7 @@ pub struct ZoneRole {
     /// The number of its replicas.
     pub replicas: usize,
     /// A standby zone has each write that was acknowledged so many seconds ago. `None` for another
-    /// zone, and if that is unknown for a group with slots.
+    /// zone, for one that still has all masters, and if that is unknown for a group with slots.
     pub behind_seconds: Option<u64>,
     /// The groups with slots for which it is unknown.
     pub unknown_groups: Vec<u32>,
@@ -85,7 +85,8 @@ impl ZoneRole {
                     }
                 }
             }
-            let is_known = row.role == Role::Standby && row.unknown_groups.is_empty();
+            let is_copy = row.masters == 0 || !ages.is_empty();
+            let is_known = row.role == Role::Standby && row.unknown_groups.is_empty() && is_copy;
             row.behind_seconds = is_known.then(|| ages.into_iter().max().unwrap_or(0));
             row
         };
@@ -94,7 +95,7 @@ impl ZoneRole {
 }
 
 /// Returns the age of the group's best replica among those that pass `is_there`.
-fn seconds_behind(
+pub(crate) fn seconds_behind(
     stats: &Stats,
     product: &str,
     group: &Group,

@@ -118,6 +118,8 @@ codes! {
     ZoneLost "zone-lost",
     ZoneSwitching "zone-switching",
     StandbyBehind "standby-behind",
+    SentinelRejoining "sentinel-rejoining",
+    SentinelRemoved "sentinel-removed",
 }
 
 impl Code {

@@ -201,7 +201,12 @@ fn losses(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             lost(gid, seen.facts.now.saturating_sub_unsigned(age))
                 .summary(summary)
                 .effect("Writes that clients saw acknowledged may be gone.")
-                .advice("Check its latest keys. If too much is missing, restore a backup.")
+                .advice(match seen.stats.placement.standby_zones().next() {
+                    Some(_) => {
+                        "Check its latest keys. Its standby replicas may have them in set-aside."
+                    }
+                    None => "Check its latest keys. If too much is missing, restore a backup.",
+                })
                 .problem(Problem::DATA_LOST, "restart")
         }));
         out.extend(two_masters(seen, gid).map(|(age, master)| {

@@ -5,7 +5,7 @@ use super::causes::TLS_ADVICE;
 use super::observed::{Down, Info, Observed, Poll, host};
 use super::partitions::{self, REACHED_MILLIS};
 use super::symptom::quoted;
-use super::{Code, Symptom, sentinels};
+use super::{Code, Symptom, sentinels, sites};
 use crate::api::Problem;
 use crate::api::Severity::{self, Critical, Warning};
 use crate::model::Group;
@@ -129,7 +129,8 @@ fn promotion(gid: u32, addr: &str) -> String {
     format!("group promote {gid} {}", quoted(addr))
 }
 
-/// Returns a replica that answers, is no empty spare, and has no data of another master.
+/// Returns a replica that answers, is no empty spare, and has no data of another master. It is the
+/// first one with the best [`rank`].
 fn candidate<'a>(seen: &Observed<'_>, group: &'a Group) -> Option<&'a str> {
     let (master, replicas) = group.servers.split_first()?;
     let last = seen.stats.group.stats.get(&master.addr)?.last.as_ref();
@@ -139,14 +140,26 @@ fn candidate<'a>(seen: &Observed<'_>, group: &'a Group) -> Option<&'a str> {
             && info.text("master_addr") != master.addr
             && Some(info.text("master_replid")) != stream
     };
-    let is_empty = |info: Info<'_>| !info.0.keys().any(|it| it.starts_with("db"));
     let joining = seen.stats.placement.replacing.get(&group.id);
     let is_fit = |addr: &&str| {
         let is_joining = joining.is_some_and(|it| it.spare == *addr);
         let info = seen.stats.server_poll(addr).up();
-        info.is_some_and(|it| !(is_astray(it) || is_joining && is_empty(it)))
+        info.is_some_and(|it| !(is_astray(it) || is_joining && !it.has_keys()))
     };
-    replicas.iter().map(|it| it.addr.as_str()).find(is_fit)
+    let addrs = replicas.iter().map(|it| it.addr.as_str());
+    addrs
+        .filter(is_fit)
+        .min_by_key(|addr| rank(seen, group, addr))
+}
+
+/// Returns a key by which the replica whose promotion probably loses the least sorts first.
+fn rank(seen: &Observed<'_>, group: &Group, addr: &str) -> [bool; 3] {
+    let was_current = sites::was_current(seen, group, addr);
+    [
+        !seen.has_keys(addr),
+        !was_current,
+        sites::is_standby(seen, addr),
+    ]
 }
 
 /// Adds the advice for a master that no member of its in-sync set can replace.
@@ -197,8 +210,9 @@ fn replacement(seen: &Observed<'_>, group: &Group, symptom: Symptom) -> Symptom 
         return symptom.advice("Start the master: no replica can take over.");
     };
     let blocked = seen.blocked(gid);
-    let mut lossy = blocked.iter();
-    let lossy = lossy.find(|it| ["needs-force", "waiting-for-master"].contains(&&*it.reason));
+    let lossy = blocked.iter();
+    let lossy = lossy.filter(|it| ["needs-force", "waiting-for-master"].contains(&&*it.reason));
+    let lossy = lossy.min_by_key(|it| rank(seen, group, &it.server));
     if seen.stats.group.paused.contains_key(&gid.to_string()) {
         symptom
             .advice("Automatic failover is paused. Start the master, or resume failover.")
@@ -249,15 +263,25 @@ fn follows(seen: &Observed<'_>, gid: u32, addr: &str, followed: &str) -> Symptom
         });
     let members = seen.in_sync_set(gid).map_or(&[][..], |set| &set.members);
     let is_silent = |addr: &String| seen.stats.server_poll(addr).down().is_some();
-    match members.first() {
-        Some(member) if is_parked && members.iter().all(is_silent) => {
+    match (
+        members.first(),
+        sites::holder(seen, gid).filter(|_| is_parked),
+    ) {
+        (Some(member), _) if is_parked && members.iter().all(is_silent) => {
             awaits_member(symptom, gid, member)
         }
-        None if !is_parked => symptom
+        (_, Some(standby)) => symptom
+            .advice(format!(
+                "If no replica takes over within seconds, the standby replica {standby} has \
+                 writes that it lacks. Promote that one, or give those writes up."
+            ))
+            .admin(promotion(gid, standby) + " --force")
+            .last_resort(format!("group replicate {} --force", quoted(addr))),
+        (None, _) if !is_parked => symptom
             .advice("Make it a master again, or promote the server that it replicates.")
             .admin(format!("group replicate {}", quoted(addr))),
         // It may lack writes that its replicas have, and they would copy it.
-        Some(_) | None => symptom.advice(
+        _ => symptom.advice(
             "The sentinels open it or promote a replica. Make sure that a majority of them runs \
              and reaches the servers of the group.",
         ),

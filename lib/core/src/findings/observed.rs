@@ -63,6 +63,10 @@ impl<'a> Info<'a> {
         self.text("master_sync_in_progress") == "1" || self.text("loading") == "1"
     }
 
+    pub fn has_keys(self) -> bool {
+        self.0.keys().any(|it| it.starts_with("db"))
+    }
+
     pub fn is_replica(self) -> bool {
         self.text("role") == "slave"
     }
@@ -206,6 +210,14 @@ impl<'a> Observed<'a> {
     pub fn blocked(&self, group: u32) -> &'a [Blocked] {
         let reasons = self.stats.group.blocked.get(&group.to_string());
         reasons.map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns true if a server answers, and has keys.
+    pub fn has_keys(&self, addr: &str) -> bool {
+        self.stats
+            .server_poll(addr)
+            .up()
+            .is_some_and(Info::has_keys)
     }
 
     /// Returns each sentinel that answers, with its monitor of the group if it has one.

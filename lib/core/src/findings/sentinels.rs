@@ -12,6 +12,8 @@ use crate::paths::{monitor_name, monitored_group};
 
 const LOGIN_ADVICE: &str =
     "A sentinel refuses the login. Make its password equal to sentinel_auth_pass.";
+const REJOIN_ADVICE: &str = "A sentinel without earlier state votes after 10 s, once the others \
+                             have answered it. Stop none of them, and start those that are down.";
 const NOT_REPLACED: &str = "A master that dies is not replaced.";
 
 /// Returns how many sentinels a failover needs: the quorum to find that the master is down, and a
@@ -96,14 +98,42 @@ fn clones(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     }
 }
 
+/// Reports each sentinel that abstains because it is new or has lost its state.
+fn rejoining(seen: &Observed<'_>) -> Vec<Symptom> {
+    let sentinels = seen.stats.sentinels.model.servers.iter();
+    let symptom = |addr: &String| {
+        Symptom::new(Warning, Code::SentinelRejoining, addr)
+            .summary(format!("Sentinel {addr} does not vote yet."))
+            .effect("If another sentinel stops now, a master that dies may not be replaced.")
+            .advice(REJOIN_ADVICE)
+            .caused_by(Code::NoQuorum, "")
+    };
+    let abstaining = sentinels.filter(|it| seen.stats.is_rejoining(it));
+    abstaining.map(symptom).collect()
+}
+
+/// Reports the sentinels that run after their forced removal. Several can be a majority.
+fn removed(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    let running = &seen.probes.removed_sentinels;
+    let severity = if running.len() > 1 { Critical } else { Warning };
+    out.extend(running.iter().map(|addr| {
+        Symptom::new(severity, Code::SentinelRemoved, addr)
+            .summary(format!("Sentinel {addr} was removed, but still runs."))
+            .effect("A removed proxy can get leases from it, and accept writes that are then lost.")
+            .advice("Stop it, and any proxy that was removed by force.")
+    }));
+}
+
 pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     let quorum = Quorum::of(seen);
     clones(seen, out);
+    removed(seen, out);
     let sentinels = seen.stats.sentinels.model.servers.iter();
     let voters = quorum
         .answering
         .saturating_sub(sentinels.filter(|it| seen.stats.is_disabled(it)).count());
     let Quorum { all, needed, .. } = quorum;
+    let rejoining = rejoining(seen);
     out.extend(match voters < needed && quorum.answering >= needed {
         true => Some(
             Symptom::new(Critical, Code::NoQuorum, "")
@@ -111,10 +141,14 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                     "{voters} of {all} sentinels can vote, and a failover needs {needed}."
                 ))
                 .effect(NOT_REPLACED)
-                .advice("Repair the disks of the others, and start those that are down."),
+                .advice(match voters + rejoining.len() < needed {
+                    true => "Repair the disks of the others, and start those that are down.",
+                    false => REJOIN_ADVICE,
+                }),
         ),
         false => number(seen, &quorum),
     });
+    out.extend(rejoining);
     for addr in &seen.stats.sentinels.model.servers {
         out.extend(seen.stats.sentinel_poll(addr).down().map(|down| {
             Symptom::new(Warning, Code::SentinelDown, addr)

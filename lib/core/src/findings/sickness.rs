@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::observed::{Observed, host};
 use super::symptom::quoted;
-use super::{Code, Symptom};
+use super::{Code, Symptom, sites};
 use crate::api::Severity::Warning;
 use crate::model::Group;
 use crate::sickness::Sickness;
@@ -57,6 +57,9 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             .iter()
             .any(|it| it == addr);
         let mut symptom = match groups.find(|it| it.servers.iter().any(|it| it.addr == addr)) {
+            Some(_) if found == Sickness::LosesPackets && sites::is_standby(seen, addr) => symptom
+                .effect("Its standby zone falls behind.")
+                .advice(sites::LINK_ADVICE),
             Some(group) => {
                 let successor = successor(seen, group, |it| sickness(it).is_none());
                 let master = &group.servers[0].addr;

@@ -1,15 +1,20 @@
 //! Standby zones: one that is behind, one that still has masters, and one that could take over.
 
-use super::observed::Observed;
+use super::observed::{Info, Observed};
+use super::sentinels::Quorum;
 use super::symptom::quoted;
 use super::{Code, Symptom, partitions};
 use crate::api::Severity::{Critical, Warning};
-use crate::api::ZoneRole;
+use crate::api::{ZoneRole, seconds_behind};
 use crate::model::Group;
-use crate::sites::Role;
+use crate::sites::{Role, SITES_OPTION};
 
 /// A standby zone may be so many seconds behind. `CodisStandbyBehind` has it too.
 const BEHIND_SECONDS_MAX: u64 = 30;
+/// The polls of the sentinels and of the dashboard can add this much to an age.
+const SAMPLE_SECONDS: i64 = 4;
+pub(super) const LINK_ADVICE: &str =
+    "Check the link to that zone, its bandwidth, and its replicas.";
 
 pub(super) fn check(seen: &Observed<'_>, symptoms: &mut Vec<Symptom>) {
     if seen.stats.placement.standby_zones().next().is_none() {
@@ -18,8 +23,18 @@ pub(super) fn check(seen: &Observed<'_>, symptoms: &mut Vec<Symptom>) {
     let zones = ZoneRole::all_of(seen.stats, seen.facts.product);
     let standby = || zones.iter().filter(|zone| zone.role == Role::Standby);
     symptoms.extend(standby().filter_map(behind));
-    symptoms.extend(standby().filter_map(|row| incomplete(seen, row)));
+    for missing in standby().filter_map(|row| incomplete(seen, row)) {
+        // Its own advice would move an active copy to the standby.
+        let is_crowded =
+            |it: &&mut Symptom| it.code == Code::SharedZone && !it.finding.groups.is_empty();
+        for symptom in symptoms.iter_mut().filter(is_crowded) {
+            symptom.causes.insert(0, missing.finding.id.clone());
+        }
+        symptoms.push(missing);
+    }
+    symptoms.extend(standby().filter_map(|row| barred(seen, row)));
     symptoms.extend(standby().filter_map(switching));
+    symptoms.extend(old_sentinels(seen));
     let Some(lost) = lost(seen, &zones) else {
         return;
     };
@@ -27,6 +42,7 @@ pub(super) fn check(seen: &Observed<'_>, symptoms: &mut Vec<Symptom>) {
         Code::HostDown,
         Code::MasterDown,
         Code::GroupLost,
+        Code::CopyInDoubt,
         Code::StandbyBehind,
         Code::ZoneSwitching,
     ];
@@ -38,13 +54,87 @@ pub(super) fn check(seen: &Observed<'_>, symptoms: &mut Vec<Symptom>) {
     symptoms.push(lost);
 }
 
+pub(super) fn is_standby(seen: &Observed<'_>, addr: &str) -> bool {
+    (seen.stats.placement).role_at(addr, &seen.stats.group.models) == Role::Standby
+}
+
+/// Returns true if the sentinels show that a replica has the last writes of its lost master.
+pub(super) fn was_current(seen: &Observed<'_>, group: &Group, addr: &str) -> bool {
+    let master = group.servers.first();
+    let down = master.and_then(|it| seen.stats.server_poll(&it.addr).down());
+    let age = seconds_behind(seen.stats, seen.facts.product, group, |it| it == addr);
+    let until = age.map(|it| seen.facts.now.saturating_sub_unsigned(it));
+    (until.zip(down)).is_some_and(|(until, down)| until + SAMPLE_SECONDS >= down.since)
+}
+
+/// Returns the standby replica with the latest writes, if the sentinels reject the group's master.
+pub(super) fn holder<'a>(seen: &Observed<'a>, gid: u32) -> Option<&'a str> {
+    let groups = &seen.stats.group.models;
+    let mut monitors = seen.monitors(gid).into_iter().filter_map(|it| it.1);
+    let is_rejected = monitors.any(|it| Info(it).text("flags").contains("o_down"));
+    let replicas = groups
+        .iter()
+        .find(|it| it.id == gid)?
+        .servers
+        .iter()
+        .skip(1);
+    let standby = replicas.filter(|it| is_standby(seen, &it.addr));
+    let offsets = standby.filter_map(|it| {
+        let info = seen.stats.server_poll(&it.addr).up()?;
+        Some((info.number("slave_repl_offset"), it.addr.as_str()))
+    });
+    let (_, addr) = offsets.max()?;
+    (is_rejected && !Quorum::of(seen).is_lost()).then_some(addr)
+}
+
+/// Reports a group whose servers in a standby zone all have priority 0, which no force overrides.
+fn barred(seen: &Observed<'_>, row: &ZoneRole) -> Option<Symptom> {
+    let (placement, groups, zone) = (&seen.stats.placement, &seen.stats.group.models, &row.zone);
+    let is_barred = |addr: &str| {
+        let info = seen.stats.server_poll(addr).up();
+        info.is_some_and(|it| it.text("slave_priority") == "0")
+    };
+    let (gid, addr) = groups.iter().find_map(|group| {
+        let addrs = group.servers.iter().map(|server| server.addr.as_str());
+        let mut there = addrs.filter(|addr| placement.zone_at(addr, groups) == Some(zone));
+        let first = there.clone().next()?;
+        there.all(is_barred).then_some((group.id, first))
+    })?;
+    let symptom = Symptom::new(Warning, Code::StandbyBehind, zone)
+        .group(gid)
+        .summary(format!(
+            "The servers of group {gid} in standby zone {zone} have priority 0."
+        ))
+        .effect("A switch or a takeover could not promote them.")
+        .advice("Give one of them another replica-priority, also in its config file.")
+        .redis_cli(addr, "CONFIG SET replica-priority 100");
+    Some(symptom)
+}
+
+/// Reports the sentinels that treat standby replicas like any others.
+fn old_sentinels(seen: &Observed<'_>) -> Vec<Symptom> {
+    let is_old = |addr: &&String| {
+        let poll = seen.stats.sentinel_poll(addr).up();
+        let mut monitors = poll.iter().flat_map(|it| it.sentinel.values());
+        monitors.any(|it| !it.master.contains_key(SITES_OPTION))
+    };
+    let symptom = |addr: &String| {
+        Symptom::new(Warning, Code::SentinelDiffers, addr)
+            .summary(format!("Sentinel {addr} is too old for standby zones."))
+            .effect("It may make writes wait for the standby, or promote a server there.")
+            .advice("Upgrade all sentinels.")
+    };
+    let sentinels = seen.stats.sentinels.model.servers.iter();
+    sentinels.filter(is_old).map(symptom).collect()
+}
+
 fn behind(row: &ZoneRole) -> Option<Symptom> {
     let zone = &row.zone;
     let seconds = row.behind_seconds.filter(|it| *it > BEHIND_SECONDS_MAX)?;
     let symptom = Symptom::new(Warning, Code::StandbyBehind, zone)
         .summary(format!("Standby zone {zone} is {seconds} s behind."))
         .effect("A takeover would lose the writes of that time, and migrations wait.")
-        .advice("Check the link to that zone, its bandwidth, and its replicas.")
+        .advice(LINK_ADVICE)
         .admin("group list");
     Some(symptom)
 }
@@ -85,13 +175,19 @@ fn lost(seen: &Observed<'_>, zones: &[ZoneRole]) -> Option<Symptom> {
     let (placement, groups) = (&seen.stats.placement, &seen.stats.group.models);
     let is_down = |addr: &str| seen.stats.server_poll(addr).down().is_some();
     let is_up = |addr: &str| seen.stats.server_poll(addr).up().is_some();
+    let is_emptied = |group: &Group, addr: &str| {
+        let set = seen.in_sync_set(group.id);
+        is_up(addr)
+            && !seen.has_keys(addr)
+            && set.is_none_or(|it| !it.members.iter().any(|it| it == addr))
+    };
     let could_take_over = |zone: &&str| {
         let is_there = |addr: &str| placement.zone_at(addr, groups) == Some(*zone);
         let is_lost = |group: &Group| {
             let mut servers = group.servers.iter().enumerate();
             let is_gone = servers.all(|(index, server)| {
-                let is_standby = placement.role_at(&server.addr, groups) == Role::Standby;
-                is_there(&server.addr) || is_down(&server.addr) || (is_standby && index > 0)
+                let is_useless = is_standby(seen, &server.addr) || is_emptied(group, &server.addr);
+                is_there(&server.addr) || is_down(&server.addr) || (is_useless && index > 0)
             });
             let mut addrs = group.servers.iter().map(|server| server.addr.as_str());
             is_gone

@@ -1,5 +1,7 @@
 mod busy;
+mod sentinels;
 mod sets;
+mod sites;
 
 use super::*;
 use crate::api::{GroupSet, ProxyReport, ProxyStats, RemoteError, SentinelMonitored};

@@ -1,0 +1,107 @@
+//! The servers of the active site restart with less data than the standby has.
+
+use super::*;
+
+/// Waits until an append-only file has `text`, and returns that file with its content.
+async fn file_with(server: &Redis, text: &[u8]) -> (PathBuf, Vec<u8>) {
+    let dir = dir_of(server).await.join("appendonlydir");
+    until("a file has the write", async || has_text(&dir, text)).await;
+    let mut paths = std::fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
+    let path = paths.find(|it| has_text(it, text)).unwrap();
+    (path.clone(), std::fs::read(path).unwrap())
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_master_with_older_files_waits_for_an_operator() {
+    let (mut product, east) = with_standby(&[1, 0], "sentinel_failover_timeout = \"2s\"").await;
+    let (board, keys) = (&product.board, [key_in(0..=0), key_in(1..=1)]);
+    admin(board, "slots assign 1 --to 2 --confirm");
+    let mut files = Vec::new();
+    for (group, key) in product.groups.iter().zip(&keys) {
+        until_writes(product.data(), &format!("{{{key}}}old")).await;
+        for server in group {
+            files.push(file_with(server, b"}old").await);
+        }
+        // The size that a new server reports omits its empty base file.
+        let words = ["SET", key, &"v".repeat(1000)];
+        redis_call(product.data(), &words).await.unwrap();
+    }
+    until_sampled(board).await;
+    for server in product.groups.iter_mut().flatten() {
+        server.process.signal(Signal::STOP);
+    }
+    for (server, (path, bytes)) in product.groups.iter_mut().flatten().zip(files) {
+        server.process.kill();
+        std::fs::write(path, bytes).unwrap();
+    }
+    for server in product.groups.iter_mut().flatten() {
+        server.process.restart().unwrap();
+    }
+    // The sentinels give up other replicas after `sentinel_failover_timeout`.
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    assert!(east[0].has(&keys[0]).await && east[1].has(&keys[1]).await);
+
+    let advice = async |group: u32| {
+        let findings = board.status().await.findings.into_iter();
+        let mut own = findings.filter(|it| it.code == "master-follows" && it.groups == [group]);
+        own.find(|it| it.advice.contains("the standby replica"))
+    };
+    until("the status names the choices", async || {
+        advice(1).await.is_some() && advice(2).await.is_some()
+    })
+    .await;
+    let [keep, give_up] = [
+        advice(1).await.unwrap().command,
+        advice(2).await.unwrap().last_resort,
+    ];
+    run(board, &give_up, &[]);
+    until("the standby has copied it", async || {
+        !east[1].has(&keys[1]).await
+    })
+    .await;
+    until_writes(product.data(), &keys[1]).await;
+    run(board, &keep, &[]);
+    until("the master is in the west again", async || {
+        let master = &board.order(1).await[0];
+        let found = product.groups[0].iter().find(|it| it.addr == *master);
+        found.is_some() && found.unwrap().has(&keys[0]).await
+    })
+    .await;
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn empty_servers_do_not_replace_the_standby() {
+    let (mut product, east) = with_standby(&[1], "sentinel_down_after = \"2s\"").await;
+    until_writes(product.data(), "key").await;
+    until_sampled(&product.board).await;
+    let mut dirs = Vec::new();
+    for server in &product.groups[0] {
+        dirs.push(dir_of(server).await);
+    }
+    for server in &product.groups[0] {
+        server.process.signal(Signal::STOP);
+    }
+    for (server, dir) in product.groups[0].iter_mut().zip(dirs) {
+        server.process.kill();
+        std::fs::remove_dir_all(&dir).unwrap();
+        std::fs::create_dir(dir).unwrap();
+    }
+    for server in &mut product.groups[0] {
+        server.process.restart().unwrap();
+    }
+    let (board, empty) = (&product.board, &product.groups[0][1].addr);
+    until(
+        "the status advises a takeover beside the empty replica",
+        async || {
+            let status = board.status().await;
+            status.groups[0].servers[1].health.state == "up"
+                && status.findings.iter().any(|it| it.code == "zone-lost")
+        },
+    )
+    .await;
+    let promote = format!("codis-admin group promote 1 {empty} --force");
+    refused(board, &promote, "would lose its own");
+    admin(board, "zone takeover east --confirm");
+    until_writes(product.data(), "after").await;
+    assert!(east[0].has("key").await);
+}
