@@ -49,7 +49,8 @@ async fn a_stuttering_master_is_named_and_its_advice_takes_it_out() {
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_sentinel_with_a_read_only_disk_is_no_voter_for_a_drain() {
     let disk = Disk::mount();
-    let product = Product::groups(&[1]).start().await;
+    let builder = Product::groups(&[1]).server_setting("protected-mode", "no");
+    let product = builder.start().await;
     let (board, mut added) = (&product.board, Vec::new());
     for (host, old) in ["127.0.0.2", "127.0.0.3"]
         .into_iter()
@@ -60,8 +61,11 @@ async fn a_sentinel_with_a_read_only_disk_is_no_voter_for_a_drain() {
         let spec = Spec::sentinel(neighbour("codis-sentinel"), &dir, &addr).state_dir(state);
         added.push(Redis::up(&spec.unprotected().announced()).await);
         admin(board, &format!("sentinel add {addr}"));
-        until("it is configured", async || {
-            !board.stats().await.sentinels.model.out_of_sync
+        until("it votes", async || {
+            let section = board.stats().await.sentinels;
+            let poll = section.stats.get(&addr.to_string());
+            let poll = poll.filter(|it| !it.sentinel.is_empty() && !section.model.out_of_sync);
+            poll.is_some_and(|it| !it.stats.contains_key("sentinel_rejoining"))
         })
         .await;
         admin(board, &format!("sentinel remove {}", old.addr));

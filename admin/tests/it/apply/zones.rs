@@ -46,6 +46,16 @@ async fn passive_replicas_are_applied_and_a_switch_is_not_undone() {
 
     let switch = ["--dashboard", &board.addr, "zone", "switch", "east"];
     stdout(&admin(&switch));
+    until(
+        "the dashboard sees that all follow the new master",
+        async || {
+            let polls = board.stats().await.group.stats;
+            let follows =
+                |it: &Redis| polls[&it.addr].stats.get("master_addr") == Some(&distant.addr);
+            [&a, &b, &lowered].into_iter().all(follows)
+        },
+    )
+    .await;
     let again = apply(&board, &file, &[WAIT, "--prune"]);
     assert_eq!(stdout(&again), NO_CHANGE);
     assert!(stderr(&again).contains("zone switch west"), "{again:?}");
