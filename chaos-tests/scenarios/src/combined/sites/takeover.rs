@@ -24,9 +24,12 @@ const SERVED_MAX: Duration = secs(10);
 /// The reported time may be this long before the standby was cut off.
 const EARLY_MAX: Duration = secs(10);
 /// The slots that migrate from group 1 to group 2 are those below this one.
-const MOVING: u16 = 24;
+const MOVING: u16 = 128;
+/// The delay before the loss begins when at most so many have moved. The other slots outlast it on
+/// any machine, because they take several batches with round trips between the sites.
+const MOVED_MAX: u64 = 32;
 /// The slots with clients: some that may migrate, and one that stays in each group.
-const SLOTS: [u16; 7] = [2, 8, 14, 20, 341, 682, 1023];
+const SLOTS: [u16; 7] = [8, 24, 40, 56, 341, 682, 1023];
 /// So many keys are written once, before the loss. Most migrating slots have some.
 const STORED_KEYS: usize = 3000;
 
@@ -44,7 +47,7 @@ pub struct Loss {
 impl Loss {
     pub fn draw(seed: u64) -> Self {
         let mut rng = SplitMix64::new(seed);
-        let moved = rng.below(u64::from(MOVING) / 2) as usize;
+        let moved = rng.below(MOVED_MAX) as usize;
         let delay = Duration::from_millis(rng.below(400));
         let lag = Duration::from_millis(500 + rng.below(4000));
         Self {
