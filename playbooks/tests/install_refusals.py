@@ -58,13 +58,20 @@ def used_etcd() -> None:
     eventually("Debian's etcd answers", lambda: debian_etcd("range", key="mine"))
 
 
+def used_port(address: str, port: int, unit: str) -> None:
+    script = f"import signal, socket; listener = socket.create_server(({address!r}, {port})); signal.pause()"
+    run(HOST, f"sudo systemd-run --unit=listener-{port} python3 -c {shlex.quote(script)}")
+    eventually("the port is in use", lambda: expect_in(f"{address}:{port}", run(HOST, "ss -ltn")))
+    harmless(HOST, JOIN, f"port {port} of {unit} is in use")
+    run(HOST, f"sudo systemctl stop listener-{port}")
+
+
 def used_host() -> None:
     """join refuses a used port, another cluster's data, and an edited proxy.toml"""
-    script = "import signal, socket; listener = socket.create_server(('', 26379)); signal.pause()"
-    run(HOST, f"sudo systemd-run --unit=listener python3 -c {shlex.quote(script)}")
-    eventually("the port is in use", lambda: expect_in(":26379", run(HOST, "ss -ltn")))
-    harmless(HOST, JOIN, "port 26379 of codis-sentinel.service is in use")
-    run(HOST, "sudo systemctl stop listener")
+    used_port("0.0.0.0", 26379, "codis-sentinel.service")
+    # Debian's unused Redis and etcd have these ports on loopback.
+    used_port("10.0.10.20", 6379, "codis-server@6379.service")
+    used_port("10.0.10.20", 2380, "etcd.service")
 
     data = "/var/lib/codis/server-6379"
     run(HOST, as_root(f"mkdir {data}; echo kept >{data}/dump.rdb"))

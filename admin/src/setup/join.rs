@@ -112,6 +112,7 @@ impl Plan {
         let (to_disable, mut problems) = distribution::examine(&bundle, &record).await?;
         problems.extend(host::foreign_data(&bundle, &record, &actions));
         problems.extend(host::used_ports(
+            &bundle.host,
             &installation,
             &units,
             &record,

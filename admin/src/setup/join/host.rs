@@ -159,8 +159,10 @@ pub fn foreign_data(
     Vec::from_iter((!found.is_empty()).then_some(problem))
 }
 
-/// Describes the ports that other processes have. Those of `to_disable` will be free.
+/// Describes the ports that other processes have. The units `to_disable` will free theirs, but
+/// they listen only on loopback.
 pub fn used_ports(
+    host: &Host,
     installation: &Installation,
     units: &Units,
     record: &Record,
@@ -170,20 +172,20 @@ pub fn used_ports(
     let freed = Vec::from_iter(to_disable.iter().flat_map(|it| distribution::ports(it)));
     for unit in &installation.units {
         let name = unit.name.as_str();
+        let stays = units.is_running(name) && !to_disable.contains(&unit.name);
         // A proxy opens its ports itself if their socket is stopped.
-        let is_open =
-            units.is_running(name) || (name.ends_with(".socket") && units.is_running(PROXY_UNIT));
+        let is_open = stays || (name.ends_with(".socket") && units.is_running(PROXY_UNIT));
         if units.is_running(name) && record.name.is_none() && name != ETCD_UNIT {
             problems.push(format!(
                 "{name} runs already: if no cluster needs it, stop it"
             ));
         }
-        for port in unit
-            .ports
-            .iter()
-            .filter(|it| !is_open && !freed.contains(it))
-        {
-            if TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_err() {
+        for port in unit.ports.iter().filter(|_| !is_open) {
+            let address = match freed.contains(&port) {
+                true => host.address,
+                false => Ipv4Addr::UNSPECIFIED,
+            };
+            if TcpListener::bind((address, *port)).is_err() {
                 let other = match unit.package {
                     "codis-server" => ", or change that port in cluster.toml and repeat `init`",
                     _ => "",
