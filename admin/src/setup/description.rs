@@ -60,6 +60,13 @@ impl Description {
     /// Returns why the hosts cannot run this description, or would not survive the loss of one.
     pub fn problems(&self, cluster: &Cluster) -> Vec<String> {
         let mut problems = Vec::new();
+        if self.write_ack.is_none() {
+            problems.push(
+                "`write_ack` is missing, so a failover could lose writes: add \
+                 `write_ack = \"sync\"` as the first line"
+                    .to_owned(),
+            );
+        }
         for addr in self.all_servers().chain(self.all_sentinels()) {
             if !(cluster.hosts.iter()).any(|it| it.address.to_string() == host_of(addr)) {
                 problems.push(format!("{addr} is at no `address` of [[hosts]]"));

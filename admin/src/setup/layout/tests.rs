@@ -131,6 +131,7 @@ fn a_description_that_one_lost_host_would_stop_is_refused() {
         ("[\"etcd\", \"proxy\"]", "[\"proxy\"]", "role \"etcd\""),
         ("\"dashboard\", ", "", "role \"dashboard\""),
         ("tls = false", "etcd = \"a:1\"", "no host may have"),
+        ("write_ack = \"sync\"", "", "`write_ack` is missing"),
     ] {
         let edited = file::parse(&text.replace(from, to)).unwrap();
         let error = Layout::of(edited).unwrap_err().to_string();
