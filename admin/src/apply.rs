@@ -6,6 +6,7 @@
 
 pub(crate) mod cluster;
 mod drain;
+mod drift;
 mod execute;
 pub(crate) mod file;
 mod finish;
@@ -34,7 +35,7 @@ use crate::changes::{Failed, has_code};
 use crate::command::{Apply, Common, Format};
 use crate::dashboard::Dashboard;
 use crate::output::{self, Answer, printable};
-use crate::setup::Folder;
+use crate::setup::{Folder, Secret};
 use crate::verbose_client::{VerboseClient, is_locked};
 
 /// The least time for the first check: the dashboard may not have polled a new server yet.
@@ -83,6 +84,13 @@ struct Change<'a> {
     text: String,
 }
 
+impl<'a> Change<'a> {
+    fn of(step: &'a Step) -> Self {
+        let text = step.to_string();
+        Self { step, text }
+    }
+}
+
 /// Checks the file and the product, prints the differences, removes them, and verifies the result.
 pub async fn run(
     client: VerboseClient,
@@ -94,9 +102,10 @@ pub async fn run(
     let addrs = finish::dashboards(&wanted, common)?;
     let folder = Folder::of_description(&command.file);
     let login = match &folder {
-        Some(folder) => folder.server_login()?,
+        Some(folder) => folder.login(Secret::Server)?,
         None => Login::from_environment(None)?,
     };
+    let client_login = finish::client_login(&wanted, folder.as_ref()).context(UNCHANGED)?;
     let mut waiting = Waiting::new(command.wait.map(Duration::from_secs));
     let dashboard = connect(&client, &addrs, &mut waiting).await?;
     finish::check_name(&wanted, &dashboard).context(UNCHANGED)?;
@@ -137,15 +146,12 @@ pub async fn run(
     let mut entrance = None;
     if let Some(cluster) = wanted.cluster.as_ref().filter(|_| !command.dry_run) {
         notes.extend(run.await_hosts(cluster).await?);
-        entrance = Some(Entrance::of(cluster, folder.as_ref()));
+        let access = entrance.insert(Entrance::of(cluster, folder.as_ref()));
+        notes.extend(access.try_login(cluster, client_login.as_ref()).await?);
     }
-    let change = |step| Change {
-        step,
-        text: Step::to_string(step),
-    };
     let report = Report {
         dry_run: command.dry_run,
-        changes: steps.iter().map(change).collect(),
+        changes: steps.iter().map(Change::of).collect(),
         notes: &notes,
         entrance: entrance.as_ref(),
     };

@@ -25,7 +25,7 @@ pub use files::{ADMIN_VARIABLES, HEADER};
 pub use folder::Folder;
 pub use init::run as init;
 pub use join::run as join;
-pub use running::accepts_connections;
+pub use running::{ANSWER_MAX, accepts_connections};
 pub use secrets::Secret;
 
 const UNCHANGED: &str = "nothing was changed";

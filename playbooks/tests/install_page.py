@@ -100,9 +100,10 @@ def create() -> None:
     for host in FOUNDERS:
         if host == "codis02":
             kill_join(host)
-        join_by_page(host, JOIN, "10.0.10.20.tar")
+        join_by_page(host, JOIN, "10.0.10.21.tar")
     printed = run(FIRST, FINISH, seconds=LONG_SECONDS)
     expect_in("shop is ready", printed)
+    expect_not_in("warning", printed)
     expect_in("\nOK\n", printed)
     back_up(FIRST)
     for host in FOUNDERS:
@@ -148,6 +149,23 @@ def wrong_bundles() -> None:
     for options in ["", "--new"]:
         harmless(FIRST, f"sudo codis-admin join other/shop/{name} {options}", "it is from another folder")
     run(FIRST, f"rm -r other {name}")
+
+
+def apply_copy(edit: str) -> subprocess.CompletedProcess[bytes]:
+    """Applies a copy of the folder, after a shell command has edited it."""
+    script = f"cp -a shop copy; (cd copy; {edit}); trap 'rm -r copy' EXIT; codis-admin apply copy/cluster.toml"
+    return execute(FIRST, script)
+
+
+def unapplied_edits() -> None:
+    """apply announces nothing that the hosts do not have"""
+    printed = output(apply_copy("echo wrong >secrets/client-password"))
+    expect_in("refuses the password in copy/secrets/client-password", printed)
+    expect_not_in("REDISCLI_AUTH", printed)
+    expect_in("is not in effect", output(apply_copy("sed -i 's/cache = false/cache = true/' cluster.toml")))
+    done = apply_copy("""sed -i 's/masters = ../masters = ["m"]/' cluster.toml""")
+    expect("the exit code", 1, done.returncode)
+    expect_in("19379 does not answer", output(done))
 
 
 def start_clients() -> None:
@@ -277,6 +295,7 @@ def add_host() -> None:
     name_host, join_new, apply = blocks("Add a host", 3)
     install(ADDED)
     JOINED.append(ADDED)
+    run(FIRST, "cp -a shop older")
     printed = run(FIRST, name_host)
     back_up(FIRST)
     expect_in(f"join {ADDRESS[ADDED]}.tar", printed)
@@ -290,6 +309,8 @@ def add_host() -> None:
     expect_records(ADDED, "sentinels", FOUNDERS)
     expect_records(ADDED, "proxies", JOINED)
     await_writes(ADDED, "added")
+    outdated = execute(FIRST, "codis-admin apply older/cluster.toml")
+    expect_in(f"hosts that the file lacks: {ADDRESS[ADDED]}", output(outdated))
     CLIENTS.use(JOINED)
 
 
@@ -322,6 +343,6 @@ def remove() -> None:
 if __name__ == "__main__":
     main([
         packages, init, wrong_commands, used_redis, used_etcd, used_host, dry_run, create, protection, renew,
-        wrong_bundles, start_clients, power_cuts, replace_running, replace_in_place, replace_elsewhere, add_host,
-        read_back, protection, upgrade, remove,
+        wrong_bundles, unapplied_edits, start_clients, power_cuts, replace_running, replace_in_place,
+        replace_elsewhere, add_host, read_back, protection, upgrade, remove,
     ])

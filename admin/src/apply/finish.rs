@@ -6,6 +6,7 @@ use std::fmt;
 use anyhow::{Context as _, ensure};
 use codis_core::api::Severity;
 use codis_core::xauth;
+use codis_runtime::peer::{self, Login, Peer};
 use serde::Serialize;
 
 use super::cluster::{
@@ -13,18 +14,20 @@ use super::cluster::{
     PROXY_TLS_PORT, Role,
 };
 use super::file::Description;
-use super::{Run, STEP_MIN};
+use super::{Run, STEP_MIN, drift};
 use crate::cli::{DASHBOARD_VARIABLE, NO_DASHBOARD};
 use crate::command::Common;
 use crate::dashboard::{Dashboard, addresses, standard};
-use crate::setup::{Folder, Secret, accepts_connections, shell_word};
+use crate::setup::{ANSWER_MAX, Folder, Secret, accepts_connections, shell_word};
 
 /// How applications and browsers reach a cluster. It names the files of the passwords.
 #[derive(Debug, Serialize)]
 pub struct Entrance {
     name: String,
     proxies: Vec<String>,
-    password_file: String,
+    /// `None` if a proxy refuses that password.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    password_file: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ca_file: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -48,6 +51,25 @@ pub fn dashboards(wanted: &Description, common: &Common) -> anyhow::Result<Vec<S
     }
 }
 
+/// Checks that the folder fits the description, and returns its login for applications.
+pub fn client_login(
+    wanted: &Description,
+    folder: Option<&Folder>,
+) -> anyhow::Result<Option<Login>> {
+    let Some((cluster, folder)) = wanted.cluster.as_ref().zip(folder) else {
+        return Ok(None);
+    };
+    folder.check_authorities(cluster)?;
+    folder.login(Secret::Client).map(Some)
+}
+
+const fn client_port(cluster: &Cluster) -> u16 {
+    match cluster.uses_tls {
+        true => PROXY_TLS_PORT,
+        false => PROXY_PORT,
+    }
+}
+
 pub fn check_name(wanted: &Description, dashboard: &Dashboard) -> anyhow::Result<()> {
     let Some(Cluster { name, .. }) = &wanted.cluster else {
         return Ok(());
@@ -61,17 +83,14 @@ pub fn check_name(wanted: &Description, dashboard: &Dashboard) -> anyhow::Result
 }
 
 impl Run<'_> {
-    /// Waits until all processes of the hosts run, and the status is well. Returns a note about
-    /// missing protections.
-    pub(super) async fn await_hosts(
-        &mut self,
-        cluster: &Cluster,
-    ) -> anyhow::Result<Option<String>> {
+    /// Waits until all processes of the hosts run, and the status is well. Returns notes about
+    /// missing protections, and about differences that `apply` cannot remove.
+    pub(super) async fn await_hosts(&mut self, cluster: &Cluster) -> anyhow::Result<Vec<String>> {
         const UNWELL: &str = "the records match the file, but the cluster is not well";
         let deadline = self.waiting.deadline(STEP_MIN);
         loop {
             let reasons = match self.faults(cluster).await {
-                Ok((faults, missing)) if faults.is_empty() => return Ok(missing),
+                Ok((faults, notes)) if faults.is_empty() => return Ok(notes),
                 Ok((faults, _)) => faults,
                 Err(error) => vec![format!("{error:#}")],
             };
@@ -80,7 +99,8 @@ impl Run<'_> {
         }
     }
 
-    async fn faults(&self, cluster: &Cluster) -> anyhow::Result<(Vec<String>, Option<String>)> {
+    /// Returns the faults and the notes.
+    async fn faults(&self, cluster: &Cluster) -> anyhow::Result<(Vec<String>, Vec<String>)> {
         let full = self.dashboard.full_status().await?;
         let status = full.status;
         let findings = status.findings.iter();
@@ -98,18 +118,33 @@ impl Run<'_> {
         faults.extend(absent.map(|it| {
             format!("the proxy {it} is not online: run `join` there, or see `codis-admin status`")
         }));
-        for (port, what) in [(DASHBOARD_PORT, "dashboard"), (PAGE_PORT, "web page")] {
-            for addr in cluster.addrs(Role::Dashboard, port) {
+        let mut ports = vec![
+            (Role::Dashboard, DASHBOARD_PORT, "dashboard"),
+            (Role::Dashboard, PAGE_PORT, "web page"),
+            (Role::Proxy, client_port(cluster), "proxy"),
+        ];
+        if !cluster.sentinel_masters.is_empty() {
+            ports.push((Role::Proxy, PROXY_SENTINEL_PORT, "Sentinel port"));
+        }
+        for (role, port, what) in ports {
+            for addr in cluster.addrs(role, port) {
                 if !accepts_connections(&addr).await {
                     faults.push(format!(
-                        "the {what} {addr} does not answer: run `join` there, and check the \
-                         firewall"
+                        "the {what} {addr} does not answer: run `join` there with a current \
+                         bundle, restart what it names, and check the firewall"
                     ));
                 }
             }
         }
         let missing = standard::line(&full.missing_protections.unwrap_or_default());
-        Ok((faults, missing.map(|it| it.trim_end().to_owned())))
+        let servers = self.dashboard.fresh_stats().await?.group.stats;
+        let infos = servers.iter().map(|(addr, it)| (addr, &it.stats));
+        let notes = [
+            missing.map(|it| it.trim_end().to_owned()),
+            drift::of_servers(cluster, &infos.collect()),
+            drift::of_hosts(cluster, servers.keys()),
+        ];
+        Ok((faults, notes.into_iter().flatten().collect()))
     }
 }
 
@@ -124,15 +159,12 @@ impl Entrance {
             let hosts = cluster.hosts_with(role);
             hosts.map(|it| format!("{}:{port}", it.label())).collect()
         };
-        let (scheme, port) = match cluster.uses_tls {
-            true => ("https", PROXY_TLS_PORT),
-            false => ("http", PROXY_PORT),
-        };
+        let scheme = if cluster.uses_tls { "https" } else { "http" };
         let pages = addrs(Role::Dashboard, PAGE_PORT).into_iter();
         Self {
             name: cluster.name.clone(),
-            proxies: addrs(Role::Proxy, port),
-            password_file: file(Secret::Client),
+            proxies: addrs(Role::Proxy, client_port(cluster)),
+            password_file: Some(file(Secret::Client)),
             ca_file: cluster.uses_tls.then(|| file(Secret::TlsCa)),
             sentinels: match cluster.sentinel_masters.is_empty() {
                 true => Vec::new(),
@@ -142,6 +174,32 @@ impl Entrance {
             pages: pages.map(|it| format!("{scheme}://{it}/")).collect(),
             page_password_file: file(Secret::Admin),
         }
+    }
+
+    /// Logs in at each proxy. If one refuses, it withdraws the password, and returns a note. That
+    /// is no error, because a cluster with named users may have disabled the password.
+    pub async fn try_login(
+        &mut self,
+        cluster: &Cluster,
+        login: Option<&Login>,
+    ) -> anyhow::Result<Option<String>> {
+        let Some(login) = login else {
+            return Ok(None);
+        };
+        for addr in cluster.addrs(Role::Proxy, client_port(cluster)) {
+            match Peer::connect_unchecked(&addr, login, ANSWER_MAX).await {
+                Ok(_) => {}
+                Err(peer::Error::WrongPassword { .. }) => {
+                    let file = self.password_file.take().unwrap_or_default();
+                    return Ok(Some(format!(
+                        "warning: the proxy {addr} refuses the password in {file}: write its \
+                         `session_auth` there"
+                    )));
+                }
+                Err(error) => return Err(error).context("a proxy accepts no application"),
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -153,7 +211,13 @@ impl fmt::Display for Entrance {
             let (addrs, names) = (self.sentinels.join(" "), self.master_names.join(", "));
             writeln!(f, "  sentinels  {addrs}, with the master names {names}")?;
         }
-        writeln!(f, "  password   in {}", self.password_file)?;
+        match &self.password_file {
+            Some(file) => writeln!(f, "  password   in {file}")?,
+            None => writeln!(
+                f,
+                "  password   unknown: a proxy refuses that of the folder"
+            )?,
+        }
         let mut tls = String::new();
         if let Some(ca) = &self.ca_file {
             writeln!(
@@ -162,8 +226,9 @@ impl fmt::Display for Entrance {
             )?;
             tls = format!(" --tls --cacert {}", shell_word(ca));
         }
-        if let Some((host, port)) = self.proxies.first().and_then(|it| it.rsplit_once(':')) {
-            let login = format!("REDISCLI_AUTH=$(cat {})", shell_word(&self.password_file));
+        let first = self.proxies.first().and_then(|it| it.rsplit_once(':'));
+        if let Some(((host, port), file)) = first.zip(self.password_file.as_ref()) {
+            let login = format!("REDISCLI_AUTH=$(cat {})", shell_word(file));
             writeln!(
                 f,
                 "  try        {login} redis-cli -h {host} -p {port}{tls} set k v"

@@ -121,8 +121,8 @@ impl Folder {
         read.with_context(|| format!("cannot use {}: {RESTORE}", file.display()))
     }
 
-    /// Reads all that `cluster` needs. No missing secret is ever created again.
-    pub(super) fn secrets(&self, cluster: &Cluster) -> anyhow::Result<Secrets> {
+    /// Refuses a description that needs other CAs than the folder has.
+    pub fn check_authorities(&self, cluster: &Cluster) -> anyhow::Result<()> {
         let has = |secret| self.file(secret).exists();
         let (had_tls, had_etcd) = (has(Secret::TlsCa), has(Secret::EtcdCa));
         ensure!(
@@ -131,8 +131,14 @@ impl Folder {
              the folder is created: undo that change, or {RESTORE}",
             self.path.join(SECRETS).display()
         );
+        Ok(())
+    }
+
+    /// Reads all that `cluster` needs. No missing secret is ever created again.
+    pub(super) fn secrets(&self, cluster: &Cluster) -> anyhow::Result<Secrets> {
+        self.check_authorities(cluster)?;
         let mut secrets = Secrets::default();
-        let login = Some(Secret::CoordinatorLogin).filter(|it| has(*it));
+        let login = Some(Secret::CoordinatorLogin).filter(|it| self.file(*it).exists());
         let authorities = authorities(cluster).flat_map(|it| [it.certificates, it.key]);
         for secret in Secret::PASSWORDS
             .into_iter()
@@ -150,8 +156,8 @@ impl Folder {
         Ok(secrets.require(secret)?.to_owned())
     }
 
-    pub fn server_login(&self) -> anyhow::Result<Login> {
-        Ok(Login::with_password(&self.password(Secret::Server)?))
+    pub fn login(&self, secret: Secret) -> anyhow::Result<Login> {
+        Ok(Login::with_password(&self.password(secret)?))
     }
 
     /// Sets the TLS policy of this process, and returns the password of the dashboards.

@@ -153,6 +153,20 @@ fn a_mistake_is_named_before_anything_changes() {
         "no address of this host",
     );
     refused(folder, "join shop/cluster.toml", "not a tar file");
+    let (file, clean) = (
+        folder.join("shop/cluster.toml"),
+        text(folder, "cluster.toml"),
+    );
+    fs::write(&file, clean.replace("tls = false", "tls = true")).unwrap();
+    refused(folder, "apply shop/cluster.toml", "undo that change");
+    fs::write(&file, clean).unwrap();
+    let (password, moved) = (
+        folder.join("shop/secrets/client-password"),
+        folder.join("moved"),
+    );
+    fs::rename(&password, &moved).unwrap();
+    refused(folder, "apply shop/cluster.toml", "client-password");
+    fs::rename(&moved, &password).unwrap();
     fs::remove_file(folder.join("shop/secrets/admin-password")).unwrap();
     refused(folder, "init shop", "admin-password: restore the folder");
 }
