@@ -106,7 +106,8 @@ fn a_client_that_reconnects_does_not_overtake_its_own_write() {
 #[codis_bed::test]
 fn the_writes_of_a_client_that_closes_reach_the_server_before_those_of_its_next_connection() {
     let server = Server::start(&[]);
-    let [first, second] = [(); 2].map(|()| start(patient(), &[&server]));
+    // A server that is frozen just after a reply reads that connection first when it continues.
+    let [second, first] = [(); 2].map(|()| start(patient(), &[&server]));
     server.signal(Signal::STOP);
     let mut old = first.client();
     SockRef::from(&old.stream).set_tcp_cork(true).unwrap();

@@ -96,7 +96,10 @@ async fn a_switch_there_and_back_loses_nothing_and_survives_its_dashboard() {
 
     // The pause keeps the masters where they are until the dashboard has died.
     admin(&product.board, "group pause 1 --for 10m");
-    let mut command = std::process::Command::new(neighbour("codis-admin"));
+    // A test that runs in the background has inherited an ignored SIGINT.
+    let mut command = std::process::Command::new("env");
+    command.arg("--default-signal=INT");
+    command.arg(neighbour("codis-admin"));
     command.args(["--dashboard", &product.board.addr]);
     command.args(["zone", "switch", "west", "--force"]);
     let mut switch = Process::start(command, &product.bed.path("admin.log"));
