@@ -165,11 +165,13 @@ pub enum Sabotage {
     NoSites,
     /// The ages of replicas are computed as if each had the offset of its master.
     LevelStandby,
+    /// A replica in a standby zone reports no offset and no key.
+    HiddenStandby,
 }
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 40] = [
+    pub const FIXES: [(&str, Self); 41] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("sweep-proof", Self::UnprovenSweep),
@@ -210,6 +212,7 @@ impl Sabotage {
         ("order-kills", Self::NoKills),
         ("site-list", Self::NoSites),
         ("replica-ages", Self::LevelStandby),
+        ("standby-lead", Self::HiddenStandby),
     ];
 
     /// The name of the safeguard that it switches off, if the command line has one.

@@ -23,6 +23,8 @@ pub const SITES_OPTION: &str = "product-sites";
 pub const REMOVED_OPTION: &str = "removed-sentinels";
 /// The field of a monitor that has the age of each replica, as `RUNID=MILLISECONDS,...`.
 pub const AGES_FIELD: &str = "replica-ages";
+/// What a sentinel says of a standby replica that keeps it from promoting another one.
+pub const MAY_BE_AHEAD: &str = "may have later writes";
 
 const ZONE_MARK: &str = "zone:";
 const SENTINEL_MARK: &str = "sentinel:";

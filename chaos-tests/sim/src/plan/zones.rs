@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::{Plan, Wish};
-use crate::fault::{self, Fault, Hosts, Way};
+use super::{Blow, Plan, Wish};
+use crate::fault::{self, Comeback, Fault, Hosts, Target, Way};
 use crate::moment::Moment;
 use crate::net::Host;
 use crate::profile::Profile;
@@ -43,6 +43,8 @@ pub enum Story {
     Loss,
     /// Only the link between the zones fails.
     Link,
+    /// A master dies while only the standby has its last writes, and returns.
+    Stale,
 }
 
 /// An operator's command for the zones. It is repeated until it succeeds, expires or is replaced.
@@ -59,8 +61,8 @@ pub enum ZoneOrder {
 impl Plan {
     /// The story of the run, if it has zones.
     pub fn story(&self) -> Option<Story> {
-        use Story::{Link, Loss, Switch};
-        let story = [Switch, Loss, Switch, Loss, Link][self.seed as usize % 5];
+        use Story::{Link, Loss, Stale, Switch};
+        let story = [Switch, Loss, Switch, Loss, Link, Stale][self.seed as usize % 6];
         (self.profile == Profile::Sites).then_some(story)
     }
 
@@ -86,6 +88,7 @@ impl Plan {
             Story::Switch => self.draw_switches(rng, at),
             Story::Loss => self.draw_loss(rng, at),
             Story::Link => self.draw_refusal(rng, at),
+            Story::Stale => self.draw_stale_replica(rng, at),
         };
         self.heal_at = last + rng.millis(2_000..6_000);
         if rng.chance(500) {
@@ -163,6 +166,38 @@ impl Plan {
         let takeover = Wish::Zone(ZoneOrder::Takeover { until, is_due });
         self.wishes.push((at, takeover));
         until
+    }
+
+    /// The active replica of the first group loses its link, and leaves the set. The master then
+    /// stays down for longer than `ha_unclean_after`. Returns the time of its return.
+    fn draw_stale_replica(&mut self, rng: &mut Rng, first: Moment) -> Moment {
+        let (lag, down) = (rng.millis(6_000..10_000), rng.millis(25_000..35_000));
+        let [master, replica] = [0, 1].map(|node| 1 << self.node_host(node));
+        self.faults.push((first, cut(rng, (master, replica), lag)));
+        let at = first + lag.saturating_sub(Duration::from_millis(1));
+        let comeback = Comeback {
+            as_master: false,
+            empty: false,
+            lost: 0,
+            loading: Duration::ZERO,
+        };
+        let crash = Fault::CrashNode {
+            target: Target::Master { group: 0 },
+            blow: Blow::Kill,
+            down,
+            comeback,
+        };
+        self.faults.push((at, crash));
+        // Some sentinels, or all, cannot ask the standby.
+        if rng.chance(400) {
+            let zones = (
+                self.hosts_in(Zone::West),
+                [self.hosts_in(Zone::East), !0][rng.index(2)],
+            );
+            self.faults.push((at, cut(rng, zones, down)));
+        }
+        self.draw_local_faults(rng, at + down / 4);
+        at + down
     }
 
     /// None of these destroys data, so each loss is due to a promotion.

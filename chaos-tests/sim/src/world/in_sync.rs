@@ -305,6 +305,9 @@ impl World {
             }
             Sabotage::EarlyJoin => info.offset = info.offset.max(master.offset),
             Sabotage::LevelStandby => info.data.offset = info.data.offset.max(master.offset),
+            Sabotage::HiddenStandby if self.is_standby(&self.nodes[node].node.addr) => {
+                (info.offset, info.data.offset, info.data.keys) = (0, 0, Some(0));
+            }
             Sabotage::BlindKeep if master.life == Life::Dead => {
                 let followed = info.master.as_ref().and_then(|it| self.node_at(it));
                 if let Some(followed) = followed.map(|it| &self.nodes[it].node) {

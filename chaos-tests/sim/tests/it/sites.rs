@@ -26,3 +26,9 @@ fn a_takeover_that_understates_its_loss_is_caught() {
 fn a_member_in_the_standby_zone_is_caught() {
     runs::caught(Sabotage::NoSites, Profile::Sites, &[Rule::Standby], SEEDS);
 }
+
+#[test]
+fn an_unclean_promotion_that_overwrites_the_standby_is_caught() {
+    let rules = [Rule::LostWrite];
+    runs::caught_from(5, Sabotage::HiddenStandby, Profile::Sites, &rules, 6);
+}

@@ -207,6 +207,9 @@ impl Master {
         if !sets::may_promote(self.policy(), false, self.consent(core)).is_empty() {
             return reasons.push(self.refusal_by_set(core, replica));
         }
+        if let Some(refusal) = self.refusal_by_standby(core, replica) {
+            return reasons.push(refusal);
+        }
         let evidence = self.evidence();
         // It may have the last copy, so its offset decides if that is the evidence.
         let may_be_last_copy = evidence == Evidence::Offsets || self.has_outlived_master(replica);

@@ -31,6 +31,7 @@ mod rules;
 mod scale;
 mod second;
 mod server;
+mod sites;
 mod stalls;
 mod standing;
 mod storms;

@@ -30,7 +30,7 @@ impl World {
         }
     }
 
-    fn is_standby(&self, addr: &Addr) -> bool {
+    pub(in crate::world) fn is_standby(&self, addr: &Addr) -> bool {
         let node = self.node_at(addr);
         node.is_some_and(|it| self.zone_of(it) != self.zones.active)
     }

@@ -1,0 +1,167 @@
+//! No automatic promotion overwrites the later writes of a standby replica.
+//!
+//! Server 1 is the master, server 2 its active replica, and server 3 the standby.
+
+use codis_core::topology::{PARKED_MASTER, parking};
+
+use crate::power_cut::{boot, edit, has_member};
+use crate::world::{NAME, World, ms, sentinel, server};
+
+const WHOLE_FILE: &str = "aof_current_size:5000\r\n";
+const SHORT_FILE: &str = "aof_current_size:4000\r\n";
+
+fn with_standby() -> World {
+    let mut world = World::with(3, 3, 1, |settings| {
+        (settings.write_ack_sync, settings.lease) = (true, ms(500));
+        (settings.master_wait, settings.unclean_after) = (ms(1000), ms(2000));
+        settings.set_sites(format!("{}=east", server(3)).parse().unwrap());
+    });
+    (1..=3).for_each(|n| edit(&mut world, n).trouble = WHOLE_FILE.into());
+    world.settle();
+    world.run(ms(3000));
+    assert!(has_member(&world));
+    world
+}
+
+/// The active replica stays at the offset 1000, and leaves the set. The master reaches 2000.
+fn with_stale_replica(standby_offset: u64) -> World {
+    let mut world = with_standby();
+    let master = edit(&mut world, 1);
+    (master.has_offsets, master.offset) = (false, 2000);
+    edit(&mut world, 3).offset = standby_offset;
+    world.until(ms(30_000), "an empty set", |it| !has_member(it));
+    world
+}
+
+/// Asserts that the master stays, and that the sentinels name the standby as the reason.
+fn assert_held(world: &mut World) {
+    world.run(ms(40_000));
+    assert!(world.all_say(&server(1)), "{}", world.log());
+    let reason = format!("the standby replica {} may have later writes", server(3));
+    assert!(world.log().contains(&reason), "{}", world.log());
+}
+
+fn force(world: &mut World, n: u8) {
+    let machine = &mut world.sentinels[0].machine;
+    machine.force_failover(world.now, NAME, &server(n)).unwrap();
+    world.until(ms(5000), "a switch", |it| it.all_say(&server(n)));
+}
+
+#[test]
+fn unclean_after_leaves_the_choice_to_an_operator_if_the_standby_has_more() {
+    for chosen in [2, 3] {
+        let mut world = with_stale_replica(1001);
+        world.kill(1);
+        assert_held(&mut world);
+        force(&mut world, chosen);
+    }
+}
+
+#[test]
+fn unclean_after_promotes_a_replica_if_the_standby_has_no_more_or_is_empty() {
+    for is_empty in [false, true] {
+        let mut world = with_stale_replica(1000);
+        world.kill(1);
+        if is_empty {
+            world.kill(3);
+            boot(&mut world, 3, 0, "");
+        }
+        world.until(ms(10_000), "a switch", |it| it.all_say(&server(2)));
+    }
+}
+
+#[test]
+fn unclean_after_waits_for_the_answer_of_a_standby() {
+    let mut world = with_stale_replica(1000);
+    world.cut.extend((0..3).map(|n| (sentinel(n), server(3))));
+    world.kill(1);
+    assert_held(&mut world);
+    world.cut.clear();
+    world.until(ms(30_000), "a switch", |it| it.all_say(&server(2)));
+}
+
+#[test]
+fn unclean_after_does_not_compare_a_restarted_server_by_its_keys() {
+    for (restarted, keys) in [(2, 500), (3, 1)] {
+        let mut world = with_stale_replica(2000);
+        world.kill(1);
+        world.kill(restarted);
+        boot(&mut world, restarted, keys, WHOLE_FILE);
+        assert_held(&mut world);
+    }
+}
+
+#[test]
+fn a_member_is_promoted_although_the_standby_is_ahead() {
+    let mut world = with_standby();
+    edit(&mut world, 3).offset += 1;
+    world.kill(1);
+    world.until(ms(5000), "a switch", |it| it.all_say(&server(2)));
+}
+
+fn boot_parked(world: &mut World, n: u8, keys: u64, file: &str) {
+    let shown = format!("{file}config_file:/{PARKED_MASTER}/../redis.conf\r\n");
+    boot(world, n, keys, &shown);
+    let it = edit(world, n);
+    (it.master, it.link_up, it.link_down_ms) = (Some(parking()), false, -1000);
+}
+
+#[test]
+fn a_stale_replica_replaces_an_emptied_master_only_if_the_standby_has_no_more() {
+    for standby_offset in [1000, 2000] {
+        let mut world = with_stale_replica(standby_offset);
+        world.kill(1);
+        boot_parked(&mut world, 1, 0, "");
+        if standby_offset == 2000 {
+            assert_held(&mut world);
+            assert_eq!(edit(&mut world, 1).master, Some(parking()));
+            force(&mut world, 3);
+        } else {
+            world.until(ms(10_000), "a switch", |it| it.all_say(&server(2)));
+        }
+    }
+}
+
+#[test]
+fn after_a_power_cut_a_member_replaces_an_emptied_master_only_with_a_whole_file() {
+    for file in [WHOLE_FILE, SHORT_FILE] {
+        let mut world = with_standby();
+        (1..=2).for_each(|n| world.kill(n));
+        boot(&mut world, 2, 100, file);
+        boot_parked(&mut world, 1, 0, "");
+        if file == SHORT_FILE {
+            assert_held(&mut world);
+            assert_eq!(edit(&mut world, 1).master, Some(parking()));
+        } else {
+            world.until(ms(10_000), "a switch", |it| it.all_say(&server(2)));
+        }
+    }
+}
+
+#[test]
+fn a_master_stays_parked_when_the_standby_with_its_writes_stops_answering() {
+    for has_replica in [true, false] {
+        let mut world = with_stale_replica(2000);
+        if !has_replica {
+            world.kill(2);
+        }
+        world.kill(1);
+        boot_parked(&mut world, 1, 0, "");
+        world.run(ms(3000));
+        world.cut.extend((0..3).map(|n| (sentinel(n), server(3))));
+        world.run(ms(60_000));
+        assert!(world.all_say(&server(1)), "{}", world.log());
+        assert_eq!(edit(&mut world, 1).master, Some(parking()));
+    }
+}
+
+#[test]
+fn restarted_sentinels_do_not_compare_the_offsets_of_two_streams() {
+    let mut world = with_stale_replica(2000);
+    let replica = edit(&mut world, 2);
+    (replica.data.history, replica.offset) = ("earlier".into(), 9000);
+    (0..3).for_each(|n| world.crash(n));
+    world.kill(1);
+    (0..3).for_each(|n| world.restart(n, 70 + n as u64));
+    assert_held(&mut world);
+}
