@@ -442,6 +442,11 @@ export const FINDINGS = {
   "The link between {from} and {to} is cut. {witnesses} can still reach {to}.": "{from} 与 {to} 之间的链路已中断。{witnesses} 仍能访问 {to}。",
   "Proxies cannot use the masters on the other side, and replicas there fall behind.": "Proxy 无法使用链路另一侧的 master，那里的 replica 会逐渐落后。",
   "Repair the network. Do not replace a master that runs: that would lose writes.": "请修复网络。不要替换仍在运行的 master，否则会丢失写入。",
+  "Host {host} has a server, but is in no zone.": "主机 {host} 上有实例，但它不属于任何可用区。",
+  "Writes wait for that server, and a switch or a takeover is refused.": "写入会等待该实例，且切换和接管都会被拒绝。",
+  "Put the host into the zone of its site.": "请将该主机加入其所在站点的可用区。",
+  "The last writes may be gone. So may all keys of slots that migrated without the standby: see the plan of the takeover.":
+    "最后的写入可能已丢失。未等待灾备就迁移的 slot，其所有 key 也可能已丢失：请查看接管计划。",
   "Standby zone {zone} is {seconds} s behind.": "灾备可用区 {zone} 落后 {seconds} 秒。",
   "Standby zone {zone} has no copy of group {gid}.": "灾备可用区 {zone} 没有 group {gid} 的副本。",
   "A takeover would lose all keys of that group.": "接管会丢失该 group 的所有 Key。",

@@ -2,7 +2,7 @@
 
 use super::observed::{Observed, host};
 use super::symptom::{group_name, quoted};
-use super::{Code, LOSS_SHOWN_FOR, Symptom, copies, masters, replicas};
+use super::{Code, LOSS_SHOWN_FOR, Symptom, copies, masters, replicas, sites};
 use crate::api::Blocked;
 use crate::api::Problem;
 use crate::api::Severity::{self, Critical, Warning};
@@ -169,7 +169,12 @@ fn losses(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     for loss in seen.facts.losses {
         let (gid, from, size) = (loss.group, &loss.from, &loss.size);
         let mut symptom = lost(gid, loss.at);
-        if size.starts_with("possibly") {
+        if sites::may_lack_slots(seen, from) {
+            symptom = symptom.effect(
+                "The last writes may be gone. So may all keys of slots that migrated without the \
+                 standby: see the plan of the takeover.",
+            );
+        } else if size.starts_with("possibly") {
             symptom = symptom.effect("Writes that clients saw acknowledged may be gone.");
         }
         out.push(

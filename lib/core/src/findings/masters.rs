@@ -153,10 +153,11 @@ fn candidate<'a>(seen: &Observed<'_>, group: &'a Group) -> Option<&'a str> {
 }
 
 /// Returns a key by which the replica whose promotion probably loses the least sorts first.
-fn rank(seen: &Observed<'_>, group: &Group, addr: &str) -> [bool; 3] {
+fn rank(seen: &Observed<'_>, group: &Group, addr: &str) -> [bool; 4] {
     let was_current = sites::was_current(seen, group, addr);
     [
         !seen.has_keys(addr),
+        sites::is_outrun(seen, group, addr),
         !was_current,
         sites::is_standby(seen, addr),
     ]
@@ -177,7 +178,7 @@ fn second_fault(
     }
     match (members.first(), candidate(seen, group)) {
         (Some(member), _) => awaits_member(symptom, gid, member),
-        (None, Some(replica)) if may_force(seen, group) => symptom
+        (None, Some(replica)) if may_force(seen, group) => sites::explain(seen, gid, symptom)
             .advice(
                 "Start the master: no replica is in its in-sync set, so only it has the latest \
                  writes. Or accept their loss and promote a replica.",
@@ -276,7 +277,10 @@ fn follows(seen: &Observed<'_>, gid: u32, addr: &str, followed: &str) -> Symptom
                  writes that it lacks. Promote that one, or give those writes up."
             ))
             .admin(promotion(gid, standby) + " --force")
-            .last_resort(format!("group replicate {} --force", quoted(addr))),
+            .last_resort(match sites::runner_up(seen, gid) {
+                Some(replica) => promotion(gid, replica) + " --force",
+                None => format!("group replicate {} --force", quoted(addr)),
+            }),
         (None, _) if !is_parked => symptom
             .advice("Make it a master again, or promote the server that it replicates.")
             .admin(format!("group replicate {}", quoted(addr))),

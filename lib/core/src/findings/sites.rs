@@ -1,13 +1,13 @@
 //! Standby zones: one that is behind, one that still has masters, and one that could take over.
 
-use super::observed::{Info, Observed};
+use super::observed::{Info, Observed, host};
 use super::sentinels::Quorum;
 use super::symptom::quoted;
 use super::{Code, Symptom, partitions};
 use crate::api::Severity::{Critical, Warning};
-use crate::api::{ZoneRole, seconds_behind};
+use crate::api::{Blocked, ZoneRole, seconds_behind};
 use crate::model::Group;
-use crate::sites::{Role, SITES_OPTION};
+use crate::sites::{MAY_BE_AHEAD, Role, SITES_OPTION};
 
 /// A standby zone may be so many seconds behind. `CodisStandbyBehind` has it too.
 const BEHIND_SECONDS_MAX: u64 = 30;
@@ -34,6 +34,7 @@ pub(super) fn check(seen: &Observed<'_>, symptoms: &mut Vec<Symptom>) {
     }
     symptoms.extend(standby().filter_map(|row| barred(seen, row)));
     symptoms.extend(standby().filter_map(switching));
+    symptoms.extend(unzoned(seen));
     symptoms.extend(old_sentinels(seen));
     let Some(lost) = lost(seen, &zones) else {
         return;
@@ -65,6 +66,45 @@ pub(super) fn was_current(seen: &Observed<'_>, group: &Group, addr: &str) -> boo
     let age = seconds_behind(seen.stats, seen.facts.product, group, |it| it == addr);
     let until = age.map(|it| seen.facts.now.saturating_sub_unsigned(it));
     (until.zip(down)).is_some_and(|(until, down)| until + SAMPLE_SECONDS >= down.since)
+}
+
+/// Returns true if a replica is outside the in-sync set, and a standby has more of its stream.
+pub(super) fn is_outrun(seen: &Observed<'_>, group: &Group, addr: &str) -> bool {
+    let position = |addr: &str| {
+        let info = seen.stats.server_poll(addr).up()?;
+        Some((info.text("master_replid"), info.number("slave_repl_offset")))
+    };
+    let members = seen.in_sync_set(group.id).map(|set| &set.members);
+    let is_member = members.into_iter().flatten().any(|it| it == addr);
+    let replicas = group.servers.iter().skip(1).map(|it| it.addr.as_str());
+    let mut standby = replicas
+        .filter(|it| is_standby(seen, it))
+        .filter_map(position);
+    let own = position(addr).filter(|_| !is_member);
+    own.is_some_and(|(stream, offset)| standby.any(|it| it.0 == stream && it.1 > offset))
+}
+
+/// Adds why the sentinels promote no active replica, if a standby is the reason.
+pub(super) fn explain(seen: &Observed<'_>, gid: u32, symptom: Symptom) -> Symptom {
+    match refusal(seen, gid) {
+        Some(reason) => symptom.detail(format!("{}: {}", reason.server, reason.text)),
+        None => symptom,
+    }
+}
+
+fn refusal<'a>(seen: &'a Observed<'_>, gid: u32) -> Option<&'a Blocked> {
+    let mut reasons = seen.blocked(gid).iter();
+    reasons.find(|it| it.text.contains(MAY_BE_AHEAD))
+}
+
+/// Returns an active replica that has more than the parked master of its group.
+pub(super) fn runner_up<'a>(seen: &'a Observed<'_>, gid: u32) -> Option<&'a str> {
+    let group = seen.stats.group.models.iter().find(|it| it.id == gid)?;
+    let (master, replicas) = group.servers.split_first()?;
+    let mut addrs = replicas.iter().map(|it| it.addr.as_str());
+    let with_keys = addrs.find(|it| !is_standby(seen, it) && seen.has_keys(it));
+    let refused = refusal(seen, gid).map(|it| it.server.as_str());
+    refused.or(with_keys.filter(|_| !seen.has_keys(&master.addr)))
 }
 
 /// Returns the standby replica with the latest writes, if the sentinels reject the group's master.
@@ -109,6 +149,25 @@ fn barred(seen: &Observed<'_>, row: &ZoneRole) -> Option<Symptom> {
         .advice("Give one of them another replica-priority, also in its config file.")
         .redis_cli(addr, "CONFIG SET replica-priority 100");
     Some(symptom)
+}
+
+/// Reports the first host with a server that is in no zone.
+fn unzoned(seen: &Observed<'_>) -> Option<Symptom> {
+    let (placement, groups) = (&seen.stats.placement, &seen.stats.group.models);
+    let mut servers = groups.iter().flat_map(|group| &group.servers);
+    let server = servers.find(|it| placement.zone_at(&it.addr, groups).is_none())?;
+    let host = host(&server.addr);
+    let symptom = Symptom::new(Warning, Code::StandbyBehind, host)
+        .summary(format!("Host {host} has a server, but is in no zone."))
+        .effect("Writes wait for that server, and a switch or a takeover is refused.")
+        .advice("Put the host into the zone of its site.")
+        .admin(format!("host zone {} ZONE", quoted(host)));
+    Some(symptom)
+}
+
+/// Returns true if a failover from `master` may have been a takeover after `zone skip`.
+pub(super) fn may_lack_slots(seen: &Observed<'_>, master: &str) -> bool {
+    seen.stats.placement.skip().is_some() && is_standby(seen, master)
 }
 
 /// Reports the sentinels that treat standby replicas like any others.

@@ -1,4 +1,4 @@
-//! The servers of the active site restart with less data than the standby has.
+//! The servers of the active site fail, or restart, with less data than the standby has.
 
 use super::*;
 
@@ -104,4 +104,36 @@ async fn empty_servers_do_not_replace_the_standby() {
     admin(board, "zone takeover east --confirm");
     until_writes(product.data(), "after").await;
     assert!(east[0].has("key").await);
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn ha_unclean_after_does_not_overwrite_the_standby() {
+    let (mut product, east) = with_standby(&[1], "ha_unclean_after = \"1s\"").await;
+    until_writes(product.data(), "old").await;
+    until_sampled(&product.board).await;
+    let (master, stale) = (&product.groups[0][0], &product.groups[0][1]);
+    // Only the standby reconnects.
+    stale.process.signal(Signal::STOP);
+    let clients = ["CLIENT", "KILL", "TYPE", "replica"];
+    master.call(&clients).await.unwrap();
+    until_writes(product.data(), "new").await;
+    until("the standby has it", async || east[0].has("new").await).await;
+    product.groups[0][0].process.kill();
+    product.groups[0][1].process.signal(Signal::CONT);
+
+    let (board, stale) = (&product.board, &product.groups[0][1]);
+    let held = async || {
+        let findings = board.status().await.findings;
+        let mut all = findings.iter().flat_map(|it| it.with_consequences());
+        all.find(|it| it.detail.contains("may have later writes"))
+            .cloned()
+    };
+    until("the status names it", async || held().await.is_some()).await;
+    assert!(!stale.has("new").await);
+    run(board, &held().await.unwrap().last_resort, &[]);
+    until_writes(product.data(), "after").await;
+    until("the stale replica has copied the standby", async || {
+        stale.has("new").await
+    })
+    .await;
 }

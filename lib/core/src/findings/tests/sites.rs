@@ -1,7 +1,7 @@
 //! Products with a standby zone.
 
 use super::*;
-use crate::sites::{AGES_FIELD, Role, SITES_OPTION};
+use crate::sites::{AGES_FIELD, Role, SITES_OPTION, Skip};
 
 const STANDBY: &str = "e:6379";
 
@@ -22,36 +22,97 @@ fn a_sentinel_that_does_not_know_standby_zones_is_named() {
     assert_eq!(old, ["Sentinel c:26379 is too old for standby zones."]);
 }
 
+/// Returns a product whose standby has had all writes until so long ago.
+fn with_standby(age_millis: u32) -> Product {
+    let mut product = Product::healthy();
+    let stats = &mut product.stats;
+    stats.group.models[0].servers.push(GroupServer {
+        addr: STANDBY.to_owned(),
+        ..GroupServer::default()
+    });
+    let poll = stats.group.stats[REPLICA].clone();
+    stats.group.stats.insert(STANDBY.to_owned(), poll);
+    for (host, zone) in [("a", "west"), ("b", "west"), ("e", "east")] {
+        stats.placement.zones.insert(host.into(), zone.into());
+    }
+    stats.placement.set_role("east", Role::Standby);
+    for monitor in stats.sentinels.stats.values_mut() {
+        let master = &mut monitor.sentinel.get_mut("demo-1").unwrap().master;
+        master.insert(AGES_FIELD.into(), format!("e={age_millis}"));
+    }
+    product.set(STANDBY, "run_id:e db0:keys=9 slave_repl_offset:7");
+    product
+}
+
+fn find(product: &mut Product, id: &str) -> Option<Finding> {
+    let findings = product.verdict().findings;
+    let mut all = findings.iter().flat_map(Finding::with_consequences);
+    all.find(|it| it.id.starts_with(id)).cloned()
+}
+
 #[test]
 fn the_advice_promotes_a_standby_rather_than_a_replica_with_less() {
-    for (keys, age_millis, expected) in [
-        ("", 60_000, STANDBY),
-        ("db0:keys=1", 8000, STANDBY),
-        ("db0:keys=1", 60_000, REPLICA),
+    for (info, age_millis, expected) in [
+        ("slave_repl_offset:7", 60_000, STANDBY),
+        ("db0:keys=1 slave_repl_offset:7", 8000, STANDBY),
+        ("db0:keys=1 slave_repl_offset:7", 60_000, REPLICA),
+        ("db0:keys=1 slave_repl_offset:6", 60_000, STANDBY),
     ] {
-        let mut product = Product::healthy();
-        let stats = &mut product.stats;
-        stats.group.models[0].servers.push(GroupServer {
-            addr: STANDBY.to_owned(),
-            ..GroupServer::default()
-        });
-        let poll = stats.group.stats[REPLICA].clone();
-        stats.group.stats.insert(STANDBY.to_owned(), poll);
-        stats.placement.zones.insert("e".into(), "east".into());
-        stats.placement.set_role("east", Role::Standby);
-        for monitor in stats.sentinels.stats.values_mut() {
-            let master = &mut monitor.sentinel.get_mut("demo-1").unwrap().master;
-            master.insert(AGES_FIELD.into(), format!("e={age_millis}"));
-        }
-        product.set(STANDBY, "run_id:e db0:keys=9");
-        product.set(REPLICA, keys);
+        let mut product = with_standby(age_millis);
+        product.set(REPLICA, info);
         product.kill(MASTER);
-        let findings = product.verdict().findings;
-        let mut all = findings.iter().flat_map(Finding::with_consequences);
-        let down = all.find(|it| it.code == "master-down").unwrap();
-        assert!(
-            down.command.ends_with(expected),
-            "{keys} {age_millis}: {down:?}"
-        );
+        let down = find(&mut product, "master-down").unwrap();
+        assert!(down.command.ends_with(expected), "{info}: {down:?}");
+    }
+}
+
+#[test]
+fn a_server_in_no_zone_is_named() {
+    let mut product = with_standby(1000);
+    assert_eq!(find(&mut product, "standby-behind"), None);
+    product.stats.placement.zones.remove("b");
+    let found = find(&mut product, "standby-behind").unwrap();
+    assert_eq!(found.command, "codis-admin host zone b ZONE");
+}
+
+#[test]
+fn a_takeover_after_a_skip_may_have_lost_whole_slots() {
+    for (skip, from, names_slots) in [
+        (None, STANDBY, false),
+        (Some(Skip::Ended(1)), STANDBY, true),
+        (Some(Skip::Open), REPLICA, false),
+    ] {
+        let mut product = with_standby(1000);
+        product.stats.placement.set_skip(skip);
+        product.losses.push(LostWrites {
+            group: 1,
+            from: from.to_owned(),
+            size: "possibly the last writes".to_owned(),
+            bytes: 0,
+            at: product.now,
+        });
+        let lost = find(&mut product, "data-lost").unwrap();
+        assert_eq!(lost.effect.contains("all keys"), names_slots, "{lost:?}");
+    }
+}
+
+#[test]
+fn the_last_resort_does_not_open_an_empty_master_beside_a_replica_with_keys() {
+    for (keys, expected) in [
+        ("db0:keys=1", "group promote 1 b:6379 --force"),
+        ("run_id:r", "group replicate a:6379 --force"),
+    ] {
+        let mut product = with_standby(1000);
+        for monitor in product.stats.sentinels.stats.values_mut() {
+            let master = &mut monitor.sentinel.get_mut("demo-1").unwrap().master;
+            master.insert("flags".into(), "s_down,o_down".into());
+        }
+        let parked = crate::topology::parking();
+        product.set(MASTER, &format!("role:slave master_addr:{parked}"));
+        product.set(REPLICA, keys);
+        product.verdict();
+        product.poll_after(10);
+        let found = find(&mut product, "master-follows").unwrap();
+        assert!(found.last_resort.ends_with(expected), "{found:?}");
     }
 }
