@@ -416,8 +416,12 @@ export const FINDINGS = {
   "Sentinel {addr} was removed, but still runs.": "Sentinel {addr} 已被移除，但仍在运行。",
   "A removed proxy can get leases from it, and accept writes that are then lost.": "已移除的 proxy 可能从它获得租约，并接受随后会丢失的写入。",
   "Stop it, and any proxy that was removed by force.": "请停止它，以及所有被强制移除的 proxy。",
-  "If no replica takes over within seconds, the standby replica {standby} has writes that it lacks. Promote that one, or give those writes up.":
-    "如果几秒内没有 replica 接管，说明灾备 replica {standby} 有它缺少的写入。请提升该 replica，或放弃这些写入。",
+  "If no replica takes over within seconds, the standby replica {standby} may have writes that it lacks. Compare their data. Then promote that one, or give those writes up.":
+    "如果几秒内没有 replica 接管，说明灾备 replica {standby} 可能有它缺少的写入。请先比较两者的数据，再提升该 replica，或放弃这些写入。",
+  "If no replica takes over within seconds, it waits for the standby replica {standby}. Start that one, or repair its link. Remove it only if it is permanently lost.":
+    "如果几秒内没有 replica 接管，说明它在等待灾备 replica {standby}。请启动该 replica，或修复其链路。仅当它永久丢失时才将其移除。",
+  "Start the master, or check the standby replica {standby}: it may have later writes, which the promotion of another replica would overwrite.":
+    "请启动 master，或检查灾备 replica {standby}：它可能有更新的写入，提升其他 replica 会覆盖这些写入。",
   "The servers of group {gid} in standby zone {zone} have priority 0.": "group {gid} 在灾备可用区 {zone} 中的实例优先级均为 0。",
   "A switch or a takeover could not promote them.": "切换或接管都无法提升它们。",
   "Give one of them another replica-priority, also in its config file.": "请为其中一个实例设置其他 replica-priority，并同时修改其配置文件。",

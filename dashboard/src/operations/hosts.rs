@@ -160,7 +160,7 @@ pub(crate) fn is_known(context: &Context, host: &str) -> bool {
 }
 
 /// Refuses to move a master that serves to a drained host, or to a zone that it would leave again.
-/// Refuses to replace a lost one by an empty server, if a standby has keys.
+/// Refuses to replace a lost one by an empty server, if a standby may have keys.
 pub fn check_promotion(context: &Context, (group, server): &(u32, String)) -> Result<(), Failure> {
     let cluster = context.state.cluster();
     let is_drained = |addr| cluster.maintenance().drained.contains_key(host_of(addr));
@@ -173,7 +173,8 @@ pub fn check_promotion(context: &Context, (group, server): &(u32, String)) -> Re
         };
         format!(
             "{server} has no keys, so the standby replica {standby} would lose its own: promote \
-             that one, or run codis-admin zone takeover {}",
+             that one, or run codis-admin zone takeover {}. If it is permanently lost, remove it \
+             from the group first",
             zone(&standby)
         )
     } else if is_drained(server) && !is_drained(master) {
@@ -192,12 +193,12 @@ pub fn check_promotion(context: &Context, (group, server): &(u32, String)) -> Re
     Err(Failure::new(why))
 }
 
-/// Returns a standby replica with keys, if `server` answers and has none.
+/// Returns a standby replica that may have keys, if `server` answers and has none.
 fn emptied_standby(context: &Context, group: u32, server: &str) -> Option<String> {
     let has_keys = |addr: &str| Some(!context.polls.fields_with(addr, "db")?.is_empty());
     let cluster = context.state.cluster();
     let mut addrs = cluster.group(group).ok()?.servers.iter().map(|it| &it.addr);
-    let holder = addrs.find(|addr| cluster.is_distant(addr) && has_keys(addr) == Some(true))?;
+    let holder = addrs.find(|addr| cluster.is_distant(addr) && has_keys(addr) != Some(false))?;
     (has_keys(server) == Some(false)).then(|| holder.clone())
 }
 

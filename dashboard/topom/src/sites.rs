@@ -193,8 +193,13 @@ impl<'a> Survey<'a> {
                 }
             }
         }
+        let mut servers = self.cluster.groups().flat_map(|group| &group.servers);
         if role == Role::Standby {
             after.set_role(zone, Role::Active);
+        } else if !servers.any(|it| self.cluster.zone_at(&it.addr) == Some(zone)) {
+            return Err(format!(
+                "zone {zone} has no server: see codis-admin zone list"
+            ));
         } else if after != *self.cluster.placement() {
             return Err(format!(
                 "{zone} is no standby zone: see codis-admin zone list. To keep the masters there, \

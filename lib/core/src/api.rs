@@ -5,7 +5,7 @@ mod backup;
 mod certificate;
 mod clients;
 mod dashboard;
-mod databases;
+pub(crate) mod databases;
 mod digest;
 mod finding;
 mod keys;

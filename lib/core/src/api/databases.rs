@@ -60,7 +60,7 @@ impl DatabaseStatus {
 }
 
 /// Reads the number of keys from a line of `INFO keyspace`: `keys=12,expires=0,avg_ttl=0`.
-pub(super) fn keys(line: &str) -> Option<u64> {
+pub(crate) fn keys(line: &str) -> Option<u64> {
     line.strip_prefix("keys=")?.split(',').next()?.parse().ok()
 }
 

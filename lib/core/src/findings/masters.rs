@@ -178,12 +178,15 @@ fn second_fault(
     }
     match (members.first(), candidate(seen, group)) {
         (Some(member), _) => awaits_member(symptom, gid, member),
-        (None, Some(replica)) if may_force(seen, group) => sites::explain(seen, gid, symptom)
-            .advice(
-                "Start the master: no replica is in its in-sync set, so only it has the latest \
-                 writes. Or accept their loss and promote a replica.",
-            )
-            .last_resort(promotion(gid, replica) + " --force"),
+        (None, Some(replica)) if may_force(seen, group) => {
+            let symptom = symptom
+                .advice(
+                    "Start the master: no replica is in its in-sync set, so only it has the \
+                     latest writes. Or accept their loss and promote a replica.",
+                )
+                .last_resort(promotion(gid, replica) + " --force");
+            sites::warn(seen, group, replica, symptom)
+        }
         (None, _) => symptom.advice(
             "Start the master: no replica is in its in-sync set, so only it has the latest writes.",
         ),
@@ -223,12 +226,13 @@ fn replacement(seen: &Observed<'_>, group: &Group, symptom: Symptom) -> Symptom 
     } else if lossy.is_some() && !may_force(seen, group) {
         symptom.advice("Start the master: no replica can take over.")
     } else if let Some(lossy) = lossy {
-        symptom
+        let symptom = symptom
             .advice(
                 "The replica may lack data. Start the master, or accept the loss and promote it.",
             )
             .last_resort(promotion(gid, &lossy.server) + " --force")
-            .detail(&lossy.text)
+            .detail(&lossy.text);
+        sites::warn(seen, group, &lossy.server, symptom)
     } else if let Some(reason) = blocked.first() {
         symptom
             .advice("It is not replaced automatically. Start the master, or promote a replica.")
@@ -271,10 +275,22 @@ fn follows(seen: &Observed<'_>, gid: u32, addr: &str, followed: &str) -> Symptom
         (Some(member), _) if is_parked && members.iter().all(is_silent) => {
             awaits_member(symptom, gid, member)
         }
+        (_, Some(standby)) if seen.stats.server_poll(standby).up().is_none() => symptom
+            .advice(format!(
+                "If no replica takes over within seconds, it waits for the standby replica \
+                 {standby}. Start that one, or repair its link. Remove it only if it is \
+                 permanently lost."
+            ))
+            .redis_cli(standby, "PING")
+            .last_resort(format!(
+                "group remove-server {gid} {} --force",
+                quoted(standby)
+            )),
         (_, Some(standby)) => symptom
             .advice(format!(
-                "If no replica takes over within seconds, the standby replica {standby} has \
-                 writes that it lacks. Promote that one, or give those writes up."
+                "If no replica takes over within seconds, the standby replica {standby} may have \
+                 writes that it lacks. Compare their data. Then promote that one, or give those \
+                 writes up."
             ))
             .admin(promotion(gid, standby) + " --force")
             .last_resort(match sites::runner_up(seen, gid) {

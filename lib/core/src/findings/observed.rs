@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Facts, Probes};
 pub(super) use crate::addr::host_of as host;
+use crate::api::databases;
 use crate::api::{Blocked, GroupSet, MasterFields, ProxyStats, RemoteError, SentinelStats, Stats};
 use crate::model::Proxy;
 use crate::paths::monitor_name;
@@ -65,6 +66,11 @@ impl<'a> Info<'a> {
 
     pub fn has_keys(self) -> bool {
         self.0.keys().any(|it| it.starts_with("db"))
+    }
+
+    /// Returns the number of keys in all databases.
+    pub fn keys(self) -> u64 {
+        self.0.values().filter_map(|it| databases::keys(it)).sum()
     }
 
     pub fn is_replica(self) -> bool {

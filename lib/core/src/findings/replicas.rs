@@ -180,6 +180,7 @@ fn link(
             ))
             .advice("Make it a replica. That replaces its own data.")
             .admin(sync)
+            .caused_by(Code::MasterFollows, master)
     } else if let Some(syncing) = syncing {
         syncing
     } else if !is_linked {

@@ -68,28 +68,50 @@ pub(super) fn was_current(seen: &Observed<'_>, group: &Group, addr: &str) -> boo
     (until.zip(down)).is_some_and(|(until, down)| until + SAMPLE_SECONDS >= down.since)
 }
 
-/// Returns true if a replica is outside the in-sync set, and a standby has more of its stream.
-pub(super) fn is_outrun(seen: &Observed<'_>, group: &Group, addr: &str) -> bool {
-    let position = |addr: &str| {
-        let info = seen.stats.server_poll(addr).up()?;
-        Some((info.text("master_replid"), info.number("slave_repl_offset")))
-    };
-    let members = seen.in_sync_set(group.id).map(|set| &set.members);
-    let is_member = members.into_iter().flatten().any(|it| it == addr);
+/// Iterates over the standby replicas of a group.
+fn standbys<'a>(seen: &Observed<'_>, group: &'a Group) -> impl Iterator<Item = &'a str> {
     let replicas = group.servers.iter().skip(1).map(|it| it.addr.as_str());
-    let mut standby = replicas
-        .filter(|it| is_standby(seen, it))
-        .filter_map(position);
-    let own = position(addr).filter(|_| !is_member);
-    own.is_some_and(|(stream, offset)| standby.any(|it| it.0 == stream && it.1 > offset))
+    replicas.filter(|it| is_standby(seen, it))
 }
 
-/// Adds why the sentinels promote no active replica, if a standby is the reason.
-pub(super) fn explain(seen: &Observed<'_>, gid: u32, symptom: Symptom) -> Symptom {
-    match refusal(seen, gid) {
-        Some(reason) => symptom.detail(format!("{}: {}", reason.server, reason.text)),
-        None => symptom,
+/// Compares the offsets of two replicas; `None` if they do not refer to one stream.
+fn is_ahead(one: Info<'_>, other: Info<'_>) -> Option<bool> {
+    let offset = |it: Info<'_>| it.number("slave_repl_offset");
+    (one.text("master_replid") == other.text("master_replid")).then(|| offset(one) > offset(other))
+}
+
+/// Returns true if a replica is outside the in-sync set, and a standby probably has more.
+pub(super) fn is_outrun(seen: &Observed<'_>, group: &Group, addr: &str) -> bool {
+    let members = seen.in_sync_set(group.id).map(|set| &set.members);
+    let is_member = members.into_iter().flatten().any(|it| it == addr);
+    let Some(own) = seen.stats.server_poll(addr).up().filter(|_| !is_member) else {
+        return false;
+    };
+    let is_active = !is_standby(seen, addr);
+    let mut others = standbys(seen, group).filter_map(|it| seen.stats.server_poll(it).up());
+    others.any(|it| is_ahead(it, own).unwrap_or(is_active && it.keys() >= own.keys()))
+}
+
+/// Changes the advice to promote `replica` by force, if that may overwrite a standby that is silent
+/// or has another stream.
+pub(super) fn warn(seen: &Observed<'_>, group: &Group, replica: &str, symptom: Symptom) -> Symptom {
+    let info = |addr: &str| seen.stats.server_poll(addr).up();
+    let is_in_doubt = |standby: &&str| match info(standby).zip(info(replica)) {
+        Some((theirs, own)) => theirs.has_keys() && is_ahead(theirs, own).is_none(),
+        None => true,
+    };
+    let doubted = standbys(seen, group).find(is_in_doubt);
+    let Some(standby) = doubted.filter(|_| !is_standby(seen, replica)) else {
+        return symptom;
+    };
+    let mut symptom = symptom.advice(format!(
+        "Start the master, or check the standby replica {standby}: it may have later writes, which \
+         the promotion of another replica would overwrite."
+    ));
+    if !seen.has_keys(replica) {
+        symptom.finding.last_resort.clear();
     }
+    symptom
 }
 
 fn refusal<'a>(seen: &'a Observed<'_>, gid: u32) -> Option<&'a Blocked> {
@@ -108,22 +130,16 @@ pub(super) fn runner_up<'a>(seen: &'a Observed<'_>, gid: u32) -> Option<&'a str>
 }
 
 /// Returns the standby replica with the latest writes, if the sentinels reject the group's master.
+/// One that does not answer sorts last.
 pub(super) fn holder<'a>(seen: &Observed<'a>, gid: u32) -> Option<&'a str> {
     let groups = &seen.stats.group.models;
     let mut monitors = seen.monitors(gid).into_iter().filter_map(|it| it.1);
     let is_rejected = monitors.any(|it| Info(it).text("flags").contains("o_down"));
-    let replicas = groups
-        .iter()
-        .find(|it| it.id == gid)?
-        .servers
-        .iter()
-        .skip(1);
-    let standby = replicas.filter(|it| is_standby(seen, &it.addr));
-    let offsets = standby.filter_map(|it| {
-        let info = seen.stats.server_poll(&it.addr).up()?;
-        Some((info.number("slave_repl_offset"), it.addr.as_str()))
-    });
-    let (_, addr) = offsets.max()?;
+    let group = groups.iter().find(|it| it.id == gid)?;
+    let addr = standbys(seen, group).max_by_key(|addr| {
+        let info = seen.stats.server_poll(addr).up();
+        info.map(|it| (it.number("slave_repl_offset"), it.keys()))
+    })?;
     (is_rejected && !Quorum::of(seen).is_lost()).then_some(addr)
 }
 

@@ -161,7 +161,11 @@ impl Master {
         }
         let is_member = self.is_lossless(replica);
         reasons.extend(self.refusal_by_reboot(core, replica));
-        reasons.extend(self.refusal_by_data(core, replica).filter(|_| !is_member));
+        let may_have_more = is_member || self.is_awaited(core, replica);
+        reasons.extend(
+            self.refusal_by_data(core, replica)
+                .filter(|_| !may_have_more),
+        );
         reasons.extend(
             self.writes
                 .refusal_of_replica(core, self.server.node.link, info.trouble),

@@ -47,6 +47,8 @@ pub(crate) struct Restart {
     unsynced: BTreeSet<Addr>,
     /// The replicas that the previous run outlived.
     outlived: BTreeSet<Addr>,
+    /// The standby replicas that were seen with more than the parked master.
+    standbys: BTreeSet<Addr>,
     /// When the new run was first seen. Only later reports of replicas are final.
     seen: Time,
     /// When the previous run was last seen alive.
@@ -150,6 +152,7 @@ impl Restarts {
         let alive = unaccepted.map(|it| it.alive).or(self.last_alive);
         let Restart {
             mut histories,
+            standbys,
             verdict,
             is_reported,
             ..
@@ -163,6 +166,7 @@ impl Restarts {
             keys_before: before.keys.map(|keys| keys.saturating_sub(before.expires)),
             unsynced,
             outlived: BTreeSet::new(),
+            standbys,
             seen: now,
             alive: alive.unwrap_or(now),
             ready: None,
@@ -177,6 +181,13 @@ impl Restarts {
         let open = self.open.as_mut();
         if let Some(restart) = open.filter(|it| since + OUTLIVED_BY <= it.alive) {
             restart.outlived.insert(replica.clone());
+        }
+    }
+
+    /// Records that these standby replicas have more than the parked master.
+    pub(crate) fn await_standbys(&mut self, standbys: Vec<Addr>) {
+        if let Some(restart) = &mut self.open {
+            restart.standbys.extend(standbys);
         }
     }
 
@@ -271,6 +282,11 @@ impl Restart {
     pub(crate) fn outdates(&self, replica: &Addr, master: &Data) -> bool {
         let is_kept = |(had, has)| had > 0 && has >= had;
         self.unsynced.contains(replica) && self.keys_before.zip(master.keys).is_some_and(is_kept)
+    }
+
+    /// Returns true if this standby replica was seen with more than the parked master.
+    pub(crate) fn awaits(&self, standby: &Addr) -> bool {
+        self.standbys.contains(standby)
     }
 
     /// Returns true if the previous run served clients after this replica had failed.

@@ -26,6 +26,11 @@ impl Timeline {
         self.0.clear();
     }
 
+    /// Returns true if this sentinel has seen no master of the group serve.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Records a master's report that was requested at `asked`. The samples that `replicas` have
     /// just reached are kept.
     pub(crate) fn record<'a>(

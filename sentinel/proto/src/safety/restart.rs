@@ -210,6 +210,7 @@ impl Master {
     /// Compares a restarted master with its replicas, and updates the verdict.
     pub(crate) fn check_restart(&mut self, core: &mut Core) {
         self.note_parked_load();
+        self.doubt_parked_master(core);
         if self.restarts.open().is_none() || core.stall.is_tilt() {
             return;
         }
@@ -222,7 +223,7 @@ impl Master {
             return self.restarts.close();
         }
 
-        match self.find(core) {
+        match self.find_with_standbys(core) {
             Finding::Open => {}
             Finding::Lacks(what) if self.would_stay_parked(core) => {
                 self.accept_loss(core, format!("{what}, but cannot be promoted"));
@@ -282,6 +283,7 @@ impl Master {
         self.restarts.lost_data().is_some_and(old)
             && !self.o_down.is_down()
             && self.failover().is_none()
+            && self.awaited_standby(core).is_none()
     }
 
     fn find(&mut self, core: &mut Core) -> Finding {

@@ -165,3 +165,83 @@ fn restarted_sentinels_do_not_compare_the_offsets_of_two_streams() {
     (0..3).for_each(|n| world.restart(n, 70 + n as u64));
     assert_held(&mut world);
 }
+
+/// Both active servers restart with shorter files, and the replica has one key more.
+fn held_after_power_cut() -> World {
+    let mut world = with_standby();
+    (1..=2).for_each(|n| world.kill(n));
+    boot(&mut world, 2, 100, SHORT_FILE);
+    boot_parked(&mut world, 1, 99, SHORT_FILE);
+    edit(&mut world, 3).link_up = false;
+    assert_held(&mut world);
+    world
+}
+
+#[test]
+fn the_master_stays_parked_through_restarts_and_partitions() {
+    let faults: [fn(&mut World); 4] = [
+        |world| {
+            world.crash(0);
+            world.restart(0, 7);
+        },
+        |world| {
+            (0..3).for_each(|n| world.crash(n));
+            (0..3).for_each(|n| world.restart(n, 7 + n as u64));
+        },
+        |world| {
+            world.kill(3);
+            boot(world, 3, 99, WHOLE_FILE);
+        },
+        |world| {
+            let others = [sentinel(1), sentinel(2), server(1), server(2)];
+            world.cut.extend(others.map(|it| (sentinel(0), it)));
+            world.cut.extend((1..3).map(|n| (sentinel(n), server(3))));
+            world.run(ms(40_000));
+            world.cut.clear();
+        },
+    ];
+    for fault in faults {
+        let mut world = held_after_power_cut();
+        fault(&mut world);
+        assert_held(&mut world);
+        assert_eq!(edit(&mut world, 1).master, Some(parking()));
+        force(&mut world, 3);
+    }
+}
+
+#[test]
+fn a_master_with_whole_files_is_opened_unless_no_sentinel_can_tell() {
+    for (restarted, restarts_standby, opens) in [
+        (1, false, true),
+        (2, false, true),
+        (3, true, true),
+        (3, false, false),
+    ] {
+        let mut world = with_standby();
+        (0..restarted).for_each(|n| world.crash(n));
+        (1..=2).for_each(|n| world.kill(n));
+        if restarts_standby {
+            world.kill(3);
+            boot(&mut world, 3, 100, WHOLE_FILE);
+        }
+        world.run(ms(3000));
+        boot(&mut world, 2, 100, WHOLE_FILE);
+        boot_parked(&mut world, 1, 100, WHOLE_FILE);
+        (0..restarted).for_each(|n| world.restart(n, 7 + n as u64));
+        world.run(ms(5000));
+        let is_open = edit(&mut world, 1).master.is_none();
+        assert_eq!(is_open, opens, "{restarted}: {}", world.log());
+    }
+}
+
+#[test]
+fn an_emptied_master_waits_for_a_standby_that_was_cut_off_before() {
+    let mut world = with_standby();
+    world.cut.extend((0..3).map(|n| (sentinel(n), server(3))));
+    world.run(ms(7000));
+    (1..=2).for_each(|n| world.kill(n));
+    boot(&mut world, 2, 0, "");
+    boot_parked(&mut world, 1, 0, "");
+    assert_held(&mut world);
+    assert_eq!(edit(&mut world, 1).master, Some(parking()));
+}

@@ -1,5 +1,7 @@
 //! The servers of the active site fail, or restart, with less data than the standby has.
 
+use codis_bed::operator::notes_with;
+
 use super::*;
 
 /// Waits until an append-only file has `text`, and returns that file with its content.
@@ -101,6 +103,16 @@ async fn empty_servers_do_not_replace_the_standby() {
     .await;
     let promote = format!("codis-admin group promote 1 {empty} --force");
     refused(board, &promote, "would lose its own");
+    let is_down = async || board.status().await.groups[0].servers[2].health.state == "down";
+    east[0].process.signal(Signal::STOP);
+    until("the standby is silent", async || is_down().await).await;
+    refused(board, &promote, "would lose its own");
+    east[0].process.signal(Signal::CONT);
+    until("the sentinels reach it again", async || {
+        let plan: Takeover = json(board, "zone takeover east");
+        plan.obstacles.is_empty()
+    })
+    .await;
     admin(board, "zone takeover east --confirm");
     until_writes(product.data(), "after").await;
     assert!(east[0].has("key").await);
@@ -122,15 +134,12 @@ async fn ha_unclean_after_does_not_overwrite_the_standby() {
     product.groups[0][1].process.signal(Signal::CONT);
 
     let (board, stale) = (&product.board, &product.groups[0][1]);
-    let held = async || {
-        let findings = board.status().await.findings;
-        let mut all = findings.iter().flat_map(|it| it.with_consequences());
-        all.find(|it| it.detail.contains("may have later writes"))
-            .cloned()
-    };
-    until("the status names it", async || held().await.is_some()).await;
+    notes_with(board, "may have later writes").await;
+    let findings = board.status().await.findings;
+    let mut all = findings.iter().flat_map(|it| it.with_consequences());
+    let down = all.find(|it| it.code == "master-down").unwrap();
     assert!(!stale.has("new").await);
-    run(board, &held().await.unwrap().last_resort, &[]);
+    run(board, &down.last_resort, &[]);
     until_writes(product.data(), "after").await;
     until("the stale replica has copied the standby", async || {
         stale.has("new").await

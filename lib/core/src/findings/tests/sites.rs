@@ -1,6 +1,7 @@
 //! Products with a standby zone.
 
 use super::*;
+use crate::api::GroupSet;
 use crate::sites::{AGES_FIELD, Role, SITES_OPTION, Skip};
 
 const STANDBY: &str = "e:6379";
@@ -40,7 +41,7 @@ fn with_standby(age_millis: u32) -> Product {
         let master = &mut monitor.sentinel.get_mut("demo-1").unwrap().master;
         master.insert(AGES_FIELD.into(), format!("e={age_millis}"));
     }
-    product.set(STANDBY, "run_id:e db0:keys=9 slave_repl_offset:7");
+    product.set(STANDBY, "run_id:e db0:keys=9,expires=0 slave_repl_offset:7");
     product
 }
 
@@ -57,6 +58,8 @@ fn the_advice_promotes_a_standby_rather_than_a_replica_with_less() {
         ("db0:keys=1 slave_repl_offset:7", 8000, STANDBY),
         ("db0:keys=1 slave_repl_offset:7", 60_000, REPLICA),
         ("db0:keys=1 slave_repl_offset:6", 60_000, STANDBY),
+        ("db0:keys=9 master_replid:other", 60_000, STANDBY),
+        ("db0:keys=10 master_replid:other", 60_000, REPLICA),
     ] {
         let mut product = with_standby(age_millis);
         product.set(REPLICA, info);
@@ -114,5 +117,20 @@ fn the_last_resort_does_not_open_an_empty_master_beside_a_replica_with_keys() {
         product.poll_after(10);
         let found = find(&mut product, "master-follows").unwrap();
         assert!(found.last_resort.ends_with(expected), "{found:?}");
+    }
+}
+
+#[test]
+fn the_advice_names_a_silent_standby_and_promotes_no_empty_replica() {
+    for (keys, is_offered) in [("db0:keys=1", true), ("run_id:r", false)] {
+        let mut product = with_standby(1000);
+        let set = GroupSet::default();
+        product.stats.write_ack.sets.insert("1".into(), set);
+        product.set(REPLICA, keys);
+        product.kill(MASTER);
+        product.kill(STANDBY);
+        let down = find(&mut product, "master-down").unwrap();
+        assert!(down.advice.contains(STANDBY), "{down:?}");
+        assert_eq!(down.last_resort.contains(REPLICA), is_offered, "{down:?}");
     }
 }

@@ -1,6 +1,9 @@
 //! Ends the waits that an open master ends by itself, and a parked one cannot
 //! (`docs/design/0045-parked-masters.md`).
 
+use codis_core::sites::MAY_BE_AHEAD;
+
+use super::Finding;
 use crate::core::Core;
 use crate::master::Master;
 
@@ -13,6 +16,21 @@ impl Master {
         }
     }
 
+    /// Compares the restarted master with its replicas. A standby that it waits for decides, even
+    /// if that one no longer answers.
+    pub(super) fn find_with_standbys(&mut self, core: &mut Core) -> Finding {
+        let finding = self.find(core);
+        if matches!(finding, Finding::Lacks(_)) {
+            self.note_standbys(core);
+            return finding;
+        }
+        let is_loaded = self.server.info.as_ref().is_some_and(|it| !it.1.loading);
+        match self.awaited_standby(core).filter(|_| is_loaded) {
+            Some(addr) => Finding::Lacks(format!("the standby replica {addr} {MAY_BE_AHEAD}")),
+            None => finding,
+        }
+    }
+
     /// Returns true if no failover will replace a parked master that has lost data. No replica can
     /// copy it, so that verdict would stand permanently. A member is never given up here.
     pub(super) fn would_stay_parked(&self, core: &Core) -> bool {
@@ -22,7 +40,7 @@ impl Master {
             .is_some_and(|at| core.age(at) > self.settings.failover_timeout)
             && self.failover().is_none()
             && replicas.all(|replica| self.refusal(core, replica).is_some())
-            && !self.would_overwrite_standby(core);
+            && self.awaited_standby(core).is_none();
         self.awaits_opening()
             && !(self.must_yield(core) || self.awaits_load())
             && (has_no_successor || !self.settings.lost_data_failover)
