@@ -326,7 +326,7 @@ impl Master {
                 Some((at, info)) if is_witness(*at, info) || has_better_data => {
                     let found = self.surplus(restart, &master, replica);
                     let text = found.map(|what| format!("{addr} {what}"));
-                    if (usable || self.can_wait_for(core, replica)) && !info.loading {
+                    if usable && !info.loading {
                         lacks = lacks.or(text);
                     } else {
                         gone = gone.or(text.map(|text| format!("{text}, but cannot be promoted")));

@@ -245,3 +245,17 @@ fn an_emptied_master_waits_for_a_standby_that_was_cut_off_before() {
     assert_held(&mut world);
     assert_eq!(edit(&mut world, 1).master, Some(parking()));
 }
+
+/// The master has deleted keys since, so the standby has more keys than any other server.
+#[test]
+fn a_standby_that_is_behind_does_not_keep_a_member_from_replacing_the_master() {
+    let mut world = with_standby();
+    edit(&mut world, 1).has_offsets = false;
+    (1..=2).for_each(|n| edit(&mut world, n).offset = 2000);
+    edit(&mut world, 3).data.keys = 200;
+    world.run(ms(5000));
+    (1..=2).for_each(|n| world.kill(n));
+    boot(&mut world, 2, 100, "aof_current_size:4500\r\n");
+    boot_parked(&mut world, 1, 99, SHORT_FILE);
+    world.until(ms(10_000), "a switch", |it| it.all_say(&server(2)));
+}

@@ -3,8 +3,9 @@
 
 use codis_core::sites::MAY_BE_AHEAD;
 
-use super::Finding;
+use super::{Finding, continues};
 use crate::core::Core;
+use crate::instance::Replica;
 use crate::master::Master;
 
 impl Master {
@@ -20,15 +21,29 @@ impl Master {
     /// if that one no longer answers.
     pub(super) fn find_with_standbys(&mut self, core: &mut Core) -> Finding {
         let finding = self.find(core);
-        if matches!(finding, Finding::Lacks(_)) {
-            self.note_standbys(core);
+        if self.server.info.as_ref().is_none_or(|it| it.1.loading) {
             return finding;
         }
-        let is_loaded = self.server.info.as_ref().is_some_and(|it| !it.1.loading);
-        match self.awaited_standby(core).filter(|_| is_loaded) {
-            Some(addr) => Finding::Lacks(format!("the standby replica {addr} {MAY_BE_AHEAD}")),
-            None => finding,
+        self.note_standbys(core);
+        match (finding, self.awaited_standby(core)) {
+            (finding @ Finding::Lacks(_), _) | (finding, None) => finding,
+            (_, Some(addr)) => Finding::Lacks(format!("the standby replica {addr} {MAY_BE_AHEAD}")),
         }
+    }
+
+    /// Returns true if a replica outside the set has what the restarted master has lost. More keys
+    /// alone do not show that: it may have missed their deletion.
+    pub(crate) fn proves_loss(&self, replica: &Replica) -> bool {
+        let reports = self.server.info.as_ref().zip(replica.info());
+        let Some((restart, ((_, master), own))) = self.restarts.open().zip(reports) else {
+            return false;
+        };
+        let master = master.data_once_open();
+        let is_witness = restart.has_emptied(&master)
+            || continues(&master, &own.data)
+            || self.has_later_writes(replica)
+            || self.has_better_aof(replica);
+        is_witness && self.may_have_surplus(replica)
     }
 
     /// Returns true if no failover will replace a parked master that has lost data. No replica can

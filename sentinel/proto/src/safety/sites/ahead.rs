@@ -38,23 +38,14 @@ impl Master {
         aof.has_lost_writes() && lag.is_some_and(|it| it <= aof.setback().unwrap_or_default())
     }
 
-    /// Returns true if the master is parked, and so can wait for a distant replica that is silent
-    /// or has priority 0.
-    pub(crate) fn can_wait_for(&self, core: &Core, replica: &Replica) -> bool {
-        self.awaits_opening() && self.is_distant(core, replica)
-    }
-
-    /// Returns true for a standby that keeps the master parked. Even an old report counts.
+    /// Returns true for a standby that keeps the master parked.
     pub(crate) fn is_awaited(&self, core: &Core, replica: &Replica) -> bool {
         let can_wait = self.awaits_opening() && self.settings.lost_data_failover;
         let Some((_, master)) = self.server.info.as_ref().filter(|_| can_wait) else {
             return false;
         };
         let restart = self.restarts.open();
-        let is_emptied = restart.is_some_and(|it| it.has_emptied(&master.data));
         let may_have_more = restart.is_some_and(|it| it.awaits(&replica.server.node.addr))
-            || self.has_later_writes(replica)
-            || (is_emptied && replica.info().is_some_and(|it| it.data.keys > Some(0)))
             || (self.timeline.is_empty() && self.cannot_rule_out(replica, master));
         may_have_more && self.is_standby(core, replica)
     }
@@ -85,13 +76,13 @@ impl Master {
         }
     }
 
-    /// Records the standbys that have more than the parked master. Their restart would remove the
-    /// evidence.
+    /// Records the standbys that have more than the parked master, by their last reports. Their
+    /// restart would remove the evidence.
     pub(crate) fn note_standbys(&mut self, core: &Core) {
-        if !self.awaits_opening() || self.timeline.is_empty() {
+        if !self.awaits_opening() {
             return;
         }
-        let ahead = self.standbys(core).filter(|it| self.may_have_surplus(it));
+        let ahead = self.standbys(core).filter(|it| self.proves_loss(it));
         let addrs = Vec::from_iter(ahead.map(|it| it.server.node.addr.clone()));
         self.restarts.await_standbys(addrs);
     }
