@@ -418,8 +418,8 @@ export const FINDINGS = {
   "Stop it, and any proxy that was removed by force.": "请停止它，以及所有被强制移除的 proxy。",
   "If no replica takes over within seconds, the standby replica {standby} may have writes that it lacks. Compare their data. Then promote that one, or give those writes up.":
     "如果几秒内没有 replica 接管，说明灾备 replica {standby} 可能有它缺少的写入。请先比较两者的数据，再提升该 replica，或放弃这些写入。",
-  "If no replica takes over within seconds, it waits for the standby replica {standby}. Start that one, or repair its link. Remove it only if it is permanently lost.":
-    "如果几秒内没有 replica 接管，说明它在等待灾备 replica {standby}。请启动该 replica，或修复其链路。仅当它永久丢失时才将其移除。",
+  "If no replica takes over within seconds, the master waits for the standby replica {standby}. Start that one, or repair its link. Or give up the later writes that it may have.":
+    "如果几秒内没有 replica 接管，说明 master 在等待灾备 replica {standby}。请启动该 replica，或修复其链路；或放弃它可能拥有的更新写入。",
   "Start the master, or check the standby replica {standby}: it may have later writes, which the promotion of another replica would overwrite.":
     "请启动 master，或检查灾备 replica {standby}：它可能有更新的写入，提升其他 replica 会覆盖这些写入。",
   "The servers of group {gid} in standby zone {zone} have priority 0.": "group {gid} 在灾备可用区 {zone} 中的实例优先级均为 0。",

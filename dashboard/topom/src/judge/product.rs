@@ -7,6 +7,7 @@ use codis_core::api::{Finding, GroupStatus, Health, ServerStatus, Stats, Status}
 use codis_core::applies::{Abilities, Capacity};
 use codis_core::model::ActionState;
 use codis_core::sickness::Sickness;
+use codis_core::sites::Role;
 use codis_core::write_ack::WriteAck;
 
 /// The processes of a product, and what its writes need.
@@ -69,7 +70,7 @@ pub struct Server {
     pub process: Process,
     /// It is a replica that has the master's data now.
     pub is_copy: bool,
-    /// It is in the in-sync set, even if it does not answer.
+    /// It is in the in-sync set or in a standby zone, even if it does not answer.
     pub is_member: bool,
     /// Its version.
     pub abilities: Abilities,
@@ -175,7 +176,8 @@ impl Group {
         let server = |it: &ServerStatus| Server {
             process: Process::of(&it.addr, &it.health, stats),
             is_copy: it.replication == set.map_or("replicating", |_| "in-sync"),
-            is_member: set.map_or(may_have_set, |set| set.members.contains(&it.addr)),
+            is_member: set.map_or(may_have_set, |set| set.members.contains(&it.addr))
+                || stats.placement.role_at(&it.addr, &stats.group.models) == Role::Standby,
             ..Server::polled(&it.addr, stats)
         };
         let mut servers = Vec::from_iter(group.servers.iter().map(server));

@@ -125,7 +125,7 @@ fn may_force(seen: &Observed<'_>, group: &Group) -> bool {
     !(sentinels::Quorum::of(seen).lacks_majority() || partitions::may_serve(seen, group))
 }
 
-fn promotion(gid: u32, addr: &str) -> String {
+pub(super) fn promotion(gid: u32, addr: &str) -> String {
     format!("group promote {gid} {}", quoted(addr))
 }
 
@@ -275,28 +275,7 @@ fn follows(seen: &Observed<'_>, gid: u32, addr: &str, followed: &str) -> Symptom
         (Some(member), _) if is_parked && members.iter().all(is_silent) => {
             awaits_member(symptom, gid, member)
         }
-        (_, Some(standby)) if seen.stats.server_poll(standby).up().is_none() => symptom
-            .advice(format!(
-                "If no replica takes over within seconds, it waits for the standby replica \
-                 {standby}. Start that one, or repair its link. Remove it only if it is \
-                 permanently lost."
-            ))
-            .redis_cli(standby, "PING")
-            .last_resort(format!(
-                "group remove-server {gid} {} --force",
-                quoted(standby)
-            )),
-        (_, Some(standby)) => symptom
-            .advice(format!(
-                "If no replica takes over within seconds, the standby replica {standby} may have \
-                 writes that it lacks. Compare their data. Then promote that one, or give those \
-                 writes up."
-            ))
-            .admin(promotion(gid, standby) + " --force")
-            .last_resort(match sites::runner_up(seen, gid) {
-                Some(replica) => promotion(gid, replica) + " --force",
-                None => format!("group replicate {} --force", quoted(addr)),
-            }),
+        (_, Some(standby)) => sites::awaits_standby(seen, (gid, addr), standby, symptom),
         (None, _) if !is_parked => symptom
             .advice("Make it a master again, or promote the server that it replicates.")
             .admin(format!("group replicate {}", quoted(addr))),

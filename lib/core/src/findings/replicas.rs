@@ -166,6 +166,9 @@ fn link(
     let mebibytes = lag.unwrap_or(0) >> 20;
     // A failover may have overtaken that action, and the sentinels have done its work since.
     let has_failed = replica.action.state == ActionState::SyncedFailed && place != Place::Member;
+    let strays = place == Place::Chained || !info.follows(master, Some(master_info));
+    // It may have writes that a parked master lacks.
+    let is_parked = master_info.text("master_addr") == crate::topology::parking().to_string();
     Some(if has_failed {
         warning(Code::SyncFailed)
             .summary(format!(
@@ -173,14 +176,13 @@ fn link(
             ))
             .advice("Check the log of the dashboard, then repeat the command.")
             .admin(sync)
-    } else if place == Place::Chained || !info.follows(master, Some(master_info)) {
+    } else if strays && !is_parked {
         warning(Code::ReplicaStrays)
             .summary(format!(
                 "Server {addr} does not replicate its master {master}."
             ))
             .advice("Make it a replica. That replaces its own data.")
             .admin(sync)
-            .caused_by(Code::MasterFollows, master)
     } else if let Some(syncing) = syncing {
         syncing
     } else if !is_linked {

@@ -3,7 +3,7 @@
 use super::observed::{Info, Observed, host};
 use super::sentinels::Quorum;
 use super::symptom::quoted;
-use super::{Code, Symptom, partitions};
+use super::{Code, Symptom, masters, partitions};
 use crate::api::Severity::{Critical, Warning};
 use crate::api::{Blocked, ZoneRole, seconds_behind};
 use crate::model::Group;
@@ -120,13 +120,47 @@ fn refusal<'a>(seen: &'a Observed<'_>, gid: u32) -> Option<&'a Blocked> {
 }
 
 /// Returns an active replica that has more than the parked master of its group.
-pub(super) fn runner_up<'a>(seen: &'a Observed<'_>, gid: u32) -> Option<&'a str> {
+fn runner_up<'a>(seen: &'a Observed<'_>, gid: u32) -> Option<&'a str> {
     let group = seen.stats.group.models.iter().find(|it| it.id == gid)?;
     let (master, replicas) = group.servers.split_first()?;
     let mut addrs = replicas.iter().map(|it| it.addr.as_str());
     let with_keys = addrs.find(|it| !is_standby(seen, it) && seen.has_keys(it));
     let refused = refusal(seen, gid).map(|it| it.server.as_str());
     refused.or(with_keys.filter(|_| !seen.has_keys(&master.addr)))
+}
+
+/// Adds the advice for a parked master that `standby` may be ahead of.
+pub(super) fn awaits_standby(
+    seen: &Observed<'_>,
+    (gid, master): (u32, &str),
+    standby: &str,
+    symptom: Symptom,
+) -> Symptom {
+    let is_silent = seen.stats.server_poll(standby).up().is_none();
+    let symptom = symptom.last_resort(match runner_up(seen, gid) {
+        Some(replica) => masters::promotion(gid, replica) + " --force",
+        None if is_silent && !seen.has_keys(master) => {
+            format!("group remove-server {gid} {} --force", quoted(standby))
+        }
+        None => format!("group replicate {} --force", quoted(master)),
+    });
+    if is_silent {
+        return symptom
+            .advice(format!(
+                "If no replica takes over within seconds, the master waits for the standby replica \
+                 {standby}. Start that one, or repair its link. Or give up the later writes that \
+                 it may have."
+            ))
+            .redis_cli(standby, "PING")
+            .caused_by(Code::HostDown, host(standby));
+    }
+    symptom
+        .advice(format!(
+            "If no replica takes over within seconds, the standby replica {standby} may have \
+             writes that it lacks. Compare their data. Then promote that one, or give those writes \
+             up."
+        ))
+        .admin(masters::promotion(gid, standby) + " --force")
 }
 
 /// Returns the standby replica with the latest writes, if the sentinels reject the group's master.

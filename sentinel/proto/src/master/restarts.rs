@@ -241,9 +241,8 @@ impl Restarts {
 
     /// Ends the check if the master has been ready for long enough without a verdict.
     pub(crate) fn close_if_accepted(&mut self, now: Time) {
-        self.open.take_if(|it| {
-            it.verdict.is_none() && it.ready.is_some_and(|at| now.since(at) > ACCEPTED_AFTER)
-        });
+        self.open
+            .take_if(|it| it.verdict.is_none() && it.has_settled(now));
     }
 }
 
@@ -254,6 +253,16 @@ impl Restart {
 
     pub(crate) const fn seen(&self) -> Time {
         self.seen
+    }
+
+    /// Returns true if the new run has had its data loaded for some seconds.
+    pub(crate) fn has_settled(&self, now: Time) -> bool {
+        self.ready.is_some_and(|at| now.since(at) > ACCEPTED_AFTER)
+    }
+
+    /// Returns true if a standby replica was seen with more than the parked master.
+    pub(crate) fn awaits_any(&self) -> bool {
+        !self.standbys.is_empty()
     }
 
     /// Returns the data of the new run, with the most keys that it has had.

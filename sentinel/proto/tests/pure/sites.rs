@@ -231,6 +231,9 @@ fn a_master_with_whole_files_is_opened_unless_no_sentinel_can_tell() {
         world.run(ms(5000));
         let is_open = edit(&mut world, 1).master.is_none();
         assert_eq!(is_open, opens, "{restarted}: {}", world.log());
+        world.run(ms(5000));
+        let has_verdict = world.count("+master-lost-data") > 0;
+        assert_eq!(has_verdict, !opens, "{restarted}: {}", world.log());
     }
 }
 

@@ -56,6 +56,8 @@ async fn a_master_with_older_files_waits_for_an_operator() {
         advice(1).await.unwrap().command,
         advice(2).await.unwrap().last_resort,
     ];
+    let remove = format!("codis-admin group remove-server 1 {}", east[0].addr);
+    refused(board, &remove, "may have the last copy");
     run(board, &give_up, &[]);
     until("the standby has copied it", async || {
         !east[1].has(&keys[1]).await

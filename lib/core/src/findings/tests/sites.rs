@@ -101,9 +101,11 @@ fn a_takeover_after_a_skip_may_have_lost_whole_slots() {
 
 #[test]
 fn the_last_resort_does_not_open_an_empty_master_beside_a_replica_with_keys() {
-    for (keys, expected) in [
-        ("db0:keys=1", "group promote 1 b:6379 --force"),
-        ("run_id:r", "group replicate a:6379 --force"),
+    for (has_keys, is_silent, expected) in [
+        (REPLICA, false, "group promote 1 b:6379 --force"),
+        (STANDBY, false, "group replicate a:6379 --force"),
+        (MASTER, true, "group replicate a:6379 --force"),
+        (STANDBY, true, "group remove-server 1 e:6379 --force"),
     ] {
         let mut product = with_standby(1000);
         for monitor in product.stats.sentinels.stats.values_mut() {
@@ -112,7 +114,10 @@ fn the_last_resort_does_not_open_an_empty_master_beside_a_replica_with_keys() {
         }
         let parked = crate::topology::parking();
         product.set(MASTER, &format!("role:slave master_addr:{parked}"));
-        product.set(REPLICA, keys);
+        product.set(has_keys, "db0:keys=1");
+        if is_silent {
+            product.kill(STANDBY);
+        }
         product.verdict();
         product.poll_after(10);
         let found = find(&mut product, "master-follows").unwrap();

@@ -7,6 +7,7 @@ use super::{Finding, continues};
 use crate::core::Core;
 use crate::instance::Replica;
 use crate::master::Master;
+use crate::master::restarts::Restart;
 
 impl Master {
     /// Ends `master-reboot-down-after-period` once the data is loaded. No `PONG` shows that.
@@ -25,8 +26,12 @@ impl Master {
             return finding;
         }
         self.note_standbys(core);
+        // A mere doubt is no verdict while the other sentinels may still open the master.
+        let is_due = |it: &Restart| it.awaits_any() || it.has_settled(core.now);
+        let is_due = self.restarts.open().is_some_and(is_due);
         match (finding, self.awaited_standby(core)) {
             (finding @ Finding::Lacks(_), _) | (finding, None) => finding,
+            _ if !is_due => Finding::Open,
             (_, Some(addr)) => Finding::Lacks(format!("the standby replica {addr} {MAY_BE_AHEAD}")),
         }
     }
