@@ -18,8 +18,8 @@ from product import HOSTS, play, refused, set_variables
 RED_HAT = HOSTS[:2]
 STAND_IN = """
 printf '%s\\n' 'Name: {name}' 'Version: 1' 'Release: 1' 'Summary: stand-in' 'License: MIT' \\
-    {provides} %description %files >/root/stand-in.spec
-rpmbuild --quiet -bb --define '_rpmdir /srv/rpms' /root/stand-in.spec
+    {provides} %description %files >/tmp/stand-in.spec
+rpmbuild --quiet -bb --define '_rpmdir /srv/rpms' /tmp/stand-in.spec
 """
 
 
