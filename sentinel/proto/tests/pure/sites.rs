@@ -214,7 +214,7 @@ fn a_master_with_whole_files_is_opened_unless_no_sentinel_can_tell() {
     for (restarted, restarts_standby, opens) in [
         (1, false, true),
         (2, false, true),
-        (3, true, true),
+        (3, true, false),
         (3, false, false),
     ] {
         let mut world = with_standby();

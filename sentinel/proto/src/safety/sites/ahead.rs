@@ -41,13 +41,10 @@ impl Master {
     /// Returns true for a standby that keeps the master parked.
     pub(crate) fn is_awaited(&self, core: &Core, replica: &Replica) -> bool {
         let can_wait = self.awaits_opening() && self.settings.lost_data_failover;
-        let Some((_, master)) = self.server.info.as_ref().filter(|_| can_wait) else {
-            return false;
-        };
         let restart = self.restarts.open();
         let may_have_more = restart.is_some_and(|it| it.awaits(&replica.server.node.addr))
-            || (self.timeline.is_empty() && self.cannot_rule_out(replica, master));
-        may_have_more && self.is_standby(core, replica)
+            || (self.timeline.is_empty() && self.cannot_rule_out(replica));
+        can_wait && may_have_more && self.is_standby(core, replica)
     }
 
     /// Returns the first such standby.
@@ -58,14 +55,10 @@ impl Master {
 
     /// Judges a standby for a sentinel that has never seen the master serve. That sentinel cannot
     /// tell what the master has lost, so it leaves the opening to those that can.
-    fn cannot_rule_out(&self, standby: &Replica, master: &Info) -> bool {
-        let report = standby.info();
-        let report = report.filter(|it| !it.loading && standby.server.node.s_down.is_none());
-        let restarted = report.filter(|it| it.master_link_down_ms < 0);
-        restarted.is_none_or(|info| match self.lead_of(standby) {
-            Some(lead) => lead > 0,
-            None => info.data.keys > master.data.keys,
-        })
+    fn cannot_rule_out(&self, standby: &Replica) -> bool {
+        let is_loaded = standby.info().is_some_and(|it| !it.loading);
+        let is_ready = is_loaded && standby.server.node.s_down.is_none();
+        !is_ready || self.lead_of(standby).is_none_or(|lead| lead > 0)
     }
 
     /// Starts a restart check for a master that was parked before this sentinel first saw it.
