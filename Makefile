@@ -13,8 +13,8 @@ soak: DURATION ?= 30m
 # What `make test-long` runs; each part is a target too.
 PARTS ?= fresh api audit test-slow sim-long model-long lintian old-hosts upgrade versions backups caches failovers applications crashes kills drills sites soak linearizable drill-hosts containers
 # The last release, and all from which `make upgrade` tests an upgrade.
-RELEASED = bb76ac30
-UPGRADED ?= $(RELEASED) 17f3b154 8b7686d1 949c9f39 8342883
+RELEASED = 5556b79c
+UPGRADED ?= $(RELEASED) bb76ac30 17f3b154 8b7686d1 949c9f39 8342883
 
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
@@ -254,7 +254,7 @@ containers: image
 upgrade: build setup
 	@for release in $(UPGRADED); do echo "from $$release"; \
 		case $$release in 8342883) tests=a_rolling;; 17f3b154) tests=' released::backups::version_0_3';; \
-			$(RELEASED)) tests=' released::backups::the_last_release';; *) tests=;; esac; \
+			$(RELEASED)|bb76ac30) tests=' released::backups::the_last_release';; *) tests=;; esac; \
 		old=$$(scripts/build-release $$release) && CODIS_RELEASED_BIN="$$old" \
 		CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored released::upgrade::$$tests || exit; \
 	done

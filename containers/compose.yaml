@@ -2,7 +2,7 @@
 name: codis
 
 x-common: &common
-  image: codis-ha:0.5.0
+  image: codis-ha:0.6.0
   pull_policy: never
   restart: unless-stopped
   cap_drop: [ALL]

@@ -137,3 +137,6 @@ fn unpack(bytes: impl Read) -> std::io::Result<BTreeMap<String, String>> {
     }
     Ok(files)
 }
+
+#[cfg(test)]
+mod tests;

@@ -5,6 +5,7 @@
 //! version N. A fixture is never changed: when a test here fails, the product must be fixed.
 
 mod backups;
+mod folders;
 pub mod offered;
 mod seals;
 mod stored;
@@ -15,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 /// The format versions of all releases.
-const RELEASES: [&str; 6] = ["1", "2", "3", "4", "5", "6"];
+const RELEASES: [&str; 7] = ["1", "2", "3", "4", "5", "6", "7"];
 /// What stands for the folder that a daemon worked in.
 const FOLDER: &str = "@DIR@";
 

@@ -63,7 +63,9 @@ async fn a_follower_continues_in_a_released_target_whose_damage_is_listed() {
 
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_follower_continues_in_a_released_target_of_format_2() {
-    follower_continues("6", "segments").await;
+    for release in &RELEASES[5..] {
+        follower_continues(release, "segments").await;
+    }
 }
 
 /// `writes` is the folder in which that release saves the writes after the snapshot.
@@ -116,7 +118,7 @@ async fn version_0_3_restores_a_created_backup_and_prunes_no_followed_one() {
 #[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make upgrade"]
 async fn the_last_release_restores_created_and_followed_backups() {
-    let product = restored(&format!("{FIXTURES}/6/backups/created")).await;
+    let product = restored(&format!("{FIXTURES}/7/backups/created")).await;
     let (board, target) = (&product.board, Target::folder(&product));
     let restore = || {
         let plan = by_release(target.plan(board, "restore --confirm"));

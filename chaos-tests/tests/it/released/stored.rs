@@ -254,6 +254,27 @@ async fn spares_and_zones_open() {
     }
 }
 
+#[codis_bed::test]
+async fn roles_of_zones_open() {
+    for release in &RELEASES[6..] {
+        let dir = tempfile::tempdir().unwrap();
+        let root = directory(release, "standby", dir.path());
+        let (_dashboard, admin) = dashboard("filesystem", root.to_str().unwrap(), dir.path()).await;
+        let answer = http::call(&admin, "GET", "/topom/status", "").await;
+        let status: Value = serde_json::from_str(&answer.unwrap().body).unwrap();
+        let rows = status["zone_roles"].as_array().unwrap().iter();
+        let roles = Value::from_iter(rows.map(|row| json!([row["zone"], row["role"]])));
+        assert_eq!(roles, json!([["east", "preferred"], ["west", "standby"]]));
+
+        let files = ["sentinel.conf", "state/sentinel-state.conf"];
+        let (recorded, flags) = ((*release, "standby/sentinel-1"), ["--state-dir", "state"]);
+        let (_sentinel, addr) = sentinel(recorded, &files, &flags, dir.path()).await;
+        let master = query::ask(&addr, &["SENTINEL", "MASTER", "released-1"]).await;
+        let master: BTreeMap<String, String> = redis::from_redis_value(master.unwrap()).unwrap();
+        assert_eq!(master["product-sites"], "127.0.77.3:6379=west");
+    }
+}
+
 async fn settings_open(release: &str) {
     let dir = tempfile::tempdir().unwrap();
     let root = directory(release, "modes", dir.path());
