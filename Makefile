@@ -25,7 +25,7 @@ define HELP
 Common targets:
   make up               start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it
   make drill            kill a master under load: timeline, errors, lost writes, PASS or FAIL
-  make test             run the short suite, which needs only what `make up` needs
+  make test             run the short suite, which shares the packages and the build of `make up`
   make check            quick checks while you edit: format, lints, unit tests, tests of the pure crates
   make build            build the optimised programs in target/release
 
@@ -193,7 +193,7 @@ test:
 
 # The set-up comes first, because it may ask for a password.
 test-all: setup
-	@$(MAKE) --no-print-directory test
+	@CODIS_TEST_BUILD=rest $(MAKE) --no-print-directory test
 	@$(MAKE) --no-print-directory test-rest
 
 test-rest: setup

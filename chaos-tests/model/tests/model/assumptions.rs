@@ -4,7 +4,7 @@
 use codis_model::Fault::{CleanStop, ReplicaDamage, SentinelLoss, SentinelRestart, ServerCrash};
 use codis_model::{Assumption, Bound, Check, Invariant};
 
-use crate::{bound, counterexample, unfenced};
+use crate::checks::{bound, counterexample, unfenced};
 
 /// Asserts that a run erases the last copy of a write, with these steps in this order.
 fn loses(assumption: Assumption, bound: Bound, expected: &[&str]) {

@@ -1,27 +1,14 @@
 //! With all rules and assumptions, no reachable state breaks an invariant.
 
+use codis_model::Check;
 use codis_model::Fault::{
     self, CleanStop, ForcedPromotion, OldDisk, ReplicaDamage, ServerCrash, SilentStart,
 };
-use codis_model::{Bound, Check};
 
-use crate::{bound, unfenced};
+use crate::checks::{bound, holds, passes, unfenced};
 
 const NOT_OF_SENTINELS: &[Fault] = &[ServerCrash, SilentStart, ReplicaDamage, ForcedPromotion];
 const WITH_SEALS: &[Fault] = &[CleanStop, OldDisk, ServerCrash, ReplicaDamage];
-
-fn holds(bound: Bound, threads: usize) {
-    passes(Check::of(bound), threads);
-}
-
-fn passes(check: Check, threads: usize) {
-    let outcome = check.run(threads);
-    if let Some(found) = outcome.counterexample {
-        panic!("{check:?}\n{found}");
-    }
-    assert!(outcome.has_failover, "no failover fits into {check:?}");
-    println!("{} states: {:?}", outcome.states, check.bound);
-}
 
 #[test]
 fn two_faults_of_any_kind_break_no_invariant() {

@@ -1,4 +1,4 @@
-//! Every profile over many seeds: what `make test` runs. `sim run` runs more of the same.
+//! Every profile over many seeds: what `make test-all` runs. `sim run` runs more of the same.
 
 use codis_sim::profile::Profile;
 

@@ -1,4 +1,4 @@
-//! Every profile over many seeds: what `make test` runs. `sim run --world topom` runs more.
+//! Every profile over many seeds: what `make test-all` runs. `sim run --world topom` runs more.
 
 use std::time::Duration;
 
