@@ -30,6 +30,7 @@ pub mod remote;
 pub mod repeat;
 pub mod seeds;
 pub mod shared;
+pub mod sites;
 pub mod state;
 pub mod stores;
 pub mod tool;

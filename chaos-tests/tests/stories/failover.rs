@@ -72,6 +72,25 @@ async fn killed_masters_lose_no_acknowledged_write_and_repeat_none() {
     }
 }
 
+/// The test is the sender that has paused just before its order, on the connection that a sentinel
+/// or a dashboard would have prepared for it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_order_does_not_undo_a_failover() {
+    let mut product = Product::groups(&[1]).proxies(1).start().await;
+    let mut sender = Client::connect(&product.groups[0][1].addr);
+    let mark = ["CLIENT", "SETNAME", "paused+codis-order"];
+    assert_eq!(sender.text(&mark), "OK");
+    product.groups[0][0].process.kill();
+    until_master(&product, 1).await;
+    until_writes(product.data(), "after").await;
+
+    let [former, master] = [0, 1].map(|at| &product.groups[0][at]);
+    let (host, port) = former.addr.split_once(':').unwrap();
+    assert_eq!(sender.try_run(&["REPLICAOF", host, port]), None);
+    assert_eq!(master.info("role").await.unwrap(), "master");
+    assert!(master.has("after").await);
+}
+
 /// Filtering packets needs root. Here the two sides run in turn, so neither receives anything from
 /// the other. The dashboard is on neither side.
 #[tokio::test(flavor = "multi_thread")]

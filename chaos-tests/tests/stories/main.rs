@@ -4,6 +4,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue fails")]
 
+mod applications;
 mod backup;
 mod differential;
 mod failover;
@@ -13,4 +14,5 @@ mod members;
 mod migration;
 mod recovery;
 mod restart;
+mod sites;
 mod spares;
