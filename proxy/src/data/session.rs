@@ -107,6 +107,8 @@ pub struct Session {
     interest: Cell<Interest>,
     /// Set if the client has closed right after sending: until then, its delay does not count.
     excused_until: Cell<Option<u64>>,
+    /// It has closed right after sending, but in the middle of a stream of replies.
+    was_streaming: Cell<bool>,
     /// A write was not sent, because the client had left.
     has_dropped: Cell<bool>,
     holes: RefCell<Vec<Hole>>,
@@ -120,6 +122,8 @@ struct State {
     next: u64,
     /// The bytes that have been written.
     bytes_out: u64,
+    /// When the first of them was written since nothing has waited.
+    replying_since: Option<u64>,
     /// The mean size of the last replies.
     reply_bytes: usize,
     /// The final reply is ready, so no more requests are accepted.
@@ -145,6 +149,7 @@ impl Session {
                 busy: None,
                 next: 0,
                 bytes_out: 0,
+                replying_since: None,
                 reply_bytes: EXPECTED_BYTES_FIRST,
                 ending: false,
                 last: false,
@@ -169,6 +174,7 @@ impl Session {
             progress_at: Cell::new(now),
             interest: Cell::new(Interest::Seen(0)),
             excused_until: Cell::new(None),
+            was_streaming: Cell::new(false),
             has_dropped: Cell::new(false),
             holes: RefCell::default(),
         }
@@ -427,12 +433,14 @@ impl Session {
             self.local.counters().bytes_out.add(written as u64);
             state.bytes_out += written as u64;
             self.write_at.set(self.local.now());
+            state.replying_since.get_or_insert(self.local.now());
             busy.reader = Reader::Reads;
         }
         busy.read_to = busy.ring.head();
         if busy.ring.is_empty()
             && let Some(busy) = state.busy.take()
         {
+            state.replying_since = None;
             self.local.buffers.take_back(busy);
         }
         Ok(true)

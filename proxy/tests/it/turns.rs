@@ -4,7 +4,7 @@ use std::io::copy;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, mpsc};
 use std::thread::{sleep, spawn};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use codis_bed::process::Signal;
 use codis_core::units::ByteSize;
@@ -184,6 +184,74 @@ fn the_end_of_a_long_batch_is_dropped_when_its_client_gives_up() {
 }
 
 #[codis_bed::test]
+fn a_job_that_closes_while_it_streams_leaves_its_backlog_only_if_it_still_wants_it() {
+    for end in ["killed", "half-closed", "QUIT"] {
+        let server = Server::start(&[]);
+        let fixture = start(patient(), &[&server]);
+        let before = fixture.stats().ops.total;
+        let (mut job, began, mut count) = (sent(&fixture, &SLOW, 2000), Instant::now(), 2000);
+        while began.elapsed() < Duration::from_millis(400) || count < 2300 {
+            job.read();
+            job.send(&SLOW);
+            count += 1;
+        }
+        job.send(&["SET", "k", "old"]);
+        if end == "half-closed" {
+            job.stream.shutdown(Shutdown::Write).unwrap();
+            (1..2000).for_each(|_| drop(job.read()));
+            let last = [job.read().text(), job.read().text()];
+            assert_eq!(last, [&count.to_string(), "OK"]);
+        } else if end == "QUIT" {
+            job.send(&["QUIT"]);
+            wait_for("it is read", || {
+                fixture.stats().ops.total >= before + count + 2
+            });
+        }
+        drop(job);
+        wait_for("it has ended", || fixture.stats().sessions.alive == 0);
+        // Neither request overtakes a write that is still to run.
+        let mut next = fixture.client();
+        let runs: u64 = next.text(&["GET", "runs"]).parse().unwrap();
+        let has_all = [runs == count, next.text(&["GET", "k"]) == "old"];
+        assert_eq!(has_all, [end != "killed"; 2], "{end}: {runs} of {count}");
+    }
+}
+
+#[codis_bed::test]
+fn a_write_that_waits_for_another_link_delays_no_read_of_another_client() {
+    let server = Server::start(&[]);
+    let fixture = start(patient(), &[&server]);
+    let [mut writer, mut reader] = [(); 2].map(|()| fixture.client());
+    for client in [&mut writer, &mut reader] {
+        client.run(&["HELLO", "3"]);
+        client.run(&["GET", "runs"]);
+    }
+    let (before, mut job) = (fixture.stats().ops.total, fixture.client());
+    job.send(&["CLIENT", "REPLY", "OFF"]);
+    (0..4000).for_each(|_| job.send(&SLOW));
+    wait_for("it is read", || fixture.stats().ops.total > before + 4000);
+    drop(job);
+    sleep(Duration::from_millis(500));
+    writer.send(&["INCRBY", "runs", "0"]);
+    wait_for("it is read", || fixture.stats().ops.total > before + 4001);
+    assert_ne!(reader.text(&["GET", "runs"]), "4000");
+    assert_eq!(writer.read().text(), "4000");
+}
+
+#[codis_bed::test]
+fn a_pipeline_of_calls_runs_in_order_at_a_server_that_has_lost_the_script() {
+    let server = Server::start(&[]);
+    let fixture = start(patient(), &[&server]);
+    let text = "return redis.call('INCR', KEYS[1])";
+    let name = fixture.client().text(&["SCRIPT", "LOAD", text]);
+    for round in 0..3 {
+        server.run(&["SCRIPT", "FLUSH"]);
+        let mut client = sent(&fixture, &["EVALSHA", &name, "1", "n"], 500);
+        (1..=500).for_each(|n| assert_eq!(client.read().text(), (500 * round + n).to_string()));
+    }
+}
+
+#[codis_bed::test]
 fn a_write_on_another_link_does_not_overtake_one_that_was_sent_and_closed_long_before() {
     let server = Server::start(&[]);
     let fixture = start(patient(), &[&server]);
@@ -258,14 +326,19 @@ fn a_write_that_is_sent_and_closed_at_once_runs_only_at_a_busy_master_and_within
 
 #[codis_bed::test]
 fn a_read_that_closes_the_link_is_repeated_without_the_requests_of_others() {
-    let server = Server::start(&[]);
-    server.run(&["SETRANGE", "big", "2000000", "x"]);
-    server.run(&[
-        "CONFIG",
-        "SET",
+    isolates_a_read(
         "client-output-buffer-limit",
         "normal 1mb 0 0",
-    ]);
+        "normal 0 0 0",
+    );
+    isolates_a_read("maxmemory-clients", "1mb", "0");
+}
+
+fn isolates_a_read(setting: &str, limited: &str, unlimited: &str) {
+    let server = Server::start(&[]);
+    // `maxmemory-clients` does not count what fits into the socket.
+    server.run(&["SETRANGE", "big", "16000000", "x"]);
+    server.run(&["CONFIG", "SET", setting, limited]);
     let fixture = start(patient(), &[&server]);
     for round in 0..2 {
         server.signal(Signal::STOP);
@@ -274,17 +347,12 @@ fn a_read_that_closes_the_link_is_repeated_without_the_requests_of_others() {
         let bystander = (round == 0).then(|| stall(&fixture, &server));
         let mut writer = sent(&fixture, &["INCR", "n"], 10);
         server.signal(Signal::CONT);
-        assert!(culprit.read().text().contains("client-output-buffer-limit"));
+        assert!(culprit.read().text().contains(setting));
         assert!(bystander.is_none_or(|mut client| client.read().text() == "(nil)"));
         (1..=10).for_each(|n| assert_eq!(writer.read().text(), (10 * round + n).to_string()));
     }
-    server.run(&[
-        "CONFIG",
-        "SET",
-        "client-output-buffer-limit",
-        "normal 0 0 0",
-    ]);
-    assert_eq!(fixture.client().text(&["GET", "big"]).len(), 2_000_001);
+    server.run(&["CONFIG", "SET", setting, unlimited]);
+    assert_eq!(fixture.client().text(&["GET", "big"]).len(), 16_000_001);
 }
 
 #[codis_bed::test]

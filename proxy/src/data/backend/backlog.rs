@@ -5,7 +5,8 @@
 //!
 //! A client that has closed may reconnect to another worker or proxy, and write a newer value. If
 //! it has not waited for replies, its writes are *pinned*, and *rush* past the window to reach the
-//! server first. Otherwise they wait for a probe of the client, and are dropped if it has left.
+//! server first. Otherwise they wait for a probe of the client, and are dropped if it has left. That
+//! includes a client that closes in the middle of a stream of requests and replies.
 
 use std::ops::ControlFlow;
 
@@ -47,8 +48,11 @@ pub(crate) struct Backlog {
     hang_ups: u64,
     /// The pinned requests have not fitted into a rush, so they take turns until none is left.
     has_overflowed: bool,
-    /// The arrival of the next request, if that waits for a late write at another link; or 0.
+    /// The arrival of the next request, if that is pinned and waits for a late write at another
+    /// link; or 0.
     pub held_back: u64,
+    /// The [`Gate::write_limit`] for which lines are suspended.
+    suspended_for: Option<u64>,
 }
 
 impl Backlog {
@@ -190,6 +194,8 @@ pub(super) struct Gate {
     /// Writes that have arrived later wait for a late write at another link.
     pub write_limit: Option<u64>,
     pub isolation: Isolation,
+    /// A script is being loaded. The calls that have missed it must not be overtaken meanwhile.
+    pub awaits_script: bool,
 }
 
 impl Gate {
@@ -214,6 +220,7 @@ impl Gate {
     ) -> bool {
         let own = self.isolation.company_of(request, estimate);
         let fits = (flow.admits(estimate) || !self.has_window)
+            && !self.awaits_script
             && self.holds_back(request).is_none()
             && self
                 .isolation
@@ -228,9 +235,14 @@ impl Gate {
 impl State {
     /// Prepares the window and the turns for the next write.
     #[inline]
-    pub(super) fn begin_write(&mut self, now: u64) {
+    pub(super) fn begin_write(&mut self, gate: Gate) {
+        let now = gate.now;
         self.flow.window.begin_write(now);
         self.backlog.held_back = 0;
+        let has_moved = |limit: &mut u64| Some(*limit) != gate.write_limit;
+        if self.backlog.suspended_for.take_if(has_moved).is_some() {
+            self.backlog.turns.resume_all();
+        }
         let hang_ups = self.local.hang_ups.get();
         if std::mem::replace(&mut self.backlog.hang_ups, hang_ups) != hang_ups {
             self.backlog.follow_hang_ups(now);
@@ -336,6 +348,7 @@ impl State {
         }
         let has_lines = gate.has_window;
         gate.has_window &= !is_rushing;
+        let byte_nanos = self.flow.window.byte_nanos();
         let (costs, turns) = (&mut self.flow.costs, &mut self.backlog.turns);
         let mut estimate_of = |request: &Request| {
             let estimate = costs.estimate(&request.raw, gate.now);
@@ -346,7 +359,7 @@ impl State {
         };
         match is_rushing {
             true => turns.peek_pinned(),
-            false => turns.peek(|head| estimate_of(&head.request).weight()),
+            false => turns.peek(|head| estimate_of(&head.request).weight(byte_nanos)),
         }?;
         let Waiting { request, .. } = turns.line().next()?;
         let estimate = estimate_of(request);
@@ -361,7 +374,12 @@ impl State {
         let weight = if request.is_unwanted() {
             0
         } else if gate.enter(&self.flow, &mut self.company, request, estimate) {
-            estimate.weight()
+            estimate.weight(byte_nanos)
+        } else if has_lines && gate.holds_back(request).is_some() && !turns.is_next_pinned() {
+            // The reads of other clients cannot undo the late write, so they need not wait.
+            self.backlog.suspended_for = gate.write_limit;
+            turns.suspend();
+            return Some(ControlFlow::Continue(()));
         } else {
             self.backlog.held_back = gate.holds_back(request).unwrap_or(0);
             turns.end_turn();

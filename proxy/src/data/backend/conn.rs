@@ -8,7 +8,7 @@
 
 mod life;
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{HashSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -129,6 +129,8 @@ pub struct Conn {
     pub(crate) state: RefCell<State>,
     /// Scripts that are being loaded for requests that call them.
     pub(crate) loading_scripts: Rc<RefCell<HashSet<Name>>>,
+    /// Refused requests wait for these scripts.
+    pub(super) has_missed_script: Cell<bool>,
     /// The `WAIT` rounds of its server, with a numeric `proxy_write_ack`.
     pub(crate) acks: OnceCell<Rc<WriteAcks>>,
     /// Its writes that wait for the in-sync set.
@@ -187,6 +189,7 @@ impl Conn {
             lane,
             state: RefCell::new(state),
             loading_scripts: Rc::default(),
+            has_missed_script: Cell::new(false),
             acks: OnceCell::new(),
             marks: Marks::new(),
             is_for_acks: false,

@@ -98,9 +98,13 @@ impl Conn {
         if local.now() > state.progress_at + SILENCE_MAX {
             return;
         }
+        let byte_nanos = state.flow.window.byte_nanos();
         let weighed = state.backlog.heads().map(|(request, len)| {
             let estimate = state.flow.costs.estimate(&request.raw, local.now());
-            (request, estimate.weight().saturating_mul(len as u64))
+            (
+                request,
+                estimate.weight(byte_nanos).saturating_mul(len as u64),
+            )
         });
         // One very slow request needs no backlog to delay others.
         let slow = state
@@ -108,11 +112,12 @@ impl Conn {
             .iter()
             .take(SAMPLE_LEN)
             .filter_map(|flight| match flight.charge {
-                Charge::Request { estimate, .. } if estimate.weight() > DELAYED_AFTER * 1000 => {
-                    Some((flight.request.as_ref()?, estimate.weight()))
+                Charge::Request { estimate, .. } => {
+                    Some((flight.request.as_ref()?, estimate.weight(byte_nanos)))
                 }
-                Charge::Request { .. } | Charge::Free | Charge::Start | Charge::Stop => None,
-            });
+                Charge::Free | Charge::Start | Charge::Stop => None,
+            })
+            .filter(|(_, weight)| *weight > DELAYED_AFTER * 1000);
         if let Some((request, _)) = weighed.chain(slow).max_by_key(|(_, weight)| *weight)
             && let Some(session) = request.session()
         {

@@ -2,8 +2,10 @@
 //! (`docs/design/0047-turns-at-a-busy-server.md`).
 //!
 //! This module has no I/O and reads no clock. Times are microseconds. [`costs`] predicts what a
-//! request costs, [`window`] limits the sum of those in flight, and [`turns`] orders the others.
+//! request costs, [`window`] limits the sum of those in flight, and [`turns`] orders the others,
+//! within an [`allowance`].
 
+mod allowance;
 mod costs;
 #[cfg(test)]
 mod tests;
@@ -88,7 +90,7 @@ impl Flow {
     #[inline]
     pub fn launch(&mut self, estimate: Estimate) -> Charge {
         self.work += u64::from(estimate.cost.micros);
-        let cost = self.window.launch(estimate.cost);
+        let cost = self.window.launch(estimate.cost, estimate.is_steady);
         Charge::Request { estimate, cost }
     }
 
@@ -98,9 +100,12 @@ impl Flow {
         match charge {
             Charge::Free => {}
             Charge::Request { estimate, cost } => {
-                let bytes = Cost::bytes_of(raw.len(), reply.len());
+                let actual = Cost {
+                    bytes: Cost::bytes_of(raw.len(), reply.len()),
+                    ..estimate.cost
+                };
                 self.work -= u64::from(estimate.cost.micros);
-                self.window.handle_reply(cost, bytes, now);
+                self.window.handle_reply(cost, actual, now);
                 self.costs.handle_size(estimate, raw, reply.len(), now);
                 if self.started.is_some() {
                     self.timed = Some(Subject::new(estimate, raw));

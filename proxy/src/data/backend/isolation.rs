@@ -1,8 +1,8 @@
 //! Keeps a read that makes its server close the link from failing the requests of other clients.
 //!
-//! A server closes a connection whose replies exceed `client-output-buffer-limit`, and sends none
-//! of them. Any read in flight may be the cause. So these reads are repeated while the link carries
-//! nothing else: first together, and then one at a time.
+//! A server closes a connection whose replies exceed `client-output-buffer-limit` or
+//! `maxmemory-clients`, and sends none of them. Any read in flight may be the cause. So these reads
+//! are repeated while the link carries nothing else: first together, and then one at a time.
 
 use codis_core::command::Access;
 
@@ -11,7 +11,8 @@ use crate::data::request::Request;
 
 /// The reason in the error for such a read.
 pub(super) const BREAKS_LINK: &str = "the server closes the connection instead of answering this \
-    read: request less at a time, or raise its client-output-buffer-limit for normal clients";
+    read: request less at a time, or raise its maxmemory-clients or its \
+    client-output-buffer-limit for normal clients";
 
 /// What may be in flight together with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -105,6 +105,12 @@ impl Backends {
             .unwrap_or_else(|| self.new_conn(backend, db, lane))
     }
 
+    /// Returns true if `conn` is the connection to its backend that a request uses.
+    pub(super) fn carries(&self, conn: &Conn, request: &Request) -> bool {
+        let lane = self.lane(conn.backend, request.lane);
+        self.place(request.db, lane) == self.place(conn.db, conn.lane)
+    }
+
     /// Maps a session's lane to one of the parallel connections of a backend.
     fn lane(&self, backend: BackendId, lane: Lane) -> Lane {
         let settings = self.settings();

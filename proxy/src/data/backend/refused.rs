@@ -13,6 +13,7 @@ use bytes::Bytes;
 use codis_core::slot::SlotId;
 use codis_core::time::Time;
 
+use super::conn::Conn;
 use super::pool::Backends;
 use super::retry;
 use crate::data::reply::Reply;
@@ -114,10 +115,23 @@ impl Backends {
 
     /// Removes and returns the requests that may be retried now, oldest first.
     pub(crate) fn take_refused(&self) -> Vec<Request> {
+        self.take_retryable(None)
+    }
+
+    /// Like [`Self::take_refused`], for the requests of one connection. They may precede requests
+    /// that it has not sent yet, so the caller must put them at the head of its queue.
+    pub(super) fn take_refused_by(&self, conn: &Conn) -> Vec<Request> {
+        self.take_retryable(Some(conn))
+    }
+
+    fn take_retryable(&self, only: Option<&Conn>) -> Vec<Request> {
         if !self.has_refused() {
             return Vec::new();
         }
-        let last = self.last_pending();
+        let last = self.last_pending(only);
+        let is_meant = |request: &Request| {
+            only.is_none_or(|conn| self.carries(conn, request) && self.is_owner(conn, request))
+        };
         let is_free = |request: &Request| {
             let Some(session) = request.session() else {
                 return true;
@@ -127,12 +141,13 @@ impl Backends {
                 last.is_some_and(|ticket| *ticket > request.ticket)
             })
         };
-        let taken = self.remove_refused(is_free);
+        let taken = self.remove_refused(|request| is_meant(request) && is_free(request));
         taken.into_iter().map(|refused| refused.request).collect()
     }
 
-    /// Returns the last queued or in-flight requests of the sessions that have refused ones.
-    fn last_pending(&self) -> Last {
+    /// Returns the last queued or in-flight requests of the sessions that have refused ones. Of
+    /// the connection `preceded`, only those in flight count.
+    fn last_pending(&self, preceded: Option<&Conn>) -> Last {
         let sessions: HashSet<u64> = self
             .refused
             .borrow()
@@ -150,7 +165,13 @@ impl Backends {
             }
         };
         for conn in self.conns() {
-            conn.state.borrow().requests().for_each(&mut note);
+            let state = conn.state.borrow();
+            if preceded.is_some_and(|preceded| std::ptr::eq(preceded, &*conn)) {
+                let in_flight = state.flight.iter().flat_map(|flight| &flight.request);
+                in_flight.for_each(&mut note);
+            } else {
+                state.requests().for_each(&mut note);
+            }
         }
         for link in self.undecided.borrow().iter() {
             link.requests().for_each(&mut note);

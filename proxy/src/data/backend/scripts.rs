@@ -93,6 +93,7 @@ impl Backends {
             return name.is_ok_and(|name| self.search_script(name));
         };
         request.attempts += 1;
+        conn.has_missed_script.set(true);
         if conn.loading_scripts.borrow_mut().insert(name) {
             let all = conn.loading_scripts.clone();
             let load = Request {
@@ -102,6 +103,23 @@ impl Backends {
             conn.push(self, load);
         }
         true
+    }
+
+    /// Queues the calls that have missed a script before all others, once it is loaded. The link
+    /// has sent no request of a client since the first of them was refused.
+    #[inline]
+    pub(super) fn repeat_after_load(&self, conn: &Conn) {
+        if conn.has_missed_script.get() && conn.loading_scripts.borrow().is_empty() {
+            conn.has_missed_script.set(false);
+            let calls = self.take_refused_by(conn);
+            self.local.counters().retries.add(calls.len() as u64);
+            let mut state = conn.state.borrow_mut();
+            state.release_backlog();
+            state.release_unleased();
+            for call in calls.into_iter().rev() {
+                state.queue.push_front(call);
+            }
+        }
     }
 }
 

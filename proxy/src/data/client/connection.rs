@@ -102,7 +102,9 @@ impl Peer for Client {
             let _ = self.io.flush();
             return Next::Close;
         }
-        let next = self.serve().unwrap_or(Next::Close);
+        let served = self.serve();
+        let is_reset = served.is_err();
+        let next = served.unwrap_or(Next::Close);
         let has_departed = match next {
             Next::Wait => self.io.ended || self.io.session.has_hung_up(),
             Next::Close => !self.io.session.is_answered(),
@@ -111,9 +113,12 @@ impl Peer for Client {
         if has_departed && self.departed.is_none() && !self.io.session.is_killed() {
             self.departed = Some(Departed::new(&self.io));
             self.io.router.backends.resume_backlogs();
-            if next == Next::Wait {
+            if next == Next::Wait || is_reset {
                 self.look_for_quit();
             }
+        }
+        if is_reset {
+            self.io.session.note_reset();
         }
         self.io.release_buffer();
         let session = &self.io.session;

@@ -4,6 +4,9 @@
 //! client that closes right after it has sent must still be served, so only a delay counts. For
 //! such a client, a server that is only busy is no delay, and its reads always run: it may have
 //! closed only its sending side.
+//!
+//! A job that is killed while it streams requests also closes right after it has sent. It differs
+//! in that it has been receiving replies for a while, and it has given up once it refuses one.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -15,6 +18,9 @@ pub(crate) const DELAY_MAX: u64 = 500_000;
 /// A client that closes this soon after sending has not waited for a reply: 20 ms, and one tick of
 /// the kernel's clock.
 pub(crate) const PROMPT_MAX: Duration = Duration::from_millis(30);
+/// A client *streams* once it has received replies for this many microseconds, while further
+/// requests were always waiting.
+const STREAM_MIN: u64 = 100_000;
 
 /// Whether the writes of a session are still wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +95,17 @@ impl Session {
     /// Records that the client has closed within [`PROMPT_MAX`] of its last request.
     pub(crate) fn note_prompt_close(&self) {
         self.excused_until.set(Some(0));
+        let since = self.state.borrow().replying_since;
+        let was_streaming = since.is_some_and(|since| self.write_at.get() >= since + STREAM_MIN);
+        self.was_streaming.set(was_streaming);
+    }
+
+    /// Records that the connection is broken, and not only closed for sending.
+    pub(crate) fn note_reset(&self) {
+        if self.was_streaming.get() && self.interest.get() != Interest::Lasting {
+            self.excused_until.set(None);
+            self.end_interest();
+        }
     }
 
     /// Records that the server is only busy. Returns true if that keeps the client's writes.

@@ -46,7 +46,7 @@ impl Session {
     pub(crate) fn needs_probe(&self) -> bool {
         self.has_waited.get()
             && self.presence.get() != Presence::Reads
-            && self.excused_until.get().is_none()
+            && (self.excused_until.get().is_none() || self.was_streaming.get())
             && matches!(self.interest.get(), Interest::Seen(_))
     }
 

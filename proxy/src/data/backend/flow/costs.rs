@@ -33,8 +33,11 @@ const TIMING_PERIOD: u64 = 5_000;
 const MICROS_MAX: u32 = 1_000_000;
 /// The bytes at the start of a request, or of a script, that identify it.
 const PREFIX_BYTES: usize = 256;
-/// The nanoseconds that a byte counts for in a turn.
-const BYTE_NANOS: u64 = 32;
+/// The nanoseconds that any request takes, besides its execution and its bytes.
+pub(super) const REQUEST_NANOS: u64 = 2_000;
+/// A command is *steady* once this many timings in a row were at most [`STEADY_MICROS`].
+const STEADY_TIMINGS: u8 = 3;
+const STEADY_MICROS: u32 = 50;
 /// The bit that makes a letter lower case, for each of 8 bytes.
 const LOWER_CASE: u64 = u64::from_le_bytes([0x20; 8]);
 
@@ -62,15 +65,17 @@ pub(crate) struct Estimate {
     kind: u8,
     /// It is based on the same request, not on a mean.
     is_known: bool,
+    /// Its command has repeatedly measured as fast.
+    pub(super) is_steady: bool,
     /// The server may close the link because of it.
     pub breaks_link: bool,
 }
 
 impl Estimate {
-    /// Returns its share of a turn, in nanoseconds.
+    /// Returns how long it occupies a link on which a byte takes `byte_nanos`, in nanoseconds.
     #[inline]
-    pub const fn weight(self) -> u64 {
-        self.cost.micros as u64 * 1000 + self.cost.bytes as u64 * BYTE_NANOS
+    pub const fn weight(self, byte_nanos: u64) -> u64 {
+        REQUEST_NANOS + self.cost.micros as u64 * 1000 + self.cost.bytes as u64 * byte_nanos
     }
 
     /// Returns it with at most `bytes`, unless this very request is known to need more.
@@ -121,6 +126,8 @@ struct Kind {
     mean: Usage,
     /// The mean execution time is measured, not assumed.
     is_measured: bool,
+    /// How many of the last timings were fast.
+    fast_timings: u8,
     next_timing: u64,
     has_expensive_until: u64,
 }
@@ -156,6 +163,7 @@ impl Costs {
             cost: self.cost_of(raw, kind.mean),
             kind: index as u8,
             is_known: false,
+            is_steady: kind.fast_timings >= STEADY_TIMINGS,
             breaks_link: false,
         };
         if now < kind.has_expensive_until {
@@ -201,6 +209,7 @@ impl Costs {
                 ..UNKNOWN
             },
             is_measured: false,
+            fast_timings: 0,
             next_timing: 0,
             has_expensive_until: 0,
         };
@@ -246,6 +255,11 @@ impl Costs {
     /// Records an execution time.
     pub(super) fn handle_time(&mut self, subject: Subject, micros: u64, now: u64) {
         let micros = micros.clamp(1, MICROS_MAX.into()) as u32;
+        let fast_timings = &mut self.kinds[subject.kind].fast_timings;
+        *fast_timings = match micros <= STEADY_MICROS {
+            true => fast_timings.saturating_add(1),
+            false => 0,
+        };
         if micros >= EXPENSIVE.micros || self.find(subject).is_some() {
             let (entry, _) = self.remember(subject, now);
             let before = std::mem::replace(&mut entry.last.micros, micros);

@@ -1,5 +1,7 @@
 //! Runs the window and the turns against a simulated server.
 
+mod bound;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
@@ -19,6 +21,8 @@ struct Client {
     micros: u64,
     reply: usize,
     pipeline: usize,
+    /// It sends nothing before this time.
+    from: u64,
     /// It sends nothing from this time on.
     until: u64,
     /// After this time it drops its requests, and connects again.
@@ -73,6 +77,10 @@ struct World {
     /// How long it was busy during the dial.
     handshake: u64,
     denies_clock: bool,
+    /// The requests are sent in the order of their arrival.
+    is_plain: bool,
+    /// They are sent at once.
+    lacks_window: bool,
     clients: Vec<Client>,
     flow: Flow,
     turns: Turns<Sent>,
@@ -97,17 +105,23 @@ impl World {
     }
 
     fn run(mut self, millis: u64) -> Self {
-        let filler = vec![0; MB];
         self.flow
             .restart(2 * self.one_way + self.handshake, 2 * self.one_way, 0);
         while self.now < millis * MS {
-            self.receive(&filler);
-            self.ask();
-            self.send();
-            self.execute();
-            self.now += STEP;
+            self.step();
         }
         self
+    }
+
+    /// Returns the number of replies that are expected afterwards.
+    fn step(&mut self) -> usize {
+        static FILLER: [u8; MB] = [0; MB];
+        self.receive(&FILLER);
+        self.ask();
+        self.send();
+        self.execute();
+        self.now += STEP;
+        self.arriving.len() + self.returning.len()
     }
 
     fn ask(&mut self) {
@@ -116,14 +130,14 @@ impl World {
                 self.turns.take_if(|sent| sent.client == index);
                 (client.open, client.session) = (0, 0);
             }
-            if client.open == 0 && self.now < client.until {
+            if client.open == 0 && (client.from..client.until).contains(&self.now) {
                 self.sessions += 1;
                 let session = self.sessions;
                 (client.session, client.open, client.sent_at) =
                     (session, client.pipeline, self.now);
                 for _ in 0..client.pipeline {
                     self.turns.push(
-                        session,
+                        if self.is_plain { 0 } else { session },
                         Sent {
                             client: index,
                             session,
@@ -138,16 +152,17 @@ impl World {
         let (flow, now, before) = (&mut self.flow, self.now, self.arriving.len());
         let raw = |sent: &Sent| &self.clients[sent.client].raw;
         flow.window.begin_write(now);
+        let byte_nanos = flow.window.byte_nanos();
         while let Some(&sent) = self
             .turns
-            .peek(|sent| flow.costs.estimate(raw(sent), now).weight())
+            .peek(|sent| flow.costs.estimate(raw(sent), now).weight(byte_nanos))
         {
             let estimate = flow.costs.estimate(raw(&sent), now);
-            if !flow.admits(estimate) {
+            if !(self.lacks_window || flow.admits(estimate)) {
                 self.turns.end_turn();
                 break;
             }
-            self.turns.pop(estimate.weight());
+            self.turns.pop(estimate.weight(byte_nanos));
             let is_timed = flow.start_timing(estimate, now);
             self.clocks += usize::from(is_timed);
             let charges = [Charge::Start, flow.launch(estimate), Charge::Stop];
@@ -288,14 +303,33 @@ fn a_server_that_was_busy_during_the_dial_does_not_count_as_distant() {
 }
 
 #[test]
-fn a_command_that_turns_slow_meets_no_large_window() {
+fn a_command_gets_a_larger_window_only_while_it_measures_as_fast() {
     let fast = Client {
         pipeline: 10_000,
         ..client("SINTER a b", 1, 4)
     };
-    let world = World::new([fast]).run(200);
-    assert!(world.arriving.len() + world.returning.len() < 300);
+    let most_in_flight = |world: &mut World, millis: u64| {
+        let until = world.now + millis * MS;
+        let steps = std::iter::from_fn(|| (world.now < until).then(|| world.step()));
+        steps.max().unwrap()
+    };
+    let mut world = World::new([fast]).run(0);
+    assert!(most_in_flight(&mut world, 5) < 300);
+    assert!((1000..2000).contains(&most_in_flight(&mut world, 200)));
     assert!(world.clients[0].waits.len() >= 5);
+    world.clients[0].micros = 300;
+    most_in_flight(&mut world, 1500);
+    assert!(most_in_flight(&mut world, 200) < 300);
+}
+
+#[test]
+fn the_price_of_a_byte_follows_the_rate_of_the_link() {
+    for (bytes_per_ms, nanos) in [(12_500, 60..=90), (125_000, 5..=9), (1_000_000, 1..=1)] {
+        let mut world = World::new(vec![client("GET large", 50, MB); 4]);
+        world.bytes_per_ms = bytes_per_ms;
+        let measured = world.run(2000).flow.window.byte_nanos();
+        assert!(nanos.contains(&measured), "{bytes_per_ms}: {measured}");
+    }
 }
 
 #[test]

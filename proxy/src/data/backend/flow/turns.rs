@@ -2,7 +2,8 @@
 //!
 //! Each session has a *line*, whose order never changes. A line is due when a virtual clock has
 //! advanced by the weight of its turn, and the one that is due first goes next. So a light request
-//! overtakes heavy ones, but not permanently: each turn advances that clock.
+//! overtakes heavy ones. That alone would make a heavy request wait for as long as all other lines
+//! need to get its weight each. So the oldest entry goes next whenever the [`Allowance`] is spent.
 //!
 //! An entry can be *pinned*. No entry that has arrived after it overtakes it. A *suspended* line
 //! gets no turn, and delays no other line.
@@ -10,6 +11,8 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use slotmap::{DefaultKey as LineKey, SlotMap};
+
+use super::allowance::Allowance;
 
 /// The weight after which a turn ends.
 const TURN_WEIGHT: u64 = 2_000_000;
@@ -65,10 +68,14 @@ struct Turn {
     line: LineKey,
     /// The weight that it has had.
     served: u64,
+    /// Its entries overtake another line if they have arrived after this one.
+    rival: u64,
+    /// It is a turn of the oldest line, which was not due.
+    is_extra: bool,
 }
 
-/// The waiting entries of all sessions. Each line is in `turn`, in `ranked` or in `pinned`, unless
-/// it is suspended.
+/// The waiting entries of all sessions. Each line is in `turn`, in `pinned`, or in both `ranked`
+/// and `unpinned`, unless it is suspended.
 #[derive(Debug)]
 pub(crate) struct Turns<T> {
     lines: SlotMap<LineKey, Line<T>>,
@@ -79,6 +86,9 @@ pub(crate) struct Turns<T> {
     ranked: BTreeMap<Rank, LineKey>,
     /// The lines with a pinned entry, by the arrival of their first entry.
     pinned: BTreeMap<u64, LineKey>,
+    /// The other lines, in the same order.
+    unpinned: BTreeMap<u64, LineKey>,
+    allowance: Allowance,
     clock: u64,
     arrivals: u64,
     len: usize,
@@ -93,6 +103,8 @@ impl<T> Default for Turns<T> {
             turn: None,
             ranked: BTreeMap::new(),
             pinned: BTreeMap::new(),
+            unpinned: BTreeMap::new(),
+            allowance: Allowance::default(),
             clock: 0,
             arrivals: 0,
             len: 0,
@@ -111,8 +123,7 @@ impl<T> Turns<T> {
 
     /// Returns true if some entry is pinned.
     pub fn has_pinned(&self) -> bool {
-        let is_pinned = |turn: Turn| self.lines[turn.line].is_pinned();
-        !self.pinned.is_empty() || self.turn.is_some_and(is_pinned)
+        !self.pinned.is_empty() || self.is_next_pinned()
     }
 
     /// Returns true if a new entry of this session would have to follow another one.
@@ -198,6 +209,22 @@ impl<T> Turns<T> {
         self.end_turn();
     }
 
+    /// Ends the suspension of all lines.
+    pub fn resume_all(&mut self) {
+        self.end_turn();
+        let suspended = self.lines.iter().filter(|(_, line)| line.is_suspended);
+        for key in Vec::from_iter(suspended.map(|(key, _)| key)) {
+            self.lines[key].is_suspended = false;
+            self.list(key);
+        }
+    }
+
+    /// Returns true if the entry that [`Self::peek`] has returned is pinned.
+    pub fn is_next_pinned(&self) -> bool {
+        self.turn
+            .is_some_and(|turn| self.lines[turn.line].is_pinned())
+    }
+
     /// Returns the entry that goes next. Either [`Self::pop`] or [`Self::end_turn`] must follow.
     #[inline]
     pub fn peek(&mut self, weigh: impl FnMut(&T) -> u64) -> Option<&T> {
@@ -207,12 +234,17 @@ impl<T> Turns<T> {
         Some(&self.lines[self.turn?.line].entries.front()?.item)
     }
 
-    /// Like [`Self::peek`], for the oldest pinned entry.
+    /// Like [`Self::peek`], for the oldest pinned entry. It needs no allowance.
     pub fn peek_pinned(&mut self) -> Option<&T> {
         self.end_turn();
         let line = *self.pinned.values().next()?;
         self.unlist(line);
-        self.turn = Some(Turn { line, served: 0 });
+        self.turn = Some(Turn {
+            line,
+            served: 0,
+            rival: u64::MAX,
+            is_extra: false,
+        });
         Some(&self.lines[line].entries.front()?.item)
     }
 
@@ -227,14 +259,32 @@ impl<T> Turns<T> {
             }
             line.weight = weight;
             self.ranked.pop_first();
-            self.list(key);
+            self.ranked.insert(line.rank(), key);
         }
         let firsts = [self.ranked.values().next(), self.pinned.values().next()];
         let next = firsts.into_iter().flatten().copied();
-        if let Some(line) = next.min_by_key(|key| self.lines[*key].arrival()) {
-            self.unlist(line);
-            self.turn = Some(Turn { line, served: 0 });
-        }
+        let due = next.min_by_key(|key| self.lines[*key].arrival());
+        let Some((due, (_, oldest))) = due.zip(self.oldest()) else {
+            return;
+        };
+        let may_go = due == oldest
+            || self.allowance.has_credit()
+            || (self.allowance).has_reserve_for(weigh(&self.lines[due].entries[0].item));
+        let line = if may_go { due } else { oldest };
+        self.unlist(line);
+        self.turn = Some(Turn {
+            line,
+            served: 0,
+            rival: self.oldest().map_or(u64::MAX, |(arrival, _)| arrival),
+            is_extra: !may_go,
+        });
+    }
+
+    /// Returns the listed line with the oldest entry, and the arrival of that.
+    fn oldest(&self) -> Option<(u64, LineKey)> {
+        let firsts = [&self.unpinned, &self.pinned].map(BTreeMap::first_key_value);
+        let (arrival, key) = firsts.into_iter().flatten().min()?;
+        Some((*arrival, *key))
     }
 
     /// Removes the entry that [`Self::peek`] has returned, and charges its session.
@@ -245,7 +295,12 @@ impl<T> Turns<T> {
         let entry = line.entries.pop_front()?;
         turn.served += weight;
         self.len -= 1;
-        if turn.served >= TURN_WEIGHT || line.entries.is_empty() {
+        match entry.arrival > turn.rival {
+            true => self.allowance.spend(weight),
+            false => self.allowance.earn(weight),
+        }
+        let may_continue = line.arrival() < turn.rival || self.allowance.has_credit();
+        if turn.served >= TURN_WEIGHT || line.entries.is_empty() || !may_continue {
             self.end_turn();
         }
         Some(entry.item)
@@ -253,13 +308,17 @@ impl<T> Turns<T> {
 
     /// Ends the present turn, so that a session that arrives meanwhile need not wait for it.
     pub fn end_turn(&mut self) {
-        let Some(Turn { line: key, served }) = self.turn.take() else {
+        let Some(turn) = self.turn.take() else {
             return;
         };
+        let (key, served) = (turn.line, turn.served);
         if served > 0 {
             // A heavy turn counts as an ordinary one. Otherwise the other heavy lines would become
-            // due together, and a light request would wait for them all.
-            self.clock += served.min(TURN_WEIGHT).div_ceil(self.lines.len() as u64);
+            // due together, and a light request would wait for them all. An extra turn does not
+            // count, for the same reason.
+            if !turn.is_extra {
+                self.clock += served.min(TURN_WEIGHT).div_ceil(self.lines.len() as u64);
+            }
             let line = &mut self.lines[key];
             (line.began, line.weight) = (self.clock, served.min(WEIGHT_MAX));
         }
@@ -292,11 +351,16 @@ impl<T> Turns<T> {
         if line.entries.is_empty() {
             self.by_session.remove(&line.session);
             self.lines.remove(key);
-        } else if !line.is_suspended {
-            match line.is_pinned() {
-                true => self.pinned.insert(line.arrival(), key),
-                false => self.ranked.insert(line.rank(), key),
-            };
+            if self.lines.is_empty() {
+                self.allowance = Allowance::default();
+            }
+        } else if line.is_suspended {
+            // It is listed when its suspension ends.
+        } else if line.is_pinned() {
+            self.pinned.insert(line.arrival(), key);
+        } else {
+            self.unpinned.insert(line.arrival(), key);
+            self.ranked.insert(line.rank(), key);
         }
     }
 
@@ -307,7 +371,7 @@ impl<T> Turns<T> {
         }
         let listed = match line.is_pinned() {
             true => self.pinned.remove(&line.arrival()),
-            false => self.ranked.remove(&line.rank()),
+            false => (self.unpinned.remove(&line.arrival())).and(self.ranked.remove(&line.rank())),
         };
         debug_assert_eq!(
             listed,

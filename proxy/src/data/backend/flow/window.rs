@@ -3,7 +3,7 @@
 //! The limits of bytes and requests follow *rounds*. A round begins with a write, and ends when all
 //! that was in flight then has been answered.
 
-use super::costs::Cost;
+use super::costs::{Cost, REQUEST_NANOS};
 
 /// The execution time that may be in flight to a server nearby.
 const WORK_MICROS: u64 = 10_000;
@@ -24,6 +24,10 @@ const REQUESTS_MIN: u64 = 64;
 const MICROS_PER_REQUEST: u64 = 4;
 /// The most requests of varying cost in flight nearby. A command that was fast may be slow next.
 const VARYING_MAX: u64 = 192;
+/// Of a steady command, this many times more may be in flight.
+const STEADY_FACTOR: u32 = 8;
+/// The nanoseconds that a byte is assumed to take on a new link.
+const BYTE_NANOS_FIRST: u64 = 4;
 /// A limit is at most this multiple of what a recent round has used.
 const GROWTH: u64 = 4;
 /// Pinned requests may exceed the limit of bytes by this factor.
@@ -50,6 +54,8 @@ struct Round {
     open: u64,
     /// The size of the answered ones and their replies.
     bytes: u64,
+    /// Their expected execution time.
+    micros: u64,
 }
 
 /// The highest recent value.
@@ -103,6 +109,8 @@ pub(crate) struct Window {
     bytes: Peak,
     requests: Peak,
     round_trip: RoundTrip,
+    /// How long a byte has taken in the rounds that had many.
+    byte_nanos: u64,
     /// The round trip to the kernel of the peer. A busy server does not lengthen it.
     distance: u64,
     /// When an idle link has sent, until its first input.
@@ -123,6 +131,7 @@ impl Window {
                 period_began: now,
             },
             distance: distance.min(round_trip),
+            byte_nanos: BYTE_NANOS_FIRST,
             ..Self::default()
         }
     }
@@ -130,6 +139,12 @@ impl Window {
     /// Returns the delay of a reply from an idle server.
     pub fn round_trip(&self) -> u64 {
         self.round_trip.current.min(self.round_trip.previous)
+    }
+
+    /// Returns the nanoseconds that a byte occupies the link.
+    #[inline]
+    pub const fn byte_nanos(&self) -> u64 {
+        self.byte_nanos
     }
 
     /// Returns true if no request of a client is in flight.
@@ -181,11 +196,12 @@ impl Window {
     /// Adds a request, and returns what it occupies. That is at most half of a limit, so that the
     /// link does not idle between large requests, and small ones fit beside one.
     #[inline]
-    pub(super) fn launch(&mut self, mut cost: Cost) -> Cost {
+    pub(super) fn launch(&mut self, mut cost: Cost, is_steady: bool) -> Cost {
         let at_most_half = |value: u32, limit: u64| u64::from(value).min(limit / 2 + 1) as u32;
         cost.bytes = at_most_half(cost.bytes, self.limit.bytes);
         if (1..ALONE_MICROS).contains(&cost.micros) {
-            cost.micros = at_most_half(cost.micros.max(self.micros_min), self.limit.micros);
+            let least = self.micros_min / if is_steady { STEADY_FACTOR } else { 1 };
+            cost.micros = at_most_half(cost.micros.max(least), self.limit.micros);
         }
         self.in_flight.micros += u64::from(cost.micros);
         self.in_flight.bytes += u64::from(cost.bytes);
@@ -195,7 +211,7 @@ impl Window {
 
     /// Records a write that was not empty. `was_idle` is true if no reply was expected before.
     #[inline]
-    pub const fn end_write(&mut self, was_idle: bool, now: u64) {
+    pub fn end_write(&mut self, was_idle: bool, now: u64) {
         if was_idle {
             self.awaited_since = Some(now);
         }
@@ -204,7 +220,7 @@ impl Window {
                 began: now,
                 requests: self.in_flight.requests,
                 open: self.in_flight.requests,
-                bytes: 0,
+                ..Round::default()
             };
         }
     }
@@ -223,15 +239,16 @@ impl Window {
         }
     }
 
-    /// Removes the oldest request, which has occupied `cost`, and has really taken `bytes`.
+    /// Removes the oldest request, which has occupied `cost`, and has needed `actual`.
     #[inline]
-    pub(super) fn handle_reply(&mut self, cost: Cost, bytes: u32, now: u64) {
+    pub(super) fn handle_reply(&mut self, cost: Cost, actual: Cost, now: u64) {
         self.in_flight.micros -= u64::from(cost.micros);
         self.in_flight.bytes -= u64::from(cost.bytes);
         self.in_flight.requests -= 1;
         if self.round.open > 0 {
             self.round.open -= 1;
-            self.round.bytes += u64::from(bytes);
+            self.round.bytes += u64::from(actual.bytes);
+            self.round.micros += u64::from(actual.micros);
             if self.round.open == 0 {
                 self.end_round(now);
             }
@@ -249,6 +266,15 @@ impl Window {
         let bytes = round.bytes.saturating_mul(goal) / transfer.max(goal / GROWTH);
         self.bytes.add(bytes, now);
         self.requests.add(round.requests * GROWTH, now);
+        if round.bytes >= BYTES_MIN / 2 {
+            // The other work of a round is only an estimate, so the round gives a range for the
+            // price. A stall of the server at most doubles it.
+            let other = round.micros * 1000 + round.requests * REQUEST_NANOS;
+            let price = |micros: u64, other| (micros * 1000).saturating_sub(other) / round.bytes;
+            let least = price(transfer, 2 * other).min(2 * self.byte_nanos);
+            let most = price(took.saturating_sub(round_trip), other);
+            self.byte_nanos = self.byte_nanos.max(least).min(most).max(1);
+        }
         if took > round_trip + GROWTH * self.limit.micros {
             self.late_until = now + GROWTH * self.limit.micros;
         }

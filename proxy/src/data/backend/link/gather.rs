@@ -28,6 +28,7 @@ impl Link {
                 suspect_to: self.backends.suspect_to.get(),
                 has_unconfirmed: self.conn.marks.len() > 0,
             },
+            awaits_script: !self.conn.loading_scripts.borrow().is_empty(),
         }
     }
 
@@ -35,6 +36,7 @@ impl Link {
         if self.backends.local.worker_fence.is_up() || self.backends.holds_back(&self.conn) {
             return;
         }
+        self.backends.repeat_after_load(&self.conn);
         for (request, error) in self.gather_batch() {
             request.finish(Reply::Shared(error), Outcome::Refused);
         }
@@ -59,7 +61,7 @@ impl Link {
         };
         let state = &mut *conn.state.borrow_mut();
         let was_idle = state.flight.is_empty();
-        state.begin_write(now);
+        state.begin_write(gate);
         if std::mem::take(&mut state.is_probe_due) {
             launch_probe(out, state, gate);
         }
