@@ -8,7 +8,9 @@ import socket
 import statistics
 import subprocess
 import time
+from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
 
 from links import OBSERVER, sleep_until
 from resp import WAIT_MAX, Client, Refusal, call, encode, read
@@ -23,6 +25,12 @@ ERRORS = "errors of the neighbour"
 LONGEST_WAIT = "longest wait, ms"
 MEDIAN_WAIT = "median wait, ms"
 DURATION = "duration, s"
+LARGE_SET = "SET of 500 kB, ms"
+LARGE_GET = "GET of 500 kB, ms"
+SLOW_SCRIPT = "script of 20 ms, ms"
+PIPELINE = "pipeline of 100, ms"
+SMALL_READS = "HGETALL, ms"
+SMALL_DELETES = "DEL, ms"
 CPU = "CPU, µs"
 TIME = "time, µs"
 
@@ -41,6 +49,13 @@ SET_MEMBERS = 4_000
 IDLE_SECONDS = 1
 NEIGHBOUR_PAUSE = 0.005
 KEYS = 10_000
+# Lua runs about this many empty loops in a millisecond.
+LOOPS_PER_MS = 200_000
+LARGE_VALUE = "v" * 500_000
+CROWD_SAMPLES = 5
+JOB_REQUESTS = 3_000
+JOB_SECONDS = 1
+SMALL_KEYS = 50_000
 
 
 @dataclasses.dataclass
@@ -151,6 +166,79 @@ def batch(system: System) -> Figures:
     return {LONGEST_WAIT: max(waits), MEDIAN_WAIT: statistics.median(waits), ERRORS: errors, DURATION: seconds}
 
 
+def script_call(system: System, millis: float) -> tuple[object, ...]:
+    """Returns a request that keeps the master busy for about that long, and writes."""
+    text = f"for i = 1, {int(millis * LOOPS_PER_MS)} do end return redis.call('INCR', KEYS[1])"
+    return "EVALSHA", call(system.master(0), "SCRIPT", "LOAD", text), 1, "runs"
+
+
+def exchange(client: Client, request: bytes, count: int = 1) -> float:
+    """Returns the milliseconds until `count` replies have arrived."""
+    began = time.monotonic()
+    client.socket.sendall(request)
+    for _ in range(count):
+        read(client.file)
+    return (time.monotonic() - began) * 1e3
+
+
+@contextlib.contextmanager
+def saturated(system: System, clients: int, words: tuple[object, ...]) -> Iterator[None]:
+    command = ["redis-benchmark", *system.benchmark_flags(), "-c", clients, "-n", 10**7, "-q", *words]
+    with subprocess.Popen([str(it) for it in command], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as load:
+        try:
+            time.sleep(IDLE_SECONDS)
+            yield
+            if load.poll() is not None:
+                raise SystemExit("overload: redis-benchmark has ended, so the master was not busy")
+        finally:
+            load.kill()
+
+
+def crowd(system: System, clients: int) -> Figures:
+    light, client = script_call(system, 0.1), Client(system.entry(0))
+    probes = {
+        LARGE_SET: (encode("SET", "large", LARGE_VALUE), 1),
+        LARGE_GET: (encode("GET", "large"), 1),
+        SLOW_SCRIPT: (encode(*script_call(system, 20)), 1),
+        PIPELINE: (encode(*light) * 100, 100),
+    }
+    with saturated(system, clients, light):
+        return {
+            row: statistics.median(exchange(client, *sent) for _ in range(CROWD_SAMPLES)) for row, sent in probes.items()
+        }
+
+
+def killed_job(system: System) -> Figures:
+    request, neighbour = encode(*script_call(system, 1)), Client(system.entry(0))
+
+    def stream() -> float:
+        job, until = Client(system.entry(0)), time.monotonic() + JOB_SECONDS
+        job.socket.sendall(request * JOB_REQUESTS)
+        while time.monotonic() < until:
+            read(job.file)
+            job.socket.sendall(request)
+        job.close()
+        return time.monotonic()
+
+    with ThreadPoolExecutor(1) as pool:
+        killed, samples = pool.submit(stream), []
+        while not killed.done() or time.monotonic() < killed.result() + JOB_SECONDS:
+            samples.append(probe(neighbour, "INCR"))
+    waits = [it.wait * 1e3 for it in samples if it.began + it.wait > killed.result()]
+    return {LONGEST_WAIT: max(waits), ERRORS: sum(it.has_failed for it in samples)}
+
+
+def small_keys(system: System) -> Figures:
+    def run(command: str, *arguments: str) -> float:
+        file = system.state / command
+        if not file.exists():
+            file.write_bytes(b"".join(encode(command, f"small:{number}", *arguments) for number in range(SMALL_KEYS)))
+        return piped(system, file, SMALL_KEYS) * 1e3
+
+    run("HSET", "field", "value")
+    return {SMALL_READS: run("HGETALL"), SMALL_DELETES: run("DEL")}
+
+
 def requests(system: System, command: str, clients: int, pipeline: int, count: int) -> Figures:
     flags = f"-t {command} -d 64 -r {KEYS} -c {clients} -P {pipeline} -n {count} --csv".split()
     before = system.cpu_seconds()["proxy"]
@@ -163,10 +251,15 @@ def pipe(system: System, passes: int) -> Figures:
     file = system.state / f"pipe-{passes}"
     if not file.exists():
         file.write_bytes(b"".join(encode("SET", f"key:{number:012}", "v" * 64) for number in range(KEYS)) * passes)
+    return {TIME: piped(system, file, KEYS * passes) * 1e6 / (KEYS * passes)}
+
+
+def piped(system: System, file: Path, count: int) -> float:
+    """Returns the seconds that `redis-cli --pipe` needs for the `count` requests of a file."""
     with file.open() as given:
         command, began = ["redis-cli", *system.benchmark_flags(), "--pipe"], time.monotonic()
         done = subprocess.run(command, stdin=given, capture_output=True, text=True, check=False)
         seconds = time.monotonic() - began
-    if f"errors: 0, replies: {KEYS * passes}\n" not in done.stdout:
+    if f"errors: 0, replies: {count}\n" not in done.stdout:
         raise SystemExit(f"overload: redis-cli --pipe has failed: {done.stdout[-500:]}{done.stderr[-500:]}")
-    return {TIME: seconds * 1e6 / (KEYS * passes)}
+    return seconds

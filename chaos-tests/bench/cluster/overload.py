@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Measures how a hot key and a batch affect other clients, and what turns cost without an overload.
+"""Measures how clients affect each other at a busy server, and what turns cost without an overload.
 
-It prints Markdown tables that compare the programs in BIN with the last release, one Redis and
-twemproxy. Each system runs in namespaces of its own, which needs root or user namespaces.
+It prints Markdown tables that compare the programs in BIN with themselves without the window, with
+one Redis and twemproxy, and with the last release. Each system runs in namespaces of its own, which needs root or user namespaces.
 """
 
 import argparse
@@ -11,6 +11,7 @@ import contextlib
 import dataclasses
 import math
 import os
+import resource
 import statistics
 import sys
 import tempfile
@@ -25,7 +26,10 @@ from main import Rows, isolate
 from systems import BIN, OneRedis, Product, System, Twemproxy, host_of
 
 OURS, RELEASED, REDIS, TWEMPROXY = Product.name, "Last release", OneRedis.name, Twemproxy.name
+PLAIN = "Without the window"
+IN_A_SENTENCE = {REDIS: "one Redis", RELEASED: "the last release", PLAIN: "that without the window"}
 ROUND_TRIP = 0.02
+CLIENTS_MAX = 2_000
 
 
 @dataclasses.dataclass
@@ -33,6 +37,8 @@ class Target:
     limit: float
     # The limit applies to the ratio to this system, or else to the figure itself.
     of: str | None = None
+    # This much of the figure does not count.
+    plus: float = 0
 
 
 @dataclasses.dataclass
@@ -53,13 +59,22 @@ def bulk(title: str, load: Callable[..., loads.Figures], **arguments: object) ->
     return Part(title, partial(load, **arguments), 7, {loads.TIME: Target(1.15, RELEASED)})
 
 
-SPIKE_TARGETS = {loads.RECOVERY: Target(2), loads.LATER_WAIT: Target(1), loads.BACKLOG: Target(0.25, RELEASED)}
+SPIKE_TARGETS = {loads.RECOVERY: Target(2), loads.LATER_WAIT: Target(1), loads.BACKLOG: Target(0.25, PLAIN)}
 BATCH_TARGETS = {
     loads.LONGEST_WAIT: Target(1, REDIS),
     loads.MEDIAN_WAIT: Target(0.3, REDIS),
-    loads.DURATION: Target(1.2, RELEASED),
+    loads.DURATION: Target(1.2, PLAIN),
 }
 OVERLOADS = {"spike": Part("spike", loads.spike, 3, SPIKE_TARGETS), "batch": Part("batch", loads.batch, 5, BATCH_TARGETS)}
+CROWD_TARGETS = dict.fromkeys([loads.LARGE_SET, loads.LARGE_GET, loads.SLOW_SCRIPT, loads.PIPELINE], Target(2, PLAIN, 50))
+SMALL_TARGETS = dict.fromkeys([loads.SMALL_READS, loads.SMALL_DELETES], Target(1.2, PLAIN))
+# These measure a proxy that knows the costs.
+MIXES = {
+    "crowd-400": Part("400 clients", partial(loads.crowd, clients=400), 3, CROWD_TARGETS),
+    "crowd-1200": Part("1,200 clients", partial(loads.crowd, clients=1200), 3, CROWD_TARGETS),
+    "killed-job": Part("killed job", loads.killed_job, 5, {loads.LONGEST_WAIT: Target(2, REDIS)}),
+    "small-keys": Part("50,000 small keys", loads.small_keys, 11, SMALL_TARGETS),
+}
 NEAR = {
     "get-1": ordinary("GET", 1, 15_000),
     "set-1": ordinary("SET", 1, 10_000),
@@ -76,7 +91,7 @@ FAR = {
     ),
     "far-pipe": bulk("20 ms away, `redis-cli --pipe`", loads.pipe, passes=10),
 }
-PARTS = OVERLOADS | NEAR | FAR
+PARTS = OVERLOADS | MIXES | NEAR | FAR
 
 
 def measure(system: System, part: str) -> loads.Figures:
@@ -89,9 +104,12 @@ def measure(system: System, part: str) -> loads.Figures:
 def serve(name: str, part: str) -> None:
     """Runs one system on the network that a part needs."""
     isolate()
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with tempfile.TemporaryDirectory() as scratch:
         other = {REDIS: OneRedis, TWEMPROXY: Twemproxy}.get(name)
         system = other(Path(scratch)) if other else Product(Path(scratch), groups=1, proxies=1)
+        if isinstance(system, Product):
+            system.proxy_settings |= {"backend_window": name != PLAIN, "proxy_max_clients": CLIENTS_MAX}
         if part == "spike":
             links.limit_rate(host_of(system.pairs[0][0]), loads.LINK_MBITS)
         elif part in FAR:
@@ -139,9 +157,10 @@ def judge(target: Target | None, values: dict[str, list[float]]) -> list[str]:
         return ["", ""]
     judged, ratio, limit = values[OURS], "", f"{target.limit:g}"
     if target.of:
-        judged = [own / other if other else math.inf for own, other in zip(judged, values[target.of], strict=True)]
+        pairs = zip(judged, values[target.of], strict=True)
+        judged = [max(own - target.plus, 0) / other if other else math.inf for own, other in pairs]
         ratio = spread(judged, "{:.2f}".format)
-        limit += " of one Redis" if target.of == REDIS else " of the last release"
+        limit += f" of {IN_A_SENTENCE[target.of]}" + (f", plus {target.plus:g}" if target.plus else "")
     return [ratio, f"{limit}: {'met' if statistics.median(judged) <= target.limit else '**missed**'}"]
 
 
@@ -168,11 +187,12 @@ def compare_overload(part: str, names: list[str], options: argparse.Namespace) -
         print_row(PARTS[part], row, results)
 
 
-def compare_costs(parts: list[str], options: argparse.Namespace) -> None:
-    with started([OURS, RELEASED], parts[0], options.released) as subjects:
-        run_round(subjects, "fill")
+def compare_warm(parts: list[str], names: list[str], options: argparse.Namespace) -> None:
+    with started(names, parts[0], options.released) as subjects:
+        if parts[0] not in MIXES:
+            run_round(subjects, "fill")
         for part in parts:
-            # The first round grows the buffers.
+            # The first round grows the buffers, and shows the costs to the proxy.
             run_round(subjects, part)
             for subject in subjects:
                 subject.rows.clear()
@@ -196,16 +216,19 @@ def main() -> None:
     for folder in (BIN, options.released):
         if not os.access(folder / "codis-proxy", os.X_OK):
             parser.error(f"{folder} has no codis-proxy; `make bench-overload` builds both versions")
-    overloads, near, far = ([it for it in kind if it in options.parts] for kind in (OVERLOADS, NEAR, FAR))
+    overloads, mixes, near, far = ([it for it in kind if it in options.parts] for kind in (OVERLOADS, MIXES, NEAR, FAR))
     if overloads:
-        names = [OURS, REDIS] if options.only_redis else [OURS, RELEASED, REDIS, TWEMPROXY]
+        names = [OURS, REDIS] if options.only_redis else [OURS, PLAIN, REDIS, TWEMPROXY]
         print_head("Overload", names)
         for part in overloads:
             compare_overload(part, names, options)
+    if mixes:
+        print_head("Mixed requests", [OURS, PLAIN, REDIS])
+        compare_warm(mixes, [OURS, PLAIN, REDIS], options)
     if near or far:
         print_head("For one request", [OURS, RELEASED])
         for parts in filter(None, [near, far]):
-            compare_costs(parts, options)
+            compare_warm(parts, [OURS, RELEASED], options)
 
 
 if __name__ == "__main__":

@@ -50,7 +50,8 @@ def shipped(name: str, **settings: object) -> str:
     """Returns a TOML file of conf/ with other values."""
     text = (ROOT / "conf" / name).read_text()
     for key, value in settings.items():
-        text = re.sub(rf"(?m)^{key} = .*\n", "", text) + f'{key} = "{value}"\n'
+        written = json.dumps(value if isinstance(value, int) else str(value))
+        text = re.sub(rf"(?m)^{key} = .*\n", "", text) + f"{key} = {written}\n"
     return text
 
 
@@ -150,6 +151,7 @@ class Product(System):
         self.proxies = [f"127.3.0.{number + 1}:19000" for number in range(proxies)]
         self.server_settings = server_settings
         self.dashboard_settings = {"product_name": PRODUCT, "admin_addr": DASHBOARD}
+        self.proxy_settings: dict[str, object] = {"product_name": PRODUCT}
         self.owners: dict[int, int] = {}
         # The proxy for measurements; only the second one has two workers.
         self.proxy = self.proxies[0]
@@ -170,7 +172,7 @@ class Product(System):
         self.spawn("dashboard", BIN / "codis-dashboard", "-c", self.write("dashboard", settings))
         until("the dashboard runs", self.status)
         for addr in self.proxies:
-            settings = shipped("proxy.toml", product_name=PRODUCT, proxy_addr=addr, admin_addr=f"{host_of(addr)}:11080")
+            settings = shipped("proxy.toml", proxy_addr=addr, admin_addr=f"{host_of(addr)}:11080", **self.proxy_settings)
             workers = 2 if addr in self.proxies[1:2] else 1
             flags = [f"--dashboard={DASHBOARD}", f"--ncpu={workers}", f"--max-ncpu={workers}"]
             self.spawn(f"proxy-{addr}", BIN / "codis-proxy", "-c", self.write(f"proxy-{addr}", settings), *flags)

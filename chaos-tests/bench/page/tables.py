@@ -60,7 +60,7 @@ def confirmed(text: str) -> str:
 
 
 def overload(text: str) -> str:
-    return "\n\n".join(render(find(text, title)) for title in ("Overload", "For one request"))
+    return "\n\n".join(render(find(text, title)) for title in ("Overload", "Mixed requests", "For one request"))
 
 
 def write_modes(text: str) -> str:
