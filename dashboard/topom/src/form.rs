@@ -221,12 +221,14 @@ fn replica_groups(cluster: &Cluster, group: u32, viewer: Option<&Viewer>) -> Vec
     {
         return Vec::new();
     }
-    by_priority(group, viewer)
+    by_priority(cluster, group, viewer)
 }
 
-fn by_priority(group: &Group, viewer: Option<&Viewer>) -> Vec<Vec<String>> {
+/// A replica at another site than its master is left out, because its data can be of any age.
+fn by_priority(cluster: &Cluster, group: &Group, viewer: Option<&Viewer>) -> Vec<Vec<String>> {
     let mut lists = [const { Vec::new() }; 3];
-    for server in group.servers.iter().filter(|server| server.replica_group) {
+    let readable = group.servers.iter().filter(|server| server.replica_group);
+    for server in readable.filter(|server| !cluster.is_distant(&server.addr)) {
         let priority = viewer.map_or(2, |viewer| priority(server, viewer));
         lists[priority].push(server.addr.clone());
     }

@@ -62,6 +62,7 @@ impl Forms {
                 let old = &entry.cluster;
                 let groups = changed_groups(old, cluster);
                 let concerns_all = old.pins() != cluster.pins()
+                    || old.placement().zones != cluster.placement().zones
                     || old.is_all_held() != cluster.is_all_held()
                     || old.held_databases() != cluster.held_databases();
                 let has_arrivals = old.arrivals() != cluster.arrivals();

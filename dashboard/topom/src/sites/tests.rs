@@ -313,3 +313,22 @@ fn a_sentinel_gets_only_the_options_that_it_shows_with_other_values() {
     let shown = "product-sites=e:1=east,f:1=east removed-sentinels=";
     assert_eq!(orders(shown), [order]);
 }
+
+#[test]
+fn reads_stay_at_the_site_of_the_master() {
+    let mut product = Product::new();
+    let mut group = product.cluster.group(1).unwrap().clone();
+    for server in &mut group.servers {
+        server.replica_group = true;
+    }
+    product.apply(vec![Change::PutGroup(group)]);
+    let mut forms = crate::forms::Forms::of_first(1, 0);
+    let mut readable = |revision, product: &Product| {
+        let cluster = std::sync::Arc::new(product.cluster.clone());
+        let slots = forms.of(revision, &cluster, &crate::form::Viewer::default());
+        slots[0].replica_groups.concat()
+    };
+    assert_eq!(readable(1, &product), ["m:1", "r:1", "e:1", "f:1"]);
+    product.store(product.survey().assign("east", Role::Standby));
+    assert_eq!(readable(2, &product), ["m:1", "r:1"]);
+}
