@@ -181,6 +181,7 @@ export const FINDINGS = {
   "It refuses writes (READONLY).": "它拒绝写入（READONLY）。",
   "Make it a master again, or promote the server that it replicates.": "请将其恢复为 master，或提升它所复制的实例。",
   "Master {addr} is loading its data.": "Master {addr} 正在加载数据。",
+  "Master {addr} is loading its data: {percent} % so far.": "Master {addr} 正在加载数据：已完成 {percent} %。",
   "It refuses requests (LOADING).": "它拒绝请求（LOADING）。",
   "Wait until it has finished.": "请等待其完成。",
   "Raise the limit, or migrate slots to other groups.": "请提高上限，或将 slot 迁移到其他 group。",
@@ -407,6 +408,9 @@ export const FINDINGS = {
   "Let its user read the status and the metrics of etcd, or monitor that quota yourself.": "请允许其用户读取 etcd 的状态和指标，或自行监控该配额。",
   "The disk of {addr} has {free} MiB left, and a rewrite or a sync may need {needed} MiB.": "{addr} 的磁盘剩余 {free} MiB，而一次重写或同步可能需要 {needed} MiB。",
   "{voters} of {all} sentinels can vote, and a failover needs {needed}.": "{all} 个 sentinel 中有 {voters} 个可以投票，而故障切换需要 {needed} 个。",
+  "Sentinel {addr} cannot vote with the others.": "Sentinel {addr} 无法与其他 sentinel 一起投票。",
+  "Give all sentinels the same password, and check the firewalls and certificates between them.":
+    "请为所有 sentinel 设置相同的密码，并检查它们之间的防火墙和证书。",
   "Sentinel {addr} does not vote yet.": "Sentinel {addr} 尚未参与投票。",
   "If another sentinel stops now, a master that dies may not be replaced.": "如果此时另一个 sentinel 停止，宕机的 master 可能无法被替换。",
   "A sentinel without earlier state votes after 10 s, once the others have answered it. Stop none of them, and start those that are down.":
@@ -437,6 +441,7 @@ export const FINDINGS = {
   "Group {gid} is overloaded. Client {client} has the most waiting work: {command}.": "Group {gid} 过载。客户端 {client} 排队的工作最多：{command}。",
   "Other clients have waited up to {millis} ms for {addr}.": "其他客户端等待 {addr} 最长达 {millis} 毫秒。",
   "Find its hottest keys, and the clients in codis-admin client list. Reduce that load.": "请查找其最热的 Key，并用 codis-admin client list 查找客户端，然后降低该负载。",
+  "Server {addr} has maxmemory-clients {limit}.": "实例 {addr} 设置了 maxmemory-clients {limit}。",
   "Server {addr} has client-output-buffer-limit normal {limit}.": "实例 {addr} 设置了 client-output-buffer-limit normal {limit}。",
   "A large reply closes a shared connection, so writes of other clients fail.": "较大的回复会关闭共享连接，导致其他客户端的写入失败。",
   "Remove the limit. The proxies limit the unread replies of their clients.": "请取消该限制。Proxy 会限制其客户端未读取的回复。",

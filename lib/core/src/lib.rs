@@ -47,5 +47,7 @@ pub mod table;
 pub mod time;
 pub mod topology;
 pub mod units;
+#[doc(hidden)]
+pub mod voters;
 pub mod write_ack;
 pub mod xauth;

@@ -89,7 +89,9 @@ impl Stats {
     pub fn is_disabled(&self, addr: &str) -> bool {
         let is_ready = |it: &ProxyReport| it.stats.as_ref()?.ready;
         let Some(proxy) = self.proxy.models.iter().find(|it| it.admin_addr == addr) else {
-            return self.sickness(addr).is_some_and(Sickness::disables) || self.is_rejoining(addr);
+            return self.sickness(addr).is_some_and(Sickness::disables)
+                || self.is_rejoining(addr)
+                || self.is_isolated(addr);
         };
         let mut findings = self
             .findings

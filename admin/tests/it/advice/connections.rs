@@ -2,7 +2,7 @@
 
 use codis_bed::disk::Disk;
 use codis_bed::process::Signal;
-use codis_bed::product::{Bed, Product, call_with, until};
+use codis_bed::product::{Bed, Product, Redis, call_with, free_port, neighbour, until};
 
 use super::operator::{admin, until_absent, until_writes};
 
@@ -101,4 +101,32 @@ async fn a_sentinel_that_refuses_the_login_is_not_taken_for_stopped() {
     board.finding_with("no-quorum", "sentinel_auth_pass").await;
     assert_eq!(say("ACL SETUSER default resetpass >secret"), "OK");
     until_absent(&board, "no-quorum").await;
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn sentinels_that_refuse_each_other_are_no_quorum() {
+    let bed = Bed::with_settings("sentinel_auth_pass = \"secret\"\n");
+    let board = bed.dashboard().await;
+    let servers = bed.replicated(1).await;
+    board.fill_group(1, &servers).await;
+    board.give(0..=1023, 1).await;
+    let mut sentinels = Vec::new();
+    for _ in 0..3 {
+        let spec = bed.sentinel_spec(&neighbour("codis-sentinel"), free_port());
+        let spec = spec.set("requirepass", "secret");
+        let sentinel = Redis::up(&spec.lines("sentinel sentinel-pass wrong\n")).await;
+        admin(&board, &format!("sentinel add {}", sentinel.addr));
+        sentinels.push(sentinel);
+    }
+    let finding = board.finding_with("no-quorum", "the same password").await;
+    assert!(finding.summary.starts_with("1 of 3 "), "{finding:?}");
+
+    for sentinel in &sentinels {
+        let mut client = codis_bed::plain::Client::connect(&sentinel.addr);
+        for line in ["AUTH secret", "SENTINEL CONFIG SET sentinel-pass secret"] {
+            assert_eq!(client.text(&Vec::from_iter(line.split(' '))), "OK");
+        }
+    }
+    until_absent(&board, "no-quorum").await;
+    until_absent(&board, "connection-fails").await;
 }

@@ -1,14 +1,41 @@
 //! The failed probes that this dashboard and the other programs report.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use codis_core::api::{Stats, USAGE_FIELD};
+use codis_core::addr::Addr;
+use codis_core::api::{MasterFields, Stats, USAGE_FIELD};
 use codis_core::findings::{Probes, SENTINEL_ID};
 use codis_core::probes::{FIELD, Failure};
 
 use super::{Polls, held};
 
+/// Sentinels need up to this time to find each other again after a restart or a pause.
+const RECONNECT_MAX: Duration = Duration::from_secs(5);
+
 impl Polls {
+    /// Returns the addresses of those `peers` that run, although `reporter` takes them for down.
+    pub(crate) fn running_sentinels(&self, reporter: &str, peers: &[MasterFields]) -> Vec<String> {
+        let polls = held(&self.sentinels);
+        let is_steady = |addr: &str| polls.steady_for(addr) >= Some(RECONNECT_MAX);
+        if peers.is_empty() || !is_steady(reporter) {
+            return Vec::new();
+        }
+        let addr_of = |peer: &MasterFields| {
+            let port = peer.get("port")?.parse().ok()?;
+            Some(Addr::new(peer.get("ip")?.as_str(), port).to_string())
+        };
+        let reported = polls.shown().into_iter().filter(|(addr, poll)| {
+            // A redis-sentinel before 6.2 does not show its id.
+            peers.iter().any(|peer| match poll.stats.get(SENTINEL_ID) {
+                Some(id) => peer.get("runid") == Some(id),
+                None => addr_of(peer).as_ref() == Some(addr),
+            })
+        });
+        let addrs = reported.map(|(addr, _)| addr);
+        Vec::from_iter(addrs.filter(|addr| addr != reporter && is_steady(addr)))
+    }
+
     /// Stores the report of a proxy or a dashboard; `None` if it sends no probes.
     pub(crate) fn set_failed_probes(&self, admin_addr: &str, failures: Option<Vec<Failure>>) {
         let mut reports = held(&self.failed_probes);

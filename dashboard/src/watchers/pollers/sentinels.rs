@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use codis_core::api::{SentinelMonitored, SentinelStats};
+use codis_core::api::{MasterFields, SentinelMonitored, SentinelStats};
 use codis_core::findings::SENTINEL_ID;
+use codis_core::voters::UNREACHED_FIELD;
 use codis_topom::dashboard::Witness;
 use codis_topom::watchlist::{self, stamps};
 
@@ -54,12 +55,40 @@ async fn ask(
     let mut stats = peer.info().await?;
     stats.extend(id.clone().map(|id| (SENTINEL_ID.to_owned(), id)));
     let sentinel = monitored(&mut peer, &context.settings.product_name).await?;
+    let down = down_peers(&mut peer, &sentinel).await?;
+    let unreached = context.polls.running_sentinels(addr, &down);
+    if !unreached.is_empty() {
+        stats.insert(UNREACHED_FIELD.to_owned(), unreached.join(","));
+    }
     *connection = Some((peer, id));
     Ok(SentinelStats {
         stats,
         sentinel,
         ..SentinelStats::default()
     })
+}
+
+/// Returns the other sentinels that a sentinel reports as down. One group suffices, because all
+/// groups share the connections between two sentinels.
+async fn down_peers(
+    peer: &mut Peer,
+    monitored: &BTreeMap<String, SentinelMonitored>,
+) -> Result<Vec<MasterFields>, Error> {
+    let known = monitored.iter().filter_map(|(name, monitor)| {
+        let count = monitor.master.get("num-other-sentinels")?;
+        Some((count.parse::<u32>().ok()?, name))
+    });
+    let Some((1.., name)) = known.max() else {
+        return Ok(Vec::new());
+    };
+    let mut command = redis::cmd("SENTINEL");
+    let mut peers: Vec<MasterFields> = match peer.call(command.arg("SENTINELS").arg(name)).await {
+        // The group has just been removed, or the dashboard's user lacks this right.
+        Err(error) if error.is_refusal() => Vec::new(),
+        peers => peers?,
+    };
+    peers.retain(|fields| fields.get("flags").is_some_and(|it| it.contains("s_down")));
+    Ok(peers)
 }
 
 /// What a sentinel monitors of a product, by name.

@@ -14,6 +14,8 @@ const LOGIN_ADVICE: &str =
     "A sentinel refuses the login. Make its password equal to sentinel_auth_pass.";
 const REJOIN_ADVICE: &str = "A sentinel without earlier state votes after 10 s, once the others \
                              have answered it. Stop none of them, and start those that are down.";
+const ISOLATED_ADVICE: &str =
+    "Give all sentinels the same password, and check the firewalls and certificates between them.";
 const NOT_REPLACED: &str = "A master that dies is not replaced.";
 
 /// Returns how many sentinels a failover needs: the quorum to find that the master is down, and a
@@ -112,6 +114,18 @@ fn rejoining(seen: &Observed<'_>) -> Vec<Symptom> {
     abstaining.map(symptom).collect()
 }
 
+/// Reports each sentinel that answers the dashboard, but cannot vote with the others.
+fn isolated(seen: &Observed<'_>) -> Vec<Symptom> {
+    let symptom = |addr: &str| {
+        Symptom::new(Warning, Code::ConnectionFails, addr)
+            .summary(format!("Sentinel {addr} cannot vote with the others."))
+            .effect("If another sentinel stops now, a master that dies may not be replaced.")
+            .advice(ISOLATED_ADVICE)
+            .caused_by(Code::NoQuorum, "")
+    };
+    Vec::from_iter(seen.stats.isolated_sentinels().into_iter().map(symptom))
+}
+
 /// Reports the sentinels that run after their forced removal. Several can be a majority.
 fn removed(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     let running = &seen.probes.removed_sentinels;
@@ -133,7 +147,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
         .answering
         .saturating_sub(sentinels.filter(|it| seen.stats.is_disabled(it)).count());
     let Quorum { all, needed, .. } = quorum;
-    let rejoining = rejoining(seen);
+    let (rejoining, isolated) = (rejoining(seen), isolated(seen));
     out.extend(match voters < needed && quorum.answering >= needed {
         true => Some(
             Symptom::new(Critical, Code::NoQuorum, "")
@@ -141,14 +155,17 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                     "{voters} of {all} sentinels can vote, and a failover needs {needed}."
                 ))
                 .effect(NOT_REPLACED)
-                .advice(match voters + rejoining.len() < needed {
-                    true => "Repair the disks of the others, and start those that are down.",
-                    false => REJOIN_ADVICE,
+                .advice(if voters + rejoining.len() >= needed {
+                    REJOIN_ADVICE
+                } else if !isolated.is_empty() {
+                    ISOLATED_ADVICE
+                } else {
+                    "Repair the disks of the others, and start those that are down."
                 }),
         ),
         false => number(seen, &quorum),
     });
-    out.extend(rejoining);
+    out.extend(rejoining.into_iter().chain(isolated));
     for addr in &seen.stats.sentinels.model.servers {
         out.extend(seen.stats.sentinel_poll(addr).down().map(|down| {
             Symptom::new(Warning, Code::SentinelDown, addr)
