@@ -255,7 +255,15 @@ fn too_many_clients(gid: u32, addr: &str) -> Symptom {
         .caused_by(Code::ConnectionsFull, addr)
 }
 
-fn follows(seen: &Observed<'_>, gid: u32, addr: &str, followed: &str) -> Symptom {
+fn loading_summary(addr: &str, info: Info<'_>) -> String {
+    match info.text("loading_loaded_perc").split_once('.') {
+        Some((percent, _)) => format!("Master {addr} is loading its data: {percent} % so far."),
+        None => format!("Master {addr} is loading its data."),
+    }
+}
+
+fn follows(seen: &Observed<'_>, gid: u32, addr: &str, info: Info<'_>) -> Symptom {
+    let followed = info.text("master_addr");
     let is_parked = followed == parking().to_string() && sentinels::Quorum::of(seen).all > 0;
     let symptom = Symptom::new(Critical, Code::MasterFollows, addr)
         .group(gid)
@@ -266,6 +274,12 @@ fn follows(seen: &Observed<'_>, gid: u32, addr: &str, followed: &str) -> Symptom
             true => "It is parked after a restart, and its replicas may have writes that it lacks.",
             false => "It refuses writes (READONLY).",
         });
+    if is_parked && info.text("loading") == "1" {
+        return symptom
+            .summary(loading_summary(addr, info))
+            .advice("Wait until it has finished.")
+            .redis_cli(addr, "INFO persistence");
+    }
     let members = seen.in_sync_set(gid).map_or(&[][..], |set| &set.members);
     let is_silent = |addr: &String| seen.stats.server_poll(addr).down().is_some();
     match (
@@ -290,7 +304,7 @@ fn follows(seen: &Observed<'_>, gid: u32, addr: &str, followed: &str) -> Symptom
 fn refusals(seen: &Observed<'_>, gid: u32, addr: &str, info: Info<'_>, out: &mut Vec<Symptom>) {
     if info.is_replica() {
         out.push(
-            follows(seen, gid, addr, info.text("master_addr"))
+            follows(seen, gid, addr, info)
                 .problem(Problem::WRITES_FAIL, "master-is-replica")
                 .needs_new_poll(),
         );
@@ -298,7 +312,7 @@ fn refusals(seen: &Observed<'_>, gid: u32, addr: &str, info: Info<'_>, out: &mut
         out.push(
             Symptom::new(Critical, Code::MasterRefuses, addr)
                 .group(gid)
-                .summary(format!("Master {addr} is loading its data."))
+                .summary(loading_summary(addr, info))
                 .effect("It refuses requests (LOADING).")
                 .advice("Wait until it has finished.")
                 .redis_cli(addr, "INFO persistence")

@@ -88,6 +88,17 @@ fn no_advice_opens_a_parked_master() {
 }
 
 #[test]
+fn a_parked_master_that_loads_its_files_shows_its_progress() {
+    let mut product = Product::with_set();
+    let parking = crate::topology::parking();
+    let info = format!("role:slave master_addr:{parking} loading:1 loading_loaded_perc:41.07");
+    product.set(MASTER, &info);
+    let finding = product.verdict().findings.remove(0);
+    assert!(finding.summary.ends_with("loading its data: 41 % so far."));
+    assert_eq!(finding.advice, "Wait until it has finished.");
+}
+
+#[test]
 fn a_parked_master_names_the_silent_member_that_it_waits_for() {
     let mut product = Product::with_set();
     let set = product.stats.write_ack.sets.get_mut("1").unwrap();
