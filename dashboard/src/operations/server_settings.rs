@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use codis_core::findings::SettingDiffers;
 use codis_core::server_settings::{
-    FILE_SETTINGS, Invalid, NORMAL_LIMIT, NOTE_SETTING, Setting, Values, argument, parameter,
-    parse, reported,
+    CLIENTS_LIMIT, FILE_SETTINGS, Invalid, NORMAL_LIMIT, NOTE_SETTING, Setting, Values, argument,
+    parameter, parse, reported,
 };
 use codis_runtime::beat;
 use codis_runtime::peer::{Error, Peer};
@@ -432,7 +432,7 @@ async fn configure(
         .arg(parameter(name))
         .arg(argument(name, value));
     let set = orders::give::<Value>(context, audit, peer, &command).await;
-    if name == NORMAL_LIMIT {
+    if [NORMAL_LIMIT, CLIENTS_LIMIT].contains(&name) {
         // The status reports this limit. After a failure, the periodic reading finds it.
         let _ = replication::read(context, peer).await;
     }

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use codis_core::api::{SyncProgress, Usage};
 use codis_core::buffers::Report;
-use codis_core::server_settings::NOTE_SETTING;
+use codis_core::findings::Probes;
+use codis_core::server_settings::{CLIENTS_LIMIT, NOTE_SETTING};
 use codis_core::sickness::Sickness;
 use codis_core::time::Time;
 use codis_runtime::beat;
@@ -39,9 +40,11 @@ pub(crate) fn usage(context: &Context) -> Vec<(String, Usage)> {
     machine(context).usage()
 }
 
-/// Returns the output buffer limit of normal clients, for each server that has one.
-pub(crate) fn reply_limits(context: &Context) -> BTreeMap<String, String> {
-    machine(context).reply_limits()
+/// Adds the limits at which servers close a connection of a proxy.
+pub(crate) fn add_reply_limits(context: &Context, to: &mut Probes) {
+    let machine = machine(context);
+    to.reply_limits = machine.reply_limits();
+    to.clients_limits = machine.clients_limits();
 }
 
 /// Returns what is wrong with the disk of a server.
@@ -148,7 +151,8 @@ pub(crate) async fn read(context: &Context, peer: &mut Peer) -> Result<(), Error
         }
     };
     let mut config = Config::default();
-    for (name, pair) in SETTINGS.into_iter().zip(join_all(SETTINGS.map(get)).await) {
+    let names = SETTINGS.into_iter().chain([CLIENTS_LIMIT]);
+    for (name, pair) in names.clone().zip(join_all(names.map(get)).await) {
         let value = pair?.into_iter().nth(1);
         config.values.extend(value.map(|it| (name.to_owned(), it)));
     }

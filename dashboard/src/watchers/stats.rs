@@ -155,7 +155,7 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
     };
     let mut probes = notes.probes;
     (context.polls).add_failed_probes(stats, facts.dashboards, &mut probes);
-    probes.reply_limits = replication::reply_limits(context);
+    replication::add_reply_limits(context, &mut probes);
     let verdict = judge.judge_with(stats, &facts, &probes);
     (stats.findings, stats.problems) = (Some(verdict.findings), verdict.problems);
 }

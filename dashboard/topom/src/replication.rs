@@ -194,12 +194,22 @@ impl Replication {
 
     /// Returns the output buffer limit of normal clients, for each server that has one.
     pub fn reply_limits(&self) -> BTreeMap<String, String> {
+        self.configured(Config::reply_limit)
+    }
+
+    /// Returns the value of `maxmemory-clients`, for each server that has such a limit.
+    #[doc(hidden)]
+    pub fn clients_limits(&self) -> BTreeMap<String, String> {
+        self.configured(Config::clients_limit)
+    }
+
+    fn configured(&self, value_of: fn(&Config) -> Option<String>) -> BTreeMap<String, String> {
         let current = self
             .servers
             .iter()
             .filter(|(_, server)| server.config_at.is_some());
         current
-            .filter_map(|(addr, server)| Some((addr.clone(), server.config.reply_limit()?)))
+            .filter_map(|(addr, server)| Some((addr.clone(), value_of(&server.config)?)))
             .collect()
     }
 

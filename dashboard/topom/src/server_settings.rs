@@ -8,8 +8,8 @@ mod tests;
 use codis_core::buffers::Memory;
 use codis_core::records::ServerSettings;
 use codis_core::server_settings::{
-    FILE_PREFIX, FILE_SETTINGS, NORMAL_LIMIT, NOTE_BYTES_MAX, Values, read_note, read_pairs,
-    write_note, write_pairs,
+    CLIENTS_LIMIT, FILE_PREFIX, FILE_SETTINGS, NORMAL_LIMIT, NOTE_BYTES_MAX, Values, read_note,
+    read_pairs, write_note, write_pairs,
 };
 
 use crate::edit::Edit;
@@ -142,7 +142,12 @@ pub fn harms(name: &str, value: &str, servers: &[(&str, Option<&Server>)]) -> Ve
 pub fn warning(name: &str, value: &str) -> Option<String> {
     let text = "proxies are normal clients: when a reply exceeds this limit, all requests on that \
                 connection fail";
-    (name == NORMAL_LIMIT && !value.starts_with("0 0 ")).then(|| text.to_owned())
+    let is_limited = match name {
+        NORMAL_LIMIT => !value.starts_with("0 0 "),
+        CLIENTS_LIMIT => value != "0",
+        _ => false,
+    };
+    is_limited.then(|| text.to_owned())
 }
 
 /// Returns the harmful value that a server would read from its file if `name` were not stored.

@@ -152,6 +152,9 @@ pub struct Probes {
     pub listening: BTreeSet<String>,
     /// The output buffer limit of normal clients, for each server that has one.
     pub reply_limits: BTreeMap<String, String>,
+    /// The value of `maxmemory-clients`, for each server that has such a limit.
+    #[doc(hidden)]
+    pub clients_limits: BTreeMap<String, String>,
     /// The failed probes of running servers and sentinels, by the address of their sender.
     pub failed_connections: BTreeMap<String, Vec<crate::probes::Failure>>,
     /// The programs that send no probes.

@@ -38,6 +38,9 @@ const SPACE: &str = "/";
 pub const REPLICA_LIMIT: &str = "client-output-buffer-limit replica";
 /// The output buffer limit of normal clients, which include the proxies.
 pub const NORMAL_LIMIT: &str = "client-output-buffer-limit normal";
+/// The limit on the memory of all clients. A server closes those that use the most.
+#[doc(hidden)]
+pub const CLIENTS_LIMIT: &str = "maxmemory-clients";
 
 const INT_MAX: i64 = i32::MAX as i64;
 const COUNT: Kind = Kind::Integer(0, INT_MAX);
@@ -88,6 +91,7 @@ pub const ALLOWED: &[Setting] = &[
     // Redis blocks while it tries every lower limit of descriptors.
     setting("maxclients", Kind::Integer(128, 200_000)),
     setting("maxmemory", Kind::Size),
+    setting(CLIENTS_LIMIT, Kind::Size).since(7, 0),
     setting("maxmemory-eviction-tenacity", PERCENT),
     setting("maxmemory-policy", POLICIES),
     setting("maxmemory-samples", Kind::Integer(1, 64)),

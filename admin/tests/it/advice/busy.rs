@@ -78,8 +78,13 @@ async fn a_blocked_server_is_kept_and_its_script_is_ended_as_advised() {
 async fn a_limit_that_closes_shared_connections_needs_force_and_is_reported() {
     let product = one_server().await;
     let board = &product.board;
-    for (scope, limit) in [("", "16mb 0 0"), ("--group 1", "0 16mb 5")] {
-        let set = format!("server set {scope} client-output-buffer-limit 'normal {limit}'");
+    for limit in [
+        "client-output-buffer-limit 'normal 16mb 0 0'",
+        "--group 1 client-output-buffer-limit 'normal 0 16mb 5'",
+        "maxmemory-clients 16mb",
+        "--group 1 maxmemory-clients 16mb",
+    ] {
+        let set = format!("server set {limit}");
         refused(board, &format!("codis-admin {set}"), "--force accepts");
         admin(board, &format!("{set} --force"));
         let finding = board.finding("reply-limit").await;

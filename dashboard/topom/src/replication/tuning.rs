@@ -5,7 +5,8 @@ use std::time::Duration;
 use codis_core::api::SyncPhase;
 use codis_core::buffers::{LIMIT_SETTING, Limit, MIB, Memory, Report, share};
 use codis_core::server_settings::{
-    NORMAL_LIMIT, NOTE_SETTING, REPLICA_LIMIT, Values, read_pairs, reported, write_pairs,
+    CLIENTS_LIMIT, NORMAL_LIMIT, NOTE_SETTING, REPLICA_LIMIT, Values, read_pairs, reported,
+    write_pairs,
 };
 
 use super::{Group, Reading, Replication, Room, Server, Sync};
@@ -52,7 +53,7 @@ const SUSPEND_MAX: Duration = Duration::from_secs(15 * 60);
 /// What a server has reported besides its `INFO`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
-    /// Its values of [`SETTINGS`], as far as it has them.
+    /// Its values of [`SETTINGS`] and of `maxmemory-clients`, as far as it has them.
     pub values: Values,
     /// What its companion has measured, if that differs from the note.
     pub report: Option<Report>,
@@ -76,6 +77,11 @@ impl Config {
     pub(super) fn reply_limit(&self) -> Option<String> {
         let limit = reported(NORMAL_LIMIT, self.get(LIMIT_SETTING)?)?;
         warning(NORMAL_LIMIT, &limit).map(|_| limit)
+    }
+
+    pub(super) fn clients_limit(&self) -> Option<String> {
+        let limit = self.get(CLIENTS_LIMIT)?;
+        warning(CLIENTS_LIMIT, limit).map(|_| limit.to_owned())
     }
 
     fn limit(&self) -> Option<Limit> {

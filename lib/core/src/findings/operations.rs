@@ -5,7 +5,7 @@ use super::symptom::quoted;
 use super::{Code, Symptom};
 use crate::api::Finding;
 use crate::api::Severity::{Info, Warning};
-use crate::server_settings::NORMAL_LIMIT;
+use crate::server_settings::{CLIENTS_LIMIT, NORMAL_LIMIT};
 
 /// What a stop and a start of a host cause.
 const EXPECTED: [Code; 8] = [
@@ -71,29 +71,37 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     let differences = seen.facts.settings.iter();
     out.extend(differences.map(|it| differs(seen, it)));
     for group in &seen.stats.group.models {
-        let servers = group.servers.iter();
-        out.extend(servers.filter_map(|server| reply_limit(seen, group.id, &server.addr)));
+        for server in &group.servers {
+            reply_limits(seen, group.id, &server.addr, out);
+        }
     }
 }
 
-/// The symptoms of all servers share one id, because one command usually corrects them all.
-fn reply_limit(seen: &Observed<'_>, gid: u32, addr: &str) -> Option<Symptom> {
-    let limit = seen.probes.reply_limits.get(addr)?;
-    let own = seen.stats.server_settings.groups.get(&gid);
-    let scope = match own.is_some_and(|values| values.contains_key(NORMAL_LIMIT)) {
-        true => format!(" --group {gid}"),
-        false => String::new(),
+/// The symptoms of all servers share one id for each setting, because one command usually corrects
+/// them all.
+fn reply_limits(seen: &Observed<'_>, gid: u32, addr: &str, out: &mut Vec<Symptom>) {
+    let symptom = |object: &str, name: &str, unlimited: &str| {
+        let own = seen.stats.server_settings.groups.get(&gid);
+        let scope = match own.is_some_and(|values| values.contains_key(name)) {
+            true => format!(" --group {gid}"),
+            false => String::new(),
+        };
+        Symptom::new(Warning, Code::ReplyLimit, object)
+            .group(gid)
+            .effect("A large reply closes a shared connection, so writes of other clients fail.")
+            .advice("Remove the limit. The proxies limit the unread replies of their clients.")
+            .admin(format!("server set{scope} {unlimited}"))
     };
-    let symptom = Symptom::new(Warning, Code::ReplyLimit, "")
-        .group(gid)
-        .summary(format!(
+    if let Some(limit) = seen.probes.reply_limits.get(addr) {
+        let unlimited = "client-output-buffer-limit 'normal 0 0 0'";
+        out.push(symptom("", NORMAL_LIMIT, unlimited).summary(format!(
             "Server {addr} has client-output-buffer-limit normal {limit}."
-        ))
-        .effect("A large reply closes a shared connection, so writes of other clients fail.")
-        .advice("Remove the limit. The proxies limit the unread replies of their clients.");
-    Some(symptom.admin(format!(
-        "server set{scope} client-output-buffer-limit 'normal 0 0 0'"
-    )))
+        )));
+    }
+    if let Some(limit) = seen.probes.clients_limits.get(addr) {
+        let symptom = symptom(CLIENTS_LIMIT, CLIENTS_LIMIT, "maxmemory-clients 0");
+        out.push(symptom.summary(format!("Server {addr} has maxmemory-clients {limit}.")));
+    }
 }
 
 fn differs(seen: &Observed<'_>, difference: &SettingDiffers) -> Symptom {
