@@ -8,6 +8,7 @@ use codis_core::findings::SENTINEL_ID;
 use codis_core::voters::UNREACHED_FIELD;
 use codis_topom::dashboard::Witness;
 use codis_topom::watchlist::{self, stamps};
+use futures_util::future::try_join;
 
 use super::ANSWER_MAX;
 use crate::term::context::Context;
@@ -52,10 +53,15 @@ async fn ask(
             (peer, id)
         }
     };
-    let mut stats = peer.info().await?;
+    let mut beside = peer.clone();
+    let groups = async {
+        let sentinel = monitored(&mut peer, &context.settings.product_name).await?;
+        let down = down_peers(&mut peer, &sentinel).await?;
+        Ok((sentinel, down))
+    };
+    // All round trips of a poll must fit into its time limit, also for a distant sentinel.
+    let (mut stats, (sentinel, down)) = try_join(beside.info(), groups).await?;
     stats.extend(id.clone().map(|id| (SENTINEL_ID.to_owned(), id)));
-    let sentinel = monitored(&mut peer, &context.settings.product_name).await?;
-    let down = down_peers(&mut peer, &sentinel).await?;
     let unreached = context.polls.running_sentinels(addr, &down);
     if !unreached.is_empty() {
         stats.insert(UNREACHED_FIELD.to_owned(), unreached.join(","));
