@@ -107,6 +107,8 @@ impl Conn {
         let is_replica = !backends.is_master(self.backend);
         let sent = self.state.borrow().sent;
         self.state.borrow().end_excuses(|_| true);
+        // Older requests may return to the queue now, so the sweep retries the refused calls.
+        self.has_missed_script.set(false);
         self.suspect_reads(backends);
         self.note_overtaken_reads(backends, sent);
         self.keep_undecided(backends, reason);
