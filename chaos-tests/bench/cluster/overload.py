@@ -157,9 +157,9 @@ def judge(target: Target | None, values: dict[str, list[float]]) -> list[str]:
         return ["", ""]
     judged, ratio, limit = values[OURS], "", f"{target.limit:g}"
     if target.of:
-        pairs = zip(judged, values[target.of], strict=True)
-        judged = [max(own - target.plus, 0) / other if other else math.inf for own, other in pairs]
-        ratio = spread(judged, "{:.2f}".format)
+        pairs = list(zip(judged, values[target.of], strict=True))
+        ratio = spread([own / other if other else math.inf for own, other in pairs], "{:.2f}".format)
+        judged = [(own - target.plus) / other if other else math.inf for own, other in pairs]
         limit += f" of {IN_A_SENTENCE[target.of]}" + (f", plus {target.plus:g}" if target.plus else "")
     return [ratio, f"{limit}: {'met' if statistics.median(judged) <= target.limit else '**missed**'}"]
 
