@@ -5,8 +5,8 @@
 //!
 //! A client that has closed may reconnect to another worker or proxy, and write a newer value. If
 //! it has not waited for replies, its writes are *pinned*, and *rush* past the window to reach the
-//! server first. Otherwise they wait for a probe of the client, and are dropped if it has left. That
-//! includes a client that closes in the middle of a stream of requests and replies.
+//! server first. Otherwise they wait for a probe of the client, and are dropped if it has left.
+//! That includes a client that closes in the middle of a stream of requests and replies.
 
 use std::ops::ControlFlow;
 

@@ -132,6 +132,11 @@ impl Conn {
             };
             overloads.note_backlog(&self.address, load, local.time());
         }
+        self.report_delayed(backends, state);
+    }
+
+    fn report_delayed(&self, backends: &Backends, state: &State) {
+        let (overloads, local) = (&backends.shared.overloads, &backends.local);
         let limit = DELAYED_AFTER + state.flow.window.round_trip();
         let in_flight = state
             .flight

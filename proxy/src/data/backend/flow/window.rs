@@ -267,7 +267,7 @@ impl Window {
         self.bytes.add(bytes, now);
         self.requests.add(round.requests * GROWTH, now);
         if round.bytes >= BYTES_MIN / 2 {
-            // The other work of a round is only an estimate, so the round gives a range for the
+            // The other work of a round is only an estimate, so the round shows a range for the
             // price. A stall of the server at most doubles it.
             let other = round.micros * 1000 + round.requests * REQUEST_NANOS;
             let price = |micros: u64, other| (micros * 1000).saturating_sub(other) / round.bytes;
