@@ -103,14 +103,23 @@ async fn records_from_the_middle_of_a_migration_delete_no_key() {
         registered(&mut product, false).await,
     );
     write_keys(product.data());
-    // The migration waits for this replica.
+    let mut client = Client::connect(product.data());
+    for slot in 100..=115 {
+        let is_there =
+            |key: &String| codis_core::slot::SlotId::of_key(key.as_bytes()).get() == slot;
+        let key = (0..).map(|n: u32| format!("extra{n}")).find(is_there);
+        assert_eq!(client.text(&["SET", &key.unwrap(), "v"]), "OK");
+    }
+    // The migration waits for this replica, but only with a slot that has a key.
     product.groups[1][1].process.signal(Signal::STOP);
     product
         .board
         .put("slots/action/create-range/X/100/115/2")
         .await;
     until("the migration has begun", async || {
-        product.board.stats().await.slots[100].action.state == ActionState::Preparing
+        let slots = product.board.stats().await.slots;
+        let mut states = slots[100..=115].iter().map(|slot| slot.action.state);
+        states.all(|state| state == ActionState::Preparing)
     })
     .await;
     save(&product);
