@@ -6,6 +6,10 @@
 //!
 //! With an in-sync set, the proxies first complete their requests in flight. The master's own
 //! writes are then paused (`docs/design/0027-keeping-members.md`).
+//!
+//! A member of the set has every acknowledged write, so waiting only saves the old master a full
+//! sync. An operator often replaces a master because it is slow. So such a master cannot prevent
+//! the promotion of a member.
 
 use std::time::Duration;
 
@@ -21,7 +25,9 @@ use crate::master::course::Failover;
 use crate::schedule::Who;
 
 /// How long to wait for the replica when leases have stopped the writes.
-const LEASED_MAX: Duration = Duration::from_secs(1);
+pub(super) const LEASED_MAX: Duration = Duration::from_secs(1);
+/// How long a slow master can extend that wait, if the replica is no member.
+const SLOW_MASTER_MAX: Duration = Duration::from_secs(3);
 /// How long to wait for the replica when the master may still accept writes.
 const UNLEASED_MAX: Duration = Duration::from_millis(100);
 /// How long proxies may take to complete their requests. The requests that they hold meanwhile
@@ -38,8 +44,8 @@ pub(crate) enum Progress {
     Ready,
     /// Check again at this time.
     Behind(Time),
-    /// The replica still lacks this many bytes, and writes must resume.
-    TooLate(u64),
+    /// Writes must resume, for this reason.
+    TooLate(String),
 }
 
 impl Master {
@@ -83,6 +89,12 @@ impl Master {
         }
     }
 
+    /// Lets a switchover continue without its slow master, which is then no member of the new set.
+    /// The pause is left to end by itself, so that it may still save that server a full sync.
+    pub(super) fn leave_master_behind(&mut self) {
+        self.selection.take_pause();
+    }
+
     /// Checks whether the chosen replica has reached the master's offset as of the election.
     pub(crate) fn catch_up(&mut self, core: &mut Core, failover: &Failover, to: &Addr) -> Progress {
         if !failover.forced || self.server.node.s_down.is_some() {
@@ -95,28 +107,51 @@ impl Master {
             Some(pause) => self.server.info_after(pause).map(|info| info.offset),
             None => offset(&self.server, since),
         };
-        let missing = match (had, has) {
-            (Some(had), Some(has)) if has >= had => {
-                self.reset_errors(core);
+        if had.is_some() && has >= had {
+            self.reset_errors(core);
+            return Progress::Ready;
+        }
+        if self.settings.lease.is_zero() {
+            if core.now >= since + UNLEASED_MAX {
                 return Progress::Ready;
             }
-            (Some(had), Some(has)) => had - has,
-            _ => 0,
-        };
-        let is_leased = !self.settings.lease.is_zero();
-        let limit = if is_leased { LEASED_MAX } else { UNLEASED_MAX };
-        if core.now >= since + limit {
-            return if is_leased {
-                Progress::TooLate(missing)
-            } else {
-                Progress::Ready
-            };
+        } else if let Some(progress) = self.give_up(core, since, to, (had, has)) {
+            return progress;
         }
         if had.is_none() {
             self.ask_info_if_answered(core, &Who::Master, since);
         }
         self.ask_info_if_answered(core, &replica, since);
         Progress::Behind(core.now + ASK_PERIOD)
+    }
+
+    /// Ends the wait for a replica that has not reached the master's offset, once it is overdue.
+    fn give_up(
+        &mut self,
+        core: &Core,
+        since: Time,
+        to: &Addr,
+        (had, has): (Option<u64>, Option<u64>),
+    ) -> Option<Progress> {
+        let latest = since + SLOW_MASTER_MAX;
+        let Some(had) = had else {
+            let replica = self.replicas.get(to).filter(|_| has.is_some());
+            let is_member = replica.is_some_and(|it| self.in_sync.is_member(it));
+            if is_member && core.now >= since + LEASED_MAX {
+                self.leave_master_behind();
+                return Some(Progress::Ready);
+            }
+            let why = "the master has not reported its offset";
+            return (core.now >= latest).then(|| Progress::TooLate(why.to_owned()));
+        };
+        // The replica cannot receive the last writes before the master has answered.
+        let answered_at = self.selection.note_offset(core.now);
+        (core.now >= latest.min(answered_at + LEASED_MAX)).then(|| {
+            Progress::TooLate(match has {
+                Some(has) => format!("{to} lacks {} bytes", had - has),
+                None => format!("{to} has not reported its offset"),
+            })
+        })
     }
 
     /// Resets the statistics of a paused master, so that it stays a member as a replica.

@@ -21,7 +21,7 @@ use codis_core::time::Time;
 use crate::core::Core;
 use crate::detection::link::Link;
 use crate::election::leader::Tally;
-use crate::failover::catch_up::Progress;
+use crate::failover::catch_up::{LEASED_MAX, Progress};
 use crate::ids::{CommandId, LinkId};
 use crate::instance::Replica;
 use crate::master::Master;
@@ -31,6 +31,8 @@ use crate::schedule::{Key, Who, sooner};
 /// An elected leader has this long (or failover-timeout, if less) to promote the replica that it
 /// chose. Less than [`crate::master::candidacy::PASSIVE_AFTER_VOTE`].
 pub(crate) const LEAD_TIME_MAX: Duration = Duration::from_secs(3);
+/// A switchover stops waiting for the fence at the old master when so much of that time is left.
+const PROMOTION_RESERVE: Duration = Duration::from_secs(1);
 /// How long the choice of a candidate waits for fresh INFO.
 const FRESH_INFO_MAX: Duration = Duration::from_millis(100);
 /// The same where a late replica may have acknowledged writes, so that no other can be chosen.
@@ -210,9 +212,8 @@ impl Master {
             match self.catch_up(core, failover, &to) {
                 Progress::Ready => {}
                 Progress::Behind(again) => return Next::At(Some(again)),
-                Progress::TooLate(bytes) => {
-                    let payload =
-                        format!("{} #{to} lacks {bytes} bytes", self.describe(&Who::Master));
+                Progress::TooLate(why) => {
+                    let payload = format!("{} #{why}", self.describe(&Who::Master));
                     self.abort_with(core, "-failover-abort-slave-timeout", payload);
                     return Next::Again;
                 }
@@ -230,7 +231,11 @@ impl Master {
         let chosen = Who::Replica(to.clone());
         self.emit_for(core, "+selected-slave", &chosen);
         self.emit_for(core, "+failover-state-send-slaveof-noone", &chosen);
-        let until = core.now + LEAD_TIME_MAX.min(self.settings.failover_timeout);
+        let mut until = core.now + LEAD_TIME_MAX.min(self.settings.failover_timeout);
+        if failover.forced && !failover.coordinated {
+            // The voters do not stay passive for longer because the master was slow.
+            until = until.min(failover.since + LEASED_MAX + LEAD_TIME_MAX);
+        }
         self.enter(core, Stage::SendSlaveofNoOne { to, until })
     }
 
@@ -248,6 +253,9 @@ impl Master {
         }
         if core.stall.is_tilt() {
             return Next::At(Some(until));
+        }
+        if core.now + PROMOTION_RESERVE >= until {
+            self.leave_master_behind();
         }
         if !self.clear_promotion(core, to) {
             return self.await_clearance(core, to, until);
@@ -303,7 +311,9 @@ impl Master {
             self.candidacy.yield_failover();
             return self.resign(core);
         }
-        Next::At(Some(until))
+        let patience = until.since(core.now).checked_sub(PROMOTION_RESERVE);
+        let patience = patience.filter(|_| self.selection.paused_by().is_some());
+        Next::At(Some(patience.map_or(until, |left| core.now + left)))
     }
 
     fn await_promotion(&mut self, core: &mut Core, to: &Addr, until: Time, order: Order) -> Next {

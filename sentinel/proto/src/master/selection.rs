@@ -22,6 +22,8 @@ pub(crate) struct Selection {
     chosen_at: Option<(Time, Epoch)>,
     /// The link of the master whose writes are paused for a switchover, and that command.
     pause: Option<(LinkId, CommandId)>,
+    /// When that master has first reported its final offset.
+    offset_at: Option<Time>,
 }
 
 impl Selection {
@@ -43,6 +45,12 @@ impl Selection {
 
     pub(crate) const fn note_pause(&mut self, link: LinkId, command: CommandId) {
         self.pause = Some((link, command));
+        self.offset_at = None;
+    }
+
+    /// Records that the master's final offset is known. Returns since when.
+    pub(crate) fn note_offset(&mut self, now: Time) -> Time {
+        *self.offset_at.get_or_insert(now)
     }
 
     pub(crate) fn paused_by(&self) -> Option<CommandId> {

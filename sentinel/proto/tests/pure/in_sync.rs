@@ -278,3 +278,43 @@ fn a_busy_member_is_excused_somewhat_longer_than_the_longest_command_takes() {
     assert!(answers.iter().all(|it| it.verdict == Verdict::Refused));
     assert!(!answers[210].lasts.is_zero() && answers[229].lasts.is_zero());
 }
+
+/// Orders a switchover to server 2, and makes the master silent from `millis` later on.
+fn switch_from_silent_master(world: &mut World, millis: u64) {
+    let machine = &mut world.sentinels[0].machine;
+    machine.failover(world.now, NAME, Some(server(2))).unwrap();
+    world.run(ms(millis));
+    edit(world, 1).frozen = true;
+}
+
+#[test]
+fn a_slow_master_cannot_prevent_the_promotion_of_a_member() {
+    for millis in 0..20 {
+        let mut world = World::with(3, 2, 1, |settings| {
+            (settings.write_ack_sync, settings.lease) = (true, ms(500));
+            settings.down_after = ms(30_000);
+        });
+        world.settle();
+        switch_from_silent_master(&mut world, millis);
+        world.until(ms(2200), "a switch", |it| it.all_say(&server(2)));
+        assert_eq!(world.count("+failover-loss"), 0, "after {millis} ms");
+    }
+}
+
+#[test]
+fn without_a_set_a_switchover_needs_the_offset_of_the_master() {
+    let mut world = World::with(3, 2, 1, |settings| {
+        (settings.lease, settings.down_after) = (ms(500), ms(30_000));
+    });
+    world.settle();
+    switch_from_silent_master(&mut world, 0);
+    world.run(ms(2900));
+    assert_eq!(world.count("-failover-abort-slave-timeout"), 0);
+    world.run(ms(500));
+    let log = world.log();
+    assert!(
+        log.contains("#the master has not reported its offset"),
+        "{log}"
+    );
+    assert!(world.all_say(&server(1)));
+}
