@@ -8,7 +8,7 @@ use anyhow::{Context as _, bail, ensure};
 use codis_backup::catalog::Catalog;
 use codis_backup::history::Reach;
 use codis_backup::index::{Index, Point};
-use codis_core::api::TakenCut;
+use codis_core::api::{PROXY_IS_LOST, TakenCut};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -126,6 +126,7 @@ pub async fn first_cut(
                 let has_paused = taken.paused_us.is_some() && !taken.doubt.is_empty();
                 pauses.next_if(|_| has_paused);
                 let may_improve = match cut.missing.is_empty() {
+                    true if taken.doubt.ends_with(PROXY_IS_LOST) => false,
                     true => !taken.doubt.is_empty() && pauses.peek().is_some(),
                     false => cut.missing.keys().any(|it| !omitted.contains(it)),
                 };

@@ -19,7 +19,7 @@ pub use builder::{Builder, Product};
 pub use leading::{leads, until_leads, who};
 pub use proxies::Proxy;
 pub use specs::{LEASE, TIMERS};
-pub use standard::until_leased;
+pub use standard::{until_covered, until_leased};
 
 use std::path::{Path, PathBuf};
 

@@ -12,7 +12,7 @@ use codis_runtime::http::{json, percent_decoded};
 use super::{App, Reply, Role};
 use crate::base::failure::Kind;
 use crate::term::probes::FAILURES_HEADER;
-use crate::term::standby::{LEADER_PATH, STANDBY_HEADER, Who};
+use crate::term::standby::{LEADER_PATH, OFFER_HEADER, STANDBY_HEADER, Who};
 
 /// Returns the routes of leadership.
 pub fn routes() -> Router<App> {
@@ -27,6 +27,9 @@ async fn who(State(app): State<App>, headers: HeaderMap) -> Reply {
             .get(FAILURES_HEADER)
             .and_then(|value| serde_json::from_str(&percent_decoded(value.to_str().ok()?)?).ok());
         context.polls.set_failed_probes(addr, failures);
+        if headers.contains_key(OFFER_HEADER) {
+            context.polls.set_offer(addr);
+        }
     }
     let who = match &*app.role() {
         Role::Leading(context) => Who {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::extract::RawQuery;
 use axum::routing::get;
 use codis_runtime::http::change::{Code, Confirmation, Outcome, ProxyBehind};
 use codis_runtime::http::json;
@@ -12,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{App, Call, Reply};
 use crate::base::failure::{Failure, Traces};
+use crate::operations::groups::is_left_to_leases;
 use crate::term::context::Context;
 
 /// The beginnings of the routes whose changes each proxy must confirm.
@@ -29,6 +31,8 @@ const FOR_PROXIES: &[&str] = &[
     "zone/switch/",
     "zone/takeover/",
 ];
+/// Those of them that change only masters, which a proxy with leases learns from the sentinels.
+const OF_MASTERS: &[&str] = &["group/balance", "group/promote/", "zone/switch/"];
 /// Those that store work which the dashboard does after its answer.
 const QUEUED: &[&str] = &[
     "group/action/create/",
@@ -82,11 +86,23 @@ pub async fn of_success(app: &App, what: &str, traces: Traces) -> (Outcome, Opti
     }
 }
 
-async fn confirm(call: Call) -> Reply {
+async fn confirm(call: Call, RawQuery(query): RawQuery) -> Reply {
+    let mut pairs = query.iter().flat_map(|query| query.split('&'));
+    let after = pairs.find_map(|it| it.strip_prefix("after="));
+    let is_of_masters = after.is_some_and(|it| OF_MASTERS.iter().any(|of| it.starts_with(of)));
     let deadline = Instant::now() + call.patience;
     let mut answer = Confirmation::default();
     loop {
-        answer.behind = behind(&call.context, deadline - Instant::now()).await?;
+        // Such a wait also ends when a proxy misses a poll.
+        let limit = match is_of_masters {
+            true => POLL,
+            false => deadline - Instant::now(),
+        };
+        answer.behind = behind(&call.context, limit).await?;
+        for proxy in answer.behind.iter_mut().filter(|it| it.may_serve) {
+            proxy.is_fenced = is_of_masters && is_left_to_leases(&call.context, &proxy.token);
+            proxy.may_serve = !proxy.is_fenced;
+        }
         if !answer.behind.iter().any(|proxy| proxy.may_serve) || Instant::now() >= deadline {
             return Ok(json(&answer));
         }

@@ -187,7 +187,10 @@ impl Owner {
                     self.close();
                 }
                 () = sleep_until(timeout) => self.handle(Input::Tick),
-                () = leading::next_lock_poll(self.lock.as_ref()) => self.handle(Input::Tick),
+                () = leading::next_lock_poll(self.lock.as_ref()) => {
+                    self.handle(Input::Tick);
+                    self.pass_on_offer();
+                }
                 () = sleep_until(self.publish_status_at) => self.publish_status(),
                 () = sleep_until(end) => {
                     tracing::warn!("shutdown timed out; the lock expires with its lease");
@@ -226,6 +229,16 @@ impl Owner {
         if self.caller.is_some() {
             let soon = tokio::time::Instant::now() + STATUS_INTERVAL;
             self.publish_status_at.get_or_insert(soon);
+        }
+    }
+
+    /// Notifies the machine of a standby that offers to lead, unless a request would be cut short.
+    fn pass_on_offer(&mut self) {
+        let offer = self.app.leading().and_then(|it| it.polls.take_offer());
+        self.execute_all();
+        if let Some(other) = offer.filter(|_| self.waiting.is_empty()) {
+            let own = &self.parts.model.admin_addr;
+            self.machine.handle_offer(self.now(), own, &other);
         }
     }
 

@@ -65,6 +65,8 @@ pub struct Polls {
     syncs_each_write: Mutex<BTreeMap<u32, bool>>,
     /// When each standby has last called.
     standbys: Mutex<BTreeMap<String, tokio::time::Instant>>,
+    /// The standby that has just offered to lead.
+    offer: Mutex<Option<String>>,
     /// Those of this dashboard and the proxies.
     certificates: Mutex<Vec<CheckedCertificate>>,
     /// By the admin address of a proxy or a dashboard.
@@ -225,6 +227,13 @@ impl Polls {
         proxies
             .knows(token)
             .then(|| proxies.newest(token).is_some())
+    }
+
+    /// Returns for how long a proxy has not answered, if its last poll has failed.
+    pub(crate) fn proxy_silence(&self, token: &str) -> Option<std::time::Duration> {
+        let proxies = held(&self.proxies);
+        let heard = proxies.heard(token)?;
+        proxies.newest(token).is_none().then(|| heard.elapsed())
     }
 
     /// Returns the masters and epochs of a proxy, unless its last poll failed.

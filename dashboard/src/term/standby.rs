@@ -1,6 +1,7 @@
 //! A standby dashboard. It forwards calls to the leader, and keeps a copy of the records for when
 //! no leader answers.
 
+mod offer;
 mod probes;
 mod proof;
 mod unpolled;
@@ -31,7 +32,10 @@ use crate::base::counters::{Forwarded, Forwards};
 use crate::base::failure::{Failure, Kind};
 use crate::base::store::Store;
 use crate::term::polls::unixtime;
+use offer::Offer;
 use proof::Proof;
+
+pub(crate) use offer::OFFER_HEADER;
 
 /// The route at which each dashboard reports the leader.
 pub const LEADER_PATH: &str = "/topom/leader";
@@ -94,6 +98,7 @@ pub struct Standby {
     forwards: Forwards,
     known: watch::Sender<Known>,
     proof: Proof,
+    offer: Offer,
     prober: Prober,
     records: Mutex<Option<Records>>,
     has_read_failed: AtomicBool,
@@ -118,6 +123,7 @@ impl Standby {
             forwards,
             known: watch::Sender::new(known),
             proof,
+            offer: Offer::default(),
             prober: Prober::default(),
             records: Mutex::new(None),
             has_read_failed: AtomicBool::new(false),
@@ -133,6 +139,7 @@ impl Standby {
             if changed {
                 let since = Instant::now();
                 *known = Known { leader, since };
+                self.offer.withdraw();
             }
             changed
         });
@@ -175,6 +182,10 @@ impl Standby {
                 Ok(Err(error)) => tracing::debug!(cause = error.cause, "{error}"),
                 Err(_) => tracing::debug!("records not read in time"),
             }
+            match self.has_read_failed.load(Relaxed) {
+                true => self.offer.withdraw(),
+                false => self.check_fitness().await,
+            }
             tokio::time::sleep(READ_EVERY).await;
         }
     }
@@ -188,7 +199,10 @@ impl Standby {
             }
             let leader = known.borrow_and_update().leader.clone();
             if let Some(leader) = leader {
-                self.proof.ask(&leader, &self.prober.failures()).await;
+                let failures = self.prober.failures();
+                self.proof
+                    .ask(&leader, &failures, self.offer.stands())
+                    .await;
             }
             // Another leader is asked at once.
             let _ = tokio::time::timeout(proof::ASK_EVERY, known.changed()).await;

@@ -7,12 +7,14 @@ use std::time::{Duration, Instant};
 use codis_core::api::{SyncProgress, Usage};
 use codis_core::buffers::Report;
 use codis_core::findings::Probes;
-use codis_core::server_settings::{CLIENTS_LIMIT, NOTE_SETTING};
+use codis_core::server_settings::NOTE_SETTING;
 use codis_core::sickness::Sickness;
 use codis_core::time::Time;
 use codis_runtime::beat;
 use codis_runtime::peer::{Error, Peer};
-use codis_topom::replication::{Config, Group, Replication, SETTINGS};
+use codis_topom::replication::{
+    Config, FURTHER_SETTINGS, Group, Replication, SETTINGS, syncing_clients,
+};
 use futures_util::future::{join, join_all};
 use redis::cmd;
 use tokio::time::timeout;
@@ -83,6 +85,7 @@ fn advance(context: &Context) -> MutexGuard<'_, Replication> {
     });
     context.polls.report_to(&mut machine);
     machine.set_tracked_keys(context.polls.tracked_keys());
+    machine.set_sites(&cluster);
     machine.advance(now(context), groups.collect());
     machine
 }
@@ -138,6 +141,25 @@ async fn apply(context: &Context, addr: &str) -> Result<(), Error> {
     if !changes.is_empty() {
         read(context, &mut peer).await?;
     }
+    preempt(context, &mut peer).await
+}
+
+/// Restarts the syncs of a master whose fork a transfer to another site occupies.
+async fn preempt(context: &Context, peer: &mut Peer) -> Result<(), Error> {
+    if !machine(context).is_obstructed(peer.addr()) {
+        return Ok(());
+    }
+    machine(context).handle_preempted(now(context), peer.addr());
+    tracing::info!(
+        server = peer.addr(),
+        "restarting its syncs, because an active replica waits for a transfer to another site"
+    );
+    let list = ["LIST", "TYPE", "replica"];
+    let clients: String = peer.call(cmd("CLIENT").arg(&list)).await?;
+    for id in syncing_clients(&clients) {
+        orders::may_order(context)?;
+        let _: u64 = peer.call(cmd("CLIENT").arg(&["KILL", "ID", id])).await?;
+    }
     Ok(())
 }
 
@@ -151,7 +173,7 @@ pub(crate) async fn read(context: &Context, peer: &mut Peer) -> Result<(), Error
         }
     };
     let mut config = Config::default();
-    let names = SETTINGS.into_iter().chain([CLIENTS_LIMIT]);
+    let names = SETTINGS.into_iter().chain(FURTHER_SETTINGS);
     for (name, pair) in names.clone().zip(join_all(names.map(get)).await) {
         let value = pair?.into_iter().nth(1);
         config.values.extend(value.map(|it| (name.to_owned(), it)));

@@ -268,6 +268,12 @@ impl Cluster {
         self.held.contains(&slot)
     }
 
+    /// Returns true if a proxy writes only with leases, so that the slot fence covers it.
+    #[doc(hidden)]
+    pub fn is_covered(&self, token: &str) -> bool {
+        self.fence().leases && self.fence().proxies.contains(token)
+    }
+
     /// Returns the slots that are held for their migration.
     pub(crate) fn held_slots(&self) -> impl Iterator<Item = u16> {
         self.held.iter().copied()

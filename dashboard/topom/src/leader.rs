@@ -25,6 +25,8 @@ use codis_core::time::Time;
 pub const TRY_EVERY: Duration = Duration::from_millis(500);
 /// The delay after a store error, and between attempts to read the records.
 pub const RETRY: Duration = Duration::from_secs(1);
+/// How long a dashboard that has yielded leaves the lock to the others.
+const YIELD_PAUSE: Duration = Duration::from_secs(3);
 
 /// An action for the shell. Except for `Lead`, the shell reports the result to the method named.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -283,6 +285,12 @@ impl Leader {
             | State::Releasing
             | State::Closed => None,
         }
+    }
+
+    /// Ends the term, so that another dashboard can take the lock.
+    pub(crate) fn step_aside(&mut self, why: &str) {
+        self.pause = YIELD_PAUSE;
+        self.step_down(why);
     }
 
     /// Ends the term. A dashboard that is not online yet only releases the lock.

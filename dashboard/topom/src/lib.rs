@@ -46,6 +46,8 @@ pub mod sites;
 pub mod slowness;
 pub mod spares;
 mod stamp;
+#[doc(hidden)]
+pub mod succession;
 pub mod sync;
 pub mod tally;
 pub mod watchlist;

@@ -9,6 +9,7 @@ mod failing;
 mod memory;
 mod progress;
 mod reading;
+mod standbys;
 #[cfg(test)]
 mod tests;
 mod tuning;
@@ -24,7 +25,8 @@ use codis_core::sickness::Sickness;
 use codis_core::time::Time;
 
 pub use reading::Reading;
-pub use tuning::{Config, SETTINGS};
+pub use standbys::syncing_clients;
+pub use tuning::{Config, FURTHER_SETTINGS, SETTINGS};
 
 use failing::Failing;
 use memory::Room;
@@ -80,6 +82,8 @@ pub struct Replication {
     rooms: BTreeMap<String, Room>,
     /// The keys that all proxies listen to, if that is known.
     tracked_keys: Option<u64>,
+    /// The zone of each server that is in a standby zone.
+    sites: BTreeMap<String, String>,
 }
 
 /// A server that has answered at least once.
@@ -103,6 +107,8 @@ struct Server {
     served_at: Option<Time>,
     /// Its first append-only file is incomplete.
     is_unsaved: bool,
+    /// When its syncs were last restarted for the sake of an active replica.
+    preempted_at: Option<Time>,
 }
 
 impl Server {
@@ -336,10 +342,11 @@ impl Replication {
             };
             let is_due = |addr: &&String| {
                 self.servers.get(*addr).is_some_and(|it| {
+                    let has_work = || {
+                        !tuning::changes(self, group, addr).is_empty() || self.is_obstructed(addr)
+                    };
                     let is_old = it.config_at.is_none_or(|at| self.now >= at + age_max);
-                    it.silence.is_none()
-                        && self.now >= it.retry_at
-                        && (is_old || !tuning::changes(self, group, addr).is_empty())
+                    it.silence.is_none() && self.now >= it.retry_at && (is_old || has_work())
                 })
             };
             due.extend(group.servers.iter().filter(is_due).cloned());

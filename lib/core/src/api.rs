@@ -24,8 +24,8 @@ mod usage;
 
 pub use applications::{CrossSlotErrors, EVICTION_FIELD, WRITERS_FIELD};
 pub use backup::{
-    BackupStatus, Cut, CutPause, CutQuery, Cuts, CutsQuery, DataSize, Follower, GroupCut, Restored,
-    Sequence, Sources, TakenCut,
+    BackupStatus, Cut, CutPause, CutQuery, Cuts, CutsQuery, DataSize, Follower, GroupCut,
+    PROXY_IS_LOST, Restored, Sequence, Sources, TakenCut,
 };
 pub use certificate::{Certificate, Validity};
 pub use clients::{

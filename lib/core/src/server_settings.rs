@@ -96,6 +96,7 @@ pub const ALLOWED: &[Setting] = &[
     setting("maxmemory-policy", POLICIES),
     setting("maxmemory-samples", Kind::Integer(1, 64)),
     setting("no-appendfsync-on-rewrite", FLAG),
+    setting("repl-diskless-sync", FLAG),
     setting("replica-lazy-flush", FLAG),
     setting("set-max-intset-entries", COUNT),
     setting("set-max-listpack-entries", COUNT).since(7, 2),

@@ -182,3 +182,28 @@ async fn a_mistyped_address_gets_no_password_and_a_long_one_is_not_logged() {
     );
     assert!(!board.process.log().contains(&long[..5000]));
 }
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_master_whose_turns_take_over_a_second_is_replaced_by_hand() {
+    for (is_synchronous, seconds) in [(true, "1.2"), (true, "0.6"), (false, "1.2")] {
+        let mut builder = Product::groups(&[1]).settings("sentinel_down_after = \"30s\"");
+        if !is_synchronous {
+            builder = builder.settings("ha_lease = \"auto\"").asynchronous();
+        }
+        let product = builder.proxies(1).start().await;
+        let (board, [slow, other]) = (&product.board, [0, 1].map(|it| &product.groups[0][it]));
+        until_writes(product.data(), "key").await;
+        codis_bed::product::until_covered(board).await;
+        let client = redis::Client::open(format!("redis://{}", slow.addr)).unwrap();
+        let mut connection = client.get_connection().unwrap();
+        // The thread ends with its connection, which the server closes when it is demoted.
+        std::thread::spawn(move || {
+            let sleep = redis::cmd("DEBUG").arg("SLEEP").arg(seconds).clone();
+            while sleep.exec(&mut connection).is_ok() {}
+        });
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        admin(board, &format!("group promote 1 {}", other.addr));
+        until_writes(product.data(), "later").await;
+        assert!(is_master(other).await && other.has("key").await);
+    }
+}

@@ -1,5 +1,6 @@
 //! A standby zone, on the hosts of [`codis_bed::sites`].
 
+mod harmless;
 mod restarts;
 
 use std::net::TcpListener;

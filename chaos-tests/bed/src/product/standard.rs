@@ -4,7 +4,7 @@ use codis_cluster::standard::{self, READS, WRITE_ACK};
 use codis_core::addr::Addr;
 use codis_core::api::ProxyStats;
 
-use super::{Bed, Product, Redis, Spec, call, free_port, neighbour, replicate, until};
+use super::{Bed, Dashboard, Product, Redis, Spec, call, free_port, neighbour, replicate, until};
 use crate::process::local;
 
 /// A member that waits for the processor stays in its set for 10 s instead of 0.5 s.
@@ -103,6 +103,19 @@ pub async fn until_leased(admin: &str) {
         let stats: ProxyStats = serde_json::from_str(&answer.body).unwrap();
         let leases = stats.sentinels.leases;
         !leases.is_empty() && leases.values().all(|it| it == "held")
+    })
+    .await;
+}
+
+/// Waits until the records say that the slot fence covers all proxies.
+pub async fn until_covered(board: &Dashboard) {
+    until("the fence covers the proxies", async || {
+        let changes = board.audit("change").await;
+        let proxies = board.stats().await.proxy.models;
+        let mut changes = changes.iter().map(ToString::to_string);
+        changes.any(|it| {
+            it.contains("ha fence") && proxies.iter().all(|proxy| it.contains(&proxy.token))
+        })
     })
     .await;
 }

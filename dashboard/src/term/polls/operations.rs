@@ -74,6 +74,16 @@ impl Polls {
         }
     }
 
+    /// Records that the standby with this admin address offers to lead.
+    pub(crate) fn set_offer(&self, addr: &str) {
+        *held(&self.offer) = Some(addr.to_owned());
+    }
+
+    /// Takes the last offer. A standby repeats it with each call.
+    pub(crate) fn take_offer(&self) -> Option<String> {
+        held(&self.offer).take()
+    }
+
     /// Returns the admin addresses of the standbys that are running.
     pub fn standbys(&self) -> Vec<String> {
         let all = held(&self.standbys);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use codis_core::probes::Failure;
 use codis_runtime::http::{Client, ClientError, percent_encoded};
 
-use super::{DIAL_MAX, LEADER_PATH, READ_MAX, STANDBY_HEADER, Who};
+use super::{DIAL_MAX, LEADER_PATH, OFFER_HEADER, READ_MAX, STANDBY_HEADER, Who};
 use crate::term::probes::FAILURES_HEADER;
 
 /// How often the leader is asked.
@@ -45,10 +45,13 @@ impl Proof {
     }
 
     /// Asks the dashboard at `addr` whether it leads, and records the result. The call also
-    /// reports the `failures` of this dashboard's probes.
-    pub async fn ask(&self, addr: &str, failures: &[Failure]) {
+    /// reports the `failures` of this dashboard's probes, and whether it offers to lead.
+    pub async fn ask(&self, addr: &str, failures: &[Failure], offers_to_lead: bool) {
         let failures = percent_encoded(&serde_json::json!(failures).to_string());
-        let client = self.client.with_header(FAILURES_HEADER, &failures);
+        let mut client = self.client.with_header(FAILURES_HEADER, &failures);
+        if offers_to_lead {
+            client = client.with_header(OFFER_HEADER, "1");
+        }
         let asked = Instant::now();
         let why = match client.get::<Who>(addr, LEADER_PATH).await {
             Ok(who) if who.leading => None,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use codis_core::api::{CutPause, CutQuery, TakenCut};
+use codis_core::api::{CutPause, CutQuery, PROXY_IS_LOST, TakenCut};
 use codis_core::model::Proxy;
 use codis_runtime::http::ClientError;
 use codis_topom::cut::first_missing;
@@ -22,6 +22,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// Heartbeats and expiring keys move the positions too, so a reading is repeated this often.
 const READINGS_MAX: usize = 8;
+/// A proxy that has been silent for so long is not expected to return in time for a backup.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// What a proxy has answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -181,6 +183,11 @@ async fn ask_all(
                 Answer::Failed("is too old to pause writes".to_owned())
             }
             Ok(Err(ClientError::Remote(why))) => Answer::Failed(format!("refuses: {why}")),
+            Ok(Err(_)) | Err(_)
+                if context.polls.proxy_silence(&proxy.token) > Some(SILENCE_MAX) =>
+            {
+                Answer::Failed(PROXY_IS_LOST.to_owned())
+            }
             Ok(Err(_)) | Err(_) => Answer::Failed("does not answer".to_owned()),
         };
         (proxy.admin_addr.clone(), answer)

@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 use codis_bed::plain::{Client, free_port};
 use codis_bed::process::{Signal, neighbour};
 use codis_bed::product::{
-    Bed, Dashboard, Product, call, redis_call, until, until_leads, until_leased,
+    Bed, Product, call, redis_call, until, until_covered, until_leads, until_leased,
 };
 use codis_bed::relay::{Mode, Relay};
 use codis_bed::stores::Kind;
@@ -34,18 +34,6 @@ impl DerefMut for Fenced {
     fn deref_mut(&mut self) -> &mut Product {
         &mut self.product
     }
-}
-
-async fn until_covered(board: &Dashboard) {
-    until("the fence covers the proxies", async || {
-        let changes = board.audit("change").await;
-        let proxies = board.stats().await.proxy.models;
-        let mut changes = changes.iter().map(ToString::to_string);
-        changes.any(|it| {
-            it.contains("ha fence") && proxies.iter().all(|proxy| it.contains(&proxy.token))
-        })
-    })
-    .await;
 }
 
 impl Fenced {
@@ -318,4 +306,28 @@ async fn a_proxy_that_starts_from_its_cache_needs_a_lease() {
     assert!(reply.contains("no lease"), "{reply}");
     stage.signal_majority(Signal::CONT);
     stage.answers(&["SET", "k", "2"], "ok").await;
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_short_stall_of_a_proxy_during_a_migration_fails_no_request() {
+    let builder = Product::groups(&[1, 1]).slots(&[(0..=1023, 1)]);
+    let builder = builder.settings("ha_lease = \"auto\"");
+    let product = builder.proxies(1).start().await;
+    let (board, proxy) = (&product.board, &product.proxies[0].process);
+    until_covered(board).await;
+    let oracle = codis_bed::oracle::Oracle::start(&product.data_addrs(), 1);
+    for target in [2, 1] {
+        proxy.signal(Signal::STOP);
+        let resumes = tokio::time::sleep(std::time::Duration::from_secs(1));
+        let path = format!("slots/action/create-range/X/0/1023/{target}");
+        tokio::join!(board.put(&path), resumes);
+        proxy.signal(Signal::CONT);
+        until("the slots have moved", async || {
+            let slots = board.stats().await.slots;
+            (slots.iter()).all(|it| it.group_id == target && it.action == SlotAction::default())
+        })
+        .await;
+    }
+    let tally = oracle.stop();
+    assert!(tally.failures.is_empty(), "{tally:?}");
 }

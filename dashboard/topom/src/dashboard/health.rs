@@ -291,7 +291,7 @@ impl Patient {
         } = figures;
         self.is_idle = is_idle;
         let to_lift = pulse.handle_stats(stall_fence, stalls);
-        cx.proxies.handle_figures(token, &figures);
+        cx.proxies.handle_figures(cx.now, token, &figures);
         if was_quiet {
             cx.proxies.nudge(cx.now, token);
         }

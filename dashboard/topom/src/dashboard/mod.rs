@@ -57,10 +57,10 @@ use codis_core::stamp::ProductId;
 use codis_core::time::Time;
 use codis_core::write_ack::WriteAck;
 
-use crate::Records;
 use crate::leader::{self, Leader};
 use crate::mover::Limits;
 use crate::spares::Policy;
+use crate::{Records, succession};
 use calls::Calls;
 use leading::Leading;
 
@@ -124,6 +124,8 @@ pub struct Dashboard {
     leading: Option<Leading>,
     /// During shutdown, the deadline for ending the term.
     close_at: Option<Time>,
+    /// When it has last yielded to a dashboard in an active zone.
+    yielded_at: Option<Time>,
     last_call: u64,
     effects: VecDeque<Effect>,
     /// True if an input was handled since effects were last polled.
@@ -144,6 +146,7 @@ impl Dashboard {
             loaded: None,
             leading: None,
             close_at: None,
+            yielded_at: None,
             last_call: 0,
             effects: VecDeque::new(),
             is_dirty: true,
@@ -228,6 +231,27 @@ impl Dashboard {
                 let view = it.cx.records.view().clone();
                 it.cx.proxies.handle_names(names, &view);
             }),
+        }
+    }
+
+    /// Handles the offer of the dashboard at `other` to lead. This one is at `own`.
+    #[doc(hidden)]
+    pub fn handle_offer(&mut self, now: Time, own: &str, other: &str) {
+        self.now = self.now.max(now);
+        let is_free = |it: &&Leading| it.jobs.are_periodic() && it.promotions.are_idle();
+        let leading = self.leading.as_ref().filter(is_free);
+        let may_yield = leading.is_some_and(|it| {
+            let cluster = it.cx.records.cluster();
+            succession::may_yield((self.now, self.yielded_at), cluster, (own, other))
+                && it.pinning.is_idle()
+        });
+        // An input that was not acted on yet may begin a hold.
+        let is_calm = !self.is_dirty && self.is_settled() && self.close_at.is_none();
+        let is_confirmed = self.trust() == Some(&Trust::Trusted) && self.is_witnessed();
+        if may_yield && is_calm && is_confirmed {
+            let why = format!("this dashboard is in a standby zone, and {other} is not");
+            self.leader.step_aside(&why);
+            (self.yielded_at, self.is_dirty) = (Some(self.now), true);
         }
     }
 

@@ -65,6 +65,11 @@ enum State {
 }
 
 impl Pinning {
+    /// Returns true if no change is in progress.
+    pub const fn is_idle(&self) -> bool {
+        self.0.is_none()
+    }
+
     /// Begins a change.
     pub fn begin(&mut self, cx: &mut Context, (ticket, audit): (Ticket, Audit), change: PinChange) {
         let cluster = cx.records.cluster();

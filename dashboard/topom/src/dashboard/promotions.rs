@@ -74,6 +74,11 @@ pub struct Promotions {
 }
 
 impl Promotions {
+    /// Returns true if no promotion is in progress.
+    pub fn are_idle(&self) -> bool {
+        self.of.is_empty()
+    }
+
     /// Makes `server` the master of `group`.
     ///
     /// # Errors

@@ -54,6 +54,8 @@ struct Known {
     is_fenced: Option<bool>,
     /// A slot has stopped waiting for it, and it has accepted no fill since.
     is_late: bool,
+    /// When it has last answered a poll.
+    polled_at: Option<Time>,
 }
 
 /// All proxies on record.
@@ -137,6 +139,7 @@ impl Proxies {
             table: None,
             is_fenced: None,
             is_late: false,
+            polled_at: None,
         }
     }
 
@@ -183,10 +186,10 @@ impl Proxies {
     }
 
     /// Takes what the statistics of a proxy say about the slot fence.
-    pub fn handle_figures(&mut self, token: &str, figures: &ProxyFigures) {
+    pub fn handle_figures(&mut self, now: Time, token: &str, figures: &ProxyFigures) {
         if let Some(known) = self.known.get_mut(token) {
             (known.table, known.is_fenced) = (figures.table, Some(figures.is_fenced));
-            known.is_late = false;
+            (known.is_late, known.polled_at) = (false, Some(now));
         }
     }
 
@@ -339,7 +342,7 @@ impl Proxies {
 
     /// When the next wait ends at the latest.
     pub fn next_wait_end(&self) -> Option<Time> {
-        self.waits.iter().map(Wait::due).min()
+        self.waits.iter().map(|wait| wait.due).min()
     }
 }
 

@@ -101,6 +101,12 @@ impl Runner {
         !ready.is_empty()
     }
 
+    /// Returns true if no job works for a request.
+    pub fn are_periodic(&self) -> bool {
+        let mut parents = self.jobs.values().map(|it| &it.parent);
+        !parents.any(|it| matches!(it, Parent::Ticket(_)))
+    }
+
     /// Returns when [`Runner::run`] must be called next.
     pub fn poll_timeout(&self) -> Option<Time> {
         let times = self.jobs.values().filter_map(|it| match it.wait {

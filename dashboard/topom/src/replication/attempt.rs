@@ -5,6 +5,7 @@ use codis_core::time::Time;
 
 use super::progress::{POLL_SECONDS, Scene, shortage};
 use super::reading::{MEASURABLE, WHOLE};
+use super::writes::per_second;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Attempt {
@@ -18,6 +19,8 @@ pub(super) struct Attempt {
     pub(super) received: u64,
     /// When that has last grown.
     received_at: Time,
+    /// The first poll that has shown the transfer of a file, and the bytes that had arrived.
+    transfer: Option<(Time, u64)>,
     /// The first poll of the replica that has shown the transfer.
     confirmed_at: Option<Time>,
     /// The master's `sync_full` at its first poll since then, which includes this attempt.
@@ -50,6 +53,7 @@ impl Attempt {
             capacity: scene.capacity(),
             received: 0,
             received_at: scene.now,
+            transfer: None,
             confirmed_at: None,
             full_syncs: None,
             seconds: None,
@@ -76,9 +80,10 @@ impl Attempt {
         {
             self.full_syncs.get_or_insert(master.full_syncs);
         }
+        let transfer_left = self.transfer_left(scene);
         let elapsed = |at: Time| at.since(self.began).as_secs();
         let written = master.offset.saturating_sub(self.offset);
-        if let Some(left) = replica.load_left {
+        if let Some(left) = replica.load_left.or(transfer_left) {
             self.seconds = Some(elapsed(scene.replica.read_at) + left);
         } else if is_current && replica.received.is_some() && master.is_snapshotting {
             // A fork reports its progress every 1,024 keys. Compression distorts the bytes.
@@ -99,6 +104,15 @@ impl Attempt {
                 scene.lag()
             },
         );
+    }
+
+    /// Returns the seconds that the transfer of a file still needs, at its speed so far.
+    fn transfer_left(&mut self, scene: &Scene<'_>) -> Option<u64> {
+        let (replica, read_at) = (&scene.replica.reading, scene.replica.read_at);
+        let (size, received) = replica.file_size.zip(replica.received)?;
+        let (at, before) = *self.transfer.get_or_insert((read_at, received));
+        let speed = per_second(received.saturating_sub(before), read_at.since(at));
+        size.saturating_sub(received).checked_div(speed)
     }
 
     /// Redis 7.0 does not count overflows, and the buffer is gone by the next poll.
@@ -135,10 +149,12 @@ impl Attempt {
         now.since(self.received_at).as_secs() >= POLL_SECONDS
     }
 
-    /// Returns the time left. `expected` is an estimate of the whole from before the attempt.
+    /// Returns the time left. `expected` is an estimate of the whole from before the attempt. An
+    /// estimate that is long overdue says nothing.
     pub(super) fn seconds_left(&self, now: Time, expected: Option<u64>) -> Option<u64> {
         let elapsed = now.since(self.began).as_secs();
-        Some(self.seconds.or(expected)?.saturating_sub(elapsed))
+        let whole = self.seconds.or(expected)?;
+        (elapsed <= whole + whole / 2 + POLL_SECONDS).then(|| whole.saturating_sub(elapsed))
     }
 }
 

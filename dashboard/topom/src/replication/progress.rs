@@ -50,6 +50,8 @@ pub(super) struct Sync {
     pub(super) phase: SyncPhase,
     /// When the phase was last confirmed.
     seen_at: Time,
+    /// Since when the replica has waited for its snapshot, if it does.
+    waiting_since: Option<Time>,
     /// The run ids of the replica and of its master.
     processes: [String; 2],
     /// The master's `sync_full`.
@@ -162,6 +164,11 @@ impl Sync {
         self.counts[0].max(self.counts[1])
     }
 
+    /// Returns for how long the replica has waited for its snapshot.
+    pub(super) fn waited(&self, now: Time) -> Duration {
+        now.since(self.waiting_since.unwrap_or(now))
+    }
+
     /// Returns true if attempt after attempt loses its connection, for no known reason.
     pub(super) fn keeps_disconnecting(&self) -> bool {
         self.failure == Some(SyncFailure::Disconnected)
@@ -218,7 +225,7 @@ impl Sync {
         } else {
             self.blame(cause);
         }
-        (self.attempt, self.phase) = (None, SyncPhase::Starting);
+        (self.attempt, self.waiting_since, self.phase) = (None, None, SyncPhase::Starting);
         (self.applying, self.speed, self.caught_up_at) = (None, None, None);
     }
 
@@ -237,6 +244,8 @@ impl Sync {
         }
         // Redis 8 applies its own buffer after the load, and still reports a transfer.
         self.phase = self.phase.max(phase);
+        let since = self.waiting_since.unwrap_or(scene.now);
+        self.waiting_since = (self.phase == SyncPhase::Waiting).then_some(since);
         if self.caught_up_at.is_some() && scene.replica.is_unsaved {
             self.phase = SyncPhase::Saving;
         }
@@ -341,6 +350,8 @@ impl Sync {
                 .lag()
                 .checked_div(self.speed?.saturating_sub(scene.rate))?,
             _ if self.buffer_shortage(scene).is_some() => return None,
+            // Nothing shows when the fork for another replica will end.
+            SyncPhase::Waiting if scene.master.reading.is_snapshotting => return None,
             SyncPhase::Waiting => self.overflow.map(|it| it.seconds()).or(whole)?,
             SyncPhase::Receiving | SyncPhase::Flushing | SyncPhase::Loading => {
                 self.attempt?.seconds_left(scene.now, whole)?

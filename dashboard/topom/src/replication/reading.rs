@@ -25,6 +25,8 @@ pub struct Reading {
     pub(super) offset: u64,
     /// The bytes of the snapshot so far, while it receives or loads one.
     pub(super) received: Option<u64>,
+    /// The size of that snapshot, if the master sends it from a file.
+    pub(super) file_size: Option<u64>,
     pub(super) is_loading: bool,
     /// The bytes of the load so far.
     pub(super) loaded: u64,
@@ -34,6 +36,7 @@ pub struct Reading {
     /// The replicas that do not have a snapshot yet.
     pub(super) waiting: Vec<String>,
     pub(super) is_snapshotting: bool,
+    pub(super) has_snapshot_failed: bool,
     /// It writes an append-only file, or is about to.
     pub(super) is_rewriting: bool,
     pub(super) rewrite_seconds: u64,
@@ -87,12 +90,14 @@ impl Reading {
             may_be_promoted: text("slave_priority") != "0",
             offset: number("master_repl_offset"),
             received: is_set("master_sync_in_progress").then(|| number("master_sync_read_bytes")),
+            file_size: Some(number("master_sync_total_bytes")).filter(|it| *it > 0),
             is_loading,
             loaded: number("loading_loaded_bytes"),
             load_left: has_estimate.then(|| number("loading_eta_seconds")),
             full_syncs: number("sync_full"),
             waiting: replicas.filter_map(waiting).collect(),
             is_snapshotting: is_set("rdb_bgsave_in_progress"),
+            has_snapshot_failed: text("rdb_last_bgsave_status") == "err",
             is_rewriting: is_set("aof_enabled")
                 && (is_set("aof_rewrite_in_progress") || is_set("aof_rewrite_scheduled")),
             rewrite_seconds: number("aof_current_rewrite_time_sec"),

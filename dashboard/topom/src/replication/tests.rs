@@ -1,6 +1,7 @@
 //! A master and its replica as a model that answers `INFO` and `CONFIG` like Redis 7.0.
 
 mod cases;
+mod standbys;
 
 use std::collections::BTreeSet;
 
@@ -99,6 +100,11 @@ impl World {
         self.configs[server][name].parse().unwrap()
     }
 
+    fn delay(&self) -> u64 {
+        let mode = self.configs[0].get("repl-diskless-sync");
+        self.number(0, DELAY) * u64::from(mode.is_none_or(|it| it == "yes"))
+    }
+
     fn limit(&self) -> Limit {
         Limit::parse(&reported(REPLICA_LIMIT, &self.configs[0][LIMIT_SETTING]).unwrap()).unwrap()
     }
@@ -134,7 +140,7 @@ impl World {
         self.doing = match self.doing {
             Doing::Start(STEP) => Doing::Wait(0),
             Doing::Receive(_) | Doing::Load(STEP) if self.has_overflowed => Doing::Wait(0),
-            Doing::Wait(time) if time >= self.number(0, DELAY) => Doing::Receive(0),
+            Doing::Wait(time) if time >= self.delay() => Doing::Receive(0),
             Doing::Receive(STEP) => Doing::Flush(0),
             Doing::Flush(10) => Doing::Load(0),
             Doing::Load(STEP) => Doing::Save(0),

@@ -25,7 +25,14 @@ pub const SETTINGS: [&str; 9] = [
     TRACKED,
 ];
 
-const APPENDS: &str = "appendonly";
+/// The further settings in a [`Config`].
+#[doc(hidden)]
+pub const FURTHER_SETTINGS: [&str; 4] = [CLIENTS_LIMIT, DISKLESS, DIR, SNAPSHOT_NAME];
+
+pub(super) const APPENDS: &str = "appendonly";
+pub(super) const DIR: &str = "dir";
+pub(super) const DISKLESS: &str = "repl-diskless-sync";
+pub(super) const SNAPSHOT_NAME: &str = "dbfilename";
 const BACKLOG: &str = "repl-backlog-size";
 const DELAY: &str = "repl-diskless-sync-delay";
 const LAZY_FLUSH: &str = "replica-lazy-flush";
@@ -39,6 +46,8 @@ const PREVIOUS_PREFIX: &str = "codis-previous:";
 const NOTE_BYTES_MAX: usize = 1000;
 /// The delays of the attempts of a sync that cannot fit, in seconds.
 const DELAYS: [&str; 4] = ["31", "61", "121", "241"];
+/// A delay is ended this long before the server would end it with a diskless fork.
+const DELAY_MARGIN: Duration = Duration::from_secs(8);
 /// Less data is forked and flushed too quickly to delay a sync.
 const LARGE: u64 = 16 * MIB;
 /// The backlog that even a small server is assumed to have room for.
@@ -53,14 +62,14 @@ const SUSPEND_MAX: Duration = Duration::from_secs(15 * 60);
 /// What a server has reported besides its `INFO`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
-    /// Its values of [`SETTINGS`] and of `maxmemory-clients`, as far as it has them.
+    /// Its values of [`SETTINGS`] and of a few more, as far as it has them.
     pub values: Values,
     /// What its companion has measured, if that differs from the note.
     pub report: Option<Report>,
 }
 
 impl Config {
-    fn get(&self, name: &str) -> Option<&str> {
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str)
     }
 
@@ -108,6 +117,7 @@ impl Config {
 struct Case<'a> {
     all: &'a Replication,
     group: &'a Group,
+    addr: &'a str,
     server: &'a Server,
     room: Room,
     /// The size of the group's data.
@@ -130,6 +140,7 @@ pub(super) fn changes(all: &Replication, group: &Group, addr: &str) -> Vec<(&'st
     let case = Case {
         all,
         group,
+        addr,
         server,
         room: *room,
         data: of_master.max(server.reading.data),
@@ -181,12 +192,16 @@ impl Case<'_> {
         };
         let noted = read_pairs(note, PREVIOUS_PREFIX);
         let (mut during, mut after, mut changes) = (noted.clone(), Values::new(), Vec::new());
-        for name in [BACKLOG, DELAY, LAZY_FLUSH, REWRITE, SAVE, TRACKED] {
-            let stored = self.group.stored.contains_key(name);
-            let Some(present) = config.get(name).filter(|_| !stored) else {
+        for name in [BACKLOG, DISKLESS, DELAY, LAZY_FLUSH, REWRITE, SAVE, TRACKED] {
+            let Some(present) = config.get(name) else {
                 continue;
             };
             let previous = noted.get(name).filter(|_| is_ours(name, present));
+            if self.group.stored.contains_key(name) {
+                // An operator may have stored the temporary value, and unset it later.
+                after.extend(previous.map(|it| (name.to_owned(), it.clone())));
+                continue;
+            }
             let previous = previous.map_or(present, String::as_str);
             let wanted = self.wanted(name, present, previous);
             let wanted = wanted.unwrap_or_else(|| previous.to_owned());
@@ -223,11 +238,22 @@ impl Case<'_> {
             BACKLOG => return self.backlog(number(present), number(previous)),
             TRACKED => return self.tracked(number(present), number(previous)),
             DELAY => self.delay().filter(|it| number(it) > number(previous)),
+            DISKLESS => {
+                let needs_file = self.all.needs_file(self.group, self.addr);
+                (needs_file && !self.backs_off()).then_some("no")
+            }
             LAZY_FLUSH => (is_syncing && !self.is_master && has_room).then_some("yes"),
             REWRITE => suspends.then_some("0"),
             _ => suspends.then_some(""),
         };
         value.map(str::to_owned)
+    }
+
+    /// Returns true while [`Self::delay`] must have its effect, which needs the diskless mode.
+    fn backs_off(&self) -> bool {
+        let delay = self.delay().map(|it| Duration::from_secs(number(it)));
+        let waited = self.syncs.iter().map(|it| it.1.waited(self.all.now)).max();
+        delay.is_some_and(|delay| waited.unwrap_or_default() + DELAY_MARGIN < delay)
     }
 
     /// Returns a limit that makes the server drop the names which no proxy listens to any longer.
@@ -318,6 +344,7 @@ fn is_ours(name: &str, value: &str) -> bool {
     match name {
         BACKLOG => number(value) % MIB == 1,
         DELAY => DELAYS.contains(&value),
+        DISKLESS => value == "no",
         LAZY_FLUSH => value == "yes",
         REWRITE => value == "0",
         TRACKED => number(value) % 1000 == TRACKED_MARK,

@@ -5,6 +5,7 @@ mod jobs;
 mod leading;
 mod moves;
 mod pins;
+mod succession;
 mod trust;
 
 use std::time::Duration;

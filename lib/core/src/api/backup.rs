@@ -120,6 +120,10 @@ pub struct CutQuery {
     pub partial: bool,
 }
 
+/// The end of a [`TakenCut::doubt`] that another attempt is not expected to remove.
+#[doc(hidden)]
+pub const PROXY_IS_LOST: &str = "does not answer, and has not for some time";
+
 /// The answer to `backup/cut`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

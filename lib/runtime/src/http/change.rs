@@ -80,12 +80,17 @@ pub struct ProxyBehind {
     pub admin_addr: String,
     /// It may serve clients meanwhile. One that is stalled or down first waits for the routes.
     pub may_serve: bool,
+    /// It does not answer, but its leases keep it from writing to a former master.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_fenced: bool,
 }
 
 impl fmt::Display for ProxyBehind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = match self.may_serve {
             true => "may still serve clients without it",
+            false if self.is_fenced => "does not answer, but cannot write to a former master",
             false => "is stalled or down",
         };
         write!(f, "proxy {} {state}", self.admin_addr)
@@ -150,8 +155,16 @@ pub fn has_no_leader(error: &ClientError) -> bool {
 
 impl Client {
     /// Waits for a bounded time until the proxies have the records of the dashboard at `addr`.
-    async fn await_proxies(&self, addr: &str, xauth: &str) -> Result<Confirmation, ClientError> {
-        let path = format!("/api/topom/confirm/{xauth}?wait={WAIT_SECONDS_MAX}");
+    /// `after` is the path of the change.
+    async fn await_proxies(
+        &self,
+        addr: &str,
+        xauth: &str,
+        after: &str,
+    ) -> Result<Confirmation, ClientError> {
+        let route = after.split(xauth).next().unwrap_or_default();
+        let route = route.strip_prefix("/api/topom/").unwrap_or_default();
+        let path = format!("/api/topom/confirm/{xauth}?wait={WAIT_SECONDS_MAX}&after={route}");
         let deadline = Instant::now() + Duration::from_secs(WAIT_SECONDS_MAX);
         loop {
             match self.get(addr, &path).await {
@@ -183,7 +196,7 @@ impl Client {
         if is_waiting && !headers.contains_key(OUTCOME_HEADER) {
             older::confirm(self, addr, xauth, (path, body), &mut change).await;
         } else if is_waiting {
-            if let Ok(confirmation) = self.await_proxies(addr, xauth).await {
+            if let Ok(confirmation) = self.await_proxies(addr, xauth, path).await {
                 change.confirm(confirmation);
             }
         } else if change.outcome == Outcome::Stored && change.answer.is_err() {

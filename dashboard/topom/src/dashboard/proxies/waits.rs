@@ -1,10 +1,12 @@
 //! Who waits until proxies hold slots.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use codis_core::addr::host_of;
 use codis_core::time::Time;
 
-use super::Proxies;
+use super::{Known, Proxies};
 use crate::Cluster;
 use crate::dashboard::input::{Behind, Ticket};
 use crate::pulse::Liveness;
@@ -13,6 +15,10 @@ use crate::pulse::Liveness;
 /// its lease instead, and with it the replies to its writes in flight. The fence would wait as long
 /// for the lease of a frozen proxy.
 const FENCED_MAX: Duration = Duration::from_millis(500);
+/// The same for a proxy that takes clients and has just answered. It has probably only stalled.
+const STALLED_MAX: Duration = Duration::from_secs(2);
+/// A proxy counts as only stalled for so long after its last poll. Polls are a second apart.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Who waits.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,15 +64,11 @@ pub(super) struct Wait {
     slots: Vec<u16>,
     revision: u64,
     until: Time,
-    /// Until when a slot also waits for proxies that the slot fence covers.
-    fenced_until: Option<Time>,
-}
-
-impl Wait {
-    /// Returns when the wait must be checked again.
-    pub(super) fn due(&self) -> Time {
-        self.fenced_until.unwrap_or(self.until)
-    }
+    /// Until when a slot waits for each proxy that the slot fence covers.
+    graces: BTreeMap<String, Time>,
+    began: Time,
+    /// When the wait must be checked again.
+    pub(super) due: Time,
 }
 
 /// A wait that is over.
@@ -113,7 +115,9 @@ impl Proxies {
             }
         }
         self.waits.push(Wait {
-            fenced_until: who.has_fence().then(|| now + max.min(FENCED_MAX)),
+            graces: BTreeMap::new(),
+            began: now,
+            due: now + max,
             who,
             only,
             slots,
@@ -136,40 +140,58 @@ impl Proxies {
                 self.changed = true;
             }
         }
-        let is_due = self.waits.iter().any(|wait| wait.due() <= now);
+        let is_due = self.waits.iter().any(|wait| wait.due <= now);
         if !std::mem::take(&mut self.changed) && !is_due {
             return Vec::new();
         }
         let mut over = Vec::new();
         for mut wait in std::mem::take(&mut self.waits) {
-            let mut behind = self.behind(now, cluster, &wait);
-            if wait.who.has_fence() {
-                wait.fenced_until.take_if(|until| *until <= now);
-                let is_late = wait.fenced_until.is_none();
-                behind.retain(|it| !self.leaves_to_fence(cluster, &it.token, is_late));
-            }
-            let is_done = match wait.only.is_some() || wait.who == Waiter::Pins {
-                true => behind.is_empty(),
-                false => !behind.iter().any(|behind| behind.peer.blocks()),
-            };
-            if is_done || wait.until <= now {
-                let who = wait.who;
-                over.push(Over { who, behind });
-            } else {
-                self.waits.push(wait);
+            match self.check(now, cluster, &mut wait) {
+                Some(behind) => over.push(Over {
+                    who: wait.who,
+                    behind,
+                }),
+                None => self.waits.push(wait),
             }
         }
         over
     }
 
-    /// Returns true if a slot need not wait for a proxy that is behind, because the fence stops it.
-    fn leaves_to_fence(&mut self, cluster: &Cluster, token: &str, is_late: bool) -> bool {
-        let is_covered = cluster.fence().leases && cluster.fence().proxies.contains(token);
-        let Some(known) = self.known.get_mut(token).filter(|_| is_covered) else {
+    /// Returns the proxies that are behind, once a wait is over.
+    fn check(&mut self, now: Time, cluster: &Cluster, wait: &mut Wait) -> Option<Vec<Behind>> {
+        let mut behind = self.behind(now, cluster, wait);
+        behind.retain(|it| !self.leaves_to_fence(now, cluster, wait, &it.token));
+        let needs_all = wait.only.is_some() || wait.who == Waiter::Pins;
+        let awaited = behind.iter().filter(|it| needs_all || it.peer.blocks());
+        let ends = awaited.map(|it| wait.graces.get(&it.token).copied().unwrap_or(wait.until));
+        // A proxy that is still behind at its limit fails the wait, whatever the others do.
+        let due = ends.min().filter(|due| *due > now);
+        wait.due = due.unwrap_or(now);
+        due.is_none().then_some(behind)
+    }
+
+    /// Returns true if a wait may skip a proxy that is behind, because the fence stops that proxy.
+    fn leaves_to_fence(
+        &mut self,
+        now: Time,
+        cluster: &Cluster,
+        wait: &mut Wait,
+        token: &str,
+    ) -> bool {
+        let is_covered =
+            |known: &&mut Known| cluster.is_covered(token) && known.is_fenced != Some(false);
+        let Some(known) = self.known.get_mut(token).filter(is_covered) else {
+            wait.graces.remove(token);
             return false;
         };
-        known.is_late |= is_late;
-        known.is_late && known.is_fenced != Some(false)
+        if !wait.who.has_fence() {
+            // A job waits for a new master, and the proxy has no lease for the old one.
+            return matches!(wait.who, Waiter::Job(_)) && known.pulse.is_quiet();
+        }
+        // It is chosen once, so that a proxy which answers only its polls cannot extend it.
+        let grace = wait.graces.entry(token.to_owned());
+        known.is_late |= *grace.or_insert_with(|| known.grace(cluster, wait.began)) <= now;
+        known.is_late
     }
 
     /// Returns the proxies that are not known to hold the awaited slots.
@@ -187,5 +209,18 @@ impl Proxies {
             Some(Behind { token, peer })
         });
         behind.collect()
+    }
+}
+
+impl Known {
+    /// Returns until when a hold that has begun at `began` waits for this proxy.
+    fn grace(&self, cluster: &Cluster, began: Time) -> Time {
+        let addr = &self.proxy.admin_addr;
+        let takes_clients = cluster.site_at(addr).is_none()
+            && !cluster.maintenance().drained.contains_key(host_of(addr))
+            && self.pulse.liveness(began).blocks();
+        let polled_at = self.polled_at.filter(|_| takes_clients);
+        let stalled_until = polled_at.map_or(began, |at| at + SILENCE_MAX);
+        stalled_until.clamp(began + FENCED_MAX, began + STALLED_MAX)
     }
 }

@@ -76,7 +76,7 @@ impl Product {
                     self.driver.calls.extend([(id, call)]);
                     continue;
                 }
-                self.steps.extend(step);
+                self.steps.extend(step.filter(|it| *it != "poll"));
                 let fails = step.is_some_and(|step| self.fails.contains(step));
                 self.driver
                     .answer(id, if fails { Answer::Nothing } else { answer });
@@ -111,6 +111,13 @@ impl Product {
                 ProxyCall::Fill { slots, .. } => {
                     let step = |it: &std::sync::Arc<Slot>| if it.locked { "hold" } else { "open" };
                     (slots.first().map(step), of_proxy(ProxyAnswer::Done))
+                }
+                ProxyCall::Stats => {
+                    let figures = ProxyFigures {
+                        is_fenced: self.stored.fence.leases,
+                        ..ProxyFigures::default()
+                    };
+                    (Some("poll"), of_proxy(ProxyAnswer::Stats(figures)))
                 }
                 ProxyCall::Slots => (None, of_proxy(ProxyAnswer::Slots(Vec::new()))),
                 _ => (None, of_proxy(ProxyAnswer::Done)),
@@ -236,4 +243,39 @@ fn arrivals_rise_with_each_change_of_owner_and_indexes_never_change() {
     assert_eq!(assign(&[(1, 255)]), expected);
     product.edit(|c| edit::remove_server(c, 2, "s:2"));
     assert_eq!(product.edit(|c| edit::remove_group(c, 2)), expected);
+}
+
+#[test]
+fn a_hold_waits_longer_only_for_a_proxy_that_takes_clients_and_has_just_answered() {
+    let waited = |prepare: fn(&mut Product)| {
+        let mut product = Product::new(true);
+        prepare(&mut product);
+        product.stalls = "hold";
+        product.begin_pin();
+        let began = product.driver.now;
+        while !product.steps.contains(&"fence") {
+            product.run(50);
+        }
+        // Steps take 50 ms each.
+        product.driver.now.since(began).as_millis() / 500 * 500
+    };
+    assert_eq!(waited(|_| ()), 2000);
+    let silent = |product: &mut Product| {
+        product.fails = "poll";
+        product.run(3000);
+    };
+    assert_eq!(waited(silent), 500);
+    let standby = |product: &mut Product| {
+        let mut record = codis_core::placement::Placement::default();
+        record.zones.insert("p".into(), "east".into());
+        record.set_role("east", codis_core::sites::Role::Standby);
+        product.edit(|_| Ok(vec![Change::PutPlacement(record)]));
+    };
+    assert_eq!(waited(standby), 500);
+    let drained = |product: &mut Product| {
+        let mut record = codis_core::records::Maintenance::default();
+        record.drained.insert("p".into(), Default::default());
+        product.edit(|_| Ok(vec![Change::PutMaintenance(record)]));
+    };
+    assert_eq!(waited(drained), 500);
 }
