@@ -78,7 +78,7 @@ Long tests, which take hours together:
   make crashes          kill a dashboard at each store write while sentinels are added, removed and promote a replica
   make kills            move all slots there and back under checked clients, and kill each kind of process, 20 times
   make drills           run each single fault and each combination of faults, random ones, crash loops, old disks and spares; needs root
-  make sites            measure a standby site 30 ms away, switch to it, and take over after 20 losses; needs root
+  make sites            measure a standby site 30 ms away, work beside it, switch to it, and take over after 20 losses; needs root
   make soak             check that groups stay redundant under a hard load for 30 minutes, or DURATION=2h; needs root
   make linearizable     check that confirmed reads are linearizable under 200 seeds of faults, or SEEDS="1 2"; needs root
   make drill-hosts      run the playbooks on six systems that boot on this machine, and break them; needs root
@@ -301,6 +301,7 @@ drills: build setup
 
 sites: build setup
 	@for seed in 1 2 3; do $(DRILL) run site-latency --seed $$seed || exit; done
+	@for seed in 1 2 3; do $(DRILL) run site-work --seed $$seed || exit; done
 	@$(DRILL) run site-switch
 	@$(DRILL) run site-takeover --seed 1-20 --jobs 2
 

@@ -48,6 +48,7 @@ const REPLACE_ZONE: &str = "replace-zone";
 const SITE_LATENCY: &str = "site-latency";
 const SITE_SWITCH: &str = "site-switch";
 const SITE_TAKEOVER: &str = "site-takeover";
+const SITE_WORK: &str = "site-work";
 const PACKET_LOSS: &str = "packet-loss";
 const PACKET_LOSS_DEFAULT: Duration = Duration::from_secs(10 * 60);
 const SOAK_DEFAULT: Duration = Duration::from_secs(30 * 60);
@@ -115,6 +116,7 @@ pub fn list() -> Vec<(&'static str, String)> {
         (SITE_LATENCY, combined::LATENCY_ABOUT),
         (SITE_SWITCH, combined::SWITCH_ABOUT),
         (SITE_TAKEOVER, combined::TAKEOVER_ABOUT),
+        (SITE_WORK, combined::WORK_ABOUT),
         (SOAK, combined::SOAK_ABOUT),
         (PACKET_LOSS, combined::PACKET_LOSS_ABOUT),
         (REDUNDANCY, "each of the scenarios from here to late-orders"),
@@ -194,6 +196,7 @@ impl Selection {
             SITE_LATENCY => Some(combined::site_latency),
             SITE_SWITCH => Some(combined::site_switch),
             SITE_TAKEOVER => Some(combined::site_takeover),
+            SITE_WORK => Some(combined::site_work),
             _ => None,
         };
         let mut scripts: Vec<_> = if let Some(draw) = draw {

@@ -134,6 +134,15 @@ impl Hosts {
         self.network.filter(filters)
     }
 
+    /// Replaces all packet filters by a limit of so many bytes a second in one direction.
+    ///
+    /// # Errors
+    /// `nft` fails.
+    #[doc(hidden)]
+    pub fn limit_rate(&self, from: &[Host], to: &[Host], bytes: u32) -> anyhow::Result<()> {
+        self.network.limit_rate(from, to, bytes)
+    }
+
     /// Delays the packets between `host` and all other hosts, or ends that.
     ///
     /// # Errors

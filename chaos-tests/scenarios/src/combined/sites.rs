@@ -4,6 +4,7 @@ mod judge;
 mod latency;
 mod switch;
 mod takeover;
+mod work;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -32,6 +33,9 @@ pub const SWITCH_ABOUT: &str =
 /// What `site-takeover` does, in one line.
 pub const TAKEOVER_ABOUT: &str =
     "the active site is lost, the standby takes over, and the lost site returns";
+/// What `site-work` does, in one line.
+pub const WORK_ABOUT: &str =
+    "compares the daily work beside a healthy, lost or slow standby with that without one";
 
 const ROUND_TRIP: Duration = Duration::from_millis(30);
 const ZONES: [(&str, &[Host]); 3] = [("west", &WEST), ("east", &EAST), ("witness", &WITNESS)];
@@ -51,6 +55,7 @@ pub enum Drill {
     /// The seed chooses the moments of the kills.
     Switch(u64),
     Takeover(takeover::Loss),
+    Work(work::Standby),
 }
 
 fn script(name: &'static str, about: &str, drill: Drill) -> Script {
@@ -80,6 +85,12 @@ pub fn site_takeover(seed: u64) -> Script {
     script("site-takeover", &loss.to_string(), Drill::Takeover(loss))
 }
 
+/// The script of `seed`. Three consecutive seeds have all states of the standby.
+pub fn site_work(seed: u64) -> Script {
+    let (standby, about) = work::Standby::draw(seed);
+    script("site-work", about, Drill::Work(standby))
+}
+
 pub async fn run(drill: &Drill, script: &Script, options: &Options) -> anyhow::Result<Verdict> {
     anyhow::ensure!(
         script.write_ack == WriteAck::Sync,
@@ -96,6 +107,7 @@ pub async fn run(drill: &Drill, script: &Script, options: &Options) -> anyhow::R
         Drill::Latency(group) => sites.compare_latency(*group).await,
         Drill::Switch(seed) => sites.switch_often(*seed).await,
         Drill::Takeover(loss) => sites.lose_west(loss).await,
+        Drill::Work(standby) => sites.compare_work(*standby).await,
     };
     let mut verdict = played.unwrap_or_else(|error| {
         sites.facts.broken.push(format!("P4: {error:#}"));
@@ -194,7 +206,7 @@ impl Sites {
         let deadline = Instant::now() + STEP_MAX;
         while !is_so(self).await {
             if Instant::now() >= deadline {
-                let status = self.operator_at(&EAST)?.run("status").await;
+                let status = self.operator.run("status").await;
                 self.facts.note(status.table + &status.notes);
                 anyhow::bail!("not within {} s: {what}", STEP_MAX.as_secs());
             }
@@ -225,6 +237,15 @@ impl Sites {
 
     /// Starts a writer and a reader through each proxy in each of these slots.
     async fn start_clients(&mut self, slots: &[u16]) -> anyhow::Result<Workload> {
+        self.start_clients_at(&[WEST, EAST].concat(), slots).await
+    }
+
+    /// Like [`Self::start_clients`], for the proxies on these hosts.
+    async fn start_clients_at(
+        &mut self,
+        hosts: &[Host],
+        slots: &[u16],
+    ) -> anyhow::Result<Workload> {
         let range = |slot: &u16| SlotRange {
             group: (*slot).into(),
             slots: (*slot, *slot),
@@ -235,11 +256,10 @@ impl Sites {
             pause: Duration::from_millis(50),
             patience: PATIENCE,
         };
-        let (layout, ranges) = (
-            self.cluster.layout(),
-            Vec::from_iter(slots.iter().map(range)),
-        );
-        let clients = workload::start_paced(layout, &ranges, "x", pace, Vec::new())?;
+        let mut layout = self.cluster.layout().clone();
+        layout.members.retain(|it| hosts.contains(&it.host));
+        let ranges = Vec::from_iter(slots.iter().map(range));
+        let clients = workload::start_paced(&layout, &ranges, "x", pace, Vec::new())?;
         self.await_writes(&clients).await?;
         Ok(clients)
     }

@@ -78,6 +78,16 @@ impl Network {
         run(&["nft", "-f", "-"], &ruleset(self.net, filters))
     }
 
+    pub fn limit_rate(&self, from: &[Host], to: &[Host], bytes: u32) -> anyhow::Result<()> {
+        let (from, to) = (set(self.net, from), set(self.net, to));
+        // A delayed packet is forwarded twice, and must count once.
+        let rule = format!(
+            "add rule ip drill between ip saddr {{ {from} }} ip daddr {{ {to} }} \
+             iifname != \"delay\" limit rate over {bytes} bytes/second drop\n"
+        );
+        run(&["nft", "-f", "-"], &(ruleset(self.net, &[]) + &rule))
+    }
+
     /// Delays the packets between hosts of different `places`, or ends that.
     pub fn set_round_trip(&self, places: &[&[Host]], time: Option<Duration>) -> anyhow::Result<()> {
         let verb = if time.is_some() { "add" } else { "del" };
@@ -125,17 +135,18 @@ fn ip(commands: &str) -> anyhow::Result<()> {
     run(&["ip", "-batch", "-"], commands)
 }
 
+fn set(net: Net, hosts: &[Host]) -> String {
+    let addresses: Vec<_> = hosts.iter().map(|host| net.ip(*host)).collect();
+    addresses.join(", ")
+}
+
 fn ruleset(net: Net, filters: &[Filter]) -> String {
-    let set = |hosts: &[Host]| {
-        let addresses: Vec<_> = hosts.iter().map(|host| net.ip(*host)).collect();
-        addresses.join(", ")
-    };
     let mut text = "add table ip drill\n\
                     add chain ip drill between { type filter hook forward priority 0; }\n\
                     flush chain ip drill between\n"
         .to_owned();
     for filter in filters {
-        let (from, to) = (set(&filter.from), set(&filter.to));
+        let (from, to) = (set(net, &filter.from), set(net, &filter.to));
         let packets = match filter.port {
             Some(port) => format!("tcp dport {port}"),
             None => "ip protocol tcp".to_owned(),
