@@ -7,13 +7,13 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::RawQuery;
 use axum::routing::get;
+use codis_core::addr::host_of;
 use codis_runtime::http::change::{Code, Confirmation, Outcome, ProxyBehind};
 use codis_runtime::http::json;
 use tokio::time::{Instant, sleep};
 
 use super::{App, Call, Reply};
 use crate::base::failure::{Failure, Traces};
-use crate::operations::groups::is_left_to_leases;
 use crate::term::context::Context;
 
 /// The beginnings of the routes whose changes each proxy must confirm.
@@ -53,6 +53,8 @@ const QUEUED: &[&str] = &[
 const QUEUED_FOR_PROXIES: &[&str] = &["host/drain/", "host/resume/", "sentinels/"];
 /// Those that also succeed if they only return a plan.
 const PLANS: &[&str] = &["records/", "slots/rebalance/0"];
+/// How long such a change waits for a proxy with leases that answers its polls.
+const FENCED_MAX: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(50);
 
 /// Returns the route that waits for the proxies.
@@ -73,9 +75,15 @@ pub async fn of_success(app: &App, what: &str, traces: Traces) -> (Outcome, Opti
     } else if is_among(QUEUED) {
         let has_silent = |context: Arc<Context>| {
             let cluster = context.state.cluster();
-            cluster
-                .proxies()
-                .any(|proxy| is_silent(&context, &proxy.token))
+            // The drain of a host does not depend on the other proxies of a standby zone.
+            let host = what
+                .strip_prefix("host/")
+                .and_then(|it| it.split('/').nth(1));
+            let is_concerned = |addr: &str| {
+                host.is_none_or(|host| host == host_of(addr) || cluster.site_at(addr).is_none())
+            };
+            let mut proxies = cluster.proxies().filter(|it| is_concerned(&it.admin_addr));
+            proxies.any(|proxy| is_silent(&context, &proxy.token))
         };
         let is_stuck = is_among(QUEUED_FOR_PROXIES) && app.leading().is_some_and(has_silent);
         (Outcome::Stored, is_stuck.then_some(Code::ProxiesBehind))
@@ -90,17 +98,22 @@ async fn confirm(call: Call, RawQuery(query): RawQuery) -> Reply {
     let mut pairs = query.iter().flat_map(|query| query.split('&'));
     let after = pairs.find_map(|it| it.strip_prefix("after="));
     let is_of_masters = after.is_some_and(|it| OF_MASTERS.iter().any(|of| it.starts_with(of)));
-    let deadline = Instant::now() + call.patience;
+    let (began, context) = (Instant::now(), &call.context);
+    let deadline = began + call.patience;
+    let is_fenced = |token: &str| {
+        let is_over = is_silent(context, token) || began.elapsed() >= FENCED_MAX;
+        is_of_masters && is_over && context.state.cluster().is_covered(token)
+    };
     let mut answer = Confirmation::default();
     loop {
-        // Such a wait also ends when a proxy misses a poll.
+        // The dashboard's own wait would not end for a fenced proxy.
         let limit = match is_of_masters {
             true => POLL,
             false => deadline - Instant::now(),
         };
-        answer.behind = behind(&call.context, limit).await?;
+        answer.behind = behind(context, limit).await?;
         for proxy in answer.behind.iter_mut().filter(|it| it.may_serve) {
-            proxy.is_fenced = is_of_masters && is_left_to_leases(&call.context, &proxy.token);
+            proxy.is_fenced = is_fenced(&proxy.token);
             proxy.may_serve = !proxy.is_fenced;
         }
         if !answer.behind.iter().any(|proxy| proxy.may_serve) || Instant::now() >= deadline {

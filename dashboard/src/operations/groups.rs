@@ -12,7 +12,6 @@ use codis_runtime::host;
 use codis_runtime::http::change::WAIT_SECONDS_MAX;
 use codis_topom::admission::Finding;
 use codis_topom::{Cluster, Refusal, edit, identities};
-use tokio::time::{Instant, sleep};
 
 use crate::base::failure::{Failure, Kind};
 use crate::term::context::Context;
@@ -23,7 +22,6 @@ use crate::term::state::{Audit, Behind, State};
 pub const WAIT_MAX: Duration = codis_topom::dashboard::PUSH_MAX;
 /// How long a resync continues after its answer. That outlasts the wait of its caller.
 const LATE_MAX: Duration = Duration::from_secs(2 * WAIT_SECONDS_MAX);
-const RETRY: Duration = Duration::from_millis(50);
 
 /// A server and where it goes.
 #[derive(Clone, Debug)]
@@ -164,35 +162,6 @@ pub async fn settled(context: &Context, slots: &[u16], revision: u64) -> Result<
     settled_within(context, slots, revision, WAIT_MAX).await
 }
 
-/// Returns true if a change of masters need not wait for a proxy. It does not answer, and has no
-/// lease for a former master.
-pub(crate) fn is_left_to_leases(context: &Context, token: &str) -> bool {
-    context.state.cluster().is_covered(token) && context.polls.proxy_answers(token) == Some(false)
-}
-
-/// Waits until the proxies have the master of a group, or are left to their leases.
-pub(crate) async fn await_master(
-    context: &Context,
-    group: u32,
-    limit: Duration,
-) -> Result<(), Failure> {
-    let (view, deadline) = (context.state.view(), Instant::now() + limit);
-    let blocks = |it: &Behind| it.peer.blocks() && !is_left_to_leases(context, &it.token);
-    loop {
-        let slots = view.cluster.slot_ids(group);
-        let behind = context
-            .state
-            .try_push(slots, view.revision, WAIT_MAX)
-            .await?;
-        match behind.into_iter().find(blocks) {
-            None => return Ok(()),
-            Some(late) if Instant::now() >= deadline => return Err(failure_of(context, &late)),
-            // The wait ends at once if the records are not acted on.
-            Some(_) => sleep(RETRY).await,
-        }
-    }
-}
-
 /// Like [`settled`], with the time limit `limit`.
 ///
 /// # Errors
@@ -207,13 +176,14 @@ pub async fn settled_within(
         .state
         .try_push(slots.to_vec(), revision, limit)
         .await?;
-    let late = behind.iter().find(|behind| behind.peer.blocks());
-    late.map_or(Ok(()), |late| Err(failure_of(context, late)))
-}
-
-fn failure_of(context: &Context, Behind { token, .. }: &Behind) -> Failure {
-    Kind::ProxiesBehind.failure(match context.lease.is_witnessed() {
-        true => format!("proxy-[{token}] resync slots failed"),
-        false => format!("proxy-[{token}] resync slots failed: {UNWITNESSED}"),
-    })
+    match behind.iter().find(|behind| behind.peer.blocks()) {
+        None => Ok(()),
+        Some(Behind { token, .. }) if !context.lease.is_witnessed() => Err(Kind::ProxiesBehind
+            .failure(format!(
+                "proxy-[{token}] resync slots failed: {UNWITNESSED}"
+            ))),
+        Some(Behind { token, .. }) => {
+            Err(Kind::ProxiesBehind.failure(format!("proxy-[{token}] resync slots failed")))
+        }
+    }
 }

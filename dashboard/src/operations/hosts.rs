@@ -240,7 +240,9 @@ pub(crate) async fn promote_all(
             .is_err_and(|late| late.kind() == Kind::ProxiesBehind)
         {
             // The route returns its switchovers only if it succeeds, so its caller cannot wait.
-            outcome = groups::await_master(context, group, CONFIRM_MAX).await;
+            let view = context.state.view();
+            let slots = view.cluster.slot_ids(group);
+            outcome = groups::settled_within(context, &slots, view.revision, CONFIRM_MAX).await;
         }
         outcome.map_err(|error| {
             error

@@ -80,7 +80,7 @@ pub struct ProxyBehind {
     pub admin_addr: String,
     /// It may serve clients meanwhile. One that is stalled or down first waits for the routes.
     pub may_serve: bool,
-    /// It does not answer, but its leases keep it from writing to a former master.
+    /// It is behind, but its leases keep it from writing to a former master.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_fenced: bool,
@@ -90,7 +90,7 @@ impl fmt::Display for ProxyBehind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = match self.may_serve {
             true => "may still serve clients without it",
-            false if self.is_fenced => "does not answer, but cannot write to a former master",
+            false if self.is_fenced => "is behind, but cannot write to a former master",
             false => "is stalled or down",
         };
         write!(f, "proxy {} {state}", self.admin_addr)

@@ -102,7 +102,7 @@ async fn commands_name_a_proxy_that_is_cut_off_and_succeed() {
             &[],
         );
         let notes = String::from_utf8_lossy(&output.stderr);
-        let text = format!("proxy {} does not answer, but cannot write", relay.addr);
+        let text = format!("proxy {} is behind, but cannot write", relay.addr);
         assert!(notes.contains(&text), "{notes}");
     }
     // Leases do not cover other changes.

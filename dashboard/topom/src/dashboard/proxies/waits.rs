@@ -186,7 +186,8 @@ impl Proxies {
         };
         if !wait.who.has_fence() {
             // A job waits for a new master, and the proxy has no lease for the old one.
-            return matches!(wait.who, Waiter::Job(_)) && known.pulse.is_quiet();
+            let is_over = known.pulse.is_quiet() || wait.until <= now;
+            return matches!(wait.who, Waiter::Job(_)) && is_over;
         }
         // It is chosen once, so that a proxy which answers only its polls cannot extend it.
         let grace = wait.graces.entry(token.to_owned());
