@@ -92,6 +92,12 @@ fn a_master_that_was_copied_is_followed() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 1, LINES);
     fill(&quorum);
     for sentinel in &quorum.sentinels {
+        // Only a report from the last 2 s shows what the replica had at the crash. Sentinels that
+        // start just before and after an even second poll that far apart.
+        assert_eq!(
+            show(&sentinel.call("SENTINEL DEBUG info-period 100")),
+            "+OK"
+        );
         wait_for("a sentinel knows of the keys", || {
             let told = show(&sentinel.call("SENTINEL INFO-CACHE m"));
             told.matches("keys=100").count() == 2
