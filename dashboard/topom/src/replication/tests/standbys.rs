@@ -119,7 +119,7 @@ fn a_diskless_transfer_to_the_standby_yields_to_an_active_replica() {
     );
     let machine = |mode: &str, active, standby| {
         let mut machine = Replication::default();
-        machine.sites = [("s:1".to_owned(), "east".to_owned())].into();
+        machine.sites.insert("s:1".to_owned(), "east".to_owned());
         poll(
             &mut machine,
             1,
