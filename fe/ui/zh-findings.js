@@ -409,8 +409,8 @@ export const FINDINGS = {
   "The disk of {addr} has {free} MiB left, and a rewrite or a sync may need {needed} MiB.": "{addr} 的磁盘剩余 {free} MiB，而一次重写或同步可能需要 {needed} MiB。",
   "{voters} of {all} sentinels can vote, and a failover needs {needed}.": "{all} 个 sentinel 中有 {voters} 个可以投票，而故障切换需要 {needed} 个。",
   "Sentinel {addr} cannot vote with the others.": "Sentinel {addr} 无法与其他 sentinel 一起投票。",
-  "Give all sentinels the same password, and check the firewalls and certificates between them.":
-    "请为所有 sentinel 设置相同的密码，并检查它们之间的防火墙和证书。",
+  "Give all sentinels the same password, and their user the rights of a sentinel. Check the firewalls and certificates between them.":
+    "请为所有 sentinel 设置相同的密码，并授予其用户 sentinel 所需的权限。请检查它们之间的防火墙和证书。",
   "Sentinel {addr} does not vote yet.": "Sentinel {addr} 尚未参与投票。",
   "If another sentinel stops now, a master that dies may not be replaced.": "如果此时另一个 sentinel 停止，宕机的 master 可能无法被替换。",
   "A sentinel without earlier state votes after 10 s, once the others have answered it. Stop none of them, and start those that are down.":

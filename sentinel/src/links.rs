@@ -20,6 +20,7 @@ pub mod command;
 pub mod connect;
 mod fence;
 pub mod pubsub;
+pub(crate) mod refusals;
 pub mod tls_log;
 mod wire;
 
@@ -159,6 +160,17 @@ impl Links {
 
     /// Opens a connection, closing any previous one on the same channel.
     pub fn connect(&mut self, link: LinkId, channel: Channel, target: Target) {
+        self.connect_to(link, channel, target, None);
+    }
+
+    /// Like [`Self::connect`]. With the id of a `sentinel`, it also looks for its [`refusals`].
+    pub(crate) fn connect_to(
+        &mut self,
+        link: LinkId,
+        channel: Channel,
+        target: Target,
+        sentinel: Option<String>,
+    ) {
         self.last_connection += 1;
         let probes = Arc::new(Notify::new());
         let reporter = Reporter {
@@ -171,7 +183,9 @@ impl Links {
         let (addr, renames) = (target.addr.clone(), target.renames.clone());
         let client_name = target.client_name.clone();
         let task = match channel {
-            Channel::Command | Channel::Probe => tokio::spawn(wire::run(target, orders, reporter)),
+            Channel::Command | Channel::Probe => {
+                tokio::spawn(wire::run(target, sentinel, orders, reporter))
+            }
             Channel::PubSub => tokio::spawn(pubsub::run(target, reporter)),
         };
         let open = Open {

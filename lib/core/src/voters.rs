@@ -1,10 +1,14 @@
 //! Which of the sentinels that answer the dashboard can also vote together.
 
 use crate::api::Stats;
+use crate::findings::SENTINEL_ID;
 
 /// The field that the dashboard adds to a sentinel's `INFO`: the running sentinels that it reports
 /// as down, as addresses with commas between them.
 pub const UNREACHED_FIELD: &str = "codis_unreached_sentinels";
+/// The field of a sentinel's `INFO` with the ids of those that would refuse it their votes, with
+/// commas between them.
+pub const REFUSING_FIELD: &str = "codis_refusing_sentinels";
 
 impl Stats {
     /// Returns the sentinels that answer, but are outside the largest set in which each one reaches
@@ -33,8 +37,11 @@ impl Stats {
     }
 
     fn misses(&self, sentinel: &str, other: &str) -> bool {
-        let poll = self.sentinels.stats.get(sentinel);
-        let unreached = poll.and_then(|poll| poll.stats.get(UNREACHED_FIELD));
-        unreached.is_some_and(|list| list.split(',').any(|addr| addr == other))
+        let field = |addr: &str, name| self.sentinels.stats.get(addr)?.stats.get(name);
+        let lists = |name, wanted: &str| {
+            field(sentinel, name).is_some_and(|list| list.split(',').any(|item| item == wanted))
+        };
+        lists(UNREACHED_FIELD, other)
+            || field(other, SENTINEL_ID).is_some_and(|id| lists(REFUSING_FIELD, id))
     }
 }

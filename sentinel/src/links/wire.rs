@@ -13,10 +13,11 @@ use codis_sentinel_proto::ids::CommandId;
 use rustix::net::sockopt::set_tcp_user_timeout;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
 
 use super::command::{Expect, Outgoing};
 use super::connect::{self, Opened, Target};
-use super::{HOST_PROBE, News, REPLY_BYTES_MAX, Reporter, fence};
+use super::{HOST_PROBE, News, REPLY_BYTES_MAX, Reporter, fence, refusals};
 use crate::tls::Stream;
 
 /// The most commands taken from the queue for one write.
@@ -81,7 +82,13 @@ impl Decoder {
     }
 }
 
-pub(super) async fn run(target: Target, mut orders: mpsc::Receiver<Queued>, reporter: Reporter) {
+/// Runs one connection. `sentinel` is the id of its peer, if that is a sentinel.
+pub(super) async fn run(
+    target: Target,
+    sentinel: Option<String>,
+    mut orders: mpsc::Receiver<Queued>,
+    reporter: Reporter,
+) {
     let Opened {
         mut stream,
         local_ip,
@@ -91,6 +98,8 @@ pub(super) async fn run(target: Target, mut orders: mpsc::Receiver<Queued>, repo
     };
     let mut wire = Wire {
         names: target.names,
+        check_at: sentinel.is_some().then(Instant::now),
+        sentinel,
         ..Wire::default()
     };
     for words in target.greeting() {
@@ -115,6 +124,8 @@ pub(super) async fn run(target: Target, mut orders: mpsc::Receiver<Queued>, repo
 /// A command that is waiting for some of its replies.
 enum Awaited {
     Ignored,
+    /// The question of [`refusals`].
+    Check,
     Command {
         id: CommandId,
         decoder: Decoder,
@@ -133,6 +144,10 @@ struct Wire {
     is_answered: bool,
     /// True if host names are accepted.
     names: bool,
+    /// The id of the peer, if it is a sentinel.
+    sentinel: Option<String>,
+    /// When that sentinel is asked next; `None` while a question is in flight.
+    check_at: Option<Instant>,
 }
 
 impl Wire {
@@ -191,6 +206,12 @@ impl Wire {
                     self.unsent.extend_from_slice(HOST_PROBE);
                     Ok(())
                 },
+                Some(()) = reach(self.check_at) => {
+                    self.check_at = None;
+                    self.unsent.extend_from_slice(&refusals::question());
+                    self.unanswered.push_back(Awaited::Check);
+                    Ok(())
+                },
                 pushed = push(&mut writer, &mut self.unsent), if has_unflushed => {
                     has_unflushed = has_unsent;
                     pushed
@@ -237,7 +258,10 @@ impl Wire {
             let Some(awaited) = self.unanswered.front_mut() else {
                 return Err(io::Error::other("a reply without a command"));
             };
-            if let Awaited::Command {
+            if let (Awaited::Check, Some(sentinel)) = (&awaited, &self.sentinel) {
+                refusals::note_answer(sentinel, &value);
+                self.check_at = Some(Instant::now() + refusals::PERIOD);
+            } else if let Awaited::Command {
                 id,
                 decoder,
                 values,
@@ -254,6 +278,12 @@ impl Wire {
         }
         Ok(())
     }
+}
+
+/// Waits until `deadline`. Returns `None` at once without one.
+async fn reach(deadline: Option<Instant>) -> Option<()> {
+    sleep_until(deadline?).await;
+    Some(())
 }
 
 /// Writes some of the unsent bytes, or flushes if there are none. This is cancel safe.

@@ -49,13 +49,17 @@ impl Node {
                 addr,
                 auth,
             } => {
+                let mut sentinel = None;
                 if channel == codis_sentinel_proto::Channel::Command {
+                    if matches!(auth, Auth::Sentinel) {
+                        sentinel = self.peer_at(&self.machine.shown(&addr));
+                    }
                     let (addr, at) = (addr.clone(), self.now());
                     self.requested
                         .insert(link, super::probes::Requested { addr, at });
                 }
                 let target = self.target(link, addr, auth, channel);
-                self.links.connect(link, channel, target);
+                self.links.connect_to(link, channel, target, sentinel);
             }
             Effect::Resolve { host } => self.resolve(host),
             Effect::Disconnect { link, channel } => self.links.disconnect(link, channel),

@@ -91,7 +91,7 @@ impl Node {
     }
 
     /// Returns the id of the other sentinel at this address.
-    fn peer_at(&self, addr: &Addr) -> Option<String> {
+    pub(super) fn peer_at(&self, addr: &Addr) -> Option<String> {
         let names = self.machine.master_names().into_iter();
         let peers = names.filter_map(|name| self.machine.sentinels(self.now(), &name));
         let mut peers = peers.flatten().map(|peer| peer.instance);

@@ -129,4 +129,19 @@ async fn sentinels_that_refuse_each_other_are_no_quorum() {
     }
     until_absent(&board, "no-quorum").await;
     until_absent(&board, "connection-fails").await;
+
+    // They still answer each other's PING.
+    let set_right = |rule: &str| {
+        for sentinel in &sentinels {
+            let mut client = codis_bed::plain::Client::connect(&sentinel.addr);
+            assert_eq!(client.text(&["AUTH", "secret"]), "OK");
+            assert_eq!(client.text(&["ACL", "SETUSER", "default", rule]), "OK");
+        }
+    };
+    set_right("-sentinel|is-master-down-by-addr");
+    board
+        .finding_with("no-quorum", "rights of a sentinel")
+        .await;
+    set_right("+sentinel|is-master-down-by-addr");
+    until_absent(&board, "no-quorum").await;
 }

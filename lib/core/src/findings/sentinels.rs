@@ -14,8 +14,8 @@ const LOGIN_ADVICE: &str =
     "A sentinel refuses the login. Make its password equal to sentinel_auth_pass.";
 const REJOIN_ADVICE: &str = "A sentinel without earlier state votes after 10 s, once the others \
                              have answered it. Stop none of them, and start those that are down.";
-const ISOLATED_ADVICE: &str =
-    "Give all sentinels the same password, and check the firewalls and certificates between them.";
+const ISOLATED_ADVICE: &str = "Give all sentinels the same password, and their user the rights of \
+                               a sentinel. Check the firewalls and certificates between them.";
 const NOT_REPLACED: &str = "A master that dies is not replaced.";
 
 /// Returns how many sentinels a failover needs: the quorum to find that the master is down, and a

@@ -89,6 +89,10 @@ fn clients(context: &Context<'_>) -> String {
     fields.add(codis_core::topology::OPENS_PARKED_FIELD, 1);
     let failures = serde_json::json!(crate::node::probes::PROBER.failures());
     fields.add(codis_core::probes::FIELD, failures);
+    let refusing = crate::links::refusals::refusing_sentinels();
+    if !refusing.is_empty() {
+        fields.add(codis_core::voters::REFUSING_FIELD, refusing.join(","));
+    }
     let mut files = crate::tls::certificates().into_iter();
     if let Some(error) = files.find_map(|file| file.reload_error) {
         let error = codis_runtime::http::percent_encoded(&error);
