@@ -107,8 +107,7 @@ pub struct Session {
     interest: Cell<Interest>,
     /// Set if the client has closed right after sending: until then, its delay does not count.
     excused_until: Cell<Option<u64>>,
-    /// It has closed right after sending, but in the middle of a stream of replies.
-    was_streaming: Cell<bool>,
+    stream: Cell<abandoned::Streaming>,
     /// A write was not sent, because the client had left.
     has_dropped: Cell<bool>,
     holes: RefCell<Vec<Hole>>,
@@ -124,6 +123,9 @@ struct State {
     bytes_out: u64,
     /// When the first of them was written since nothing has waited.
     replying_since: Option<u64>,
+    /// Set at the first reply after the handshake, or before that of a further request: the arrival
+    /// of that request, or else the time of the reply.
+    receives_since: Option<u64>,
     /// The mean size of the last replies.
     reply_bytes: usize,
     /// The final reply is ready, so no more requests are accepted.
@@ -150,6 +152,7 @@ impl Session {
                 next: 0,
                 bytes_out: 0,
                 replying_since: None,
+                receives_since: None,
                 reply_bytes: EXPECTED_BYTES_FIRST,
                 ending: false,
                 last: false,
@@ -174,7 +177,7 @@ impl Session {
             progress_at: Cell::new(now),
             interest: Cell::new(Interest::Seen(0)),
             excused_until: Cell::new(None),
-            was_streaming: Cell::new(false),
+            stream: Cell::new(abandoned::Streaming::None),
             has_dropped: Cell::new(false),
             holes: RefCell::default(),
         }
@@ -434,6 +437,11 @@ impl Session {
             state.bytes_out += written as u64;
             self.write_at.set(self.local.now());
             state.replying_since.get_or_insert(self.local.now());
+            if state.receives_since.is_none() {
+                let waiting = busy.ring.meta(busy.ring.head()).map(|meta| meta.born);
+                let is_past_handshake = state.next > abandoned::HANDSHAKE_LEN_MAX;
+                state.receives_since = waiting.or(is_past_handshake.then(|| self.local.now()));
+            }
             busy.reader = Reader::Reads;
         }
         busy.read_to = busy.ring.head();

@@ -218,6 +218,28 @@ fn a_job_that_closes_while_it_streams_leaves_its_backlog_only_if_it_still_wants_
 }
 
 #[codis_bed::test]
+fn a_burst_is_dropped_at_its_close_only_if_it_is_slow_and_its_client_has_received_replies() {
+    const CHEAP: [&str; 2] = ["INCR", "runs"];
+    for (earlier, words) in [(40, &SLOW[..]), (3, &SLOW), (40, &CHEAP)] {
+        let server = Server::start(&[]);
+        let fixture = start(patient(), &[&server]);
+        let mut job = fixture.client();
+        (0..earlier).for_each(|_| drop(job.run(words)));
+        sleep(Duration::from_millis(50));
+        let mut raw = Vec::new();
+        codis_core::resp::encode_command(&mut raw, words);
+        // The requests and the close arrive together, however busy the machine is.
+        SockRef::from(&job.stream).set_tcp_cork(true).unwrap();
+        job.send_raw(&raw.repeat(600));
+        drop(job);
+        wait_for("it has ended", || fixture.stats().sessions.alive == 0);
+        let runs: u64 = fixture.client().text(&["GET", "runs"]).parse().unwrap();
+        let is_dropped = earlier == 40 && words == SLOW;
+        assert_eq!(runs < earlier + 600, is_dropped, "{earlier}: {runs}");
+    }
+}
+
+#[codis_bed::test]
 fn a_write_that_waits_for_another_link_delays_no_read_of_another_client() {
     let server = Server::start(&[]);
     let fixture = start(patient(), &[&server]);

@@ -122,12 +122,17 @@ impl Backlog {
 
     /// Keeps later requests from overtaking the writes of clients that have closed meanwhile.
     #[cold]
-    fn follow_hang_ups(&mut self, now: u64) {
+    fn follow_hang_ups(&mut self, flow: &mut Flow, now: u64) {
         let mut closed = Vec::new();
         for (request, waiting) in self.heads() {
             let Some(session) = request.session().filter(|own| own.has_hung_up()) else {
                 continue;
             };
+            session.note_work_left(|| {
+                let line = self.turns.line_of(session.id);
+                line.map(|waiting| flow.costs.estimate(&waiting.request.raw, now).micros())
+                    .sum()
+            });
             // In an overload, not even a read is sent to get a reply for a probe.
             let is_overloaded = now > self.since + DELAY_MAX;
             let is_unknown = session.is_in_doubt() && !session.can_probe_before(request.place());
@@ -245,7 +250,7 @@ impl State {
         }
         let hang_ups = self.local.hang_ups.get();
         if std::mem::replace(&mut self.backlog.hang_ups, hang_ups) != hang_ups {
-            self.backlog.follow_hang_ups(now);
+            self.backlog.follow_hang_ups(&mut self.flow, now);
         }
     }
 
@@ -352,9 +357,13 @@ impl State {
         let (costs, turns) = (&mut self.flow.costs, &mut self.backlog.turns);
         let mut estimate_of = |request: &Request| {
             let estimate = costs.estimate(&request.raw, gate.now);
-            match request.session().map(|session| session.mean_reply_bytes()) {
-                Some(bytes @ ..=SMALL_REPLY_BYTES) => estimate.at_most(request.raw.len() + bytes),
-                Some(_) | None => estimate,
+            let Some(session) = request.session() else {
+                return estimate;
+            };
+            let estimate = costs.for_session(estimate, session.id);
+            match session.mean_reply_bytes() {
+                bytes @ ..=SMALL_REPLY_BYTES => estimate.at_most(request.raw.len() + bytes),
+                _ => estimate,
             }
         };
         match is_rushing {

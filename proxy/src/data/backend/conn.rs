@@ -442,8 +442,10 @@ impl State {
             request, charge, ..
         } = self.flight.front()?;
         let raw = request.as_ref().map_or(&[][..], |request| &request.raw);
+        let session = || request.as_ref()?.session().map(|own| own.id);
+        let session = || session().unwrap_or(0);
         self.flow
-            .handle_reply(*charge, raw, reply, self.local.now());
+            .handle_reply(*charge, session, raw, reply, self.local.now());
         let flight = self.flight.pop_front();
         if self.flight.is_empty() {
             self.flight.clear();

@@ -50,8 +50,8 @@ pub(crate) struct Flow {
     work: u64,
     /// The server's clock before the request that is being timed.
     started: Option<u64>,
-    /// That request, once it is answered.
-    timed: Option<Subject>,
+    /// That request and its session, once it is answered.
+    timed: Option<(Subject, u64)>,
 }
 
 impl Flow {
@@ -96,7 +96,14 @@ impl Flow {
 
     /// Handles the next reply. `raw` is its request, or empty if that was abandoned.
     #[inline]
-    pub fn handle_reply(&mut self, charge: Charge, raw: &[u8], reply: &[u8], now: u64) {
+    pub fn handle_reply(
+        &mut self,
+        charge: Charge,
+        session: impl FnOnce() -> u64,
+        raw: &[u8],
+        reply: &[u8],
+        now: u64,
+    ) {
         match charge {
             Charge::Free => {}
             Charge::Request { estimate, cost } => {
@@ -108,7 +115,7 @@ impl Flow {
                 self.window.handle_reply(cost, actual, now);
                 self.costs.handle_size(estimate, raw, reply.len(), now);
                 if self.started.is_some() {
-                    self.timed = Some(Subject::new(estimate, raw));
+                    self.timed = Some((Subject::new(estimate, raw), session()));
                 }
             }
             Charge::Start => {
@@ -119,8 +126,8 @@ impl Flow {
                 let clocks = self.started.take().zip(micros_in(reply));
                 // The server's clock may have stepped back.
                 let took = clocks.and_then(|(started, stopped)| stopped.checked_sub(started));
-                if let Some((subject, took)) = self.timed.take().zip(took) {
-                    self.costs.handle_time(subject, took, now);
+                if let Some(((subject, session), took)) = self.timed.take().zip(took) {
+                    self.costs.handle_time(subject, session, took, now);
                 }
             }
         }

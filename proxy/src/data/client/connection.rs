@@ -180,6 +180,7 @@ impl Client {
             }
             if !self.has_room() {
                 self.watch_reader();
+                self.check_reset()?;
                 return Ok(Next::Wait);
             }
             if was_full {
@@ -268,6 +269,16 @@ impl Client {
         self.refuse("too many bytes of unfinished requests, see session_max_buffered");
         session.wants_more();
         false
+    }
+
+    /// Fails if the client has refused its last replies. The close of a full session can be stuck
+    /// behind its unread requests, and the next event would come after the links have sent more.
+    fn check_reset(&self) -> io::Result<()> {
+        let is_unseen = !self.io.ended && self.io.session.is_in_long_stream();
+        match is_unseen && self.io.stream.is_reset() {
+            true => Err(io::ErrorKind::ConnectionReset.into()),
+            false => Ok(()),
+        }
     }
 
     /// Checks whether the client reads its replies, which may take several turns.

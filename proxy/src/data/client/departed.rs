@@ -55,7 +55,7 @@ impl Departed {
         let shared = io.session.local.shared.clone();
         shared.departed.fetch_add(1, Ordering::Relaxed);
         if io.has_closed_promptly() {
-            io.session.note_prompt_close();
+            io.session.note_prompt_close(io.stream.input_age());
         }
         let (_, bytes_out) = io.session.totals();
         Self {

@@ -6,7 +6,8 @@
 //! closed only its sending side.
 //!
 //! A job that is killed while it streams requests also closes right after it has sent. It differs
-//! in that it has been receiving replies for a while, and it has given up once it refuses one.
+//! in that it has kept sending while it received replies, and it has given up once it refuses one.
+//! A short [`Streaming`] still runs, because it delays no other client.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -18,9 +19,23 @@ pub(crate) const DELAY_MAX: u64 = 500_000;
 /// A client that closes this soon after sending has not waited for a reply: 20 ms, and one tick of
 /// the kernel's clock.
 pub(crate) const PROMPT_MAX: Duration = Duration::from_millis(30);
-/// A client *streams* once it has received replies for this many microseconds, while further
-/// requests were always waiting.
+/// A client *streams* if it receives replies, and has been sending for this many microseconds.
+const OVERLAP_MIN: u64 = 20_000;
+/// The replies that a client may receive one by one before that time begins, as in its handshake.
+pub(super) const HANDSHAKE_LEN_MAX: u64 = 16;
+/// A stream is long if it has lasted this many microseconds, or if its backlog needs as many.
 const STREAM_MIN: u64 = 100_000;
+
+/// What a client was doing when it closed right after sending.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Streaming {
+    /// It has sent and closed at once, or it has not closed that way.
+    None,
+    Short {
+        is_reset: bool,
+    },
+    Long,
+}
 
 /// Whether the writes of a session are still wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,19 +107,47 @@ impl Session {
         self.local.now().saturating_sub(self.progress_at.get())
     }
 
-    /// Records that the client has closed within [`PROMPT_MAX`] of its last request.
-    pub(crate) fn note_prompt_close(&self) {
+    /// Records that the client has closed within [`PROMPT_MAX`] of its last request, which arrived
+    /// `input_age` ago.
+    pub(crate) fn note_prompt_close(&self, input_age: Duration) {
         self.excused_until.set(Some(0));
+        let receives_since = self.state.borrow().receives_since;
+        let sent_at = (self.local.now()).saturating_sub(input_age.as_micros() as u64);
+        if self.is_in_long_stream() {
+            self.stream.set(Streaming::Long);
+        } else if receives_since.is_some_and(|since| sent_at >= since + OVERLAP_MIN) {
+            self.stream.set(Streaming::Short { is_reset: false });
+        }
+    }
+
+    /// Returns true if it has received replies for long, while further requests were waiting.
+    pub(crate) fn is_in_long_stream(&self) -> bool {
         let since = self.state.borrow().replying_since;
-        let was_streaming = since.is_some_and(|since| self.write_at.get() >= since + STREAM_MIN);
-        self.was_streaming.set(was_streaming);
+        since.is_some_and(|since| self.write_at.get() >= since + STREAM_MIN)
+    }
+
+    /// Records the expected execution time of its backlog at one link, in microseconds.
+    pub(crate) fn note_work_left(&self, micros: impl FnOnce() -> u64) {
+        if let Streaming::Short { is_reset } = self.stream.get()
+            && micros() >= STREAM_MIN
+        {
+            self.stream.set(Streaming::Long);
+            match is_reset {
+                true => self.note_reset(),
+                false => self.wake(),
+            }
+        }
     }
 
     /// Records that the connection is broken, and not only closed for sending.
     pub(crate) fn note_reset(&self) {
-        if self.was_streaming.get() && self.interest.get() != Interest::Lasting {
-            self.excused_until.set(None);
-            self.end_interest();
+        match self.stream.get() {
+            Streaming::Short { .. } => self.stream.set(Streaming::Short { is_reset: true }),
+            Streaming::Long if self.interest.get() != Interest::Lasting => {
+                self.excused_until.set(None);
+                self.end_interest();
+            }
+            Streaming::Long | Streaming::None => {}
         }
     }
 

@@ -8,7 +8,7 @@
 use std::io;
 
 use super::Session;
-use super::abandoned::Interest;
+use super::abandoned::{Interest, Streaming};
 use crate::data::net::stream::Stream;
 
 /// What the output since a client's close has shown.
@@ -46,7 +46,7 @@ impl Session {
     pub(crate) fn needs_probe(&self) -> bool {
         self.has_waited.get()
             && self.presence.get() != Presence::Reads
-            && (self.excused_until.get().is_none() || self.was_streaming.get())
+            && (self.excused_until.get().is_none() || self.stream.get() == Streaming::Long)
             && matches!(self.interest.get(), Interest::Seen(_))
     }
 

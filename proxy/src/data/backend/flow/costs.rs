@@ -1,7 +1,8 @@
 //! Predicts what a request costs its server, from earlier requests.
 //!
 //! Each command and script has a mean. An expensive request is also remembered by its bytes, so a
-//! hot key is known whichever client asks for it, and does not raise the mean of its command.
+//! hot key is known whichever client asks for it, and does not raise the mean of its command. A
+//! session that uses a command much more cheaply than the others gets a mean of its own.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -11,6 +12,8 @@ use crate::data::backend::retry;
 const KINDS_MAX: usize = 64;
 /// The places for expensive requests. A newer request replaces the one in its place.
 const EXPENSIVE_MAX: usize = 256;
+/// The places for the means of sessions, which are replaced in the same way.
+const OWN_MAX: usize = 256;
 /// From this execution time or reply size on, a request is remembered.
 const EXPENSIVE: Usage = Usage {
     micros: 5_000,
@@ -86,6 +89,11 @@ impl Estimate {
         self
     }
 
+    /// Returns its execution time.
+    pub const fn micros(self) -> u64 {
+        self.cost.micros as u64
+    }
+
     pub(super) const fn is_slow(self) -> bool {
         self.cost.micros >= SLOW_MICROS
     }
@@ -139,12 +147,29 @@ struct Expensive {
     breaks_link: bool,
 }
 
+/// The mean execution time of one command for one session.
+#[derive(Clone, Copy, Debug, Default)]
+struct Own {
+    session: u64,
+    /// The id of the command.
+    kind: u64,
+    micros: u32,
+}
+
+impl Own {
+    const fn place(session: u64, kind: u64) -> usize {
+        (mix(kind, session.wrapping_mul(0x9e37_79b9_7f4a_7c15)) >> 32) as usize % OWN_MAX
+    }
+}
+
 /// What one connection has learnt.
 #[derive(Debug, Default)]
 pub(crate) struct Costs {
     kinds: Vec<Kind>,
     /// Empty until the first expensive request.
     expensive: Vec<Expensive>,
+    /// Empty until the first session differs from the others.
+    own: Vec<Own>,
     /// The server lacks or denies `TIME`, so only sizes count.
     lacks_clock: bool,
     /// Until then, several large replies together may make the server close the link.
@@ -171,6 +196,19 @@ impl Costs {
         } else {
             mean
         }
+    }
+
+    /// Lowers an estimate to what its command has taken for this session.
+    #[inline]
+    pub fn for_session(&self, mut estimate: Estimate, session: u64) -> Estimate {
+        if estimate.cost.micros > STEADY_MICROS && !estimate.is_known {
+            let kind = self.kinds[usize::from(estimate.kind)].id;
+            let own = self.own.get(Own::place(session, kind));
+            if let Some(own) = own.filter(|own| (own.session, own.kind) == (session, kind)) {
+                estimate.cost.micros = estimate.cost.micros.min(own.micros);
+            }
+        }
+        estimate
     }
 
     #[inline]
@@ -252,9 +290,10 @@ impl Costs {
         mean.reply_bytes = blend(mean.reply_bytes, len);
     }
 
-    /// Records an execution time.
-    pub(super) fn handle_time(&mut self, subject: Subject, micros: u64, now: u64) {
+    /// Records an execution time of a request of `session`.
+    pub(super) fn handle_time(&mut self, subject: Subject, session: u64, micros: u64, now: u64) {
         let micros = micros.clamp(1, MICROS_MAX.into()) as u32;
+        self.handle_own_time(subject, session, micros);
         let fast_timings = &mut self.kinds[subject.kind].fast_timings;
         *fast_timings = match micros <= STEADY_MICROS {
             true => fast_timings.saturating_add(1),
@@ -272,6 +311,26 @@ impl Costs {
             true => blend(kind.mean.micros, micros),
             false => micros,
         };
+    }
+
+    /// Only a session that differs takes a place, so that a crowd of others does not evict it.
+    fn handle_own_time(&mut self, subject: Subject, session: u64, micros: u32) {
+        let Kind { id: kind, mean, .. } = self.kinds[subject.kind];
+        let place = Own::place(session, kind);
+        match self.own.get_mut(place) {
+            Some(own) if (own.session, own.kind) == (session, kind) => {
+                own.micros = blend(own.micros, micros);
+            }
+            Some(_) | None if micros < mean.micros / 2 && mean.micros > STEADY_MICROS => {
+                self.own.resize(OWN_MAX, Own::default());
+                self.own[place] = Own {
+                    session,
+                    kind,
+                    micros,
+                };
+            }
+            Some(_) | None => {}
+        }
     }
 
     /// Records that the server has closed a link for the same reads again.

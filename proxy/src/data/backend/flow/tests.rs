@@ -153,11 +153,13 @@ impl World {
         let raw = |sent: &Sent| &self.clients[sent.client].raw;
         flow.window.begin_write(now);
         let byte_nanos = flow.window.byte_nanos();
-        while let Some(&sent) = self
-            .turns
-            .peek(|sent| flow.costs.estimate(raw(sent), now).weight(byte_nanos))
+        let estimate_of = |flow: &mut Flow, sent: &Sent| {
+            let estimate = flow.costs.estimate(raw(sent), now);
+            flow.costs.for_session(estimate, sent.session)
+        };
+        while let Some(&sent) = (self.turns).peek(|sent| estimate_of(flow, sent).weight(byte_nanos))
         {
-            let estimate = flow.costs.estimate(raw(&sent), now);
+            let estimate = estimate_of(flow, &sent);
             if !(self.lacks_window || flow.admits(estimate)) {
                 self.turns.end_turn();
                 break;
@@ -216,12 +218,17 @@ impl World {
                 } else {
                     &time[..]
                 };
-                self.flow.handle_reply(charge, &[], reply, now);
+                self.flow.handle_reply(charge, || 0, &[], reply, now);
                 continue;
             }
             let client = &mut self.clients[sent.client];
-            self.flow
-                .handle_reply(charge, &client.raw, &filler[..client.reply], now);
+            self.flow.handle_reply(
+                charge,
+                || sent.session,
+                &client.raw,
+                &filler[..client.reply],
+                now,
+            );
             if client.session == sent.session {
                 client.open -= 1;
                 if client.open == 0 {

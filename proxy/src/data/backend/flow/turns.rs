@@ -143,6 +143,13 @@ impl<T> Turns<T> {
         lines.filter_map(|line| Some((&line.entries.front()?.item, line.entries.len())))
     }
 
+    /// Iterates over the entries of a session.
+    pub fn line_of(&self, session: u64) -> impl Iterator<Item = &T> {
+        let line = self.by_session.get(&session).map(|key| &self.lines[*key]);
+        let entries = line.into_iter().flat_map(|line| &line.entries);
+        entries.map(|entry| &entry.item)
+    }
+
     /// Appends an entry to the line of its session.
     #[inline]
     pub fn push(&mut self, session: u64, item: T) {

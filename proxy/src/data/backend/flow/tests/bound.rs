@@ -96,6 +96,22 @@ fn a_crowd_of_light_clients_delays_no_heavy_request_or_pipeline() {
 }
 
 #[test]
+fn a_pipeline_does_not_pay_for_what_its_script_costs_others() {
+    let [_, _, script, ..] = kinds().map(|kind| Client { from: WARM, ..kind });
+    for (crowd, micros, pipeline) in [(50, 100, 100), (50, 5, 1000), (400, 5, 1000)] {
+        let mut clients = vec![script.clone(); crowd];
+        clients.push(Client {
+            micros,
+            pipeline,
+            ..script.clone()
+        });
+        let [turns, plain] = compared(&clients, FAST, 4000);
+        let [turns, plain] = [turns, plain].map(|run| run.clients[crowd].longest_since(0));
+        assert!(turns <= 2 * plain + 50 * MS, "{crowd}: {turns} {plain}");
+    }
+}
+
+#[test]
 fn a_neighbour_overtakes_any_number_of_batches() {
     let [light, _, script, slow, _] = kinds().map(|kind| Client { from: WARM, ..kind });
     let batches = [(&script, 500), (&slow, 50), (&slow, 50), (&script, 500)];
