@@ -26,7 +26,7 @@ use codis_core::time::Time;
 
 pub use reading::Reading;
 pub use standbys::syncing_clients;
-pub use tuning::{Config, FURTHER_SETTINGS, SETTINGS};
+pub use tuning::{Config, FURTHER_SETTINGS, SETTINGS, is_temporary};
 
 use failing::Failing;
 use memory::Room;

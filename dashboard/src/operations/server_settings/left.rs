@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use codis_core::findings::SettingDiffers;
 use codis_core::server_settings::{Values, parameter, reported};
+use codis_topom::replication::is_temporary;
 use codis_topom::server_settings as rules;
 
 use super::Group;
@@ -17,7 +18,8 @@ pub(super) async fn left_over(
 ) -> Vec<SettingDiffers> {
     let mut answering = Vec::from_iter(servers.iter_mut().filter_map(|(addr, answer)| {
         let (peer, server) = answer.as_mut().ok()?;
-        Some((&*addr, peer, rules::left_over(wanted, server)))
+        let note = server.note.as_deref().unwrap_or_default();
+        Some((&*addr, peer, rules::left_over(wanted, server), note))
     }));
     let names: BTreeSet<String> = answering
         .iter()
@@ -26,7 +28,10 @@ pub(super) async fn left_over(
     let mut differences = Vec::new();
     for name in names {
         let mut values = Vec::new();
-        for (addr, peer, left) in &mut answering {
+        for (addr, peer, left, note) in &mut answering {
+            if is_temporary(note, &name) {
+                continue;
+            }
             let value = setting(peer, parameter(&name)).await.ok().flatten();
             let value = value.and_then(|it| reported(&name, &it));
             values.extend(value.map(|it| (*addr, left.get(&name) == Some(&it), it)));

@@ -339,6 +339,12 @@ impl Case<'_> {
     }
 }
 
+/// Returns true if a server with this note has a value of the dashboard's own choice for `name`.
+#[doc(hidden)]
+pub fn is_temporary(note: &str, name: &str) -> bool {
+    read_pairs(note, PREVIOUS_PREFIX).contains_key(name)
+}
+
 /// Returns true if this can be a value that [`Case::wanted`] has returned.
 fn is_ours(name: &str, value: &str) -> bool {
     match name {
