@@ -1,6 +1,7 @@
 //! The layers of the proxy's data path: a module imports only its own layer and those below.
 
 mod dashboard;
+mod sentinel;
 
 use super::files::{Tree, fail_if_any};
 

@@ -8,20 +8,18 @@ use codis_core::epoch::Epoch;
 use codis_core::rng::SplitMix64;
 use codis_core::time::Time;
 
-use crate::detection::link::{Link, Outbox, Pace, Purpose};
-use crate::detection::stall::Stall;
 use crate::disk::Disk;
 use crate::effect::{Auth, Command, Effect};
 use crate::event::Event;
-use crate::hello::Hello;
+use crate::history::History;
+use crate::holders::Holders;
 use crate::hosts::Hosts;
 use crate::ids::{CommandId, LinkId, SentinelId};
-use crate::master::Master;
-use crate::safety::leases::Holders;
+use crate::link::{Link, Outbox, Pace, Purpose};
 use crate::schedule::{Key, Schedule, User, Who};
 use crate::settings::{MasterSettings, Settings};
+use crate::stall::Stall;
 use crate::timing::Timing;
-use crate::views::history::History;
 
 /// Time between two lookups of a name that never resolved.
 const RESOLVE_PERIOD: Duration = Duration::from_secs(1);
@@ -269,27 +267,6 @@ impl Core {
             .send(&mut self.out, purpose, command);
         self.touch(Key::Link(link));
         id
-    }
-
-    /// Publishes a hello about a master on a link. Returns false if it cannot be sent now.
-    pub(crate) fn publish(&mut self, link: LinkId, master: &Master) -> bool {
-        let local_ip = self.link(link).map(|link| link.local_ip.clone());
-        let ip = self.settings.announce_ip.clone().or(local_ip);
-        let hello = Hello {
-            from: Addr::new(ip.unwrap_or_default(), self.settings.announce_port),
-            id: self.settings.myid.clone(),
-            current_epoch: self.current_epoch,
-            master_name: master.name.clone(),
-            master: self.hosts.announced(master.addr()),
-            config_epoch: master.config.epoch(),
-            wanted_min: master.settings.wanted_min(),
-            checks_versions: master.settings.wanted_min().is_some()
-                && !master.votes.is_abstaining(),
-            set: master.in_sync.set().cloned(),
-        };
-        let command = Command::Publish(hello);
-        self.send(link, Purpose::Publish(master.id), command)
-            .is_some()
     }
 
     /// Connects, disconnects and pings as due on one link. Returns the next deadline.

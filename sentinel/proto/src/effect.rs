@@ -9,6 +9,8 @@ use codis_core::time::Time;
 use codis_core::topology::Topology;
 
 use crate::event::Event;
+
+pub use crate::event::ScriptFacts;
 use crate::hello::Hello;
 use crate::ids::{CommandId, LinkId, PersistId, RequestId, SentinelId};
 use crate::input::{Channel, Opinion};
@@ -100,17 +102,6 @@ impl ReconfigScript {
     pub const fn role(&self) -> &'static str {
         if self.leader { "leader" } else { "observer" }
     }
-}
-
-/// The data that a script receives on standard input (`script-stdin-json`).
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct ScriptFacts {
-    pub master: String,
-    /// The master's config epoch.
-    pub config_epoch: Epoch,
-    /// The highest epoch seen.
-    pub current_epoch: Epoch,
 }
 
 /// The credentials with which a connection authenticates.

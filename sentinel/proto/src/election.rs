@@ -1,9 +1,8 @@
 //! Elections: which sentinel may run a failover, and in which epoch.
 //!
-//! `leader` is the candidate's side and `vote` the voter's. `epochs` rejects implausible epochs,
-//! and `rejoin` keeps a sentinel that lost its state from voting twice.
+//! `leader` is the candidate's side and `vote` the voter's. `rejoin` keeps a sentinel that lost its
+//! state from voting twice.
 
-pub mod epochs;
 pub(crate) mod leader;
 pub(crate) mod rejoin;
 mod resign;

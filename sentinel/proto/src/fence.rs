@@ -3,17 +3,10 @@
 //! A shell that supports it calls [`Machine::enable_fence`], and drains [`Machine::poll_output`]
 //! instead of [`Machine::poll_effect`]. Without it, only timers protect against late orders.
 
-use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
-use codis_core::orders::Promise;
-use codis_core::time::Time;
 
-use crate::detection::link::{Purpose, Step};
 use crate::effect::Effect;
 use crate::ids::{CommandId, LinkId};
-use crate::machine::{Machine, OrderError};
-use crate::rules::fence;
-use crate::schedule::Key;
 
 /// A request to the shell.
 #[derive(Clone, Debug)]
@@ -67,85 +60,4 @@ pub enum Response {
     Unsupported,
     /// Any other error. The request may be repeated.
     Failed,
-}
-
-impl Machine {
-    /// Fences the orders of each master with an in-sync set. Call it before the first input.
-    pub const fn enable_fence(&mut self) {
-        self.core.has_fence = true;
-    }
-
-    /// Returns the next effect or request for the shell to execute.
-    pub fn poll_output(&mut self) -> Option<Output> {
-        self.core.out.pop_output()
-    }
-
-    /// Handles the result of an [`Output::Request`].
-    pub fn handle_response(&mut self, now: Time, link: LinkId, id: CommandId, response: Response) {
-        self.enter(now);
-        self.note_response(link, id, &response);
-        self.settle();
-    }
-
-    fn note_response(&mut self, link_id: LinkId, id: CommandId, response: &Response) {
-        let core = &mut self.core;
-        let Some(link) = core.links.get_mut(&link_id) else {
-            return;
-        };
-        let Some(Purpose::Fence(step)) = link.pending.remove(&id) else {
-            return;
-        };
-        link.note_response(core.now, &core.out, step, id, response);
-        match step {
-            Step::Promise(master) => {
-                if let Some(master) = self.masters.get_mut(&master) {
-                    master.peers.note_promise(link_id, id, response);
-                }
-                core.touch(Key::Master(master));
-            }
-            Step::Mark | Step::Close => core.touch_users(link_id),
-            Step::Unmark | Step::Probe | Step::Resign => {}
-        }
-    }
-
-    /// Answers `SENTINEL PROMISE` with the higher of the config epoch and the last binding vote.
-    ///
-    /// # Errors
-    /// The name is not monitored, or this sentinel may have forgotten a vote.
-    pub fn promise(&mut self, now: Time, name: &str) -> Result<Epoch, OrderError> {
-        self.enter(now);
-        let master = self.names.get(name).and_then(|id| self.masters.get_mut(id));
-        let promise = master.map(|master| {
-            // An open vote blocks the sender's order, and its leader may be gone.
-            master.plan_confirmation(&mut self.core);
-            fence::promise(master.voter(&self.core))
-        });
-        self.settle();
-        match promise {
-            Some(Promise::Epoch(epoch)) => Ok(epoch),
-            Some(_) => Err(OrderError::Rejoining),
-            None => Err(OrderError::NoSuchMaster),
-        }
-    }
-
-    /// Handles `SENTINEL RESIGN`: the leader of `epoch` has stopped without a result.
-    pub fn note_resignation(&mut self, now: Time, name: &str, epoch: Epoch) {
-        self.enter(now);
-        if let Some(master) = self.names.get(name).and_then(|id| self.masters.get_mut(id)) {
-            master.note_resignation(&mut self.core, epoch);
-        }
-        self.settle();
-    }
-
-    /// Returns the servers and sentinels of a master that lack or deny the commands of the fence;
-    /// `None` if its orders are not fenced at all.
-    pub fn unfenced(&self, name: &str) -> Option<Vec<Addr>> {
-        let (core, master) = (&self.core, self.masters.get(self.names.get(name)?)?);
-        let refusing = master
-            .nodes()
-            .filter(|node| node.supports_fence(core) == Some(false));
-        master
-            .uses_fence(core)
-            .then(|| refusing.map(|node| node.shown.clone()).collect())
-    }
 }

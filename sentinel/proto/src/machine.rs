@@ -4,6 +4,19 @@
 //! input affected until no work is left: links first, then instances, then masters. A step requests
 //! at most one snapshot, at its end.
 
+mod breaches;
+mod fence;
+mod hellos;
+mod identity;
+mod leases;
+mod operator;
+mod records;
+mod rejoin;
+mod resolve;
+mod snapshots;
+pub(crate) mod standing;
+mod sweep;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -12,13 +25,13 @@ use codis_core::epoch::Epoch;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::Purpose;
 use crate::disk::PendingVote;
 use crate::effect::{Command, Effect};
 use crate::epochs::is_plausible;
 use crate::event::Event;
 use crate::ids::{CommandId, LinkId, PersistId, RequestId, SentinelId};
 use crate::input::{Channel, DisconnectReason, Input, Opinion, PingReply, Reply};
+use crate::link::Purpose;
 use crate::master::Master;
 use crate::persist::Snapshot;
 use crate::schedule::{Key, MasterId, User, Who};

@@ -5,15 +5,20 @@
 //! ([`crate::detection`], [`crate::election`], [`crate::failover`] and so on). They change a part
 //! through its methods, and emit the events.
 
+pub(crate) mod aof;
 pub(crate) mod candidacy;
 pub(crate) mod config;
 pub(crate) mod course;
+pub(crate) mod data_age;
 pub(crate) mod in_sync;
+pub(crate) mod instance;
 pub(crate) mod joining;
 pub(crate) mod lag;
 pub(crate) mod leases;
+pub(crate) mod loaded;
 pub(crate) mod o_down;
 pub(crate) mod obstacles;
+pub(crate) mod orders;
 pub(crate) mod peers;
 pub(crate) mod probe;
 pub(crate) mod published;
@@ -22,6 +27,7 @@ pub(crate) mod restarts;
 pub(crate) mod selection;
 pub(crate) mod timeline;
 pub(crate) mod votes;
+pub(crate) mod witness;
 pub(crate) mod writes;
 
 use std::collections::BTreeMap;
@@ -44,19 +50,20 @@ use self::restarts::Restarts;
 use self::selection::Selection;
 use self::timeline::Timeline;
 use self::votes::Votes;
+use self::witness::Witness;
 use self::writes::Writes;
 use crate::core::Core;
-use crate::effect::ScriptFacts;
-use crate::event::{Event, Notification};
-use crate::ids::SentinelId;
+use crate::effect::Command;
+use crate::event::{Event, Notification, ScriptFacts};
+use crate::hello::Hello;
+use crate::ids::{LinkId, SentinelId};
 use crate::info::Role;
-use crate::instance::{Node, Replica, Server};
+use crate::link::Purpose;
+use crate::master::instance::{Node, Replica, Server};
+use crate::recorded::INSTANCES_MAX;
 use crate::rules::epochs;
-use crate::schedule::{Key, MasterId, User, Who, sooner};
+use crate::schedule::{Key, MasterId, User, Who};
 use crate::settings::MasterSettings;
-
-/// The most replicas, and the most sentinels, that are kept for one master.
-pub(crate) const INSTANCES_MAX: usize = 1024;
 
 /// One monitored master.
 #[derive(Debug)]
@@ -93,7 +100,7 @@ pub(crate) struct Master {
     pub(crate) in_sync: InSync,
     pub(crate) samples: Samples,
     pub(crate) timeline: Timeline,
-    pub(crate) witness: crate::safety::older::Witness,
+    pub(crate) witness: Witness,
     /// Until then, the client that has added this monitor may still be sending its settings.
     pub(crate) settings_due: Time,
 
@@ -364,81 +371,32 @@ impl Master {
         }
     }
 
-    /// Updates one instance: its connection, S_DOWN, hello and INFO. Returns the next deadline.
-    pub(crate) fn sweep_node(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
-        let node = self.node(who)?;
-        let (link, connection) = (core.link(node.link)?, node.connection);
-        if link.opened != connection {
-            let opened = link.opened;
-            self.node_mut(who)?.connection = opened;
-            self.node_mut(who)?.publish_at = None;
-            if let Some(server) = self.server_mut(who) {
-                server.info_sent = None;
-                server.info_command = None;
-                server.orders.reset_probe();
-            }
-        }
-        self.watch_host(core, who);
-        let mut next = None;
-        if *who == Who::Master {
-            self.note_presence(core);
-            next = self.check_writes(core);
-        }
-        next = sooner(next, self.update_s_down(core, who));
-        if core.link_is_up(self.node(who)?.link) {
-            next = sooner(next, self.publish_if_due(core, who));
-            next = sooner(next, self.info_if_due(core, who));
-            next = sooner(next, self.probe_orders_if_due(core, who));
-            self.probe_fence(core, who);
-        }
-        next
-    }
-
-    fn probe_orders_if_due(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
-        let is_master_down = self.server.node.s_down.is_some();
-        let server = self.server_mut(who)?;
-        let (_, info) = server.info.as_ref()?;
-        server
-            .orders
-            .probe_if_due(core, server.node.link, info, is_master_down)
-    }
-
-    fn publish_if_due(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
-        if *who == Who::Master && (self.may_hold_writes_back(core) || self.course.is_leading()) {
-            // The hello would wait for the end of the pause and delay PING and INFO. It would also
-            // extend the replication stream that the chosen replica is about to complete.
-            return Some(core.now + core.timing.publish_retry());
-        }
-        let due = |node: &Node| node.publish_at;
-        if due(self.node(who)?).is_none_or(|at| at <= core.now) {
-            self.publish_to(core, who);
-        }
-        // A link with too many commands in flight is tried again later.
-        Some(due(self.node(who)?).unwrap_or(core.now + core.timing.publish_retry()))
-    }
-
-    /// Updates the master as a whole: O_DOWN, the failover and questions to peers. Returns the next
-    /// deadline.
-    pub(crate) fn sweep(&mut self, core: &mut Core) -> Option<Time> {
-        self.check_restart(core);
-        self.fall_back_on_record(core);
-        let mut next = sooner(self.watch_joiners(core), self.rejoin_if_due(core));
-        next = sooner(next, self.update_waiver(core));
-        next = sooner(next, self.update_o_down(core));
-        next = sooner(next, self.answer_candidates(core));
-        next = sooner(next, self.advance(core));
-        self.resume_writes(core);
-        next = sooner(next, self.ask_peers(core));
-        next = sooner(next, self.sweep_fence(core));
-        next = sooner(next, self.forget_gone(core));
-        next = sooner(next, self.check_obstacles(core));
-        self.publish_topology(core);
-        next
-    }
-
     /// Publishes the topology record if it has changed.
     pub(crate) fn publish_topology(&mut self, core: &mut Core) {
         let topology = self.topology(core, core.now);
         self.published.update(core, topology);
+    }
+}
+
+impl Core {
+    /// Publishes a hello about a master on a link. Returns false if it cannot be sent now.
+    fn publish(&mut self, link: LinkId, master: &Master) -> bool {
+        let local_ip = self.link(link).map(|link| link.local_ip.clone());
+        let ip = self.settings.announce_ip.clone().or(local_ip);
+        let hello = Hello {
+            from: Addr::new(ip.unwrap_or_default(), self.settings.announce_port),
+            id: self.settings.myid.clone(),
+            current_epoch: self.current_epoch,
+            master_name: master.name.clone(),
+            master: self.hosts.announced(master.addr()),
+            config_epoch: master.config.epoch(),
+            wanted_min: master.settings.wanted_min(),
+            checks_versions: master.settings.wanted_min().is_some()
+                && !master.votes.is_abstaining(),
+            set: master.in_sync.set().cloned(),
+        };
+        let command = Command::Publish(hello);
+        self.send(link, Purpose::Publish(master.id), command)
+            .is_some()
     }
 }

@@ -1,12 +1,11 @@
 //! Data safety: the rules that keep a failover from losing acknowledged writes.
 //!
 //! `leases` stops proxies from writing to a deposed master, and `in_sync` tracks the replicas that
-//! have every acknowledged write. `restart`, `data_age` and `unreplicated` detect missing data, and
+//! have every acknowledged write. `restart` and `unreplicated` detect missing data, and
 //! `loss` decides whether a promotion may proceed without it. These modules gather the evidence and
 //! keep the timers; [`crate::rules`] decides, and `invariants` checks the result. `fence` makes
 //! late orders to servers harmless.
 
-pub(crate) mod data_age;
 mod fence;
 pub(crate) mod in_sync;
 pub(crate) mod invariants;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use codis_core::identity::Roster;
+use codis_core::sites::SiteList;
 use codis_core::stamp::ProductId;
 use codis_core::table::Floor;
 
@@ -148,6 +149,33 @@ impl WriteCheck {
             Self::Report => "report",
             Self::Yes => "yes",
         }
+    }
+}
+
+impl MasterSettings {
+    /// Replaces `product-servers`.
+    pub fn set_servers(&mut self, servers: ServerList) {
+        self.product_servers.addrs = servers.addrs;
+    }
+
+    /// Returns `product-sites`: the servers in standby zones.
+    pub const fn sites(&self) -> &SiteList {
+        &self.product_servers.sites
+    }
+
+    /// Replaces them.
+    pub fn set_sites(&mut self, sites: SiteList) {
+        self.product_servers.sites = sites;
+    }
+
+    /// Returns `removed-sentinels`: the sentinels whose hellos are ignored.
+    pub fn removed_sentinels(&self) -> ServerList {
+        ServerList::of(self.product_servers.removed_sentinels.clone())
+    }
+
+    /// Replaces them.
+    pub fn set_removed_sentinels(&mut self, sentinels: ServerList) {
+        self.product_servers.removed_sentinels = sentinels.addrs;
     }
 }
 

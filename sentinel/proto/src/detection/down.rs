@@ -14,13 +14,13 @@ use std::time::Duration;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::Question;
 use crate::epochs;
 use crate::ids::{CommandId, LinkId};
 use crate::info::Role;
 use crate::input::{Configuration, Opinion, WriteProbe};
-use crate::instance::{Node, Replica};
+use crate::link::Question;
 use crate::master::Master;
+use crate::master::instance::{Node, Replica};
 use crate::master::peers::Poll;
 use crate::master::writes::Change;
 use crate::rules::epochs::{Known, may_count};

@@ -7,13 +7,13 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::Purpose;
 use crate::effect::Command;
 use crate::ids::CommandId;
 use crate::info::{Info, Role};
-use crate::instance::{Reconf, Replica};
+use crate::link::Purpose;
 use crate::master::Master;
 use crate::master::course::Stage;
+use crate::master::instance::{Reconf, Replica};
 use crate::master::lag::SAMPLE_PERIOD;
 use crate::schedule::{Key, Who};
 

@@ -13,12 +13,12 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::Link;
 use crate::ids::SentinelId;
-use crate::instance::Replica;
+use crate::link::Link;
 use crate::master::Master;
 use crate::master::candidacy::YIELD_TIME;
 use crate::master::course::{Course, Failover, Stage};
+use crate::master::instance::Replica;
 use crate::rules::epochs;
 use crate::schedule::{Key, Who, sooner};
 

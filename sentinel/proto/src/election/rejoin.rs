@@ -19,7 +19,6 @@ use codis_core::epoch::Epoch;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::machine::Machine;
 use crate::master::Master;
 use crate::rules::epochs::may_rejoin;
 
@@ -40,20 +39,4 @@ pub(crate) fn has_enough_hellos(core: &Core, master: &Master) -> bool {
         _ => master.voters(),
     };
     may_rejoin(late, voters, master.quorum as usize).is_empty()
-}
-
-impl Machine {
-    /// Returns true if this sentinel abstains because it may have lost earlier votes.
-    pub fn is_rejoining(&self) -> bool {
-        let forgot = |master: &Master| master.votes.is_abstaining();
-        self.core.rejoining && (self.masters.is_empty() || self.masters.values().any(forgot))
-    }
-
-    /// Ends the rejoin once no master abstains, so that a new group can vote immediately.
-    pub(crate) fn rejoin(&mut self) {
-        if self.core.rejoining && !self.is_rejoining() {
-            self.core.rejoining = false;
-            self.core.disk.want();
-        }
-    }
 }

@@ -6,8 +6,8 @@
 use codis_core::epoch::Epoch;
 
 use crate::core::Core;
-use crate::failover::steps::Next;
 use crate::master::Master;
+use crate::master::course::Next;
 use crate::schedule::Key;
 
 impl Master {

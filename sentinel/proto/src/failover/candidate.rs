@@ -10,16 +10,16 @@ use codis_core::time::Time;
 use codis_core::topology::Refusal;
 
 use crate::core::Core;
-use crate::detection::link::Link;
-use crate::failover::unfit::{self, Unfit};
 use crate::info::{Info, Role};
-use crate::instance::{Replica, Server};
+use crate::link::Link;
 use crate::master::Master;
+use crate::master::data_age::Behind;
+use crate::master::instance::{Replica, Server};
 use crate::rules::policy::Evidence;
 use crate::rules::sets;
-use crate::safety::data_age::Behind;
 use crate::safety::loss::Standing;
 use crate::schedule::Who;
+use crate::unfit::{self, Unfit};
 
 /// How long a candidate's link may have been down before the master's S_DOWN, in multiples of
 /// down-after.

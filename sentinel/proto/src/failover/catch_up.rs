@@ -17,11 +17,11 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::Purpose;
 use crate::effect::Command;
-use crate::instance::Server;
+use crate::link::Purpose;
 use crate::master::Master;
 use crate::master::course::Failover;
+use crate::master::instance::Server;
 use crate::schedule::Who;
 
 /// How long to wait for the replica when leases have stopped the writes.

@@ -18,15 +18,14 @@ use codis_core::time::Time;
 use codis_core::topology::Refusal;
 
 use crate::core::Core;
-use crate::detection::link::Purpose;
 use crate::effect::Command;
-use crate::failover::steps::{LEAD_TIME_MAX, Next};
 use crate::ids::LinkId;
 use crate::info::{HandOver, Role};
-use crate::instance::Server;
+use crate::link::Purpose;
 use crate::master::Master;
 use crate::master::candidacy::PASSIVE_AFTER_VOTE;
-use crate::master::course::{Course, Failover, Order, Stage};
+use crate::master::course::{Course, Failover, LEAD_TIME_MAX, Next, Order, Stage};
+use crate::master::instance::Server;
 use crate::schedule::{Key, Who};
 
 /// One part in this many of the leader's remaining time is reserved for observing the result.

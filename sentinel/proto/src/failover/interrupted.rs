@@ -13,8 +13,8 @@ use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::info::{Info, Role};
-use crate::instance::Replica;
 use crate::master::Master;
+use crate::master::instance::{Replica, can_follow};
 use crate::master::votes::BOUND_AFTER_VOTE;
 use crate::schedule::Who;
 
@@ -24,13 +24,6 @@ const PATIENCE_MAX: Duration = Duration::from_millis(750);
 const ROUND_TRIPS: u32 = 8;
 /// After this many elections without a result, the master is re-elected instead.
 const ATTEMPTS_MAX: usize = 3;
-
-/// Returns true if the server `old` can follow the `new` master without a full sync.
-pub(crate) fn can_follow(old: &Info, new: &Info) -> bool {
-    let (history, new) = (&old.data.history, &new.data);
-    let ends_at_fork = *history == new.history_before && old.offset <= new.offset_before;
-    !history.is_empty() && (ends_at_fork || *history == new.history)
-}
 
 /// Returns true if a member is promoted, and both servers still have the same data. During an
 /// election, only the keys show that a member was detached and flushed by hand instead.

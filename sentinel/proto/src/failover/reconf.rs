@@ -6,11 +6,10 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::steps::LEAD_TIME_MAX;
 use crate::info::Role;
-use crate::instance::{Reconf, Replica};
 use crate::master::Master;
-use crate::master::course::{Course, Failover, Stage};
+use crate::master::course::{Course, Failover, LEAD_TIME_MAX, Stage};
+use crate::master::instance::{Reconf, Replica};
 use crate::rules::{epochs, sets};
 use crate::schedule::{Key, Who, sooner};
 

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
-use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::Purpose;
 use crate::effect::Command;
 use crate::ids::CommandId;
+use crate::link::Purpose;
 use crate::master::Master;
 use crate::master::course::Order;
+use crate::master::orders::Redirect;
 use crate::schedule::{Key, Who};
 
 /// The minimum time between two `SLAVEOF` commands to one replica. An order that the fence has not
@@ -19,17 +19,6 @@ use crate::schedule::{Key, Who};
 const ORDER_PAUSE: Duration = Duration::from_secs(1);
 /// How long the connection stays marked for that, so that a slow majority can still clear it.
 const MARKED_MAX: Duration = Duration::from_secs(5);
-
-/// An order to follow a master that is decided, and not sent yet.
-#[derive(Clone, Debug)]
-pub(crate) struct Redirect {
-    master: Addr,
-    epoch: Epoch,
-    event: Option<&'static str>,
-    decided_at: Time,
-    /// The connection at that time. A later one may lead to a restarted server.
-    connection: u64,
-}
 
 impl Master {
     fn master_to_follow(&self, core: &Core) -> Addr {

@@ -19,18 +19,15 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::Link;
 use crate::election::leader::Tally;
 use crate::failover::catch_up::{LEASED_MAX, Progress};
 use crate::ids::{CommandId, LinkId};
-use crate::instance::Replica;
+use crate::link::Link;
 use crate::master::Master;
-use crate::master::course::{Course, Failover, Order, Stage};
+use crate::master::course::{Course, Failover, LEAD_TIME_MAX, Next, Order, Stage};
+use crate::master::instance::Replica;
 use crate::schedule::{Key, Who, sooner};
 
-/// An elected leader has this long (or failover-timeout, if less) to promote the replica that it
-/// chose. Less than [`crate::master::candidacy::PASSIVE_AFTER_VOTE`].
-pub(crate) const LEAD_TIME_MAX: Duration = Duration::from_secs(3);
 /// A switchover stops waiting for the fence at the old master when so much of that time is left.
 const PROMOTION_RESERVE: Duration = Duration::from_secs(1);
 /// How long the choice of a candidate waits for fresh INFO.
@@ -48,14 +45,6 @@ const CLEARANCE_ROUND_TRIPS: u32 = 4;
 const REASONS_MAX: usize = 8;
 /// An upper bound on the steps in one sweep.
 const STEPS_MAX: usize = 16;
-
-/// The result of a step.
-pub(crate) enum Next {
-    /// The state changed: take another step.
-    Again,
-    /// Nothing to do before this time.
-    At(Option<Time>),
-}
 
 impl Master {
     /// Takes every step that is possible now. Returns the next deadline.

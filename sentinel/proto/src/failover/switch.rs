@@ -6,10 +6,10 @@ use codis_core::guard::gaps::{Tenure, process_of};
 use crate::core::Core;
 use crate::effect::{Effect, ReconfigScript};
 use crate::info::Role;
-use crate::instance::{Node, Reconf, Replica, Server};
 use crate::master::Master;
 use crate::master::candidacy::Candidacy;
 use crate::master::course::{Course, Stage};
+use crate::master::instance::{Node, Reconf, Replica, Server};
 use crate::schedule::{Key, Who};
 
 impl Master {

@@ -1,6 +1,8 @@
 //! The stage of this sentinel's own failover. [`crate::failover::steps`] has the steps between the
 //! stages.
 
+use std::time::Duration;
+
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::history::Loss;
@@ -230,3 +232,15 @@ impl Failover {
         }
     }
 }
+
+/// The result of a step.
+pub(crate) enum Next {
+    /// The state changed: take another step.
+    Again,
+    /// Nothing to do before this time.
+    At(Option<Time>),
+}
+
+/// An elected leader has this long (or failover-timeout, if less) to promote the replica that it
+/// chose. Less than [`crate::master::candidacy::PASSIVE_AFTER_VOTE`].
+pub(crate) const LEAD_TIME_MAX: Duration = Duration::from_secs(3);

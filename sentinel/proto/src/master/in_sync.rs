@@ -12,7 +12,7 @@ use codis_core::time::Time;
 use crate::core::Core;
 use crate::ids::{CommandId, PersistId};
 use crate::info::{Info, Role};
-use crate::instance::{Replica, Server};
+use crate::master::instance::{Replica, Server};
 use crate::master::probe::Probe;
 use crate::master::replicas::Replicas;
 use crate::rules::{fence, sets};

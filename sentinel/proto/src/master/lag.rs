@@ -13,7 +13,7 @@ use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::info::{Data, Info, Role};
-use crate::instance::Replica;
+use crate::master::instance::Replica;
 use crate::master::replicas::Replicas;
 use crate::schedule::JITTER;
 

@@ -12,6 +12,7 @@ use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::epochs::is_plausible;
+use crate::holders::{Holder, HolderId};
 use crate::ids::{PersistId, RequestId};
 use crate::input::Opinion;
 use crate::master::candidacy::PASSIVE_AFTER_VOTE;
@@ -49,17 +50,6 @@ pub(crate) struct Leases {
     confirm_at: Option<Time>,
     /// Re-elections attempted since the last settled epoch.
     confirmations: u32,
-}
-
-/// Identifies a proxy process. Comparing names would be most of the cost of a renewal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct HolderId(pub u64);
-
-/// The proxy that has sent a request.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Holder<'a> {
-    pub(crate) id: HolderId,
-    pub(crate) name: &'a str,
 }
 
 impl Holder<'_> {

@@ -11,11 +11,12 @@ use codis_core::epoch::Epoch;
 use codis_core::time::Time;
 
 use self::opinion::Answers;
+
 pub(crate) use self::opinion::Poll;
 use crate::core::Core;
 use crate::ids::SentinelId;
 use crate::input::Opinion;
-use crate::instance::Node;
+use crate::master::instance::Node;
 
 /// The most forgotten sentinels that are remembered; the oldest is dropped first.
 const FORGOTTEN_MAX: usize = 64;

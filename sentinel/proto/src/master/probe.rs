@@ -6,7 +6,7 @@ use codis_core::time::Time;
 use crate::core::Core;
 use crate::ids::CommandId;
 use crate::info::{Info, Role};
-use crate::instance::Server;
+use crate::master::instance::Server;
 use crate::rules::sets;
 
 /// A probe in progress. Its owner requests the INFO replies, and checks the run ids.

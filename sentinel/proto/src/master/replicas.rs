@@ -7,10 +7,9 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::info::{Info, Role};
-use crate::instance::{Reconf, Replica};
+use crate::info::{Info, Role, linked_at};
 use crate::master::config::Config;
-use crate::safety::restart::linked_at;
+use crate::master::instance::{Reconf, Replica};
 
 /// How long a replica is skipped after its promotion has failed.
 const SKIP_AFTER_FAILURE: Duration = Duration::from_secs(5);

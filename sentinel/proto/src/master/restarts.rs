@@ -9,7 +9,7 @@ use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::info::{Data, Info};
-use crate::instance::{Node, Server};
+use crate::master::instance::{Node, Server};
 
 /// A master that has been ready this long without a verdict is accepted: by then its replicas have
 /// its data, and it may have accepted writes that they do not have.

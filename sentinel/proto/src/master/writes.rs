@@ -11,12 +11,12 @@ use std::time::Duration;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::unfit::{self, Unfit};
 use crate::ids::LinkId;
 use crate::info::{Info, Trouble};
 use crate::input::{CannotTell, PingReply, WriteProbe, WriteRefusal};
 use crate::schedule::{JITTER, sooner};
 use crate::settings::{MasterSettings, WriteCheck};
+use crate::unfit::{self, Unfit};
 
 /// A refusal from PING or a probe is valid for this long, unless a later reply contradicts it.
 const VALID_FOR: Duration = Duration::from_secs(5);

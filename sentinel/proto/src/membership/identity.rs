@@ -10,29 +10,13 @@ use codis_core::addr::Addr;
 use codis_core::identity::ServerId;
 
 use crate::core::Core;
-use crate::detection::link::Purpose;
 use crate::effect::{Auth, Command};
 use crate::ids::{CommandId, LinkId};
 use crate::info::Info;
-use crate::machine::Machine;
+use crate::link::Purpose;
 use crate::master::Master;
 use crate::master::course::Course;
 use crate::schedule::{Key, Who};
-
-impl Machine {
-    /// Returns true if a roster has this host name.
-    pub fn has_on_record(&self, host: &str) -> bool {
-        self.core.hosts.is_pinned(host)
-    }
-
-    /// Resolves and displays the names of all rosters, whatever the settings for names are.
-    pub(crate) fn pin_names(&mut self) {
-        let rosters = self.masters.values().map(|it| &it.settings.product_ids);
-        if self.core.hosts.pin(rosters.flat_map(|it| it.names())) {
-            self.refresh_shown_addresses();
-        }
-    }
-}
 
 impl Core {
     /// Starts the identity check of a command connection that has just opened.

@@ -1,87 +1,15 @@
-//! The servers and the number of sentinels that a dashboard has on record for a group.
-//!
-//! A sentinel learns replicas from their master. So after a reset or a lost state it does not know
-//! a replica that is down, nor any while the master is down. Such a replica may have the last copy.
+//! Follows the servers and sentinels that a dashboard has on record.
 
-use std::fmt;
 use std::net::IpAddr;
-use std::str::FromStr;
 
 use codis_core::addr::Addr;
-use codis_core::sites::SiteList;
 
 use crate::core::Core;
 use crate::hello::Hello;
 use crate::ids::SentinelId;
-use crate::instance::{Replica, Server};
-use crate::master::{INSTANCES_MAX, Master};
+use crate::master::Master;
+use crate::master::instance::{Replica, Server};
 use crate::schedule::Who;
-use crate::settings::MasterSettings;
-
-/// The servers on record, whose text is a comma-separated list of addresses. It also carries the
-/// lists that [`MasterSettings`] has no field for.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ServerList {
-    addrs: Vec<Addr>,
-    sites: SiteList,
-    removed_sentinels: Vec<Addr>,
-}
-
-impl MasterSettings {
-    /// Replaces `product-servers`.
-    pub fn set_servers(&mut self, servers: ServerList) {
-        self.product_servers.addrs = servers.addrs;
-    }
-
-    /// Returns `product-sites`: the servers in standby zones.
-    pub const fn sites(&self) -> &SiteList {
-        &self.product_servers.sites
-    }
-
-    /// Replaces them.
-    pub fn set_sites(&mut self, sites: SiteList) {
-        self.product_servers.sites = sites;
-    }
-
-    /// Returns `removed-sentinels`: the sentinels whose hellos are ignored.
-    pub fn removed_sentinels(&self) -> ServerList {
-        ServerList::of(self.product_servers.removed_sentinels.clone())
-    }
-
-    /// Replaces them.
-    pub fn set_removed_sentinels(&mut self, sentinels: ServerList) {
-        self.product_servers.removed_sentinels = sentinels.addrs;
-    }
-}
-
-impl ServerList {
-    fn of(addrs: Vec<Addr>) -> Self {
-        Self {
-            addrs,
-            ..Self::default()
-        }
-    }
-}
-
-impl FromStr for ServerList {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let addrs = text.split(',').filter(|addr| !addr.is_empty());
-        let addrs: Result<Vec<Addr>, _> = addrs.map(str::parse).collect();
-        let addrs = addrs.ok().filter(|addrs| addrs.len() <= INSTANCES_MAX);
-        let invalid =
-            || format!("`{text}`: must be at most {INSTANCES_MAX} comma-separated addresses");
-        addrs.map(Self::of).ok_or_else(invalid)
-    }
-}
-
-impl fmt::Display for ServerList {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let addrs: Vec<String> = self.addrs.iter().map(Addr::to_string).collect();
-        f.write_str(&addrs.join(","))
-    }
-}
 
 impl Master {
     /// Returns the replicas on record that we do not monitor. If we know as many as the record has,

@@ -6,6 +6,7 @@ use codis_core::in_sync::InSyncSet;
 
 use super::policy::Policy;
 use super::{Objections, Rule};
+use crate::info::{Info, Role};
 
 /// An in-sync set.
 pub trait Set<Id: Eq>: Copy {
@@ -52,6 +53,24 @@ pub struct Report<Id> {
     pub has_skipped: bool,
     /// A full sync has broken off after it had dropped its data. That changes no id.
     pub is_emptied: bool,
+}
+
+impl Info {
+    /// Returns what the safety rules read.
+    pub(crate) fn report(&self) -> Report<&str> {
+        Report {
+            run_id: &self.run_id,
+            history: &self.data.history,
+            history_before: &self.data.history_before,
+            offset: self.offset,
+            is_master: self.role == Role::Master,
+            is_linked: self.master_link_up,
+            is_loading: self.loading,
+            has_skipped: self.abilities.skipped > 0,
+            is_emptied: self.is_flushed
+                || self.lacks_backlog && self.data.keys == Some(0) && !self.loading,
+        }
+    }
 }
 
 /// Judges whether a server has the stream `history`: it follows it, or its own continues it.

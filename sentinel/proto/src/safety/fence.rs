@@ -8,12 +8,12 @@ use codis_core::epoch::Epoch;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::{Purpose, RETRY_PERIOD};
 use crate::effect::Command;
 use crate::ids::CommandId;
 use crate::info::HandOver;
-use crate::instance::Server;
+use crate::link::{Purpose, RETRY_PERIOD};
 use crate::master::Master;
+use crate::master::instance::Server;
 use crate::rules::fence;
 use crate::schedule::Who;
 

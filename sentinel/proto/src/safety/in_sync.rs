@@ -18,19 +18,11 @@ use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet, Member};
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::unfit::{self, Unfit};
-use crate::instance::Replica;
-use crate::machine::Machine;
 use crate::master::Master;
+use crate::master::instance::Replica;
 use crate::rules::sets::{self, Consent};
 use crate::schedule::{Key, Who};
-
-impl Machine {
-    /// Returns the in-sync set of a master's config epoch.
-    pub fn in_sync_set(&self, name: &str) -> Option<&InSyncSet> {
-        self.masters.get(self.names.get(name)?)?.in_sync.set()
-    }
-}
+use crate::unfit::{self, Unfit};
 
 impl Master {
     /// Adopts the set of the config epoch, after that epoch or its master has changed.

@@ -9,10 +9,8 @@ use codis_core::epoch::Epoch;
 use codis_core::in_sync::InSyncSet;
 
 use crate::core::Core;
-use crate::failover::steps::Next;
-use crate::machine::Machine;
 use crate::master::Master;
-use crate::master::course::Failover;
+use crate::master::course::{Failover, Next};
 use crate::schedule::{Key, Who};
 
 /// What a step would have done.
@@ -20,14 +18,6 @@ pub(crate) type Breach = &'static str;
 
 const fn ensure(holds: bool, breach: Breach) -> Result<(), Breach> {
     if holds { Ok(()) } else { Err(breach) }
-}
-
-impl Machine {
-    /// Keeps the sentinel running when a step would break an invariant: it only refuses and reports
-    /// that step. Without this call it panics, so that no test can miss the defect.
-    pub const fn survive_breaches(&mut self) {
-        self.core.survives_breaches = true;
-    }
 }
 
 impl Master {

@@ -11,8 +11,6 @@
 //! and that was never sent, or our own in an attempt that we aborted.
 
 mod fence;
-mod holders;
-mod standing;
 
 use codis_core::epoch::Epoch;
 use codis_core::in_sync::InSyncSet;
@@ -21,44 +19,24 @@ use codis_core::table::{Floor, Revision};
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::Link;
-use crate::failover::steps::Next;
+use crate::holders::Holder;
 use crate::ids::RequestId;
 use crate::input::Opinion;
-use crate::machine::Machine;
+use crate::link::Link;
 use crate::master::Master;
-use crate::master::course::{Course, Failover};
-use crate::master::leases::{Holder, Lease};
+use crate::master::course::{Course, Failover, Next};
+use crate::master::leases::Lease;
 use crate::rules::Rule;
 use crate::rules::epochs::{self, LeaseRequest};
 use crate::schedule::{Key, Who};
 
-pub(crate) use holders::Holders;
-pub use standing::Standing;
-
-impl Machine {
-    /// Handles a proxy's claims: lease requests, releases and reports. The answers are in the same
-    /// order.
-    ///
-    /// A holder numbers its requests. One that arrives out of order is ignored, because it might
-    /// release a lease that a later one requested.
-    pub fn lease(
-        &mut self,
-        now: Time,
-        request: (&str, u64),
-        claims: &[(String, Claim)],
-    ) -> Vec<Answer> {
-        let mut answers = Vec::with_capacity(claims.len());
-        let mut once = Standing::once(claims);
-        self.renew(now, request, &mut once, |_, answer, _| {
-            answers.push(*answer)
-        });
-        answers
-    }
-}
-
 impl Master {
-    fn claimed(&mut self, core: &mut Core, holder: Holder<'_>, claim: Option<Claim>) -> Answer {
+    pub(crate) fn claimed(
+        &mut self,
+        core: &mut Core,
+        holder: Holder<'_>,
+        claim: Option<Claim>,
+    ) -> Answer {
         let mut lasts = self.settings.lease;
         let verdict = match claim {
             None => Verdict::Refused,

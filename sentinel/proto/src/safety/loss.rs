@@ -13,15 +13,15 @@ use codis_core::history::Loss;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::unfit::{self, Unfit};
 use crate::info::{Info, Role};
-use crate::instance::Replica;
 use crate::master::Master;
 use crate::master::course::{Failover, Stage};
+use crate::master::instance::Replica;
 use crate::master::lag::{Lag, SAMPLE_PERIOD};
 use crate::rules::policy::{Evidence, Policy};
 use crate::rules::sets;
 use crate::schedule::{Key, Who};
+use crate::unfit::{self, Unfit};
 
 /// The master's last report is no evidence if it precedes O_DOWN by more than down-after and this:
 /// the master may have taken writes while this sentinel could not reach it.

@@ -3,58 +3,17 @@
 
 use std::sync::Arc;
 
-use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::in_sync::InSyncSet;
 use codis_core::stamp::Stamp;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::epochs::is_plausible;
 use crate::hello::Hello;
 use crate::info::{Info, Role};
-use crate::machine::Machine;
 use crate::master::Master;
 use crate::schedule::Who;
 use crate::view::WitnessView;
-
-/// What a sentinel has seen of one group since it started.
-#[derive(Debug, Default)]
-pub(crate) struct Witness {
-    /// The highest version of the records in a request for a lease.
-    pub(crate) leased_version: u64,
-    /// The time of the last such request.
-    pub(crate) leased_at: Option<Time>,
-    /// The last election whose result a proxy has shown after our vote in it.
-    attended: Epoch,
-    /// The last sign of two masters: its time, our config epoch, and our master.
-    overruled: Option<(Time, Epoch, Addr)>,
-}
-
-impl Machine {
-    /// Handles the master that a dashboard has on record, with the epoch at which it was published.
-    ///
-    /// A monitor adopts another master like that of a hello. Without a monitor, the next `MONITOR`
-    /// of this address begins at that epoch, so no older hello can replace it.
-    pub fn record_master(&mut self, now: Time, name: &str, epoch: Epoch, addr: &Addr) {
-        if !is_plausible(epoch, self.core.current_epoch) {
-            return;
-        }
-        self.enter(now);
-        let core = &mut self.core;
-        match self.names.get(name).and_then(|id| self.masters.get_mut(id)) {
-            Some(master) => {
-                let to = master.known(core, addr);
-                if to != *master.addr() {
-                    master.adopt_master(core, &to, (epoch, None), None);
-                }
-            }
-            None if core.removed.get(name).is_some_and(|it| it.0 > epoch) => {}
-            None => drop(core.removed.insert(name.to_owned(), (epoch, addr.clone()))),
-        }
-        self.settle();
-    }
-}
 
 impl Master {
     pub(crate) fn witness_view(&self, now: Time) -> WitnessView {

@@ -11,21 +11,17 @@ use std::time::Duration;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::unfit::{self, Unfit};
-use crate::info::{Data, Info, Role};
-use crate::instance::Replica;
+use crate::info::{Data, Info, Role, linked_at};
 use crate::master::Master;
+use crate::master::instance::Replica;
 use crate::master::restarts::Restart;
 use crate::schedule::{Key, Who};
+use crate::unfit::{self, Unfit};
 
-mod aof;
 mod compare;
-mod loaded;
 mod parked;
 
-pub(crate) use aof::Aof;
 use compare::{continues, follows_present_run, missing};
-pub(crate) use loaded::Loaded;
 
 /// A master whose uptime is at most this when it is first seen is assumed to have started with us.
 const JUST_STARTED: Duration = Duration::from_secs(2);
@@ -473,13 +469,6 @@ impl Master {
         };
         (!has_more(replica)).then(|| Unfit::new(unfit::OTHER, text))
     }
-}
-
-/// Returns when a replica's link was last up, according to its INFO received at `at`.
-pub(crate) fn linked_at(at: Time, info: &Info) -> Option<Time> {
-    let down = Duration::from_millis(info.master_link_down_ms.max(0).unsigned_abs());
-    let ever = info.role == Role::Replica && info.master_link_down_ms >= 0;
-    ever.then(|| at.before(down))
 }
 
 /// Describes the surplus that a replica had before it resynced from the restarted master.

@@ -2,31 +2,13 @@
 
 mod ahead;
 
-use std::time::Duration;
-
 use codis_core::addr::Addr;
-use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::ids::CommandId;
 use crate::info::{Info, Role};
-use crate::instance::Replica;
-use crate::machine::Machine;
 use crate::master::Master;
-
-impl Machine {
-    /// Returns the run id of each replica whose age is known, with that age: it has each write that
-    /// was acknowledged so long ago. `None` for a group without a standby.
-    pub fn replica_ages(&self, now: Time, name: &str) -> Option<Vec<(String, Duration)>> {
-        let master = self.masters.get(self.names.get(name)?)?;
-        let age = |info: &Info| {
-            let until = master.timeline.complete_until(info)?;
-            Some((info.run_id.clone(), now.since(until)))
-        };
-        let reports = master.replicas.values().filter_map(Replica::info);
-        (!master.settings.sites().is_empty()).then(|| reports.filter_map(age).collect())
-    }
-}
+use crate::master::instance::Replica;
 
 impl Master {
     fn site(&self, core: &Core, addr: &Addr) -> &str {

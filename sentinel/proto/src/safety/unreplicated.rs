@@ -9,8 +9,8 @@ use codis_core::history::Loss;
 
 use crate::core::Core;
 use crate::info::{Data, Role};
-use crate::instance::Replica;
 use crate::master::Master;
+use crate::master::instance::Replica;
 use crate::schedule::Who;
 
 /// An upper bound on the size of one hello in a replication stream.

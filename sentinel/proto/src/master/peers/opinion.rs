@@ -13,10 +13,10 @@ use codis_core::time::Time;
 
 use super::{Peer, Peers};
 use crate::core::Core;
-use crate::detection::link::{Purpose, Question};
 use crate::effect::Command;
 use crate::ids::{CommandId, LinkId, SentinelId};
 use crate::input::Opinion;
+use crate::link::{Purpose, Question};
 use crate::schedule::sooner;
 
 /// The time between two questions while the result is undecided.

@@ -6,9 +6,9 @@ use codis_core::time::Time;
 
 use super::Peers;
 use crate::core::Core;
-use crate::detection::link::{RETRY_PERIOD, Step};
 use crate::fence::{Request, Response};
 use crate::ids::{CommandId, LinkId};
+use crate::link::{RETRY_PERIOD, Step};
 use crate::schedule::MasterId;
 
 /// The last `SENTINEL PROMISE` that a peer was sent, and the last that it answered.

@@ -12,12 +12,11 @@ use codis_core::orders::REPLACED;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::steps::{LEAD_TIME_MAX, Next};
 use crate::info::Info;
-use crate::instance::{Replica, Server};
 use crate::master::Master;
 use crate::master::candidacy::YIELD_TIME;
-use crate::master::course::{Failover, Stage};
+use crate::master::course::{Failover, LEAD_TIME_MAX, Next, Stage};
+use crate::master::instance::{Replica, Server};
 use crate::master::lag::SAMPLE_PERIOD;
 use crate::master::peers::LastHello;
 use crate::master::probe::Probe;

@@ -10,8 +10,8 @@ use codis_core::in_sync::is_id;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::instance::Replica;
 use crate::master::Master;
+use crate::master::instance::Replica;
 use crate::master::probe::{Probe, replicates};
 use crate::schedule::{Who, sooner};
 

@@ -12,12 +12,10 @@ use codis_core::time::Time;
 
 use super::change::{ASK_PERIOD, empty_set};
 use crate::core::Core;
-use crate::failover::interrupted::can_follow;
-use crate::failover::steps::Next;
 use crate::info::{Info, Role};
-use crate::instance::Replica;
 use crate::master::Master;
-use crate::master::course::{Keep, Stage};
+use crate::master::course::{Keep, Next, Stage};
+use crate::master::instance::{Replica, can_follow};
 use crate::master::probe::Probe;
 use crate::rules::{epochs, fence, sets};
 use crate::schedule::Who;

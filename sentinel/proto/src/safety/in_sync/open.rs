@@ -4,11 +4,10 @@ use codis_core::orders::REPLACED;
 
 use super::change::ASK_PERIOD;
 use crate::core::Core;
-use crate::failover::steps::{LEAD_TIME_MAX, Next};
 use crate::info::{HandOver, Info, Role};
-use crate::instance::Replica;
 use crate::master::Master;
-use crate::master::course::Failover;
+use crate::master::course::{Failover, LEAD_TIME_MAX, Next};
+use crate::master::instance::Replica;
 use crate::master::probe::Probe;
 use crate::rules::fence;
 use crate::schedule::Who;

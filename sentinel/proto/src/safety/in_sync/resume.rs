@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use crate::core::Core;
-use crate::failover::unfit::{self, Unfit};
-use crate::instance::Replica;
 use crate::master::Master;
+use crate::master::instance::Replica;
 use crate::master::probe::Probe;
+use crate::unfit::{self, Unfit};
 
 /// How long a whole replica waits for the master, so that a reboot moves no master.
 const RETURN_MAX: Duration = Duration::from_secs(10);

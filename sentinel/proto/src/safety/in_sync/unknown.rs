@@ -9,8 +9,8 @@ use codis_core::epoch::Epoch;
 use codis_core::in_sync::InSyncSet;
 
 use crate::core::Core;
-use crate::instance::Replica;
 use crate::master::Master;
+use crate::master::instance::Replica;
 use crate::rules::sets;
 
 impl Master {

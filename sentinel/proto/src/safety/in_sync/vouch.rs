@@ -10,8 +10,8 @@ use codis_core::time::Time;
 
 use super::keep::ROUND_TRIPS;
 use crate::core::Core;
-use crate::instance::Replica;
 use crate::master::Master;
+use crate::master::instance::Replica;
 use crate::schedule::Key;
 
 /// How long a member may show no progress, besides round trips, forks and slow commands.

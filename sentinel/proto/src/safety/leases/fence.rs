@@ -6,26 +6,12 @@
 use codis_core::epoch::Epoch;
 use codis_core::lease::FenceVerdict;
 use codis_core::table::Revision;
-use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::machine::Machine;
 use crate::master::Master;
 
-impl Machine {
-    /// Raises the floor of a master that is still at `epoch`, and reports whether all leases below
-    /// it have ended. Revision zero only checks the epoch.
-    pub fn fence(&mut self, now: Time, name: &str, epoch: Epoch, floor: Revision) -> FenceVerdict {
-        self.enter(now);
-        let master = self.names.get(name).and_then(|id| self.masters.get_mut(id));
-        let verdict = master.map(|master| master.fence(&mut self.core, epoch, floor));
-        self.settle();
-        verdict.unwrap_or(FenceVerdict::Off)
-    }
-}
-
 impl Master {
-    fn fence(&mut self, core: &mut Core, epoch: Epoch, floor: Revision) -> FenceVerdict {
+    pub(crate) fn fence(&mut self, core: &mut Core, epoch: Epoch, floor: Revision) -> FenceVerdict {
         let held = self.settings.lease_floor.revision().unwrap_or_default();
         let is_outdated = self.settings.lease_floor.outdates(floor) && floor.term > held.term;
         if self.settings.lease.is_zero() || self.votes.is_abstaining() || is_outdated {

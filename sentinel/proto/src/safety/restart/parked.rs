@@ -5,8 +5,8 @@ use codis_core::sites::MAY_BE_AHEAD;
 
 use super::{Finding, continues};
 use crate::core::Core;
-use crate::instance::Replica;
 use crate::master::Master;
+use crate::master::instance::Replica;
 use crate::master::restarts::Restart;
 
 impl Master {

@@ -5,11 +5,11 @@ use codis_core::addr::Addr;
 use codis_core::sites::MAY_BE_AHEAD;
 
 use crate::core::Core;
-use crate::failover::unfit::{self, Unfit};
 use crate::info::Info;
-use crate::instance::Replica;
 use crate::master::Master;
+use crate::master::instance::Replica;
 use crate::rules::policy::Evidence;
+use crate::unfit::{self, Unfit};
 
 impl Master {
     /// Returns true for a distant replica on record that is not known to be empty.

@@ -8,12 +8,12 @@ use codis_core::api::Blocked;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::Link;
-use crate::failover::unfit::{self, Unfit};
+use crate::link::Link;
 use crate::master::Master;
 use crate::master::course::Course;
 use crate::master::obstacles::Change;
 use crate::schedule::Who;
+use crate::unfit::{self, Unfit};
 
 /// The most obstacles in one report. Each replica may contribute one.
 const REPORTED_MAX: usize = 8;

@@ -10,14 +10,16 @@
 
 use std::time::Duration;
 
+use codis_core::addr::Addr;
+use codis_core::epoch::Epoch;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::Purpose;
 use crate::effect::Command;
 use crate::ids::{CommandId, LinkId};
 use crate::info::Info;
 use crate::input::{OrderProbe, OrderRefusal};
+use crate::link::Purpose;
 
 /// The probe period for a server that accepts the command. Permissions can change at run time.
 const PROBE_PERIOD: Duration = Duration::from_secs(60);
@@ -96,4 +98,15 @@ impl Orders {
         }
         self.refusal != before
     }
+}
+
+/// An order to follow a master that is decided, and not sent yet.
+#[derive(Clone, Debug)]
+pub(crate) struct Redirect {
+    pub(crate) master: Addr,
+    pub(crate) epoch: Epoch,
+    pub(crate) event: Option<&'static str>,
+    pub(crate) decided_at: Time,
+    /// The connection at that time. A later one may lead to a restarted server.
+    pub(crate) connection: u64,
 }

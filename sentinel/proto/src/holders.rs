@@ -4,11 +4,20 @@ use std::collections::BTreeMap;
 
 use codis_core::time::Time;
 
-use crate::master::leases::{Holder, HolderId};
-
 /// The most proxies whose last request is remembered. One that returns after it was forgotten
 /// counts as another proxy, so it cannot release its earlier leases.
 const KNOWN_MAX: usize = 4096;
+
+/// Identifies a proxy process. Comparing names would be most of the cost of a renewal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct HolderId(pub u64);
+
+/// The proxy that has sent a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Holder<'a> {
+    pub(crate) id: HolderId,
+    pub(crate) name: &'a str,
+}
 
 /// The last request of each holder.
 #[derive(Debug, Default)]

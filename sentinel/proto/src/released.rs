@@ -3,7 +3,7 @@
 use codis_core::addr::Addr;
 use codis_core::time::Time;
 
-use crate::Machine;
+use crate::machine::Machine;
 
 /// An alias of [`crate::refresh`].
 #[deprecated(note = "use `refresh`")]

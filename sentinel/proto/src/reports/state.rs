@@ -1,179 +1,19 @@
-//! Queries about the monitored instances.
+//! Describes one master and its instances, for the topology record and for [`crate::views`].
 
 use std::time::Duration;
 
-use codis_core::addr::Addr;
-use codis_core::epoch::Epoch;
 use codis_core::in_sync::InSyncSet;
 use codis_core::time::Time;
 use codis_core::topology::{Replica as ReplicaRecord, Topology};
 
 use crate::core::Core;
-use crate::detection::link::Link;
 use crate::failover::candidate::Rank;
 use crate::info::Role;
-use crate::instance::{Node, Reconf, Replica, Server};
-use crate::machine::Machine;
+use crate::link::Link;
 use crate::master::Master;
+use crate::master::instance::{Node, Reconf, Replica, Server};
 use crate::master::peers::Peer;
-use crate::settings::MasterSettings;
-use crate::timing::Timing;
-use crate::view::{
-    CandidateView, InSyncView, InstanceView, MasterView, ReplicaView, RoleView, SentinelView,
-};
-
-impl Machine {
-    fn find(&self, name: &str) -> Option<&Master> {
-        self.masters.get(self.names.get(name)?)
-    }
-
-    /// Returns the monitored names, sorted.
-    pub fn master_names(&self) -> Vec<String> {
-        self.names.keys().cloned().collect()
-    }
-
-    /// Returns a master's config epoch, and its address as shown to clients.
-    pub fn current(&self, name: &str) -> Option<(Epoch, &Addr)> {
-        let master = self.find(name)?;
-        Some((master.config.epoch(), &master.server.node.shown))
-    }
-
-    /// Returns the view for `SENTINEL MASTER`.
-    pub fn master(&self, now: Time, name: &str) -> Option<MasterView> {
-        let master = self.find(name)?;
-        let settings = &master.settings;
-        let mut instance = master.instance_view(&self.core, now, &master.server.node);
-        instance.name.clone_from(&master.name);
-        instance.run_id.clone_from(&master.server.run_id);
-        instance.flags = master.master_flags(&self.core);
-        instance.o_down = master.o_down.since().map(|at| now.since(at));
-        let loss = master.restarts.loss();
-        Some(MasterView {
-            instance,
-            role: role_view(&master.server, now),
-            current: master.server.node.shown.clone(),
-            failover_state: master.failover().map(|failover| failover.state()),
-            config_epoch: master.config.epoch(),
-            replicas: master.replicas.len(),
-            other_sentinels: master.peers.len(),
-            quorum: master.quorum,
-            failover_timeout: settings.failover_timeout,
-            parallel_syncs: settings.parallel_syncs,
-            refused_after: settings.refused_after,
-            unreachable_after: settings.unreachable_after,
-            lease: settings.lease,
-            lease_floor: settings.lease_floor,
-            master_wait: settings.master_wait,
-            paused_until: settings.paused_until,
-            write_ack: settings.write_ack,
-            in_sync: InSyncView {
-                is_wanted: settings.write_ack_sync,
-                min: settings.in_sync_min,
-                unclean_after: settings.unclean_after,
-                fsync_always: settings.fsync_always,
-                set: master.in_sync.set().cloned(),
-                empty_for: master.in_sync.empty_since().map(|at| now.since(at)),
-            },
-            product_sentinels: settings.product_sentinels,
-            product_servers: settings.product_servers.to_string(),
-            product_ids: settings.product_ids.to_string(),
-            notification_script: settings.notification_script.clone(),
-            client_reconfig_script: settings.client_reconfig_script.clone(),
-            blocked: master.obstacles.reported().to_vec(),
-            witness: master.witness_view(now),
-            restart_loss: loss.map(|(at, size)| (now.since(*at), size.clone())),
-        })
-    }
-
-    /// Returns the views for `SENTINEL REPLICAS`.
-    pub fn replicas(&self, now: Time, name: &str) -> Option<Vec<ReplicaView>> {
-        let master = self.find(name)?;
-        let view = |replica| master.replica_view(&self.core, now, replica);
-        Some(master.replicas.values().map(view).collect())
-    }
-
-    /// Returns a master's replicas in promotion order, with the refused ones last.
-    pub fn candidates(&mut self, now: Time, name: &str) -> Option<Vec<CandidateView>> {
-        self.enter(now);
-        self.settle();
-        let master = self.masters.get(self.names.get(name)?)?;
-        Some(master.candidates(&self.core))
-    }
-
-    /// Returns the views for `SENTINEL SENTINELS`.
-    pub fn sentinels(&self, now: Time, name: &str) -> Option<Vec<SentinelView>> {
-        let master = self.find(name)?;
-        let view = |(id, peer): (&_, &Peer)| {
-            let mut instance = master.instance_view(&self.core, now, peer.node());
-            instance.name = format!("{id}");
-            instance.run_id.clone_from(&instance.name);
-            instance.flags = master.peer_flags(&self.core, peer);
-            let opinion = peer.opinion();
-            SentinelView {
-                instance,
-                last_hello: now.since(peer.last_hello_at().unwrap_or(peer.created())),
-                voted_leader: opinion.and_then(|it| it.leader.clone()),
-                voted_leader_epoch: opinion.map_or(Epoch::ZERO, |it| it.leader_epoch),
-            }
-        };
-        Some(master.peers.iter().map(view).collect())
-    }
-
-    /// Returns the settings and the quorum of a master.
-    pub fn settings_of(&self, name: &str) -> Option<(&MasterSettings, u32)> {
-        self.find(name).map(|it| (&it.settings, it.quorum))
-    }
-
-    /// Returns the topology record of a master.
-    pub fn topology(&self, now: Time, name: &str) -> Option<Topology> {
-        self.find(name).map(|it| it.topology(&self.core, now))
-    }
-
-    /// Returns the age and text of the last INFO of a master and then of its replicas, for
-    /// `SENTINEL INFO-CACHE`.
-    pub fn info_cache(&self, now: Time, name: &str) -> Option<Vec<(Duration, Option<String>)>> {
-        let master = self.find(name)?;
-        let replicas = master.replicas.values().map(|it| &it.server);
-        let cached = |server: &Server| match &server.info {
-            Some((at, info)) => (now.since(*at), Some(info.text.clone())),
-            None => (Duration::ZERO, None),
-        };
-        Some(
-            std::iter::once(&master.server)
-                .chain(replicas)
-                .map(cached)
-                .collect(),
-        )
-    }
-
-    /// Returns the inputs of `SENTINEL CKQUORUM`: voters that are not S_DOWN (including us), all
-    /// voters, and the quorum.
-    pub fn usable_sentinels(&self, name: &str) -> Option<(usize, usize, u32)> {
-        let master = self.find(name)?;
-        let usable = master.peers.usable_voters();
-        Some((usable, master.peers.voters(), master.quorum))
-    }
-
-    /// Returns the time constants in effect.
-    pub fn timing(&self) -> &Timing {
-        &self.core.timing
-    }
-
-    /// Returns the highest epoch seen.
-    pub fn current_epoch(&self) -> Epoch {
-        self.core.current_epoch
-    }
-
-    /// Returns true while this sentinel suspends its decisions after a stall.
-    pub fn is_tilt(&self) -> bool {
-        self.core.stall.is_tilt()
-    }
-
-    /// Returns true if the last snapshot write failed. This sentinel does not vote meanwhile.
-    pub fn is_disk_refusing(&self) -> bool {
-        self.core.disk.refuses()
-    }
-}
+use crate::view::{CandidateView, InstanceView, ReplicaView, RoleView};
 
 impl Master {
     /// Builds the current topology record.
@@ -310,7 +150,7 @@ impl Master {
         }
     }
 
-    fn instance_view(&self, core: &Core, now: Time, node: &Node) -> InstanceView {
+    pub(crate) fn instance_view(&self, core: &Core, now: Time, node: &Node) -> InstanceView {
         let link = core.link(node.link);
         let awake = now.before(core.stall.lost);
         let ping = link.map(|link| &link.ping);
@@ -332,7 +172,7 @@ impl Master {
         }
     }
 
-    fn replica_view(&self, core: &Core, now: Time, replica: &Replica) -> ReplicaView {
+    pub(crate) fn replica_view(&self, core: &Core, now: Time, replica: &Replica) -> ReplicaView {
         let mut instance = self.instance_view(core, now, &replica.server.node);
         instance.name = replica.server.node.shown.to_string();
         instance.run_id.clone_from(&replica.server.run_id);
@@ -357,7 +197,7 @@ impl Master {
         }
     }
 
-    fn master_flags(&self, core: &Core) -> Vec<&'static str> {
+    pub(crate) fn master_flags(&self, core: &Core) -> Vec<&'static str> {
         let failover = self.failover();
         let forced = failover.is_some_and(|it| it.forced);
         let coordinated = failover.is_some_and(|it| it.coordinated);
@@ -396,7 +236,7 @@ impl Master {
         ])
     }
 
-    fn peer_flags(&self, core: &Core, peer: &Peer) -> Vec<&'static str> {
+    pub(crate) fn peer_flags(&self, core: &Core, peer: &Peer) -> Vec<&'static str> {
         let agrees = peer.opinion().is_some_and(|it| it.down);
         pick(&[
             (peer.node().s_down.is_some(), "s_down"),
@@ -416,7 +256,7 @@ fn pick(flags: &[(bool, &'static str)]) -> Vec<&'static str> {
     set.map(|(_, name)| *name).collect()
 }
 
-fn role_view(server: &Server, now: Time) -> RoleView {
+pub(crate) fn role_view(server: &Server, now: Time) -> RoleView {
     RoleView {
         info_refresh: server
             .info

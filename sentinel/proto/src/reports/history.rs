@@ -5,24 +5,19 @@
 //! the first, second, fourth, ... attempt, so a master that cannot be failed over for an hour does
 //! not push other records out of the history.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
-use codis_core::history::{Candidate, Loss, Record, Role, Stage, Vote};
+use codis_core::history::{Candidate, Loss, Record, Role, Vote};
 use codis_core::in_sync::InSyncSet;
-use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::effect::Effect;
-use crate::instance::{Reconf, Replica};
-use crate::machine::Machine;
+use crate::history::Open;
 use crate::master::Master;
-use crate::schedule::MasterId;
+use crate::master::instance::{Reconf, Replica};
 
-/// The most stages in a record. Each reconfigured replica adds one.
-const STAGES_MAX: usize = 64;
 /// The most candidates in a record.
 const CANDIDATES_MAX: usize = 32;
 const ABORT: &str = "-failover-abort-";
@@ -31,65 +26,9 @@ const FIRST_WRITE: &str = "first-write";
 /// A later first write is not recorded: it reflects how rarely clients write, not the failover.
 const FIRST_WRITE_MAX: Duration = Duration::from_mins(1);
 
-/// For each master: the failover in progress, the last failed one, and the last successful one.
-#[derive(Default, Debug)]
-pub(crate) struct History {
-    open: BTreeMap<MasterId, Open>,
-    failed: BTreeMap<MasterId, Open>,
-    done: BTreeMap<MasterId, Open>,
-}
-
-/// A record that is being built.
-#[derive(Clone, Debug)]
-struct Open {
-    /// The time to which its stages are relative.
-    zero: Time,
-    /// When the master became O_DOWN, if it did.
-    o_down: Option<Time>,
-    record: Record,
-}
-
-impl Open {
-    fn mark(&mut self, name: &str, at: Time, addr: Option<Addr>) {
-        if self.record.stages.len() < STAGES_MAX {
-            let ms = u64::try_from(at.since(self.zero).as_millis()).unwrap_or(u64::MAX);
-            let name = name.to_owned();
-            self.record.stages.push(Stage { name, ms, addr });
-        }
-    }
-
-    fn has_done(&self, addr: &Addr) -> bool {
-        let done = |stage: &Stage| stage.addr.as_ref() == Some(addr);
-        self.record.stages.iter().any(done)
-    }
-
-    fn emit(&self, core: &mut Core) {
-        let record = Box::new(self.record.clone());
-        let zero = self.zero;
-        core.out.push(Effect::Failover { zero, record });
-    }
-
-    fn add_votes(&mut self, votes: Vec<Vote>) {
-        for vote in votes {
-            let known = |it: &Vote| it.voter == vote.voter;
-            if !self.record.votes.iter().any(known) {
-                self.record.votes.push(vote);
-            }
-        }
-    }
-}
-
 /// Extracts a proxy's address from its lease holder name.
 fn address(holder: &str) -> Option<Addr> {
     holder.split('/').next().and_then(|addr| addr.parse().ok())
-}
-
-impl Machine {
-    /// Returns the failovers in progress: each one's start time and its record so far.
-    pub fn failovers_in_progress(&self) -> Vec<(Time, Record)> {
-        let open = self.core.history.open.values();
-        open.map(|it| (it.zero, it.record.clone())).collect()
-    }
 }
 
 impl Master {
@@ -379,5 +318,13 @@ impl Master {
                 refused: view.refused,
             })
             .collect()
+    }
+}
+
+impl Open {
+    fn emit(&self, core: &mut Core) {
+        let record = Box::new(self.record.clone());
+        let zero = self.zero;
+        core.out.push(Effect::Failover { zero, record });
     }
 }

@@ -9,9 +9,8 @@ use std::time::Duration;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::info::{Data, Info, Role};
-use crate::instance::{Replica, Server};
-use crate::safety::restart::linked_at;
+use crate::info::{Data, Info, Role, linked_at};
+use crate::master::instance::{Replica, Server};
 use crate::schedule::Who;
 
 /// INFO reports whole seconds, so other replicas may appear up to this much more recent.

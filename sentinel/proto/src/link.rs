@@ -2,7 +2,7 @@
 //!
 //! A lost connection is retried immediately, then with a growing backoff, and once per PING period
 //! after down-after has passed. All times used to judge the server are *awake time* (see
-//! [`crate::detection::stall`]): silence counts only while this process was able to receive
+//! [`crate::stall`]): silence counts only while this process was able to receive
 //! replies.
 
 use std::collections::{BTreeMap, BTreeSet};

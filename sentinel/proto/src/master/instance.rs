@@ -8,13 +8,13 @@ use codis_core::epoch::Epoch;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::orders::Orders;
-use crate::failover::redirect::Redirect;
 use crate::ids::{CommandId, LinkId};
 use crate::info::{Data, Info, Role};
+use crate::master::aof::Aof;
 use crate::master::joining::Joining;
 use crate::master::lag::Lag;
-use crate::safety::restart::{Aof, Loaded};
+use crate::master::loaded::Loaded;
+use crate::master::orders::{Orders, Redirect};
 
 /// The state common to all instances.
 #[derive(Debug)]
@@ -252,4 +252,11 @@ impl Replica {
     pub(crate) fn info(&self) -> Option<&Info> {
         self.server.info.as_ref().map(|(_, info)| info.as_ref())
     }
+}
+
+/// Returns true if the server `old` can follow the `new` master without a full sync.
+pub(crate) fn can_follow(old: &Info, new: &Info) -> bool {
+    let (history, new) = (&old.data.history, &new.data);
+    let ends_at_fork = *history == new.history_before && old.offset <= new.offset_before;
+    !history.is_empty() && (ends_at_fork || *history == new.history)
 }

@@ -30,7 +30,7 @@ impl Info {
 
     /// Returns a master's data for a comparison. A parked one still has the replication id of its
     /// snapshot, so a replica that is ahead would seem to have synced with it.
-    pub(super) fn data_once_open(&self) -> Data {
+    pub(crate) fn data_once_open(&self) -> Data {
         let mut data = self.data.clone();
         if self.is_parked_since_start() {
             data.history_before = std::mem::take(&mut data.history);

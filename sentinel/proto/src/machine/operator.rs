@@ -5,10 +5,10 @@ use codis_core::epoch::Epoch;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::detection::link::Pace;
 use crate::effect::Auth;
 use crate::epochs::is_plausible;
 use crate::info::HandOver;
+use crate::link::Pace;
 use crate::machine::{Machine, OrderError};
 use crate::master::Master;
 use crate::master::candidacy::Candidacy;

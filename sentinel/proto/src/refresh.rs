@@ -10,8 +10,8 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::time::Time;
 
-use crate::instance::Server;
 use crate::machine::{Machine, OrderError};
+use crate::master::instance::Server;
 use crate::schedule::Who;
 
 /// The longest time that a refusal is deferred. A replica tries to connect to its master once per

@@ -5,8 +5,7 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::applies::{Abilities, Capacity, has_expected_errors};
 use codis_core::identity::{INFO_FIELD, ServerId, Shown, WRITTEN_PREFIX, find_in_path};
-
-use crate::rules::sets::Report;
+use codis_core::time::Time;
 
 /// A parsed INFO reply.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -78,22 +77,11 @@ pub struct Info {
     pub text: String,
 }
 
-impl Info {
-    /// Returns what the safety rules read.
-    pub(crate) fn report(&self) -> Report<&str> {
-        Report {
-            run_id: &self.run_id,
-            history: &self.data.history,
-            history_before: &self.data.history_before,
-            offset: self.offset,
-            is_master: self.role == Role::Master,
-            is_linked: self.master_link_up,
-            is_loading: self.loading,
-            has_skipped: self.abilities.skipped > 0,
-            is_emptied: self.is_flushed
-                || self.lacks_backlog && self.data.keys == Some(0) && !self.loading,
-        }
-    }
+/// Returns when a replica's link was last up, according to its INFO received at `at`.
+pub(crate) fn linked_at(at: Time, info: &Info) -> Option<Time> {
+    let down = Duration::from_millis(info.master_link_down_ms.max(0).unsigned_abs());
+    let ever = info.role == Role::Replica && info.master_link_down_ms >= 0;
+    ever.then(|| at.before(down))
 }
 
 /// The INFO fields that identify a server's data set.
