@@ -208,7 +208,8 @@ impl World {
             let node = self.master_of(self.owner_of(key.0));
             let server = &self.nodes[node].node;
             let has = server.keys.get(key);
-            if server.life != Life::Dead && has < Some(read) {
+            // A parked master serves no read. It is judged when it opens.
+            if server.life != Life::Dead && !server.is_parked_master() && has < Some(read) {
                 let text = format!("{key:?} was read as {read}, but n{} has {has:?}", node + 1);
                 self.fail(Rule::TakenBack, text);
             }
