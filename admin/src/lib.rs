@@ -80,7 +80,9 @@ pub async fn execute_and_report(line: &CommandLine) -> ExitCode {
             let work = Box::pin(change_zones(command, common, &changes));
             let only_reads = matches!(
                 command,
-                ZoneCommand::List | ZoneCommand::Takeover { confirm: false, .. }
+                ZoneCommand::List
+                    | ZoneCommand::Takeover { confirm: false, .. }
+                    | ZoneCommand::Continue { confirm: false, .. }
             );
             report(work, !only_reads, common, &changes).await
         }

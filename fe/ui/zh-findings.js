@@ -424,6 +424,14 @@ export const FINDINGS = {
     "如果几秒内没有 replica 接管，说明灾备 replica {standby} 可能有它缺少的写入。请先比较两者的数据，再提升该 replica，或放弃这些写入。",
   "If no replica takes over within seconds, the master waits for the standby replica {standby}. Start that one, or repair its link. Or give up the later writes that it may have.":
     "如果几秒内没有 replica 接管，说明 master 在等待灾备 replica {standby}。请启动该 replica，或修复其链路；或放弃它可能拥有的更新写入。",
+  "Nothing proves that the standby replica {standby} is newer. Keep the data of the active site, or compare the copies and promote that replica. codis-admin zone continue does either for all such groups.":
+    "没有证据表明灾备 replica {standby} 的数据更新。请保留主站点的数据，或者先比较各副本再提升该 replica。codis-admin zone continue 可对所有此类 group 执行其中任一操作。",
+  "The master of group {gid} has opened without knowing whether the standby replica {standby} is newer.":
+    "Group {gid} 的 master 已开放，但无法确定灾备 replica {standby} 的数据是否更新。",
+  "That replica copies the master. Any later writes are then only in its old files.":
+    "该 replica 会复制 master。如果它有更新的写入，此后只保存在它的旧文件中。",
+  "Check the last keys before the crash. The old files are in the last folder of set-aside, in the data directory of that replica.":
+    "请检查崩溃前最后写入的 key。旧文件位于该 replica 数据目录下 set-aside 中的最后一个文件夹。",
   "Start the master, or check the standby replica {standby}: it may have later writes, which the promotion of another replica would overwrite.":
     "请启动 master，或检查灾备 replica {standby}：它可能有更新的写入，提升其他 replica 会覆盖这些写入。",
   "The servers of group {gid} in standby zone {zone} have priority 0.": "group {gid} 在灾备可用区 {zone} 中的实例优先级均为 0。",

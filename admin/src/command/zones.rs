@@ -6,7 +6,8 @@ const HELP: &str = "Examples:
   codis-admin zone standby east
   codis-admin zone switch east
   codis-admin zone takeover east
-  codis-admin zone takeover east --confirm";
+  codis-admin zone takeover east --confirm
+  codis-admin zone continue west --confirm";
 
 /// The command `zone`, which [`super::Command`] lacks.
 #[derive(Debug, Subcommand)]
@@ -58,6 +59,14 @@ pub(crate) enum ZoneCommand {
         /// Also accept the obstacles that it names
         #[arg(long, requires = "confirm")]
         force: bool,
+    },
+    /// Show the groups that wait after a restart, because a standby replica may be newer
+    Continue {
+        /// Whose data they keep: a standby zone, or any zone of the active site
+        zone: String,
+        /// Continue them with that data, and give up the other site's
+        #[arg(long)]
+        confirm: bool,
     },
     /// Let the queued migrations continue without the standby zones
     Skip {

@@ -1,5 +1,7 @@
 //! `zone`: the roles of zones, switches and takeovers.
 
+mod waiting;
+
 use anyhow::{Context as _, bail};
 use codis_core::api::{GroupTakeover, Takeover, ZoneRole};
 use codis_core::sites::Role;
@@ -30,6 +32,7 @@ pub async fn run(dashboard: &Dashboard, command: &ZoneCommand) -> anyhow::Result
             confirm,
             force,
         } => take_over(dashboard, zone, confirm.then_some(*force)).await,
+        ZoneCommand::Continue { zone, confirm } => waiting::run(dashboard, zone, *confirm).await,
         ZoneCommand::Skip { force } => {
             let query = format!("force={}", flag(*force));
             dashboard

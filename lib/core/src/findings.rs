@@ -31,6 +31,7 @@ mod records;
 mod replicas;
 mod requests;
 mod resources;
+mod restarts;
 mod sentinels;
 mod sickness;
 mod sites;

@@ -12,6 +12,8 @@ pub mod belief;
 pub mod buffers;
 pub mod command;
 pub mod copy;
+#[doc(hidden)]
+pub mod copies;
 pub mod epoch;
 pub mod escape;
 pub mod failovers;

@@ -3,6 +3,7 @@
 //! A shell that supports it calls [`Machine::enable_fence`], and drains [`Machine::poll_output`]
 //! instead of [`Machine::poll_effect`]. Without it, only timers protect against late orders.
 
+use codis_core::copies::Verdict;
 use codis_core::epoch::Epoch;
 
 use crate::effect::Effect;
@@ -44,6 +45,9 @@ pub enum Request {
     Promise(String),
     /// `SENTINEL RESIGN <name> <epoch>`.
     Resign(String, Epoch),
+    /// `SENTINEL MASTER <name>`, for the verdict on a restart.
+    #[doc(hidden)]
+    Verdict(String),
 }
 
 /// The result of a [`Request`].
@@ -60,4 +64,7 @@ pub enum Response {
     Unsupported,
     /// Any other error. The request may be repeated.
     Failed,
+    /// The answer to [`Request::Verdict`].
+    #[doc(hidden)]
+    Judged(Verdict),
 }

@@ -6,6 +6,8 @@
 //!
 //! The module is public only for that checker, and may change in any version.
 
+#[doc(hidden)]
+pub mod copies;
 pub mod epochs;
 pub mod fence;
 pub mod policy;

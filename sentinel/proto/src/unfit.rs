@@ -5,7 +5,7 @@ use crate::input::OrderRefusal;
 /// A reason to refuse a replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Unfit {
-    /// The code that [`crate::views::blocked`] reports.
+    /// The code that [`crate::reports`] reports.
     pub(crate) word: &'static str,
     pub(crate) text: String,
     /// True if promotion is possible but loses data. A forced promotion ignores such a reason.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::copies::Verdict;
 use codis_core::epoch::Epoch;
 use codis_core::history::Record;
 use codis_core::in_sync::InSyncSet;
@@ -175,6 +176,12 @@ impl Machine {
     pub fn failovers_in_progress(&self) -> Vec<(Time, Record)> {
         let open = self.core.history.open.values();
         open.map(|it| (it.zero, it.record.clone())).collect()
+    }
+
+    /// Returns how the replicas of a master compare with it after its last restart.
+    #[doc(hidden)]
+    pub fn restart_verdict(&self, name: &str) -> Option<Verdict> {
+        Some(self.find(name)?.restart_verdict(&self.core))
     }
 
     /// Returns the in-sync set of a master's config epoch.

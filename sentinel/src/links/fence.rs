@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use codis_core::api::MasterFields;
+use codis_core::copies::Verdict;
 use codis_core::epoch::Epoch;
 use codis_core::orders::{MARK, is_unsupported, marked_ids};
 use codis_core::resp::{Value, encode_command};
@@ -42,6 +44,7 @@ pub(super) fn encode(
         Request::ProbePeer => add("SENTINEL", &["PROMISE", ""]),
         Request::Promise(master) => add("SENTINEL", &["PROMISE", master]),
         Request::Resign(master, epoch) => add("SENTINEL", &["RESIGN", master, &epoch.to_string()]),
+        Request::Verdict(master) => add("SENTINEL", &["MASTER", master]),
         _ => unreachable!("{request:?} has no encoding"),
     }
     let decoder = Decoder::Fence { request, replies };
@@ -64,9 +67,19 @@ pub(super) fn decode(request: &Request, values: &[Value]) -> Response {
             marked_ids(&String::from_utf8_lossy(value.as_bytes()?)).map(Response::Marked)
         }
         Request::Promise(_) => Some(Response::Promised(Epoch(value.as_int()?.try_into().ok()?))),
+        Request::Verdict(_) => Some(Response::Judged(Verdict::of_any(&fields_in(value)?))),
         _ => Some(Response::Done),
     });
     decoded.unwrap_or(Response::Failed)
+}
+
+/// Reads the names and values in a reply to `SENTINEL MASTER`.
+fn fields_in(reply: &Value) -> Option<MasterFields> {
+    let text = |word: &Value| Some(String::from_utf8_lossy(word.as_bytes()?).into_owned());
+    let pairs = reply.as_array()?.chunks_exact(2);
+    Some(MasterFields::from_iter(
+        pairs.filter_map(|pair| text(&pair[0]).zip(text(&pair[1]))),
+    ))
 }
 
 #[cfg(test)]

@@ -105,6 +105,9 @@ impl World {
                 machine.note_resignation(local, name, *epoch);
                 Response::Done
             }
+            Request::Verdict(name) => {
+                (machine.restart_verdict(name)).map_or(Response::Failed, Response::Judged)
+            }
             _ => unreachable!("{request:?} is not for a sentinel"),
         }
     }

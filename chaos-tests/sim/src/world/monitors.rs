@@ -177,6 +177,8 @@ fn show(machine: &Machine, now: Time, name: &str) -> Option<SentinelMonitored> {
     let options = options.chain(set.map(|it| ("in-sync-set", it.to_string())));
     let ages = machine.replica_ages(now, name);
     let options = options.chain(ages.map(|it| (AGES_FIELD, format_ages(&it))));
+    let verdict = machine.restart_verdict(name)?.to_string();
+    let options = options.chain([(codis_core::copies::FIELD, verdict)]);
     let mut master = show_instance(&view.instance);
     master.extend(options.map(|(option, value)| (option.to_owned(), value)));
     let replicas = machine.replicas(now, name)?;

@@ -33,6 +33,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             copies::check(seen, group, &mut found);
             no_failover(seen, group, &mut found);
             found.extend(writes_in_doubt(seen, group));
+            found.extend(super::restarts::opened_in_doubt(seen, group));
             out.extend(found);
         } else {
             out.extend(found.into_iter().map(Symptom::without_clients));

@@ -5,7 +5,7 @@ use super::causes::TLS_ADVICE;
 use super::observed::{Down, Info, Observed, Poll, host};
 use super::partitions::{self, REACHED_MILLIS};
 use super::symptom::quoted;
-use super::{Code, Symptom, sentinels, sites};
+use super::{Code, Symptom, restarts, sentinels, sites};
 use crate::api::Problem;
 use crate::api::Severity::{self, Critical, Warning};
 use crate::model::Group;
@@ -282,22 +282,24 @@ fn follows(seen: &Observed<'_>, gid: u32, addr: &str, info: Info<'_>) -> Symptom
     }
     let members = seen.in_sync_set(gid).map_or(&[][..], |set| &set.members);
     let is_silent = |addr: &String| seen.stats.server_poll(addr).down().is_some();
-    match (
-        members.first(),
-        sites::holder(seen, gid).filter(|_| is_parked),
-    ) {
-        (Some(member), _) if is_parked && members.iter().all(is_silent) => {
+    match members.first() {
+        Some(member) if is_parked && members.iter().all(is_silent) => {
             awaits_member(symptom, gid, member)
         }
-        (_, Some(standby)) => sites::awaits_standby(seen, (gid, addr), standby, symptom),
-        (None, _) if !is_parked => symptom
+        None if !is_parked => symptom
             .advice("Make it a master again, or promote the server that it replicates.")
             .admin(format!("group replicate {}", quoted(addr))),
         // It may lack writes that its replicas have, and they would copy it.
-        _ => symptom.advice(
-            "The sentinels open it or promote a replica. Make sure that a majority of them runs \
-             and reaches the servers of the group.",
-        ),
+        Some(_) | None => {
+            let symptom = symptom.advice(
+                "The sentinels open it or promote a replica. Make sure that a majority of them \
+                 runs and reaches the servers of the group.",
+            );
+            match is_parked {
+                true => restarts::advise(seen, (gid, addr), symptom),
+                false => symptom,
+            }
+        }
     }
 }
 

@@ -1,13 +1,12 @@
 //! Standby zones: one that is behind, one that still has masters, and one that could take over.
 
 use super::observed::{Info, Observed, host};
-use super::sentinels::Quorum;
 use super::symptom::quoted;
-use super::{Code, Symptom, masters, partitions};
+use super::{Code, Symptom, partitions};
 use crate::api::Severity::{Critical, Warning};
-use crate::api::{Blocked, ZoneRole, seconds_behind};
+use crate::api::{ZoneRole, seconds_behind};
 use crate::model::Group;
-use crate::sites::{MAY_BE_AHEAD, Role, SITES_OPTION};
+use crate::sites::{Role, SITES_OPTION};
 
 /// A standby zone may be so many seconds behind. `CodisStandbyBehind` has it too.
 const BEHIND_SECONDS_MAX: u64 = 30;
@@ -69,7 +68,7 @@ pub(super) fn was_current(seen: &Observed<'_>, group: &Group, addr: &str) -> boo
 }
 
 /// Iterates over the standby replicas of a group.
-fn standbys<'a>(seen: &Observed<'_>, group: &'a Group) -> impl Iterator<Item = &'a str> {
+pub(super) fn standbys<'a>(seen: &Observed<'_>, group: &'a Group) -> impl Iterator<Item = &'a str> {
     let replicas = group.servers.iter().skip(1).map(|it| it.addr.as_str());
     replicas.filter(|it| is_standby(seen, it))
 }
@@ -114,68 +113,9 @@ pub(super) fn warn(seen: &Observed<'_>, group: &Group, replica: &str, symptom: S
     symptom
 }
 
-fn refusal<'a>(seen: &'a Observed<'_>, gid: u32) -> Option<&'a Blocked> {
-    let mut reasons = seen.blocked(gid).iter();
-    reasons.find(|it| it.text.contains(MAY_BE_AHEAD))
-}
 
-/// Returns an active replica that has more than the parked master of its group.
-fn runner_up<'a>(seen: &'a Observed<'_>, gid: u32) -> Option<&'a str> {
-    let group = seen.stats.group.models.iter().find(|it| it.id == gid)?;
-    let (master, replicas) = group.servers.split_first()?;
-    let mut addrs = replicas.iter().map(|it| it.addr.as_str());
-    let with_keys = addrs.find(|it| !is_standby(seen, it) && seen.has_keys(it));
-    let refused = refusal(seen, gid).map(|it| it.server.as_str());
-    refused.or(with_keys.filter(|_| !seen.has_keys(&master.addr)))
-}
 
-/// Adds the advice for a parked master that `standby` may be ahead of.
-pub(super) fn awaits_standby(
-    seen: &Observed<'_>,
-    (gid, master): (u32, &str),
-    standby: &str,
-    symptom: Symptom,
-) -> Symptom {
-    let is_silent = seen.stats.server_poll(standby).up().is_none();
-    let symptom = symptom.last_resort(match runner_up(seen, gid) {
-        Some(replica) => masters::promotion(gid, replica) + " --force",
-        None if is_silent && !seen.has_keys(master) => {
-            format!("group remove-server {gid} {} --force", quoted(standby))
-        }
-        None => format!("group replicate {} --force", quoted(master)),
-    });
-    if is_silent {
-        return symptom
-            .advice(format!(
-                "If no replica takes over within seconds, the master waits for the standby replica \
-                 {standby}. Start that one, or repair its link. Or give up the later writes that \
-                 it may have."
-            ))
-            .redis_cli(standby, "PING")
-            .caused_by(Code::HostDown, host(standby));
-    }
-    symptom
-        .advice(format!(
-            "If no replica takes over within seconds, the standby replica {standby} may have \
-             writes that it lacks. Compare their data. Then promote that one, or give those writes \
-             up."
-        ))
-        .admin(masters::promotion(gid, standby) + " --force")
-}
 
-/// Returns the standby replica with the latest writes, if the sentinels reject the group's master.
-/// One that does not answer sorts last.
-pub(super) fn holder<'a>(seen: &Observed<'a>, gid: u32) -> Option<&'a str> {
-    let groups = &seen.stats.group.models;
-    let mut monitors = seen.monitors(gid).into_iter().filter_map(|it| it.1);
-    let is_rejected = monitors.any(|it| Info(it).text("flags").contains("o_down"));
-    let group = groups.iter().find(|it| it.id == gid)?;
-    let addr = standbys(seen, group).max_by_key(|addr| {
-        let info = seen.stats.server_poll(addr).up();
-        info.map(|it| (it.number("slave_repl_offset"), it.keys()))
-    })?;
-    (is_rejected && !Quorum::of(seen).is_lost()).then_some(addr)
-}
 
 /// Reports a group whose servers in a standby zone all have priority 0, which no force overrides.
 fn barred(seen: &Observed<'_>, row: &ZoneRole) -> Option<Symptom> {

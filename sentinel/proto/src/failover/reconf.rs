@@ -312,7 +312,7 @@ impl Master {
             && self.looks_sane(core, 2 * core.timing.info_period);
         // A dashboard parks a server that it has replaced.
         let stays_parked = replica.is_parked()
-            && (self.may_have_surplus(replica) || self.is_off_record(core, replica));
+            && (self.may_have_surplus(core, replica) || self.is_off_record(core, replica));
         if astray && due && !ordered && !stays_parked && self.failover().is_none() {
             self.order_to_follow(core, addr, Some("+fix-slave-config"));
         }

@@ -213,7 +213,7 @@ impl Master {
         }
         let replica = self.replicas.get(&to);
         let loss = replica.and_then(|it| self.loss(core, it));
-        let has_acks_on_disk = replica.is_some_and(|it| self.has_acks_on_disk(it));
+        let has_acks_on_disk = replica.is_some_and(|it| self.has_acks_on_disk(core, it));
         let reports = self.members().filter_map(Replica::info);
         let histories = reports.map(|it| it.data.history.clone()).collect();
         self.course.set_data(histories, loss, has_acks_on_disk);

@@ -26,6 +26,7 @@ pub(crate) enum Step {
     Probe,
     Promise(MasterId),
     Resign,
+    Verdict(MasterId),
 }
 
 #[derive(Debug, Default)]
@@ -99,7 +100,7 @@ impl Fence {
             return;
         };
         let next = match response {
-            Response::Failed | Response::Promised(_) => None,
+            Response::Failed | Response::Promised(_) | Response::Judged(_) => None,
             _ if id != last => return,
             Response::Marked(ids) if ids.len() > usize::from(self.is_listed) => {
                 Some(Closing::Found(ids.clone()))
@@ -212,7 +213,7 @@ impl Link {
             Step::Probe if !has_failed => {
                 fence.is_supported = Some(*response != Response::Unsupported);
             }
-            Step::Probe | Step::Promise(_) | Step::Resign => {}
+            Step::Probe | Step::Promise(_) | Step::Verdict(_) | Step::Resign => {}
         }
     }
 }

@@ -46,6 +46,12 @@ impl Machine {
                 }
                 core.touch(Key::Master(master));
             }
+            Step::Verdict(master) => {
+                if let Some(master) = self.masters.get_mut(&master) {
+                    master.peers.note_verdict(core.now, link_id, response);
+                }
+                core.touch(Key::Master(master));
+            }
             Step::Mark | Step::Close => core.touch_users(link_id),
             Step::Unmark | Step::Probe | Step::Resign => {}
         }

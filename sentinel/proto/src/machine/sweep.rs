@@ -67,6 +67,7 @@ impl Master {
         self.check_restart(core);
         self.fall_back_on_record(core);
         let mut next = sooner(self.watch_joiners(core), self.rejoin_if_due(core));
+        next = sooner(next, self.ask_verdicts(core));
         next = sooner(next, self.update_waiver(core));
         next = sooner(next, self.update_o_down(core));
         next = sooner(next, self.answer_candidates(core));

@@ -7,9 +7,8 @@
 use std::time::Duration;
 
 use crate::info::{Info, Role};
+use crate::rules::copies::{Files, TIME_SLACK};
 
-/// The precision of the modification times of files.
-const TIME_SLACK: Duration = Duration::from_secs(1);
 
 /// The append-only files of one server.
 #[derive(Debug, Default)]
@@ -78,13 +77,18 @@ impl Aof {
         self.shrinkage().is_some() || self.setback().is_some()
     }
 
+    /// Returns what the last restart has done to the files.
+    pub(crate) fn files(&self) -> Files {
+        match self.lost {
+            _ if self.has_lost_writes() => Files::Cut(self.setback),
+            Some(_) => Files::Whole,
+            None => Files::Unknown,
+        }
+    }
+
     /// Returns true if the last restart is known to have kept all writes that were seen.
     pub(crate) fn is_whole(&self) -> bool {
         self.lost.is_some() && !self.has_lost_writes()
     }
 
-    /// Returns true if these files were set back further than the `other` ones.
-    pub(crate) fn is_older_than(&self, other: &Self) -> bool {
-        self.setback > other.setback.saturating_add(TIME_SLACK)
-    }
 }

@@ -1,4 +1,4 @@
-//! The reported obstacles to a failover. [`crate::views::blocked`] finds them.
+//! The reported obstacles to a failover. [`crate::reports`] finds them.
 
 use std::time::Duration;
 

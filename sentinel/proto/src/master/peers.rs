@@ -3,6 +3,7 @@
 mod opinion;
 mod promises;
 mod rank;
+mod verdicts;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,6 +42,7 @@ pub(crate) struct Peer {
     last_hello: Option<LastHello>,
     answers: Answers,
     promises: promises::Questions,
+    verdicts: verdicts::Questions,
 }
 
 /// The contents of a sentinel's last hello.
@@ -84,6 +86,7 @@ impl Peers {
             last_hello: None,
             answers: Answers::default(),
             promises: promises::Questions::default(),
+            verdicts: verdicts::Questions::default(),
         };
         let before = self.known.insert(id, peer);
         assert!(before.is_none(), "a sentinel is added once");

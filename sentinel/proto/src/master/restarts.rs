@@ -34,6 +34,10 @@ pub(crate) struct Restarts {
     open: Option<Restart>,
     /// The last loss that no promotion could undo: when it was found, and its size.
     loss: Option<(Time, String)>,
+    /// The last run that was accepted despite a verdict.
+    accepted_run: String,
+    /// When this sentinel last opened the master in doubt, and beside which standby replicas.
+    doubt: Option<(Time, Vec<Addr>)>,
 }
 
 /// A restart whose data is being checked.
@@ -47,7 +51,8 @@ pub(crate) struct Restart {
     unsynced: BTreeSet<Addr>,
     /// The replicas that the previous run outlived.
     outlived: BTreeSet<Addr>,
-    /// The standby replicas that were seen with more than the parked master.
+    /// The standby replicas that keep the master parked by evidence. That evidence may be gone by
+    /// now: a restart of the replica removes its offset, and a partition hides its reports.
     standbys: BTreeSet<Addr>,
     /// When the new run was first seen. Only later reports of replicas are final.
     seen: Time,
@@ -115,12 +120,13 @@ impl Restarts {
         is_lost
     }
 
-    /// Discards everything but the last loss.
+    /// Discards everything but the last loss and the last doubt.
     pub(crate) fn reset(&mut self, core: &Core, master: &Node) {
         *self = Self {
             master_since: core.now,
             is_connected: core.link_is_up(master.link),
             loss: self.loss.take(),
+            doubt: self.doubt.take(),
             ..Self::default()
         };
     }
@@ -184,7 +190,7 @@ impl Restarts {
         }
     }
 
-    /// Records that these standby replicas have more than the parked master.
+    /// Records that there is evidence for these standby replicas against the parked master.
     pub(crate) fn await_standbys(&mut self, standbys: Vec<Addr>) {
         if let Some(restart) = &mut self.open {
             restart.standbys.extend(standbys);
@@ -239,6 +245,28 @@ impl Restarts {
         self.open = None;
     }
 
+    /// Ends the check despite its verdict, and keeps it from starting again for this run.
+    pub(crate) fn give_up(&mut self, run_id: &str) {
+        self.close();
+        run_id.clone_into(&mut self.accepted_run);
+    }
+
+    /// Returns true if no check of this run is open, and none was given up.
+    pub(crate) fn is_unchecked(&self, run_id: &str) -> bool {
+        self.open.is_none() && self.accepted_run != run_id
+    }
+
+    pub(crate) const fn doubt(&self) -> Option<&(Time, Vec<Addr>)> {
+        self.doubt.as_ref()
+    }
+
+    /// Records that the master is opened although these standby replicas may have more.
+    pub(crate) fn record_doubt(&mut self, now: Time, standbys: Vec<Addr>) {
+        if !standbys.is_empty() {
+            self.doubt = Some((now, standbys));
+        }
+    }
+
     /// Ends the check if the master has been ready for long enough without a verdict.
     pub(crate) fn close_if_accepted(&mut self, now: Time) {
         self.open
@@ -258,11 +286,6 @@ impl Restart {
     /// Returns true if the new run has had its data loaded for some seconds.
     pub(crate) fn has_settled(&self, now: Time) -> bool {
         self.ready.is_some_and(|at| now.since(at) > ACCEPTED_AFTER)
-    }
-
-    /// Returns true if a standby replica was seen with more than the parked master.
-    pub(crate) fn awaits_any(&self) -> bool {
-        !self.standbys.is_empty()
     }
 
     /// Returns the data of the new run, with the most keys that it has had.
@@ -293,7 +316,7 @@ impl Restart {
         self.unsynced.contains(replica) && self.keys_before.zip(master.keys).is_some_and(is_kept)
     }
 
-    /// Returns true if this standby replica was seen with more than the parked master.
+    /// Returns true if there was evidence for this standby replica against the parked master.
     pub(crate) fn awaits(&self, standby: &Addr) -> bool {
         self.standbys.contains(standby)
     }

@@ -68,6 +68,12 @@ impl Timeline {
         Some(self.0.last()?.asked.since(self.complete_until(replica)?))
     }
 
+    /// Returns true if `data` has reached the last sample.
+    pub(crate) fn is_reached_by(&self, data: &Data) -> bool {
+        let last = self.0.last();
+        last.is_some_and(|last| last.history == data.history && last.offset <= data.offset)
+    }
+
     fn last_reached(&self, replica: &Info) -> Option<usize> {
         let (report, own) = (replica.report(), &replica.data);
         let is_damaged = report.is_loading || report.is_emptied || report.has_skipped;

@@ -3,6 +3,7 @@
 //! The model checker cannot replace these tables. It always has three sentinels, omits some fields
 //! of a report, and accepts a rule that is too strict.
 
+mod copies;
 mod epochs;
 mod fence;
 mod policy;

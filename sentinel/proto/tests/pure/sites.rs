@@ -2,7 +2,11 @@
 //!
 //! Server 1 is the master, server 2 its active replica, and server 3 the standby.
 
+use codis_core::copies::{Hold, Verdict};
+use codis_core::identity::{Tail, WRITTEN_PREFIX};
 use codis_core::topology::{PARKED_MASTER, parking};
+use codis_sentinel_proto::Command;
+use codis_sentinel_proto::fence::Response;
 
 use crate::power_cut::{boot, edit, has_member};
 use crate::world::{NAME, World, ms, sentinel, server};
@@ -209,32 +213,121 @@ fn the_master_stays_parked_through_restarts_and_partitions() {
     }
 }
 
+fn verdict(world: &World, n: usize) -> Verdict {
+    world.sentinels[n].machine.restart_verdict(NAME).unwrap()
+}
+
+fn has_opened_in_doubt(world: &World) -> bool {
+    (0..3).any(|n| verdict(world, n).opened_in_doubt.is_some())
+}
+
 #[test]
-fn a_master_with_whole_files_is_opened_unless_no_sentinel_can_tell() {
-    for (restarted, restarts_standby, opens) in [
-        (1, false, true),
-        (2, false, true),
-        (3, true, false),
-        (3, false, false),
-    ] {
-        let mut world = with_standby();
-        (0..restarted).for_each(|n| world.crash(n));
-        (1..=2).for_each(|n| world.kill(n));
-        if restarts_standby {
-            world.kill(3);
-            boot(&mut world, 3, 100, WHOLE_FILE);
+fn a_master_with_whole_files_is_opened_although_its_standby_cannot_be_compared() {
+    for restarted in 1..=3 {
+        for standby in ["runs", "restarts", "stays off"] {
+            let mut world = with_standby();
+            (0..restarted).for_each(|n| world.crash(n));
+            (1..=2).for_each(|n| world.kill(n));
+            if standby != "runs" {
+                world.kill(3);
+            }
+            if standby == "restarts" {
+                // It has missed deletions.
+                boot(&mut world, 3, 900, WHOLE_FILE);
+            }
+            world.run(ms(3000));
+            boot(&mut world, 2, 100, WHOLE_FILE);
+            boot_parked(&mut world, 1, 100, WHOLE_FILE);
+            (0..restarted).for_each(|n| world.restart(n, 7 + n as u64));
+            world.run(ms(10_000));
+            let context = format!("{restarted}, {standby}: {}", world.log());
+            assert_eq!(edit(&mut world, 1).master, None, "{context}");
+            assert_eq!(world.count("+master-lost-data"), 0, "{context}");
+            assert!(has_opened_in_doubt(&world), "{context}");
         }
-        world.run(ms(3000));
-        boot(&mut world, 2, 100, WHOLE_FILE);
-        boot_parked(&mut world, 1, 100, WHOLE_FILE);
-        (0..restarted).for_each(|n| world.restart(n, 7 + n as u64));
-        world.run(ms(5000));
-        let is_open = edit(&mut world, 1).master.is_none();
-        assert_eq!(is_open, opens, "{restarted}: {}", world.log());
-        world.run(ms(5000));
-        let has_verdict = world.count("+master-lost-data") > 0;
-        assert_eq!(has_verdict, !opens, "{restarted}: {}", world.log());
     }
+}
+
+/// Restarts everything. Each server has these keys, and files with this time and tail.
+fn boot_all(files: [(u64, u64, &[u32]); 3]) -> World {
+    let mut world = with_standby();
+    (0..3).for_each(|n| world.crash(n));
+    (1..=3).for_each(|n| world.kill(n));
+    for (n, (keys, seconds, commands)) in (1..).zip(files) {
+        let mark = if n == 1 { PARKED_MASTER } else { "replica" };
+        let names = [mark.to_owned(), format!("{WRITTEN_PREFIX}{seconds}000")];
+        let names = Vec::from_iter(names.into_iter().chain(Tail::of(commands).names()));
+        let path = format!("config_file:/{}/../redis.conf\r\n", names.join("/../"));
+        boot(&mut world, n, keys, &(path + WHOLE_FILE));
+        let it = edit(&mut world, n);
+        (it.master, it.link_up, it.link_down_ms) = (Some(parking()), false, -1000);
+    }
+    (0..3).for_each(|n| world.restart(n, 7 + n as u64));
+    world
+}
+
+#[test]
+fn after_a_crash_of_everything_a_group_waits_only_if_something_speaks_against_its_master() {
+    let all = Vec::from_iter(0..100);
+    let (short, longer) = (&all[..90], &all[..95]);
+    for (name, files, master) in [
+        ("stale", [(9, 500, &[][..]), (9, 500, &[]), (2, 480, short)], Some(1)),
+        ("long off", [(9, 500, &[]), (9, 500, &[]), (50, 100, short)], Some(1)),
+        ("synced again", [(9, 100, &all), (9, 100, &all), (9, 900, &[])], Some(1)),
+        ("equal", [(9, 100, &all), (9, 100, &all), (9, 100, &all)], Some(1)),
+        ("member leads", [(9, 100, short), (9, 100, &all), (9, 100, longer)], Some(2)),
+        ("standby leads", [(9, 100, short), (9, 100, longer), (9, 100, &all)], None),
+        ("later files", [(9, 100, &[]), (9, 100, &[]), (9, 900, &all)], None),
+        ("later keys", [(9, 100, &all), (9, 100, &all), (7, 900, &[])], None),
+        ("empty", [(0, 900, &[]), (0, 900, &[]), (9, 100, &all)], None),
+    ] {
+        let mut world = boot_all(files);
+        world.run(ms(15_000));
+        let open = (1..=3).find(|n| edit(&mut world, *n).master.is_none());
+        assert_eq!(open, master, "{name}: {}", world.log());
+        let copies = verdict(&world, 0).copies;
+        let is_held = copies.iter().any(|copy| copy.hold == Hold::Evidence);
+        assert_eq!(is_held, master.is_none(), "{name}: {copies:?}");
+        assert!(!copies.iter().any(|copy| copy.order.is_proven_newer()));
+        if master.is_none() {
+            // An operator opens the master, so the standby must follow the active site.
+            edit(&mut world, 1).execute(&Command::Reconfigure { follow: None });
+            let follows = |it: &World| it.servers[&server(3)].link_up;
+            world.until(ms(30_000), "the standby follows", follows);
+        }
+    }
+}
+
+/// Only the last sentinel has seen the files before the power cut. The others make a majority.
+#[test]
+fn the_evidence_of_one_sentinel_stops_the_others_and_outlasts_its_restart() {
+    let mut world = with_standby();
+    (0..2).for_each(|n| world.crash(n));
+    (1..=2).for_each(|n| world.kill(n));
+    edit(&mut world, 3).link_up = false;
+    boot(&mut world, 2, 100, SHORT_FILE);
+    boot_parked(&mut world, 1, 100, SHORT_FILE);
+    (0..2).for_each(|n| world.restart(n, 7 + n as u64));
+    assert_held(&mut world);
+    assert!(verdict(&world, 2).copies[1].order.is_proven_newer());
+    world.crash(2);
+    world.restart(2, 9);
+    assert_held(&mut world);
+    assert_eq!(edit(&mut world, 1).master, Some(parking()));
+    force(&mut world, 3);
+}
+
+#[test]
+fn a_sentinel_in_doubt_opens_no_master_without_the_verdicts_of_a_majority() {
+    let mut world = boot_all([(9, 100, &[]); 3]);
+    let denied = (0..3).map(|n| (sentinel(n), Response::Unsupported));
+    world.clients.refusing.extend(denied);
+    assert_held(&mut world);
+    assert_eq!(edit(&mut world, 1).master, Some(parking()));
+    world.clients.refusing.clear();
+    let is_open = |it: &World| it.servers[&server(1)].master.is_none();
+    world.until(ms(30_000), "the master opens", is_open);
+    assert!(has_opened_in_doubt(&world));
 }
 
 #[test]

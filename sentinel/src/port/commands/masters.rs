@@ -30,6 +30,8 @@ fn entry(context: &Context<'_>, name: &str) -> Option<Value> {
     if let Some(ages) = context.machine.replica_ages(context.now, name) {
         fields.text(AGES_FIELD, format_ages(&ages));
     }
+    let verdict = context.machine.restart_verdict(name)?;
+    fields.text(codis_core::copies::FIELD, verdict.to_string());
     Some(fields.into())
 }
 

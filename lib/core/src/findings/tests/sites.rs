@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::api::GroupSet;
+use crate::copies::{self, Compared, Doubt, Hint, Hold, Order, Proof, Reason, Verdict};
 use crate::sites::{AGES_FIELD, Role, SITES_OPTION, Skip};
 
 const STANDBY: &str = "e:6379";
@@ -137,5 +138,81 @@ fn the_advice_names_a_silent_standby_and_promotes_no_empty_replica() {
         let down = find(&mut product, "master-down").unwrap();
         assert!(down.advice.contains(STANDBY), "{down:?}");
         assert_eq!(down.last_resort.contains(REPLICA), is_offered, "{down:?}");
+    }
+}
+
+/// Lets all sentinels publish `verdict`.
+fn publish(product: &mut Product, flags: &str, verdict: &Verdict) {
+    for monitor in product.stats.sentinels.stats.values_mut() {
+        let master = &mut monitor.sentinel.get_mut("demo-1").unwrap().master;
+        master.insert("flags".into(), flags.into());
+        master.insert(copies::FIELD.into(), verdict.to_string());
+    }
+}
+
+#[test]
+fn only_a_proof_puts_a_standby_before_a_master_with_data() {
+    let unknown = Order::Unknown(Doubt::Incomparable);
+    let [proof, tails, hint] = [
+        Reason::Proof(Proof::LostOffset),
+        Reason::Tails(7),
+        Reason::Hint(Hint::FileTimes),
+    ]
+    .map(Order::Newer);
+    let (open, to_replica) = ("replicate a:6379 --force", "promote 1 b:6379 --force");
+    let to_standby = "promote 1 e:6379 --force";
+    for (master_keys, replica, (standby, hold), expected) in [
+        (1, unknown, (proof, Hold::Evidence), [to_standby, open]),
+        (1, tails, (proof, Hold::Evidence), [to_standby, to_replica]),
+        (1, unknown, (tails, Hold::Evidence), [open, to_standby]),
+        (1, unknown, (hint, Hold::Evidence), [open, to_standby]),
+        (1, hint, (tails, Hold::Evidence), [to_replica, to_standby]),
+        (1, unknown, (unknown, Hold::Doubt), [open, to_standby]),
+        (0, hint, (unknown, Hold::Evidence), [to_standby, to_replica]),
+        (1, tails, (unknown, Hold::None), ["", ""]),
+    ] {
+        let mut product = with_standby(1000);
+        let compared = |addr: &str, order, hold| Compared {
+            addr: addr.parse().unwrap(),
+            order,
+            hold,
+        };
+        let verdict = Verdict {
+            copies: vec![
+                compared(REPLICA, replica, Hold::None),
+                compared(STANDBY, standby, hold),
+            ],
+            ..Verdict::default()
+        };
+        publish(&mut product, "s_down,o_down", &verdict);
+        let parked = crate::topology::parking();
+        product.set(MASTER, &format!("role:slave master_addr:{parked}"));
+        product.set(REPLICA, if replica.is_newer() { "db0:keys=2" } else { "run_id:r" });
+        if master_keys > 0 {
+            product.set(MASTER, "db0:keys=1");
+        }
+        product.verdict();
+        product.poll_after(10);
+        let found = find(&mut product, "master-follows").unwrap();
+        let commands = [&found.command, &found.last_resort];
+        let commands = commands.map(|it| it.trim_start_matches("codis-admin group "));
+        assert_eq!(commands, expected, "{standby:?}: {found:?}");
+        let shows_copies = format!("{found:?}").contains(&format!("{STANDBY} {standby} ("));
+        assert_eq!(shows_copies, hold != Hold::None, "{found:?}");
+    }
+}
+
+#[test]
+fn a_master_that_has_opened_in_doubt_is_a_warning_for_a_while() {
+    for (millis, is_shown) in [(5000, true), (3_600_000, false)] {
+        let mut product = with_standby(1000);
+        let verdict = Verdict {
+            opened_in_doubt: Some((millis, vec![STANDBY.parse().unwrap()])),
+            ..Verdict::default()
+        };
+        publish(&mut product, "master", &verdict);
+        let found = find(&mut product, "writes-in-doubt");
+        let names_files = |it: Finding| it.summary.contains(STANDBY) && it.advice.contains("set-aside");
+        assert_eq!(found.map(names_files), is_shown.then_some(true));
     }
 }

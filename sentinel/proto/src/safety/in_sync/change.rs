@@ -302,7 +302,7 @@ impl Master {
 
     /// Returns true if a live replica has not reported its data since the master's restart was
     /// noticed.
-    pub(super) fn awaits_comparison(&self, core: &Core) -> bool {
+    pub(crate) fn awaits_comparison(&self, core: &Core) -> bool {
         let seen = self.restarts.open().map(|it| it.seen());
         let mut servers = self.replicas.values().map(|it| &it.server);
         self.awaits_load()

@@ -79,7 +79,7 @@ impl Master {
         self.awaits_opening()
             && probe.is_answered(&self.server)
             && self.restarts.lost_data().is_none()
-            && (self.awaited_standby(core).is_none() || self.has_sealed_data())
+            && self.awaited_standby(core).is_none()
             && !(self.must_yield(core) || self.awaits_comparison(core))
     }
 }

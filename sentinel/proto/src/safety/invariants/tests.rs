@@ -10,7 +10,8 @@ use crate::effect::Effect;
 use crate::ids::SentinelId;
 use crate::info::Info;
 use crate::master::course::{Course, Order, Stage};
-use crate::master::leases::{Holder, HolderId, Lease};
+use crate::holders::{Holder, HolderId};
+use crate::master::leases::Lease;
 use crate::schedule::MasterId;
 use crate::settings::{MasterSettings, Settings};
 

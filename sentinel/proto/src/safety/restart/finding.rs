@@ -1,68 +1,138 @@
-//! Ends the waits that an open master ends by itself, and a parked one cannot
-//! (`docs/design/0045-parked-masters.md`).
+//! Combines the comparisons of all replicas into one finding about the restarted master.
 
+use codis_core::copies::Hold;
 use codis_core::sites::MAY_BE_AHEAD;
 
-use super::{Finding, continues};
+use super::streams::{compare_reports, follows_present_run};
 use crate::core::Core;
+use crate::info::{Data, Role};
 use crate::master::Master;
 use crate::master::instance::Replica;
 use crate::master::restarts::Restart;
+use crate::schedule::Who;
+
+/// The result of comparing a restarted master with its replicas.
+pub(super) enum Finding {
+    /// A needed report is outstanding. An earlier verdict stays.
+    Open,
+    /// A promotion can restore data that the master lacks.
+    Lacks(String),
+    /// Data was lost, and no promotion can restore it.
+    Gone(String),
+    /// Nothing is known to be missing.
+    Whole,
+}
 
 impl Master {
-    /// Ends `master-reboot-down-after-period` once the data is loaded. No `PONG` shows that.
-    pub(super) fn note_parked_load(&mut self) {
-        let report = self.server.info.as_ref();
-        if self.awaits_opening() && report.is_some_and(|(_, info)| !info.loading) {
-            self.server.rebooted = None;
+    pub(super) fn find(&mut self, core: &mut Core) -> Finding {
+        // The keys of a master that still loads would always seem too few.
+        let report = self.server.info.as_ref().map(|(_, info)| info);
+        let Some(info) = report.filter(|info| info.run_id == self.server.run_id && !info.loading)
+        else {
+            return Finding::Open;
+        };
+        let keys = info.data.keys.filter(|_| self.policy().measures_lag());
+        self.restarts.note_ready(core.now, keys);
+        // It follows another server, so it overwrites no replica. Down detection judges its role.
+        if info.role == Role::Replica && !self.awaits_opening() {
+            return Finding::Whole;
         }
-    }
-
-    /// Compares the restarted master with its replicas. A standby that it waits for decides, even
-    /// if that one no longer answers.
-    pub(super) fn find_with_standbys(&mut self, core: &mut Core) -> Finding {
-        let finding = self.find(core);
-        if self.server.info.as_ref().is_none_or(|it| it.1.loading) {
-            return finding;
-        }
-        self.note_standbys(core);
-        // A mere doubt is no verdict while the other sentinels may still open the master.
-        let is_due = |it: &Restart| it.awaits_any() || it.has_settled(core.now);
-        let is_due = self.restarts.open().is_some_and(is_due);
+        self.keep_evidence(core);
+        let finding = self.find_in_replicas(core);
+        let restart = self.restarts.open();
+        let is_overdue = restart.is_some_and(|restart| restart.has_settled(core.now))
+            && !self.awaits_comparison(core);
+        // A standby decides even if it no longer answers.
         match (finding, self.awaited_standby(core)) {
             (finding @ Finding::Lacks(_), _) | (finding, None) => finding,
-            _ if !is_due => Finding::Open,
-            (_, Some(addr)) => Finding::Lacks(format!("the standby replica {addr} {MAY_BE_AHEAD}")),
+            // Less than evidence usually ends within moments, and must not be reported as a loss.
+            // If it lasts, the verdict is what lets an operator force a promotion.
+            (_, Some((_, hold))) if hold != Hold::Evidence && !is_overdue => Finding::Open,
+            (_, Some((addr, _))) => {
+                Finding::Lacks(format!("the standby replica {addr} {MAY_BE_AHEAD}"))
+            }
         }
     }
 
-    /// Returns true if a replica outside the set has what the restarted master has lost. More keys
-    /// alone do not show that: it may have missed their deletion.
-    pub(crate) fn proves_loss(&self, replica: &Replica) -> bool {
-        let reports = self.server.info.as_ref().zip(replica.info());
-        let Some((restart, ((_, master), own))) = self.restarts.open().zip(reports) else {
-            return false;
+    fn find_in_replicas(&mut self, core: &mut Core) -> Finding {
+        let Some((restart, master)) = self.restarts.open().zip(self.restarted_data()) else {
+            return Finding::Open;
         };
-        let master = master.data_once_open();
-        let is_witness = restart.has_emptied(&master)
-            || continues(&master, &own.data)
-            || self.has_later_writes(replica)
-            || self.has_better_aof(replica);
-        is_witness && self.may_have_surplus(replica)
+        let (mut unanswered, mut lacks, mut gone) = (Vec::new(), None, None);
+        let replicas = self.replicas.iter();
+        for (addr, replica) in replicas.filter(|(addr, _)| !restart.outdates(addr, &master)) {
+            // A standby counts here too, although only an operator can promote it.
+            let is_usable = Self::may_be_forced(core, replica);
+            // An earlier report may lack the master's last writes, or precede a sync since.
+            let report = replica.server.info.as_ref();
+            match report.filter(|(at, _)| *at >= restart.seen()) {
+                None if is_usable => unanswered.push(addr.clone()),
+                None => {}
+                Some((_, info)) => {
+                    let newer = self.order_of(core, replica).filter(|order| order.is_newer());
+                    let text = newer.map(|order| format!("{addr} {order}"));
+                    if is_usable && !info.loading {
+                        lacks = lacks.or(text);
+                    } else {
+                        gone = gone.or(text.map(|text| format!("{text}, but cannot be promoted")));
+                    }
+                }
+            }
+            let before = had_more(&master, replica, restart).filter(|_| !self.may_lag(replica));
+            let synced = |what| format!("{addr} {what}, and has since synced with it");
+            gone = gone.or(before.map(synced));
+        }
+        // The disk only seems old if our own set is the outdated one. A leader knows the latest set
+        // once it has its votes, and reports an old disk then.
+        gone = gone.filter(|_| !self.has_old_disk());
+        if self.policy().measures_lag() {
+            gone = gone.or_else(|| restart.shrinkage(&master, self.replicas.is_empty()));
+            gone = gone.or_else(|| self.aof_loss());
+        }
+        for addr in &unanswered {
+            self.ask_info_unless_in_flight(core, &Who::Replica(addr.clone()));
+        }
+        // `Gone` and `Whole` accept the master, so they must wait for each server that may have more.
+        let is_open = !unanswered.is_empty() || self.awaits_load() || self.must_yield(core);
+        match (lacks, gone) {
+            (Some(what), _) => Finding::Lacks(what),
+            (None, _) if is_open => Finding::Open,
+            (None, Some(what)) => Finding::Gone(what),
+            (None, None) => Finding::Whole,
+        }
     }
 
-    /// Returns true if no failover will replace a parked master that has lost data. No replica can
-    /// copy it, so that verdict would stand permanently. A member is never given up here.
-    pub(super) fn would_stay_parked(&self, core: &Core) -> bool {
-        let verdict = self.restarts.lost_data();
-        let mut replicas = self.replicas.values();
-        let has_no_successor = verdict
-            .is_some_and(|at| core.age(at) > self.settings.failover_timeout)
-            && self.failover().is_none()
-            && replicas.all(|replica| self.refusal(core, replica).is_some())
-            && self.awaited_standby(core).is_none();
-        self.awaits_opening()
-            && !(self.must_yield(core) || self.awaits_load())
-            && (has_no_successor || !self.settings.lost_data_failover)
+    /// Returns true if a replica may have missed deletions that the master's whole files have: it
+    /// is outside the set, or has joined only after the restart. Its extra keys were then no loss.
+    fn may_lag(&self, replica: &Replica) -> bool {
+        let set = self.in_sync.set();
+        let is_named = set.is_some_and(|set| set.master == self.server.run_id);
+        (is_named || self.in_sync.excludes(replica)) && self.server.aof.is_whole()
     }
+
+    /// Describes what the append-only files of a restarted master have lost. Without an in-sync
+    /// set, the loss of the last second is expected, and is not reported.
+    fn aof_loss(&self) -> Option<String> {
+        let aof = &self.server.aof;
+        if let Some(setback) = aof.setback() {
+            let seconds = setback.as_secs();
+            return Some(format!(
+                "its files are at least {seconds} s older than before"
+            ));
+        }
+        let bytes = aof.shrinkage().filter(|_| self.in_sync.set().is_some())?;
+        Some(format!("its append-only file is {bytes} bytes shorter"))
+    }
+}
+
+/// Describes the surplus that a replica had before it copied the restarted master. It is too late
+/// to save that, but the loss must be reported.
+fn had_more(master: &Data, replica: &Replica, restart: &Restart) -> Option<String> {
+    let (linked_at, before) = replica.data_before.as_ref()?;
+    let was_in_sync =
+        restart.histories().contains(&before.history) && restart.was_in_sync(Some(*linked_at));
+    let has_copied = was_in_sync && follows_present_run(master, &replica.info()?.data);
+    let order = has_copied.then(|| compare_reports(master, before, restart.histories()));
+    let text = order.filter(|order| order.is_newer())?.to_string();
+    Some(text.replacen("has", "had", 1))
 }

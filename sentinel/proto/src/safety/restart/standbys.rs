@@ -1,123 +1,193 @@
-//! A standby copies any new master. So no promotion with a loss, and no opening of a parked master,
-//! is automatic while a standby may be ahead.
+//! Keeps a parked master, and its successors, from overwriting the later writes of a standby.
+//!
+//! A standby replica is at another site. Writes do not wait for it, and only an operator promotes
+//! it. But it copies whichever server becomes the master. So if it may be the best copy, the only
+//! way to keep its writes is that the group has no master until an operator decides.
 
 use codis_core::addr::Addr;
+use codis_core::copies::{Compared, Hold, Order, Proof, Reason, Verdict};
 use codis_core::sites::MAY_BE_AHEAD;
+use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::info::Info;
 use crate::master::Master;
 use crate::master::instance::Replica;
+use crate::rules::copies::{self, Rivals};
 use crate::rules::policy::Evidence;
 use crate::unfit::{self, Unfit};
 
 impl Master {
-    /// Returns true for a distant replica on record that is not known to be empty.
+    /// Returns true for a standby replica that may have data. Removing it from the group is how an
+    /// operator gives up one that never answers.
     fn is_standby(&self, core: &Core, replica: &Replica) -> bool {
-        let report = replica
-            .info()
-            .filter(|_| replica.server.node.s_down.is_none());
+        // One that was empty when it fell silent may have synced since.
+        let is_answering = replica.server.node.s_down.is_none();
+        let report = replica.info().filter(|_| is_answering);
         let is_empty = report.is_some_and(|info| info.data.keys == Some(0) && !info.loading);
         self.is_distant(core, replica) && !self.is_off_record(core, replica) && !is_empty
     }
 
     fn standbys<'a>(&'a self, core: &'a Core) -> impl Iterator<Item = &'a Replica> {
-        self.replicas
-            .values()
-            .filter(|it| self.is_standby(core, it))
+        let replicas = self.replicas.values();
+        replicas.filter(|replica| self.is_standby(core, replica))
     }
 
-    /// Returns true if the files of the restarted master have lost writes that a replica has.
-    pub(crate) fn has_later_writes(&self, replica: &Replica) -> bool {
-        let (aof, master) = (&self.server.aof, self.server.info.as_ref());
-        let is_old_stream = |info: &&Info| {
-            master.is_some_and(|(_, master)| master.data.history != info.data.history)
-        };
-        let info = replica.info().filter(is_old_stream);
-        let lag = info.and_then(|it| self.timeline.lag(it));
-        aof.has_lost_writes() && lag.is_some_and(|it| it <= aof.setback().unwrap_or_default())
+    /// Returns true if the master has reported its loaded data. Until then it has too few keys.
+    fn is_loaded(&self) -> bool {
+        let report = self.server.info.as_ref();
+        report.is_some_and(|(_, info)| !info.loading && info.run_id == self.server.run_id)
     }
 
-    /// Returns true for a standby that keeps the master parked.
-    pub(crate) fn is_awaited(&self, core: &Core, replica: &Replica) -> bool {
+    /// Returns what this sentinel's own knowledge says of a replica, before it asks the others.
+    fn own_hold(&self, core: &Core, replica: &Replica) -> Hold {
+        // Only a parked master can wait. An open one is copied within a second.
         let can_wait = self.awaits_opening() && self.settings.lost_data_failover;
         let restart = self.restarts.open();
-        let may_have_more = restart.is_some_and(|it| it.awaits(&replica.server.node.addr))
-            || (self.timeline.is_empty() && self.cannot_rule_out(replica));
-        can_wait && may_have_more && self.is_standby(core, replica)
+        let Some(restart) = restart.filter(|_| can_wait && self.is_standby(core, replica)) else {
+            return Hold::None;
+        };
+        if restart.awaits(&replica.server.node.addr) {
+            return Hold::Evidence;
+        }
+        let both = self.restarted().zip(self.order_of(core, replica));
+        let hold = both.filter(|_| self.is_loaded());
+        match hold.map_or(Hold::Suspicion, |(master, order)| copies::hold(&master, order)) {
+            // Evidence is kept permanently, so it must not rest on the keys of a partial load.
+            Hold::Evidence if replica.info().is_some_and(|info| info.loading) => Hold::Suspicion,
+            hold @ (Hold::None | Hold::Doubt | Hold::Suspicion | Hold::Evidence) => hold,
+        }
     }
 
-    /// Returns the first such standby.
-    pub(crate) fn awaited_standby(&self, core: &Core) -> Option<&Addr> {
-        let awaited = self.replicas.values().find(|it| self.is_awaited(core, it));
-        awaited.map(|it| &it.server.node.shown)
+    /// Returns whether a replica keeps the master parked now.
+    fn hold_of(&self, core: &Core, replica: &Replica) -> Hold {
+        match self.own_hold(core, replica) {
+            Hold::Doubt if self.may_act_in_doubt(core) => Hold::None,
+            hold @ (Hold::None | Hold::Doubt | Hold::Suspicion | Hold::Evidence) => hold,
+        }
     }
 
-    /// Judges a standby for a sentinel that has never seen the master serve. That sentinel cannot
-    /// tell what the master has lost, so it leaves the opening to those that can.
-    fn cannot_rule_out(&self, standby: &Replica) -> bool {
-        let is_loaded = standby.info().is_some_and(|it| !it.loading);
-        let is_ready = is_loaded && standby.server.node.s_down.is_none();
-        !is_ready || self.lead_of(standby).is_none_or(|lead| lead > 0)
+    fn may_act_in_doubt(&self, core: &Core) -> bool {
+        let restart = self.restarts.open();
+        let is_patient = restart.is_some_and(|restart| !restart.has_settled(core.now));
+        let answers = (self.peers).count_verdicts(core, &self.server.run_id, is_patient);
+        // A standby that is about to answer is not silent.
+        !self.awaits_comparison(core) && copies::may_act_in_doubt(answers, self.voters())
     }
 
-    /// Starts a restart check for a master that was parked before this sentinel first saw it.
-    pub(crate) fn doubt_parked_master(&mut self, core: &Core) {
-        let is_unchecked = self.restarts.open().is_none() && self.timeline.is_empty();
-        if is_unchecked && self.awaited_standby(core).is_some() && !self.has_sealed_data() {
+    /// Returns true for a standby replica that keeps the master parked.
+    pub(crate) fn is_awaited(&self, core: &Core, replica: &Replica) -> bool {
+        self.hold_of(core, replica) != Hold::None
+    }
+
+    /// Returns the standby replica with the strongest hold on the master.
+    pub(crate) fn awaited_standby<'a>(&'a self, core: &'a Core) -> Option<(&'a Addr, Hold)> {
+        let standbys = self.standbys(core);
+        let holds = standbys.map(|it| (&it.server.node.shown, self.hold_of(core, it)));
+        holds
+            .filter(|(_, hold)| *hold != Hold::None)
+            .max_by_key(|(_, hold)| *hold)
+    }
+
+    /// Starts a check for a parked master whose restart this sentinel has not seen. Otherwise it
+    /// would open that master without a look at the standby.
+    pub(super) fn check_parked_master(&mut self, core: &Core) {
+        let is_unchecked = self.awaits_opening() && self.restarts.is_unchecked(&self.server.run_id);
+        if is_unchecked && !self.has_sealed_data() && self.standbys(core).next().is_some() {
             self.restarts.begin_without_history(core.now);
         }
     }
 
-    /// Records the standbys that have more than the parked master, by their last reports. Their
-    /// restart would remove the evidence.
-    pub(crate) fn note_standbys(&mut self, core: &Core) {
-        if !self.awaits_opening() {
-            return;
-        }
-        let ahead = self.standbys(core).filter(|it| self.proves_loss(it));
-        let addrs = Vec::from_iter(ahead.map(|it| it.server.node.addr.clone()));
-        self.restarts.await_standbys(addrs);
+    /// Keeps the evidence for standby replicas: our own, and that of the other sentinels. It then
+    /// outlasts a restart of the replica, and one of the sentinel that has found it.
+    pub(super) fn keep_evidence(&mut self, core: &Core) {
+        let own = (self.standbys(core)).filter(|it| self.own_hold(core, it) == Hold::Evidence);
+        let verdicts = self.peers.verdicts(core, &self.server.run_id);
+        let reported = verdicts.flat_map(|verdict| &verdict.copies);
+        let reported = reported.filter(|copy| copy.hold == Hold::Evidence);
+        let addrs = (own.map(|standby| standby.server.node.addr.clone()))
+            .chain(reported.map(|copy| self.known(core, &copy.addr)));
+        self.restarts.await_standbys(addrs.collect());
     }
 
-    /// Refuses a replica that would overwrite the later writes of a standby.
-    pub(crate) fn refusal_by_standby(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
-        let is_ahead = |standby: &&Replica| match self.evidence() {
-            Evidence::Offsets => self.may_be_ahead(standby, replica),
-            // An open master overwrites both within a second, so a refusal would only lose more.
-            Evidence::Surplus => {
-                self.awaited_standby(core).is_some() && self.may_have_more(standby, replica)
-            }
-            Evidence::Link => false,
+    /// Asks the other sentinels while a standby replica is in doubt. Returns when to ask again.
+    pub(crate) fn ask_verdicts(&mut self, core: &mut Core) -> Option<Time> {
+        let is_in_doubt = |standby| {
+            matches!(self.own_hold(core, standby), Hold::Doubt | Hold::Suspicion)
         };
-        let addr = &self.standbys(core).find(is_ahead)?.server.node.shown;
+        let is_due = self.awaits_opening() && self.standbys(core).any(is_in_doubt);
+        is_due.then(|| self.peers.ask_verdicts(core, self.id, &self.name))
+    }
+
+    /// Records the standby replicas that the master is opened in doubt of, for the status.
+    pub(crate) fn record_doubt(&mut self, core: &Core) {
+        let doubted = (self.standbys(core)).filter(|it| self.own_hold(core, it) == Hold::Doubt);
+        let addrs = doubted.map(|standby| standby.server.node.shown.clone());
+        self.restarts.record_doubt(core.now, addrs.collect());
+    }
+
+    /// Returns what this sentinel publishes about the last restart.
+    pub(crate) fn restart_verdict(&self, core: &Core) -> Verdict {
+        // A peer takes a verdict without evidence as permission. So it is only given for a run that
+        // this sentinel has compared, which it does not do in TILT.
+        let is_judged = self.awaits_opening()
+            && self.is_loaded()
+            && !(core.stall.is_tilt() || self.awaits_comparison(core));
+        let compared = |replica: &Replica| {
+            Some(Compared {
+                addr: replica.server.node.shown.clone(),
+                order: self.order_of(core, replica).filter(|_| self.is_loaded())?,
+                hold: self.hold_of(core, replica),
+            })
+        };
+        let doubt = self.restarts.doubt().cloned();
+        let millis = |at| u64::try_from(core.age(at).as_millis()).unwrap_or(u64::MAX);
+        Verdict {
+            run_id: (is_judged.then(|| self.server.run_id.clone())).unwrap_or_default(),
+            copies: self.replicas.values().filter_map(compared).collect(),
+            opened_in_doubt: doubt.map(|(at, standbys)| (millis(at), standbys)),
+            is_rejected: false,
+        }
+    }
+
+    /// Refuses a replica whose promotion accepts a loss, if a standby may have the lost writes.
+    pub(crate) fn refusal_by_standby(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
+        let may_be_ahead = |standby: &&Replica| {
+            let order = copies::compare_rivals(self.rivals(standby, replica));
+            match self.evidence() {
+                // The master is down, and may return with all writes. Waiting loses nothing, so
+                // only a proof permits the promotion. An offset from before the master's end is
+                // none, because the standby may have received more.
+                Evidence::Offsets => {
+                    let (server, since) = (&standby.server, self.server.node.s_down);
+                    let is_final = server.node.s_down.is_none()
+                        && (server.info.as_ref()).is_some_and(|(at, _)| Some(*at) >= since);
+                    !(is_final
+                        && matches!(order, Order::NotNewer(Reason::Proof(Proof::Offsets(..)))))
+                }
+                // The master is back with less. Unless it stays parked, both replicas copy it
+                // within a second, so a refusal would only lose more.
+                Evidence::Surplus => {
+                    self.awaited_standby(core).is_some() && !matches!(order, Order::NotNewer(_))
+                }
+                Evidence::Link => false,
+            }
+        };
+        let addr = &self.standbys(core).find(may_be_ahead)?.server.node.shown;
         let text = format!(
             "the standby replica {addr} {MAY_BE_AHEAD}; only a forced promotion accepts the loss"
         );
         Some(Unfit::lossy(unfit::NEEDS_FORCE, text))
     }
 
-    /// Returns true unless a standby has shown, since the loss of the master, that it has no more
-    /// than a replica.
-    fn may_be_ahead(&self, standby: &Replica, replica: &Replica) -> bool {
-        let (server, since) = (&standby.server, self.server.node.s_down);
-        let report = server.info.as_ref().filter(|(at, _)| Some(*at) >= since);
-        let is_final = report.is_some() && server.node.s_down.is_none();
-        !is_final || is_ahead_in_stream(standby, replica).unwrap_or(true)
+    fn rivals(&self, standby: &Replica, candidate: &Replica) -> Rivals {
+        let reports = standby.info().zip(candidate.info());
+        // While a server loads a full sync, it still shows the ids of the data that it has dropped.
+        let in_one_stream =
+            reports.filter(|(theirs, own)| theirs.data.history == own.data.history && !theirs.loading);
+        Rivals {
+            offsets: in_one_stream.map(|(theirs, own)| (theirs.data.offset, own.data.offset)),
+            leads: self.lead_of(standby).zip(self.lead_of(candidate)),
+            is_candidate_whole: !self.in_sync.excludes(candidate) && candidate.server.aof.is_whole(),
+        }
     }
-
-    /// Returns true if a standby may have more of the master's lost writes than a replica.
-    fn may_have_more(&self, standby: &Replica, replica: &Replica) -> bool {
-        let leads = self.lead_of(standby).zip(self.lead_of(replica));
-        is_ahead_in_stream(standby, replica)
-            .or(leads.map(|(theirs, own)| theirs > own))
-            .unwrap_or(self.in_sync.excludes(replica) || !replica.server.aof.is_whole())
-    }
-}
-
-/// Compares the offsets of two replicas; `None` if they do not refer to one stream.
-fn is_ahead_in_stream(standby: &Replica, replica: &Replica) -> Option<bool> {
-    let (theirs, own) = standby.info().zip(replica.info())?;
-    let is_comparable = theirs.data.history == own.data.history && !theirs.loading;
-    is_comparable.then_some(theirs.data.offset > own.data.offset)
 }

@@ -1,33 +1,43 @@
-//! Compares the data of a replica with that of its restarted master.
+//! Relates the replication ids and the key counts of a replica to those of its restarted master.
+
+use codis_core::copies::Order;
 
 use crate::info::Data;
+use crate::rules::copies::{self, Other, Past, Restarted, Stream};
 
-/// Describes the data that a replica has and the restarted master lacks; `None` if nothing is known
-/// to be missing. `histories` are the master's earlier replication ids.
-///
-/// A master that restarts from a snapshot reports which history it continues and from which offset,
-/// so offsets decide. Any other starts a new history, and key counts decide: only keys with an
-/// expiry may be missing. Both counts are current, and clients cannot delete keys on a replica, so
-/// a master that recovered all its data is never reported.
-///
-/// If the master continues a history that it did not have when we last saw it, it was a replica in
-/// between. The surplus of that interim master was never its own.
-pub(super) fn missing(master: &Data, replica: &Data, histories: &[String]) -> Option<String> {
-    if follows_present_run(master, replica) {
-        return None;
-    }
+/// Returns the evidence that two reports have. `histories` are the replication ids of the master's
+/// earlier runs; without any, each id counts as one of this group.
+pub(super) fn evidence_in(master: &Data, replica: &Data, histories: &[String]) -> Other {
     let is_known = |history: &String| histories.is_empty() || histories.contains(history);
-    if continues(master, replica) && is_known(&master.history_before) {
-        let (has, lacks) = (replica.offset, master.offset_before);
-        return (has > lacks)
-            .then(|| format!("has the replication stream up to {has}, the master up to {lacks}"));
+    let stream = if follows_present_run(master, replica) {
+        Stream::Synced
+    } else if continues(master, replica) && is_known(&master.history_before) {
+        // If the master continues an id that it did not have when we last saw it, it was a replica
+        // in between. The later offsets of that other master were never its own writes.
+        Stream::Shared(replica.offset, master.offset_before)
+    } else if is_known(&replica.history) {
+        Stream::Earlier
+    } else {
+        Stream::Foreign
+    };
+    // Only keys with an expiry may be missing from a master that has loaded all its data.
+    let is_contained = replica.keys_are_in(master);
+    Other {
+        stream,
+        has_keys: replica.keys > Some(0),
+        extra_keys: (replica.keys.zip(master.keys)).filter(|_| is_contained == Some(false)),
+        has_same_keys: [is_contained, master.keys_are_in(replica)] == [Some(true); 2],
+        ..Other::default()
     }
-    if !is_known(&replica.history) {
-        return None;
-    }
-    let lacks = !replica.keys_are_in(master)?;
-    let (has, left) = (replica.keys?, master.keys?);
-    lacks.then(|| format!("has {has} keys, the master {left}"))
+}
+
+/// Compares the reports alone, for a replica that was in sync.
+pub(super) fn compare_reports(master: &Data, replica: &Data, histories: &[String]) -> Order {
+    let copy = Other {
+        past: Past::InSync,
+        ..evidence_in(master, replica, histories)
+    };
+    copies::compare(&Restarted::default(), &copy)
 }
 
 /// Returns true if a replica has synced with the master's current run, and so has no other data.
@@ -36,7 +46,7 @@ pub(super) fn follows_present_run(master: &Data, replica: &Data) -> bool {
 }
 
 /// Returns true if the replica's data continues the history from which the master restarted.
-pub(super) fn continues(master: &Data, replica: &Data) -> bool {
+fn continues(master: &Data, replica: &Data) -> bool {
     let base = &master.history_before;
     let same = replica.history == *base;
     let later = replica.history_before == *base && replica.offset_before >= master.offset_before;
@@ -55,6 +65,10 @@ mod tests {
             expires,
             ..Data::default()
         }
+    }
+
+    fn missing(master: &Data, replica: &Data, histories: &[String]) -> Option<Order> {
+        Some(compare_reports(master, replica, histories)).filter(|order| order.is_newer())
     }
 
     /// A master that restarted from a snapshot of `base` at `offset_before`.

@@ -96,6 +96,10 @@ impl World {
                     .note_resignation(self.now, &name, epoch);
                 self.drain(n);
             }
+            Request::Verdict(name) => {
+                let machine = &self.sentinels[self.sentinel_at(&to)].machine;
+                return (machine.restart_verdict(&name)).map_or(Response::Failed, Response::Judged);
+            }
             _ => {}
         }
         Response::Done

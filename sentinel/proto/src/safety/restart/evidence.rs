@@ -1,0 +1,168 @@
+//! Gathers what [`crate::rules::copies`] needs to compare a replica with its restarted master.
+
+use codis_core::copies::{Doubt, Order};
+use codis_core::identity::Tail;
+
+use super::streams::evidence_in;
+use crate::core::Core;
+use crate::info::{Data, Info, linked_at};
+use crate::master::Master;
+use crate::master::instance::Replica;
+use crate::master::restarts::Restart;
+use crate::rules::copies::{self, Files, Other, Past, Restarted};
+use crate::rules::sets;
+
+impl Master {
+    /// Returns how a replica compares with the master, by the last report of each. `None` if no
+    /// restart is being checked.
+    pub(crate) fn order_of(&self, core: &Core, replica: &Replica) -> Option<Order> {
+        let (restart, master) = self.restarts.open().zip(self.restarted_data())?;
+        let Some(info) = replica.info() else {
+            return Some(Order::Unknown(Doubt::Silent));
+        };
+        let is_distant = self.is_distant(core, replica);
+        // A parked master has been opened, so a leader or an operator has given this standby up.
+        // If it still counted, it would stay parked, and the master would stay down because of it.
+        let was_opened = self.server.loaded.is_of_parked_master() && !self.awaits_opening();
+        if is_distant && was_opened && replica.is_parked() {
+            return Some(Order::Unknown(Doubt::Incomparable));
+        }
+        let is_standby = is_distant && self.awaits_opening();
+        let restarted = Restarted {
+            is_outdone: is_standby && self.is_outdone(core),
+            ..self.restarted()?
+        };
+        let copy = self.other(restart, &master, (replica, info), is_standby);
+        Some(copies::compare(&restarted, &copy))
+    }
+
+    /// Returns true if a replica seems to have more than the restarted master.
+    pub(super) fn shows_more(&self, core: &Core, replica: &Replica) -> bool {
+        self.order_of(core, replica).is_some_and(Order::shows_more)
+    }
+
+    /// Returns the data of the restarted master, with the most keys that it has had. Clients may
+    /// delete keys while the check is open, and those were not lost.
+    pub(super) fn restarted_data(&self) -> Option<Data> {
+        let (_, info) = self.server.info.as_ref()?;
+        Some(self.restarts.open()?.fullest(&info.data_once_open()))
+    }
+
+    pub(super) fn restarted(&self) -> Option<Restarted> {
+        let is_sealed = self.has_sealed_data();
+        Some(Restarted {
+            is_sealed,
+            has_old_seal: self.has_old_disk() && !is_sealed,
+            is_empty: self.restarts.open()?.has_emptied(&self.restarted_data()?),
+            files: self.files_of(self.server.aof.files()),
+            is_outdone: false,
+        })
+    }
+
+    fn is_outdone(&self, core: &Core) -> bool {
+        let mut replicas = self.replicas.values();
+        replicas.any(|replica| {
+            !self.is_distant(core, replica)
+                && self.order_of(core, replica).is_some_and(Order::is_newer)
+        })
+    }
+
+    /// Without an in-sync set, a replica's whole files say nothing: it may never have received the
+    /// last second, which is all that the master's files have lost.
+    fn files_of(&self, files: Files) -> Files {
+        match files {
+            Files::Whole if self.in_sync.set().is_none() => Files::Unknown,
+            Files::Whole | Files::Cut(_) | Files::Unknown => files,
+        }
+    }
+
+    fn other(
+        &self,
+        restart: &Restart,
+        master: &Data,
+        (replica, info): (&Replica, &Info),
+        is_standby: bool,
+    ) -> Other {
+        let (set, loaded) = (self.in_sync.set(), &replica.server.loaded);
+        let has_restarted = info.master_link_down_ms < 0;
+        // A restarted replica has a new replication id. Its stored lag then shows that its data is
+        // this group's, so any id counts.
+        let is_known = self.policy().measures_lag() && replica.lag.was_in_sync();
+        let histories = match is_known && has_restarted {
+            true => &[],
+            false => restart.histories(),
+        };
+        let was_current = match set {
+            // This is its data before its own restart, if it had one.
+            Some(_) if is_standby && self.in_sync.excludes(replica) => (replica.server.in_sync)
+                .as_ref()
+                .is_some_and(|(_, data)| self.timeline.is_reached_by(data)),
+            Some(_) => !self.in_sync.excludes(replica),
+            None => replica.lag.is_in_sync(),
+        };
+        let has_stream =
+            set.is_some_and(|set| sets::has_stream(set.history.as_str(), info.report()).is_empty());
+        // A replica that has synced since its start no longer has the files that it loaded.
+        let loaded_at = info.loaded_files.filter(|_| info.is_parked_since_start());
+        Other {
+            is_standby,
+            was_current,
+            past: self.past_of(restart, replica),
+            is_running_member: self.has_outlived_master(replica),
+            has_lost_offset: self.has_lost_offset(master, info),
+            // With a timeline, `has_lost_offset` has judged it.
+            has_kept_running: has_stream && !has_restarted && self.timeline.is_empty(),
+            lead: self.lead_of(replica),
+            has_tail: loaded.tail != Tail::default(),
+            files: self.files_of(replica.server.aof.files()),
+            has_former_seal: set.is_some_and(|set| loaded.is_of_former_member(set, info)),
+            file_times: loaded_at.zip(self.server.info.as_ref().and_then(|it| it.1.loaded_files)),
+            ..evidence_in(master, &info.data, histories)
+        }
+    }
+
+    fn past_of(&self, restart: &Restart, replica: &Replica) -> Past {
+        let report = replica.server.info.as_ref();
+        let was_linked = report.is_some_and(|(at, info)| restart.was_in_sync(linked_at(*at, info)));
+        // It has crashed while the master still served, so its stored lag of 0 is outdated. If the
+        // master's files were cut, they may still end before that time.
+        let was_outlived = restart.has_outlived(&replica.server.node.addr)
+            && report.is_some_and(|(_, info)| info.master_link_down_ms < 0)
+            && !self.server.aof.has_lost_writes();
+        let had_no_lag =
+            replica.lag.bytes() == 0 && !self.in_sync.excludes(replica) && !was_outlived;
+        match (self.policy().measures_lag(), replica.lag.was_in_sync()) {
+            (false, _) if was_linked => Past::InSync,
+            (false, _) => Past::Ignored,
+            (true, was_in_sync) if had_no_lag && (was_linked || was_in_sync) => Past::InSync,
+            (true, true) => Past::Lagged,
+            (true, false) => Past::Unseen,
+        }
+    }
+
+    /// Returns true if a replica has reached an offset that the master's files have lost.
+    ///
+    /// The timeline has the master's offset at each report. Files that are shorter than at the last
+    /// report end before its offset. Files that are older by some time end before the offset of
+    /// that much earlier.
+    fn has_lost_offset(&self, master: &Data, replica: &Info) -> bool {
+        let aof = &self.server.aof;
+        let lag = self.timeline.lag(replica);
+        aof.has_lost_writes()
+            // One that has copied the restarted master has lost those writes too.
+            && replica.data.history != master.history
+            && lag.is_some_and(|lag| lag <= aof.setback().unwrap_or_default())
+    }
+
+    /// Returns by how many commands the files of a restarted replica continue those of the master.
+    pub(crate) fn lead_of(&self, replica: &Replica) -> Option<i64> {
+        let info = replica.info()?;
+        // The tail describes the files at its start. A sync has replaced those, and one that broke
+        // off may have left the server empty.
+        let has_own_data = info.master_link_down_ms < 0
+            && info.data.history_before.is_empty()
+            && (replica.is_parked() || (!info.loading && info.data.keys != Some(0)));
+        let (own, master) = (&replica.server.loaded.tail, &self.server.loaded.tail);
+        has_own_data.then(|| own.lead_over(master))?
+    }
+}
