@@ -302,6 +302,7 @@ drills: build setup
 sites: build setup
 	@for seed in 1 2 3; do $(DRILL) run site-latency --seed $$seed || exit; done
 	@for seed in 1 2 3; do $(DRILL) run site-work --seed $$seed || exit; done
+	@$(DRILL) run site-crash --seed 1-14 --jobs 2
 	@$(DRILL) run site-switch
 	@$(DRILL) run site-takeover --seed 1-20 --jobs 2
 

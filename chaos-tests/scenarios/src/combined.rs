@@ -27,14 +27,13 @@ mod verdict;
 
 use std::time::Duration;
 
+use burst::Burst;
 use codis_cluster::layout::Net;
 use codis_cluster::plans::Settings;
 use codis_cluster::progress::Progress;
 use codis_cluster::{Cluster, Options};
 use codis_core::guard::Reads;
 use codis_core::write_ack::WriteAck;
-
-use burst::Burst;
 use fault::Fault;
 use older::Action;
 use probe::Probe;
@@ -51,8 +50,8 @@ pub use redundancy::redundancy;
 pub use sick::{SICK_ABOUT, SICK_SEEDS, sick};
 pub use singles::singles;
 pub use sites::{
-    LATENCY_ABOUT, SWITCH_ABOUT, TAKEOVER_ABOUT, WORK_ABOUT, site_latency, site_switch,
-    site_takeover, site_work,
+    CRASH_ABOUT, LATENCY_ABOUT, SWITCH_ABOUT, TAKEOVER_ABOUT, WORK_ABOUT, site_crash, site_latency,
+    site_switch, site_takeover, site_work,
 };
 pub use soak::{SOAK_ABOUT, soak};
 pub use spares::{REPLACE_HOSTS_ABOUT, REPLACE_ZONE_ABOUT, replace_hosts, replace_zone};

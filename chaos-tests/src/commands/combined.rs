@@ -13,9 +13,8 @@ use clap::Args;
 use codis_cluster::plans::Settings;
 use codis_cluster::process::{Plan, Process};
 use codis_cluster::progress::Progress;
-use codis_cluster::state;
 use codis_cluster::table::table;
-use codis_cluster::{Options, hosts};
+use codis_cluster::{Options, hosts, state};
 use codis_core::guard::Reads;
 use codis_core::units::TimeSpan;
 use codis_core::write_ack::WriteAck;
@@ -48,6 +47,7 @@ const REPLACE_ZONE: &str = "replace-zone";
 const SITE_LATENCY: &str = "site-latency";
 const SITE_SWITCH: &str = "site-switch";
 const SITE_TAKEOVER: &str = "site-takeover";
+const SITE_CRASH: &str = "site-crash";
 const SITE_WORK: &str = "site-work";
 const PACKET_LOSS: &str = "packet-loss";
 const PACKET_LOSS_DEFAULT: Duration = Duration::from_secs(10 * 60);
@@ -116,6 +116,7 @@ pub fn list() -> Vec<(&'static str, String)> {
         (SITE_LATENCY, combined::LATENCY_ABOUT),
         (SITE_SWITCH, combined::SWITCH_ABOUT),
         (SITE_TAKEOVER, combined::TAKEOVER_ABOUT),
+        (SITE_CRASH, combined::CRASH_ABOUT),
         (SITE_WORK, combined::WORK_ABOUT),
         (SOAK, combined::SOAK_ABOUT),
         (PACKET_LOSS, combined::PACKET_LOSS_ABOUT),
@@ -196,6 +197,7 @@ impl Selection {
             SITE_LATENCY => Some(combined::site_latency),
             SITE_SWITCH => Some(combined::site_switch),
             SITE_TAKEOVER => Some(combined::site_takeover),
+            SITE_CRASH => Some(combined::site_crash),
             SITE_WORK => Some(combined::site_work),
             _ => None,
         };

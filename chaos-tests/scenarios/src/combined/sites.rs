@@ -1,5 +1,6 @@
 //! Drills on an active site, a standby site and a witness (`docs/sites.md`).
 
+mod crash;
 mod judge;
 mod latency;
 mod switch;
@@ -25,6 +26,8 @@ use super::verdict::Facts;
 use super::{Outcome, Script, Verdict};
 use crate::workload::{self, Pace, SlotRange};
 
+/// What `site-crash` does, in one line.
+pub const CRASH_ABOUT: &str = "all hosts or the active site crash beside a standby, and the drill follows the status's advice";
 /// What `site-latency` does, in one line.
 pub const LATENCY_ABOUT: &str = "compares the latency of writes with and without a distant standby";
 /// What `site-switch` does, in one line.
@@ -50,6 +53,7 @@ const CURRENT_SECONDS: u64 = 4;
 
 #[derive(Clone, Debug)]
 pub enum Drill {
+    Crash(crash::Crash),
     /// This group loses its standby replicas.
     Latency(u32),
     /// The seed chooses the moments of the kills.
@@ -64,6 +68,15 @@ fn script(name: &'static str, about: &str, drill: Drill) -> Script {
         adjust: |it| it.disk_bytes = 512 << 20,
         on_sites: Some(drill),
         ..Script::new(name, about, WriteAck::Sync, &[])
+    }
+}
+
+/// The script of `seed`. Seven consecutive seeds have all kinds of crashes.
+pub fn site_crash(seed: u64) -> Script {
+    let (crash, about) = crash::Crash::draw(seed);
+    Script {
+        syncs_each_write: crash == crash::Crash::Busy,
+        ..script("site-crash", about, Drill::Crash(crash))
     }
 }
 
@@ -104,6 +117,7 @@ pub async fn run(drill: &Drill, script: &Script, options: &Options) -> anyhow::R
     };
     sites.set_up().await?;
     let played = match drill {
+        Drill::Crash(crash) => sites.crash_hosts(*crash).await,
         Drill::Latency(group) => sites.compare_latency(*group).await,
         Drill::Switch(seed) => sites.switch_often(*seed).await,
         Drill::Takeover(loss) => sites.lose_west(loss).await,

@@ -13,8 +13,8 @@ async fn file_with(server: &Redis, text: &[u8]) -> (PathBuf, Vec<u8>) {
     (path.clone(), std::fs::read(path).unwrap())
 }
 
-#[codis_bed::test(flavor = "multi_thread")]
-async fn a_master_with_older_files_waits_for_an_operator() {
+/// Returns a product of two groups whose active servers have lost the write of these keys.
+async fn with_older_files() -> (Product, Vec<Redis>, [String; 2]) {
     let (mut product, east) = with_standby(&[1, 0], "sentinel_failover_timeout = \"2s\"").await;
     let (board, keys) = (&product.board, [key_in(0..=0), key_in(1..=1)]);
     admin(board, "slots assign 1 --to 2 --confirm");
@@ -42,7 +42,40 @@ async fn a_master_with_older_files_waits_for_an_operator() {
     // The sentinels give up other replicas after `sentinel_failover_timeout`.
     tokio::time::sleep(Duration::from_secs(6)).await;
     assert!(east[0].has(&keys[0]).await && east[1].has(&keys[1]).await);
+    (product, east, keys)
+}
 
+#[codis_bed::test(flavor = "multi_thread")]
+async fn one_command_continues_all_waiting_groups_from_either_site() {
+    for zone in ["east", "west"] {
+        let (product, east, keys) = with_older_files().await;
+        let (board, line) = (&product.board, format!("zone continue {zone}"));
+        until("both groups wait", async || {
+            json::<Vec<serde_json::Value>>(board, &line).len() == 2
+        })
+        .await;
+        let plan = admin(board, &line);
+        assert_eq!(plan.matches("(certainly newer)").count(), 2, "{plan}");
+        refused(
+            board,
+            "codis-admin zone continue north",
+            "no host is in zone",
+        );
+        admin(board, &format!("{line} --confirm"));
+        for (standby, key) in east.iter().zip(&keys) {
+            let after = format!("{{{key}}}after");
+            until_writes(product.data(), &after).await;
+            until("the standby has it", async || standby.has(&after).await).await;
+            assert_eq!(standby.has(key).await, zone == "east", "{zone}");
+        }
+        assert!(admin(board, &line).contains("no group waits"));
+    }
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_master_with_older_files_waits_for_an_operator() {
+    let (product, east, keys) = with_older_files().await;
+    let board = &product.board;
     let advice = async |group: u32| {
         let findings = board.status().await.findings.into_iter();
         let mut own = findings.filter(|it| it.code == "master-follows" && it.groups == [group]);

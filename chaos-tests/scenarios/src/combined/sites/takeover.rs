@@ -71,7 +71,7 @@ impl fmt::Display for Loss {
     }
 }
 
-fn cut(one: &[Host], other: &[Host]) -> [Filter; 2] {
+pub(super) fn cut(one: &[Host], other: &[Host]) -> [Filter; 2] {
     [(one, other), (other, one)].map(|(from, to)| Filter {
         from: from.to_vec(),
         to: to.to_vec(),
