@@ -28,40 +28,62 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, anyhow};
 use codis_runtime::signals;
+use product::Product;
+use target::Target;
 use tokio_util::sync::CancellationToken;
 
-use crate::command::{BackupCommand, LaterFlags, Writing};
+use crate::command::{BackupCommand, BackupRestore, Writing};
 use crate::dashboard::Dashboard;
 use crate::import::stop_signals;
 use crate::output::{Answer, note};
-use product::Product;
-use target::Target;
 
 /// How long a command may take to end in order after a signal.
 const STOP_MAX: Duration = Duration::from_secs(25);
 
-/// Runs a command for backups. A signal ends it in order, and a second one at once.
+/// Runs a command for backups.
 pub async fn run(
     connect: impl AsyncFnOnce() -> anyhow::Result<Dashboard>,
     command: &BackupCommand,
-    flags: LaterFlags,
+) -> anyhow::Result<Answer> {
+    let unfinished = match command {
+        BackupCommand::Create(_) => Some(create::FAILED),
+        BackupCommand::Follow { .. } => Some(follow::UNSAVED),
+        BackupCommand::Restore(released) => {
+            return restore(&connect().await?, &released.into()).await;
+        }
+        _ => None,
+    };
+    until_signal(unfinished, async |stop| {
+        dispatch(connect, command, stop).await
+    })
+    .await
+}
+
+/// Runs `backup restore`.
+pub async fn restore(dashboard: &Dashboard, wanted: &BackupRestore) -> anyhow::Result<Answer> {
+    let unfinished = wanted.confirm.then_some(restore::INCOMPLETE);
+    let work = async |stop: &_| Box::pin(restore::run(dashboard, wanted, stop)).await;
+    until_signal(unfinished, work).await
+}
+
+/// A signal ends `work` in order if it would leave something `unfinished`, and a second one at once.
+async fn until_signal(
+    unfinished: Option<&'static str>,
+    work: impl AsyncFnOnce(&CancellationToken) -> anyhow::Result<Answer>,
 ) -> anyhow::Result<Answer> {
     let mut signals = stop_signals().context("install signal handlers")?;
     let stop = CancellationToken::new();
     let interrupt = async {
         let interrupted = anyhow!("interrupted by {}", signals::name(signals.next().await));
-        let context = match command {
-            BackupCommand::Create(_) => create::FAILED,
-            BackupCommand::Follow { .. } => follow::UNSAVED,
-            BackupCommand::Restore(it) if it.confirm => restore::INCOMPLETE,
-            _ => return interrupted,
+        let Some(context) = unfinished else {
+            return interrupted;
         };
         stop.cancel();
         let _ = tokio::time::timeout(STOP_MAX, signals.next()).await;
         interrupted.context(context)
     };
     tokio::select! {
-        outcome = dispatch(connect, command, flags, &stop) => outcome,
+        outcome = work(&stop) => outcome,
         error = interrupt => Err(error),
     }
 }
@@ -69,7 +91,6 @@ pub async fn run(
 async fn dispatch(
     connect: impl AsyncFnOnce() -> anyhow::Result<Dashboard>,
     command: &BackupCommand,
-    flags: LaterFlags,
     stop: &CancellationToken,
 ) -> anyhow::Result<Answer> {
     match command {
@@ -84,9 +105,7 @@ async fn dispatch(
         BackupCommand::Verify { target, id } => {
             Box::pin(verify::run(&Target::open(target)?, id.as_deref())).await
         }
-        BackupCommand::Restore(wanted) => {
-            Box::pin(restore::run(&connect().await?, wanted, flags.newer, stop)).await
-        }
+        BackupCommand::Restore(_) => unreachable!("it handles signals by itself"),
         BackupCommand::Prune {
             target,
             keep,

@@ -13,7 +13,7 @@ use clap::parser::ValueSource;
 use codis_coordinator::{FlagError, Flags, Named};
 
 use crate::actions::{self, Action};
-use crate::command::{Command, CommandLine, LaterFlags, Line, Request};
+use crate::command::{BackupCommand, Command, CommandLine, DashboardCommand, Line, Request};
 
 /// The environment variable that names the dashboard if no option does.
 pub const DASHBOARD_VARIABLE: &str = "CODIS_DASHBOARD";
@@ -55,8 +55,12 @@ pub enum Refusal {
 pub fn read(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Refusal> {
     let unsupported = |what| Refusal::Pattern(format!("this program does not support {what}"));
     match read_line(words, dashboard)?.0 {
-        Line::Request(request, flags) if flags == LaterFlags::default() => Ok(request),
-        Line::Request(..) => Err(unsupported("--newer")),
+        Line::Request(request) => Ok(request),
+        Line::Restore(wanted, common) => {
+            let restore = BackupCommand::Restore(wanted.try_into().map_err(unsupported)?);
+            let command = Command::Dashboard(DashboardCommand::Backup(restore));
+            Ok(Request { command, common })
+        }
         Line::Setup(..) => Err(unsupported("init and join")),
         Line::Zone(..) => Err(unsupported("zone")),
     }
@@ -72,7 +76,7 @@ pub fn read_line(words: Vec<String>, dashboard: Option<String>) -> Result<Comman
     }
     let request = parse(words, dashboard)?.request();
     let request = request.map_err(|error| Refusal::Pattern(format!("{error:#}")))?;
-    Ok(CommandLine(Line::Request(request, LaterFlags::default())))
+    Ok(CommandLine(Line::Request(request)))
 }
 
 /// Returns true for a sub-command that can use a dashboard, if the line names none.
@@ -81,7 +85,8 @@ pub(crate) fn lacks_dashboard(words: Vec<String>) -> bool {
         && matches!(
             subcommands::parse(words, Some(DASHBOARD_VARIABLE.to_owned())),
             Ok(CommandLine(
-                Line::Request(Request { command: Command::Dashboard(_), common }, _)
+                Line::Request(Request { command: Command::Dashboard(_), common })
+                | Line::Restore(_, common)
                 | Line::Zone(_, common)
             )) if common.dashboard.as_deref() == Some(DASHBOARD_VARIABLE)
         )

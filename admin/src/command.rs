@@ -12,7 +12,8 @@ use clap::{Arg, Args, Subcommand, ValueEnum};
 use codis_coordinator::Named;
 use codis_runtime::tls;
 
-pub use backup::{BackupCommand, Keep, Restoring, Writing};
+pub(crate) use backup::BackupRestore;
+pub use backup::{BackupCommand, Keep, Writing};
 pub use objects::{
     DbCommand, GroupCommand, ImportCommand, ProxyCommand, SentinelCommand, SlotsCommand, Source,
 };
@@ -23,6 +24,8 @@ pub use operations::{
 pub(crate) use setup::{Init, Join, SetupCommand};
 pub use values::{Databases, ProxyName, Slots};
 pub(crate) use zones::{ZoneCommand, ZoneRoot};
+
+pub use crate::released::Restoring;
 
 const APPLY_HELP: &str = r#"The file is TOML. Only the groups are required:
   write_ack = "sync"      # or a number of replicas
@@ -70,22 +73,17 @@ pub struct Request {
     pub common: Common,
 }
 
-/// Any command line. The types of a [`Request`] cannot grow, so new commands and flags go here.
+/// Any command line. The types of a [`Request`] cannot grow, so a command that needs more is
+/// here as a whole.
 #[derive(Debug)]
 pub struct CommandLine(pub(crate) Line);
 
 #[derive(Debug)]
 pub(crate) enum Line {
-    Request(Request, LaterFlags),
+    Request(Request),
+    Restore(BackupRestore, Common),
     Setup(SetupCommand, Common),
     Zone(ZoneCommand, Common),
-}
-
-/// The flags of single commands that a [`Request`] lacks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LaterFlags {
-    /// `backup restore --newer`.
-    pub newer: bool,
 }
 
 /// The options of all commands.

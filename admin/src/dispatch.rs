@@ -1,6 +1,6 @@
 //! Passes each command that needs a dashboard to the module that runs it.
 
-use crate::command::{Common, DashboardCommand, Format, ImportCommand, LaterFlags, Listing};
+use crate::command::{Common, DashboardCommand, Format, ImportCommand, Listing};
 use crate::dashboard::{
     Dashboard, addresses, clients, databases, failovers, groups, hosts, keys, listings, logs,
     proxies, records, sentinels, servers, slots, spares, status, write_ack,
@@ -17,7 +17,6 @@ pub async fn run(
     client: VerboseClient,
     command: &DashboardCommand,
     common: &Common,
-    flags: LaterFlags,
 ) -> anyhow::Result<Answer> {
     use DashboardCommand as Cmd;
     if let Cmd::Apply(command) = command {
@@ -26,7 +25,7 @@ pub async fn run(
     let addrs = addresses::parse(common.dashboard.as_deref().unwrap_or_default());
     if let Cmd::Backup(command) = command {
         let connect = async || Dashboard::connect(client, addrs?).await;
-        return Box::pin(backup::run(connect, command, flags)).await;
+        return Box::pin(backup::run(connect, command)).await;
     }
     let addrs = addrs?;
     let as_json = common.output == Format::Json;

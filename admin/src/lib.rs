@@ -20,6 +20,7 @@ mod kubernetes;
 mod output;
 mod progress;
 mod proxy;
+mod released;
 mod setup;
 mod store;
 mod verbose_client;
@@ -37,8 +38,8 @@ use codis_runtime::tls::Role;
 use crate::changes::Changes;
 use crate::cli::Invocation;
 use crate::command::{
-    Command, CommandLine, Common, DashboardCommand, Format, LaterFlags, Line, Request,
-    SetupCommand, ZoneCommand,
+    Command, CommandLine, Common, DashboardCommand, Format, Line, Request, SetupCommand,
+    ZoneCommand,
 };
 use crate::dashboard::{Dashboard, addresses, zones};
 use crate::output::Answer;
@@ -64,20 +65,26 @@ pub async fn run(invocation: &Invocation) -> anyhow::Result<()> {
 /// # Errors
 /// The command was refused or failed; the message includes advice if there is any.
 pub async fn execute(request: &Request) -> anyhow::Result<ExitCode> {
-    execute_with(request, LaterFlags::default(), &Changes::default()).await
+    execute_with(request, &Changes::default()).await
 }
 
 /// Like [`execute`], but also prints an error, with what the command has changed before it.
 pub async fn execute_and_report(line: &CommandLine) -> ExitCode {
     let changes = Changes::default();
     match &line.0 {
-        Line::Request(request, flags) => {
-            let work = Box::pin(execute_with(request, *flags, &changes));
+        Line::Request(request) => {
+            let work = Box::pin(execute_with(request, &changes));
             let has_outcome = request.command.has_outcome();
             report(work, has_outcome, &request.common, &changes).await
         }
+        Line::Restore(wanted, common) => {
+            let restore = async |dashboard: &Dashboard| backup::restore(dashboard, wanted).await;
+            let work = Box::pin(at_dashboard(restore, common, &changes));
+            report(work, false, common, &changes).await
+        }
         Line::Zone(command, common) => {
-            let work = Box::pin(change_zones(command, common, &changes));
+            let change = async |dashboard: &Dashboard| zones::run(dashboard, command).await;
+            let work = Box::pin(at_dashboard(change, common, &changes));
             let only_reads = matches!(
                 command,
                 ZoneCommand::List
@@ -146,11 +153,7 @@ async fn interruption(changes: &Changes) -> Option<i32> {
     Some(import::stop_signals().ok()?.next().await)
 }
 
-async fn execute_with(
-    request: &Request,
-    flags: LaterFlags,
-    changes: &Changes,
-) -> anyhow::Result<ExitCode> {
+async fn execute_with(request: &Request, changes: &Changes) -> anyhow::Result<ExitCode> {
     let common = &request.common;
     let folder = match &request.command {
         Command::Dashboard(DashboardCommand::Apply(it)) => Folder::of_description(&it.file),
@@ -161,12 +164,13 @@ async fn execute_with(
         None => log_in(urls(request), common)?,
     };
     let client = client(&password, common, changes);
-    let ask = async || answer(request, flags, client.clone()).await;
+    let ask = async || answer(request, client.clone()).await;
     show(ask, request.command.prints_outcome(), common, changes).await
 }
 
-async fn change_zones(
-    command: &ZoneCommand,
+/// Runs a command that needs only a dashboard, and prints its result.
+async fn at_dashboard(
+    command: impl AsyncFn(&Dashboard) -> anyhow::Result<Answer>,
     common: &Common,
     changes: &Changes,
 ) -> anyhow::Result<ExitCode> {
@@ -174,7 +178,7 @@ async fn change_zones(
     let client = client(&log_in(Some(addrs), common)?, common, changes);
     let ask = async || {
         let connected = Dashboard::connect(client.clone(), addresses::parse(addrs)?).await?;
-        zones::run(&connected, command).await
+        command(&connected).await
     };
     show(ask, false, common, changes).await
 }
@@ -235,14 +239,10 @@ fn log_in(urls: Option<&str>, common: &Common) -> anyhow::Result<String> {
     Ok(password.unwrap_or_default())
 }
 
-async fn answer(
-    request: &Request,
-    flags: LaterFlags,
-    client: VerboseClient,
-) -> anyhow::Result<Answer> {
+async fn answer(request: &Request, client: VerboseClient) -> anyhow::Result<Answer> {
     let printed = |bytes: &[u8]| output::print(bytes).map(|()| Answer::Printed);
     match &request.command {
-        Command::Dashboard(command) => dispatch::run(client, command, &request.common, flags).await,
+        Command::Dashboard(command) => dispatch::run(client, command, &request.common).await,
         Command::Proxy(call) => proxy::run(client, call).await,
         Command::Store(named, action) => {
             store::run(client, named, action, request.common.verbose).await

@@ -30,7 +30,7 @@ use super::catalog::{self, Depth};
 use super::reader::{self, Reader};
 use super::target::Target;
 use super::{now_ms, product, report, unless};
-use crate::command::Restoring;
+use crate::command::BackupRestore;
 use crate::dashboard::Dashboard;
 use crate::import::masters::Masters;
 use crate::output::Answer;
@@ -47,7 +47,7 @@ const KEPT_BYTES_MAX: u64 = 128 << 20;
 struct Restore<'a> {
     dashboard: &'a Dashboard,
     login: Login,
-    wanted: &'a Restoring,
+    wanted: &'a BackupRestore,
     request: &'a Request,
     /// The pins of the product once the restore has added those of the backup.
     pins: Pins,
@@ -69,8 +69,7 @@ struct Job<'a> {
 
 pub async fn run(
     dashboard: &Dashboard,
-    wanted: &Restoring,
-    takes_newer: bool,
+    wanted: &BackupRestore,
     stop: &CancellationToken,
 ) -> anyhow::Result<Answer> {
     let (target, login) = (
@@ -102,11 +101,11 @@ pub async fn run(
             &readers[0],
             &cuts[0],
             request.slots_under(&cuts[0].pins),
-            takes_newer,
+            wanted.newer,
         );
         let found = unless(stop, found).await.context(UNCHANGED)?;
-        outcome.newer = newer::Summary::of(&found, takes_newer);
-        if takes_newer {
+        outcome.newer = newer::Summary::of(&found, wanted.newer);
+        if wanted.newer {
             found.extend(&mut places[0]);
         }
     }
@@ -136,7 +135,7 @@ pub async fn run(
     Ok(Answer::lines(outcome.describe(wanted), &outcome)?.unwell_if(!is_whole))
 }
 
-async fn read_catalog(target: &Target, wanted: &Restoring) -> anyhow::Result<Catalog> {
+async fn read_catalog(target: &Target, wanted: &BackupRestore) -> anyhow::Result<Catalog> {
     let depth = match wanted.id.is_some() && !wanted.mixed {
         true => Depth::Newest,
         false => Depth::All,
@@ -146,7 +145,7 @@ async fn read_catalog(target: &Target, wanted: &Restoring) -> anyhow::Result<Cat
         .inspect(catalog::warn_of_unusable)
 }
 
-async fn request(dashboard: &Dashboard, wanted: &Restoring) -> anyhow::Result<Request> {
+async fn request(dashboard: &Dashboard, wanted: &BackupRestore) -> anyhow::Result<Request> {
     let pattern = wanted.pattern.as_deref().unwrap_or_default();
     ensure!(
         codis_core::glob::is_bounded(pattern.as_bytes()),

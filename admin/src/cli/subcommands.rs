@@ -5,7 +5,7 @@ use clap::{Arg, ArgAction, CommandFactory as _, FromArgMatches as _, Subcommand 
 use super::{NO_DASHBOARD, Refusal, grammar, sections};
 use crate::actions::ACTIONS;
 use crate::command::{
-    Command, CommandLine, Common, DashboardCommand, LaterFlags, Line, Request, SetupCommand,
+    BackupRestore, Command, CommandLine, Common, DashboardCommand, Line, Request, SetupCommand,
     ZoneCommand, ZoneRoot,
 };
 
@@ -56,13 +56,7 @@ fn command() -> clap::Command {
     verbs.dedup();
     let flags = verbs.iter().filter(|verb| !verb.is_empty());
     let flags: Vec<String> = flags.map(|verb| format!("--{verb}")).collect();
-    let newer = Arg::new("newer")
-        .long("newer")
-        .action(ArgAction::SetTrue)
-        .conflicts_with_all(["id", "time"])
-        .help("Also the writes after the last restore point; they are not of one instant");
-    let with_newer = |backup: clap::Command| backup.mut_subcommand("restore", |it| it.arg(newer));
-    let released = Request::command().mut_subcommand("backup", with_newer);
+    let released = Request::command();
     let about = released.get_about().cloned().unwrap_or_default();
     let all = ZoneRoot::augment_subcommands(SetupCommand::augment_subcommands(released));
     all.about(about).after_help(format!(
@@ -104,12 +98,18 @@ pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<CommandLin
             _ => refuse(NOT_WATCHED),
         };
     }
-    let mut request = Request::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
     let backup = matches.subcommand_matches("backup");
-    let restore = backup.and_then(|backup| backup.subcommand_matches("restore"));
-    let flags = LaterFlags {
-        newer: restore.is_some_and(|restore| restore.get_flag("newer")),
-    };
+    if let Some(restore) = backup.and_then(|backup| backup.subcommand_matches("restore")) {
+        let wanted = BackupRestore::from_arg_matches(restore).map_err(Refusal::Grammar)?;
+        let mut common = Common::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
+        common.dashboard = common.dashboard.or(dashboard);
+        return match (&common.dashboard, common.watch) {
+            (_, Some(_)) => refuse(NOT_WATCHED),
+            (None, _) => refuse(NO_DASHBOARD),
+            (Some(_), None) => Ok(CommandLine(Line::Restore(wanted, common))),
+        };
+    }
+    let mut request = Request::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
     let common = &mut request.common;
     common.dashboard = common.dashboard.take().or(dashboard);
     if common.watch.is_some() && !request.command.can_be_watched() {
@@ -124,7 +124,7 @@ pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<CommandLin
     if common.dashboard.is_none() && needs_dashboard {
         return refuse(NO_DASHBOARD);
     }
-    Ok(CommandLine(Line::Request(request, flags)))
+    Ok(CommandLine(Line::Request(request)))
 }
 
 /// Returns the script that completes sub-commands and flags in `shell`.

@@ -9,6 +9,7 @@ use codis_core::units::ByteSize;
 use jiff::fmt::temporal::Pieces;
 use jiff::{Timestamp, Zoned};
 
+use super::Restoring;
 use super::values::seconds;
 
 pub const BACKUP_HELP: &str = "\
@@ -98,7 +99,7 @@ pub struct Writing {
 
 /// The arguments of `backup restore`.
 #[derive(Args, Debug)]
-pub struct Restoring {
+pub(crate) struct BackupRestore {
     /// A folder, or s3://BUCKET/PREFIX
     pub target: String,
     /// The backup, as of its start [default: the newest time]
@@ -128,6 +129,9 @@ pub struct Restoring {
     /// Write the keys [default: only count them]
     #[arg(long)]
     pub confirm: bool,
+    /// Also the writes after the last restore point; they are not of one instant
+    #[arg(long, conflicts_with_all = ["id", "time"])]
+    pub newer: bool,
 }
 
 /// Which backups `prune` keeps.

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::super::report;
 use super::super::target::{Target, quoted};
 use crate::cli::DASHBOARD_VARIABLE;
-use crate::command::Restoring;
+use crate::command::BackupRestore;
 use crate::import::evictions;
 use crate::output::{elapsed, printable, zoned_time};
 
@@ -51,7 +51,7 @@ struct Older {
 }
 
 impl Outcome {
-    pub fn new(plan: &Plan<'_>, cuts: &[Point], wanted: &Restoring) -> Self {
+    pub fn new(plan: &Plan<'_>, cuts: &[Point], wanted: &BackupRestore) -> Self {
         let older = plan.pieces.iter().zip(cuts).filter_map(|(piece, cut)| {
             let slots = (piece.slots & wanted.slots.unwrap_or(SlotSet::ALL)).to_string();
             Some(Older {
@@ -78,7 +78,7 @@ impl Outcome {
     }
 
     /// Describes the request for the audit log.
-    pub fn summary(&self, target: &Target, wanted: &Restoring) -> String {
+    pub fn summary(&self, target: &Target, wanted: &BackupRestore) -> String {
         format!(
             "{}{} from {target}{}",
             self.id,
@@ -87,7 +87,7 @@ impl Outcome {
         )
     }
 
-    pub fn describe(&self, wanted: &Restoring) -> String {
+    pub fn describe(&self, wanted: &BackupRestore) -> String {
         let Self {
             id,
             keys,
@@ -142,7 +142,7 @@ fn as_of(time_ms: i64) -> String {
 }
 
 /// Returns the flags that select keys, each after a blank.
-fn flags(wanted: &Restoring, slots: Option<SlotSet>) -> String {
+fn flags(wanted: &BackupRestore, slots: Option<SlotSet>) -> String {
     let flags = [
         slots.or(wanted.slots).map(|it| format!(" --slots {it}")),
         wanted.db.map(|it| format!(" --db {it}")),
@@ -164,7 +164,7 @@ fn whose(backup: &Backup, request: &Request) -> String {
 }
 
 /// Says what is taken, before the first file is loaded.
-pub fn announce(plan: &Plan<'_>, (target, wanted): (&Target, &Restoring), request: &Request) {
+pub fn announce(plan: &Plan<'_>, (target, wanted): (&Target, &BackupRestore), request: &Request) {
     let backup = plan.pieces[0].backup;
     report(format_args!(
         "backup {} is of {}",
@@ -189,7 +189,7 @@ pub fn announce(plan: &Plan<'_>, (target, wanted): (&Target, &Restoring), reques
 /// Explains a refusal, with a command for each alternative.
 pub fn refusal(
     refusal: &Refusal<'_>,
-    (target, wanted): (&Target, &Restoring),
+    (target, wanted): (&Target, &BackupRestore),
     request: &Request,
     dashboards: &str,
 ) -> anyhow::Error {

@@ -31,7 +31,11 @@ struct Step {
     copies: String,
 }
 
-pub(super) async fn run(dashboard: &Dashboard, zone: &str, confirm: bool) -> anyhow::Result<Answer> {
+pub(super) async fn run(
+    dashboard: &Dashboard,
+    zone: &str,
+    confirm: bool,
+) -> anyhow::Result<Answer> {
     let model: Topom = dashboard.get_path("/api/topom/model").await?;
     let (stats, product) = (dashboard.fresh_stats().await?, &model.product_name);
     if !stats.placement.zones.values().any(|known| known == zone) {
@@ -57,7 +61,9 @@ pub(super) async fn run(dashboard: &Dashboard, zone: &str, confirm: bool) -> any
     for step in &steps {
         let done = carry_out(dashboard, product, step, zone).await;
         let group = step.group;
-        done.with_context(|| format!("cannot continue group {group}, so the later ones still wait"))?;
+        done.with_context(|| {
+            format!("cannot continue group {group}, so the later ones still wait")
+        })?;
     }
     await_masters(dashboard, &steps).await?;
     Answer::lines(describe(&steps), &steps)
@@ -79,7 +85,12 @@ fn step(stats: &Stats, product: &str, group: &Group, zone: &str) -> Option<Step>
     })
 }
 
-async fn carry_out(dashboard: &Dashboard, product: &str, step: &Step, zone: &str) -> anyhow::Result<()> {
+async fn carry_out(
+    dashboard: &Dashboard,
+    product: &str,
+    step: &Step,
+    zone: &str,
+) -> anyhow::Result<()> {
     // The earlier groups have taken time. One that has opened meanwhile may have new writes.
     let stats = dashboard.fresh_stats().await?;
     let group = stats.group.models.iter().find(|it| it.id == step.group);
@@ -111,7 +122,8 @@ async fn await_masters(dashboard: &Dashboard, steps: &[Step]) -> anyhow::Result<
         let stats = dashboard.fresh_stats().await?;
         let is_open = |step: &&Step| {
             let group = stats.group.models.iter().find(|it| it.id == step.group);
-            let master = group.and_then(|group| stats.group.stats.get(&group.servers.first()?.addr));
+            let master =
+                group.and_then(|group| stats.group.stats.get(&group.servers.first()?.addr));
             master.is_some_and(|poll| poll.stats.get("role").is_some_and(|it| it == "master"))
         };
         match steps.iter().find(|step| !is_open(step)) {
@@ -133,5 +145,8 @@ fn describe(steps: &[Step]) -> String {
             printable(&step.copies).to_string(),
         ]
     };
-    table("GROUP MASTER KEEPS REPLICAS", steps.iter().map(row).collect())
+    table(
+        "GROUP MASTER KEEPS REPLICAS",
+        steps.iter().map(row).collect(),
+    )
 }
