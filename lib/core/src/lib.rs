@@ -11,9 +11,9 @@ pub mod backoff;
 pub mod belief;
 pub mod buffers;
 pub mod command;
-pub mod copy;
 #[doc(hidden)]
 pub mod copies;
+pub mod copy;
 pub mod epoch;
 pub mod escape;
 pub mod failovers;
@@ -37,6 +37,7 @@ pub mod pins;
 pub mod placement;
 pub mod probes;
 pub mod records;
+mod released;
 pub mod resp;
 pub mod rng;
 pub mod series;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::identity::MISMATCH;
+use crate::released;
 use crate::rng::SplitMix64;
 use crate::time::Time;
 
@@ -24,14 +24,29 @@ const FAILURES_MAX: usize = 32;
 const ERROR_CHARS_MAX: usize = 300;
 
 /// Why a new connection fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Cause {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[doc(hidden)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
+pub enum Cause {
     Login,
     Tls,
     Identity,
     /// The peer has too many clients. With TLS, it closes the connection without a word.
     Closed,
+    /// Also any cause that only a later version knows.
+    #[serde(other)]
     Network,
+}
+
+/// The failure of one probe.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Fault {
+    /// What an operator must repair.
+    pub cause: Cause,
+    /// The error as text.
+    pub text: String,
 }
 
 /// A target at which the last two probes have failed.
@@ -45,6 +60,9 @@ pub struct Failure {
     pub error: String,
     /// The time since the earlier of the two began.
     pub age_ms: u64,
+    /// Absent in the report of an older program.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<Cause>,
 }
 
 impl Failure {
@@ -55,24 +73,8 @@ impl Failure {
     }
 
     pub(crate) fn cause(&self) -> Cause {
-        let has = |parts: &[&str]| parts.iter().any(|part| self.error.contains(part));
-        if crate::findings::is_tls_failure(&self.error) {
-            Cause::Tls
-        } else if is_refused_login(&self.error) {
-            Cause::Login
-        } else if has(&[MISMATCH]) {
-            Cause::Identity
-        } else if has(&[
-            "max number of clients",
-            "closed",
-            "reset",
-            "eof",
-            "Broken pipe",
-        ]) {
-            Cause::Closed
-        } else {
-            Cause::Network
-        }
+        self.cause
+            .unwrap_or_else(|| released::cause_in(&self.error))
     }
 }
 
@@ -95,7 +97,7 @@ struct Target {
     failed_at: Option<Time>,
     /// When the probe before it began, if that has failed too.
     failed_before: Option<Time>,
-    error: String,
+    fault: Option<Fault>,
 }
 
 /// The probes of one process.
@@ -125,7 +127,7 @@ impl Schedule {
                     due: now + period / 2 + self.rng.span_below(period),
                     failed_at: None,
                     failed_before: None,
-                    error: String::new(),
+                    fault: None,
                 };
                 self.targets.insert(name.clone(), target);
             }
@@ -139,7 +141,8 @@ impl Schedule {
     }
 
     /// Records the outcome of a probe that `began` then.
-    pub fn record(&mut self, began: Time, name: &str, outcome: Result<(), String>) {
+    #[doc(hidden)]
+    pub fn record_outcome(&mut self, began: Time, name: &str, outcome: Result<(), Fault>) {
         let period = period(self.targets.len());
         let Some(target) = self.targets.get_mut(name) else {
             return;
@@ -150,18 +153,19 @@ impl Schedule {
         }
         target.failed_before = target.failed_at.filter(|_| outcome.is_err());
         target.failed_at = outcome.is_err().then_some(began);
-        let error = outcome.err().unwrap_or_default();
-        target.error = error.chars().take(ERROR_CHARS_MAX).collect();
+        target.fault = outcome.err();
     }
 
     /// Returns the targets that have failed twice in a row. If there are too many, it omits those
     /// that may only be down.
     pub fn failures(&self, now: Time) -> Vec<Failure> {
         let failure = |(name, target): (&String, &Target)| {
+            let fault = target.fault.as_ref()?;
             Some(Failure {
                 age_ms: now.since(target.failed_before?).as_millis() as u64,
                 to: name.clone(),
-                error: target.error.clone(),
+                error: fault.text.chars().take(ERROR_CHARS_MAX).collect(),
+                cause: Some(fault.cause),
             })
         };
         let mut failures = Vec::from_iter(self.targets.iter().filter_map(failure));
@@ -220,7 +224,16 @@ mod tests {
     }
 
     #[test]
-    fn errors_have_causes() {
+    fn a_reported_cause_outweighs_the_text() {
+        for (cause, expected) in [("login", Cause::Login), ("later", Cause::Network)] {
+            let text = format!(r#"{{"error":"reset","cause":"{cause}"}}"#);
+            let failure: Failure = serde_json::from_str(&text).unwrap();
+            assert_eq!(failure.cause(), expected);
+        }
+    }
+
+    #[test]
+    fn the_errors_of_older_programs_have_causes() {
         for (error, cause) in [
             ("WRONGPASS invalid username-password pair", Cause::Login),
             ("TLS: the peer rejected our certificate", Cause::Tls),

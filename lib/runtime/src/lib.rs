@@ -18,6 +18,7 @@ pub mod peer;
 pub mod pidfile;
 pub mod probes;
 pub mod process;
+mod released;
 pub mod resolver;
 pub mod secret;
 pub mod sentinels;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
+use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use codis_core::identity::{Mismatch, ServerId, Shown};
-use codis_core::probes::{Failure, Schedule, TICK};
+use codis_core::probes::{Cause, Failure, Fault, Schedule, TICK};
 use codis_core::resp::Value;
 use codis_core::time::Time;
 use futures_util::stream::{self, StreamExt as _};
@@ -43,7 +44,8 @@ impl Prober {
     }
 
     /// Runs `probe` for the targets that are due, and for those that `is_urgent` selects.
-    pub async fn round<T, F: Future<Output = Result<(), String>>>(
+    #[doc(hidden)]
+    pub async fn run_due<T, F: Future<Output = Result<(), Fault>>>(
         &self,
         mut targets: BTreeMap<String, T>,
         is_urgent: impl Fn(&str) -> bool,
@@ -59,11 +61,11 @@ impl Prober {
         probes.buffer_unordered(PARALLEL_MAX).count().await;
     }
 
-    async fn run(&self, name: String, probe: impl Future<Output = Result<(), String>>) {
+    async fn run(&self, name: String, probe: impl Future<Output = Result<(), Fault>>) {
         let began = self.now();
         let outcome = timeout(PROBE_MAX, probe).await;
-        let outcome = outcome.unwrap_or_else(|_| Err("no answer in time".to_owned()));
-        self.schedule().record(began, &name, outcome);
+        let outcome = outcome.unwrap_or_else(|_| Err(fault(Cause::Network, "no answer in time")));
+        self.schedule().record_outcome(began, &name, outcome);
     }
 
     /// Returns the targets whose last two probes have failed.
@@ -120,25 +122,23 @@ impl Target {
         }
     }
 
-    /// Connects by the TLS policy of the process, and runs [`Self::greet`].
-    ///
-    /// # Errors
-    /// The text of the failure.
-    pub async fn probe(&self) -> Result<Connection, String> {
+    /// Connects by the TLS policy of the process, and runs [`Self::log_in`].
+    #[doc(hidden)]
+    pub async fn connect(&self) -> Result<Connection, Fault> {
         let stream = tls::connect(&self.addr).await;
-        self.greet(stream.map_err(|error| error.to_string())?).await
+        self.log_in(stream.map_err(|error| dial_fault(&error))?)
+            .await
     }
 
     /// Logs in, and waits for the reply to a command. TLS 1.3 reports a rejected client
     /// certificate only then.
-    ///
-    /// # Errors
-    /// The text of the failure.
-    pub async fn greet(&self, stream: tls::Stream) -> Result<Connection, String> {
+    #[doc(hidden)]
+    pub async fn log_in(&self, stream: tls::Stream) -> Result<Connection, Fault> {
         let mut connection = Connection::over(&self.addr, stream);
         let mut refusal = None;
         if let Some(auth) = self.login.command() {
-            refusal = self.call(&mut connection, &auth).await?.err();
+            let reply = self.call(&mut connection, &auth).await?.err();
+            refusal = reply.map(|reply| reply_fault(reply, Cause::Login));
         }
         if let Some(refusal) = refusal.clone().filter(|_| !self.is_login_optional) {
             return Err(refusal);
@@ -148,13 +148,16 @@ impl Target {
             (Ok(Ok(info)), Some(id)) => {
                 let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
                 let checked = Mismatch::check(id, Shown::of_info(&info).id);
-                checked.map_err(|mismatch| mismatch.to_string())?;
+                checked.map_err(|mismatch| fault(Cause::Identity, mismatch))?;
             }
             (Ok(Ok(_)), None) => {}
             (Ok(Err(reply)), _) if crate::peer::is_state(&reply) => {}
             // A user may lack the right to PING, but then it has logged in.
             (Ok(Err(reply)), None) if refusal.is_none() && reply.starts_with("NOPERM") => {}
-            (Ok(Err(error)) | Err(error), _) => return Err(refusal.unwrap_or(error)),
+            (Ok(Err(reply)), _) => {
+                return Err(refusal.unwrap_or_else(|| reply_fault(reply, Cause::Network)));
+            }
+            (Err(broken), _) => return Err(refusal.unwrap_or(broken)),
         }
         Ok(connection)
     }
@@ -164,7 +167,7 @@ impl Target {
         &self,
         connection: &mut Connection,
         words: &[&str],
-    ) -> Result<Result<Value, String>, String> {
+    ) -> Result<Result<Value, String>, Fault> {
         let mut words = words.to_vec();
         words[0] = self.renames.get(words[0]).map_or(words[0], String::as_str);
         match connection.call(&words).await {
@@ -175,8 +178,44 @@ impl Target {
                 .next()
                 .unwrap_or_default()
                 .to_owned())),
-            Err(Error::Broken { reason, .. }) => Err(reason),
-            Err(error) => Err(error.to_string()),
+            // The peer has accepted this connection, and has ended it before its first reply.
+            Err(Error::Broken { reason, .. }) => Err(transport_fault(reason, Cause::Closed)),
+            Err(error @ Error::WrongPassword { .. }) => Err(fault(Cause::Login, error)),
+            Err(error @ Error::TimedOut { .. }) => Err(fault(Cause::Network, error)),
         }
     }
+}
+
+fn fault(cause: Cause, text: impl std::fmt::Display) -> Fault {
+    let text = text.to_string();
+    Fault { cause, text }
+}
+
+/// Classifies an error before the first request.
+#[doc(hidden)]
+pub fn dial_fault(error: &io::Error) -> Fault {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    let cause = match error.kind() {
+        BrokenPipe | ConnectionReset | UnexpectedEof => Cause::Closed,
+        _ => Cause::Network,
+    };
+    transport_fault(error.to_string(), cause)
+}
+
+/// This crate marks each of its errors that TLS has caused.
+fn transport_fault(text: String, otherwise: Cause) -> Fault {
+    match codis_core::findings::is_tls_failure(&text) {
+        true => fault(Cause::Tls, text),
+        false => fault(otherwise, text),
+    }
+}
+
+/// Classifies an error reply by its code. A full server has none of its own.
+fn reply_fault(reply: String, otherwise: Cause) -> Fault {
+    let cause = match reply.split(' ').next() {
+        Some("NOAUTH" | "NOPERM" | "WRONGPASS" | "DENIED") => Cause::Login,
+        _ if reply.starts_with("ERR max number of clients") => Cause::Closed,
+        Some(_) | None => otherwise,
+    };
+    fault(cause, reply)
 }

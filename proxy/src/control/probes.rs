@@ -13,8 +13,8 @@ impl Control {
     pub(crate) async fn keep_probing(self: Arc<Self>) {
         loop {
             Prober::tick().await;
-            let probe = |target: Target| async move { target.probe().await.map(drop) };
-            self.prober.round(self.targets(), |_| false, probe).await;
+            let probe = |target: Target| async move { target.connect().await.map(drop) };
+            self.prober.run_due(self.targets(), |_| false, probe).await;
         }
     }
 

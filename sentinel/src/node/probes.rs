@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::identity::Shown;
+use codis_core::probes::Fault;
 use codis_core::time::Time;
 use codis_runtime::peer::Login;
 use codis_runtime::probes::{self, Prober};
@@ -38,14 +39,14 @@ pub(super) async fn run(node: mpsc::Sender<oneshot::Sender<Targets>>) -> Option<
         Prober::tick().await;
         let (answer, targets) = oneshot::channel();
         node.send(answer).await.ok()?;
-        PROBER.round(targets.await.ok()?, |_| false, probe).await;
+        PROBER.run_due(targets.await.ok()?, |_| false, probe).await;
     }
 }
 
-async fn probe((route, target): (Target, probes::Target)) -> Result<(), String> {
+async fn probe((route, target): (Target, probes::Target)) -> Result<(), Fault> {
     let stream = connect::dial(&route).await;
-    let stream = stream.map_err(|error| error.to_string())?;
-    target.greet(stream).await.map(drop)
+    let stream = stream.map_err(|error| probes::dial_fault(&error))?;
+    target.log_in(stream).await.map(drop)
 }
 
 impl Node {

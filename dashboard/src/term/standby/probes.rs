@@ -13,9 +13,9 @@ impl Standby {
             Prober::tick().await;
             let cluster = self.cluster().filter(|_| !*leads.borrow());
             let targets = cluster.map(|cluster| targets(&self.settings, &cluster));
-            let probe = |target: Target| async move { target.probe().await.map(drop) };
+            let probe = |target: Target| async move { target.connect().await.map(drop) };
             self.prober
-                .round(targets.unwrap_or_default(), |_| false, probe)
+                .run_due(targets.unwrap_or_default(), |_| false, probe)
                 .await;
         }
     }

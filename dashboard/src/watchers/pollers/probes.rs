@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use codis_core::findings::{CheckedCertificate, ServerFiles};
-use codis_core::probes::RELOAD_ERROR_FIELD;
+use codis_core::probes::{Fault, RELOAD_ERROR_FIELD};
 use codis_runtime::http::percent_decoded;
 use codis_runtime::peer::Connection;
 use codis_runtime::probes::{Prober, Target};
@@ -31,7 +31,7 @@ pub async fn run(context: Arc<Context>) {
         // A finding should end soon after its repair.
         let is_urgent = |addr: &str| !before.contains(addr) || reported.contains(addr);
         prober
-            .round(targets, is_urgent, |target| probe(context, target))
+            .run_due(targets, is_urgent, |target| probe(context, target))
             .await;
     }
 }
@@ -53,7 +53,7 @@ fn forget_others(context: &Context, known: &BTreeSet<String>) -> BTreeSet<String
     failing.chain(&notes.unfenced).cloned().collect()
 }
 
-async fn probe(context: &Context, target: Target) -> Result<(), String> {
+async fn probe(context: &Context, target: Target) -> Result<(), Fault> {
     let (addr, cluster) = (&target.addr, context.state.cluster());
     let note = |checked| {
         let all = &mut context.polls.notes().certificates;
@@ -62,8 +62,9 @@ async fn probe(context: &Context, target: Target) -> Result<(), String> {
             None => all.remove(addr),
         };
     };
-    let probed = target.probe().await;
-    let mut connection = probed.inspect_err(|error| note(rejected(addr.clone(), error.clone())))?;
+    let probed = target.connect().await;
+    let mut connection =
+        probed.inspect_err(|error| note(rejected(addr.clone(), error.text.clone())))?;
     let mut checked = connection
         .stream()
         .peer_validity()
