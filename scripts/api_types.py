@@ -1,4 +1,4 @@
-"""Finds public items whose types have changed. cargo-semver-checks does not compare types."""
+"""Finds public items that are new, or whose types have changed. cargo-semver-checks reports neither."""
 
 import json
 from collections.abc import Iterator
@@ -20,6 +20,34 @@ class Library:
         """Returns the types of each function, field, constant and alias, by its public path."""
         root = self.index[str(self.root)]
         return {path: self.comparable(types) for path, types in self.walk(root, root["name"])}
+
+    def offered(self) -> set[str]:
+        """Returns the public paths of all items that the documentation shows."""
+        root = self.index[str(self.root)]
+        return set(self.shown_below(root, root["name"]))
+
+    def shown_below(self, item: Json, path: str) -> Iterator[str]:
+        [(kind, inner)] = item["inner"].items()
+        for child in self.visible(members(kind, inner)):
+            yield from self.shown(child, path, child["name"])
+
+    def shown(self, item: Json, parent: str, name: str | None) -> Iterator[str]:
+        [(kind, inner)] = item["inner"].items()
+        if "doc(hidden)" in json.dumps(item["attrs"]):
+            return
+        if kind == "impl":
+            if inner["trait"] is None:
+                yield from self.shown_below(item, parent)
+        elif kind != "use":
+            yield f"{parent}::{name}"
+            yield from self.shown_below(item, f"{parent}::{name}")
+        elif not (targets := self.visible([inner["id"]], is_exported=True)):
+            # It is an item of another crate.
+            yield f"{parent}::{inner['name']}"
+        elif inner["is_glob"]:
+            yield from self.shown_below(targets[0], parent)
+        else:
+            yield from self.shown(targets[0], parent, inner["name"])
 
     def walk(self, item: Json, path: str) -> Iterator[tuple[str, Json]]:
         [(kind, inner)] = item["inner"].items()
@@ -75,3 +103,9 @@ def members(kind: str, inner: Json) -> list[int | None]:
 def changes(before: Path, now: Path) -> list[str]:
     old, new = Library(before).types(), Library(now).types()
     return [f"type_changed: {path}" for path, types in old.items() if new.get(path, types) != types]
+
+
+def additions(before: Path, now: Path) -> list[str]:
+    """Returns the new items that are not hidden, without those inside of another new one."""
+    new = Library(now).offered() - Library(before).offered()
+    return sorted(path for path in new if path.rpartition("::")[0] not in new)
