@@ -1,5 +1,10 @@
 //! The in-sync set of a group: the replicas that have every acknowledged write
 //! (`docs/design/0019-the-in-sync-set.md`).
+//!
+//! A set names processes and a stream of writes, not addresses. The *run id* of a server changes at
+//! each restart, which may lose the end of its files. The *replication id* changes when a server is
+//! promoted, or copies another master in full. Either way, a server at the same address may lack
+//! writes.
 
 pub mod marks;
 pub mod outcome;
@@ -50,6 +55,10 @@ pub struct InSyncSet {
 /// `set` and `master` are the replication ids of the set and of its master, if that answers.
 /// `continued` is the id that the server continues. One that continues the set's id may
 /// have been promoted.
+///
+/// The order makes that server drop its data. If the master has another id, it has restarted, and
+/// the server may have the last copy. If the server was promoted, it may have newer writes than the
+/// master on record.
 pub fn may_replicate<Id: Copy + Eq>(set: Id, master: Option<Id>, continued: Option<Id>) -> bool {
     master == Some(set) && continued != Some(set)
 }
@@ -61,12 +70,17 @@ impl InSyncSet {
     }
 
     /// Returns true if the set has too few members to accept writes.
+    ///
+    /// An operator has chosen to refuse writes rather than acknowledge them with fewer copies.
     pub fn is_short(&self) -> bool {
         self.members.len() < usize::from(self.min)
     }
 
     /// Returns true if the master still has the writes that it executed under `earlier`, so that
     /// this set may acknowledge them.
+    ///
+    /// A write can wait in the proxy across an election. If the master has restarted or was
+    /// replaced meanwhile, the new members could confirm a stream that lacks this write.
     pub fn continues(&self, earlier: &Self) -> bool {
         self.master == earlier.master && self.history == earlier.history
     }
@@ -78,11 +92,16 @@ impl InSyncSet {
 
     /// Returns the addresses of the members.
     pub fn addrs(&self) -> Vec<Addr> {
-        self.members.iter().map(|it| it.addr.clone()).collect()
+        self.members
+            .iter()
+            .map(|member| member.addr.clone())
+            .collect()
     }
 }
 
 /// Returns true if an id from `INFO` can be part of a set.
+///
+/// A separator in an id would change the meaning of the set's text.
 pub fn is_id(text: &str) -> bool {
     text.len() <= 64 && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }

@@ -104,6 +104,9 @@ pub struct Leases {
 
 impl Leases {
     /// Replaces the set of sentinels whose leases count.
+    ///
+    /// The majority changes with the list, so the present leases are kept until they expire.
+    /// Otherwise each added sentinel would interrupt the writes.
     pub fn follow(&mut self, sentinels: &[String]) {
         if self.table.is_some() {
             self.carry_over(Time::ZERO);
@@ -124,6 +127,8 @@ impl Leases {
         if self.table.is_none() {
             self.unfenced_until = self.carry_over(now + FIRST_LEASE_MAX);
             let answers = self.sentinels.values_mut().flat_map(BTreeMap::values_mut);
+            // These leases name no revision, so no floor can stop them. They must not be renewed as
+            // such.
             answers.for_each(|state| state.lease = None);
         }
         self.table = table.cloned();
@@ -155,7 +160,10 @@ impl Leases {
         let Some(table) = &self.table else {
             return false;
         };
-        let mut answers = self.sentinels.values().filter_map(|it| it.get(&group));
+        let mut answers = self
+            .sentinels
+            .values()
+            .filter_map(|groups| groups.get(&group));
         answers.any(|state| state.stale == Some(table.of(group)))
     }
 
@@ -167,6 +175,7 @@ impl Leases {
         let is_changed = is_new || held.epoch != epoch;
         if is_changed {
             held.is_next |= !is_new;
+            // Members are reported by their index, which means another replica in the next set.
             (held.lost, held.late, held.drains_until) = (Time::ZERO, 0, Time::ZERO);
             self.inquiries.retain(|(other, _), _| *other != group);
         }
@@ -178,7 +187,7 @@ impl Leases {
     pub fn has_open_vote(&self, group: u32) -> bool {
         self.groups
             .get(&group)
-            .is_some_and(|it| it.fence > it.epoch)
+            .is_some_and(|held| held.fence > held.epoch)
     }
 
     /// Returns the epoch of the master that a group's requests are routed to.
@@ -204,6 +213,7 @@ impl Leases {
     /// Records the in-sync set from a reply. Call this before [`Self::answered`], so that a lease
     /// is never held without its set.
     pub fn record_set(&mut self, group: u32, answer: &Answer, set: InSyncSet) {
+        // With the set of another epoch, writes would wait for the wrong replicas.
         if answer.config_epoch == self.epoch(group) {
             self.sets.insert(group, (answer.config_epoch, set));
         }
@@ -233,13 +243,15 @@ impl Leases {
     /// Returns what the sentinels have answered about a member of the current set.
     pub fn standing(&self, group: u32, member: u8) -> Standing {
         let inquiry = self.inquiries.get(&(group, member));
-        inquiry.map_or_else(Standing::default, |it| it.standing(self.majority()))
+        inquiry.map_or_else(Standing::default, |inquiry| {
+            inquiry.standing(self.majority())
+        })
     }
 
     /// Returns true if a sentinel may still vouch for an open ticket.
     pub fn awaits_voucher_from(&self, sentinel: &str) -> bool {
         let mut inquiries = self.inquiries.values();
-        inquiries.any(|it| it.ticket_for(sentinel).is_some())
+        inquiries.any(|inquiry| inquiry.ticket_for(sentinel).is_some())
     }
 
     /// Returns true if a planned switchover waits for a group's requests in flight.
@@ -268,6 +280,9 @@ impl Leases {
     }
 
     /// Records that writes below `epoch` have drained, and drops their leases.
+    ///
+    /// The caller then reports that, and the sentinels send their votes without waiting. So no
+    /// lease from before may be used again.
     pub fn stop(&mut self, now: Time, group: u32, epoch: Epoch) {
         if let Some(held) = self.groups.get_mut(&group) {
             held.stopped = (held.stopped.0.max(epoch), now);
@@ -284,14 +299,16 @@ impl Leases {
         let all = self.sentinels.get(sentinel);
         let of_group = |(group, held): (&u32, &Group)| {
             let state = all
-                .and_then(|it| it.get(group))
+                .and_then(|groups| groups.get(group))
                 .copied()
                 .unwrap_or_default();
             let (epoch, at) = held.stopped;
             let quiet_until = held.drains_until.max(at + QUIET_AFTER_STOP);
             let is_quiet = state.released < epoch || now < quiet_until;
-            // A lease obtained since the stop counts, so only another stop may release it.
-            let is_held = state.lease.is_some() || held.carried.is_some_and(|it| it.1 > now);
+            // A lease obtained since the stop is in use. Releasing it here would let the votes
+            // leave while writes continue, so only another stop may do that.
+            let is_held =
+                state.lease.is_some() || held.carried.is_some_and(|(_, until)| until > now);
             let claim = if epoch > held.epoch && is_quiet && !is_held {
                 Claim::Fenced(epoch)
             } else if let Some(table) = &self.table {
@@ -306,10 +323,13 @@ impl Leases {
             let claims = [lost, Some(claim), wrote].into_iter().flatten().chain(late);
             claims.map(move |claim| (*group, claim)).collect::<Vec<_>>()
         };
-        let tickets = self.inquiries.iter().filter_map(|(&(group, member), it)| {
-            let ticket = it.ticket_for(sentinel)?;
-            Some((group, Claim::Vouch(self.epoch(group), member, ticket)))
-        });
+        let tickets = self
+            .inquiries
+            .iter()
+            .filter_map(|(&(group, member), inquiry)| {
+                let ticket = inquiry.ticket_for(sentinel)?;
+                Some((group, Claim::Vouch(self.epoch(group), member, ticket)))
+            });
         self.groups
             .iter()
             .flat_map(of_group)
@@ -343,7 +363,8 @@ impl Leases {
                 }
                 return;
             }
-            // The claim was sent before the table required a revision.
+            // The claim was sent before the table required a revision. Its lease would let an old
+            // slot table write.
             Claim::Applied(_) if self.table.is_some() => return,
             Claim::Table(_, revision, _) if answer.verdict == Verdict::Stale => {
                 state.stale = Some(revision);
@@ -364,7 +385,9 @@ impl Leases {
         }
         match claim {
             Claim::Fenced(epoch) => state.released = state.released.max(epoch),
-            // A lease requested before the stop has been released, and no longer counts.
+            // A lease requested before the stop has been released, so no vote waits for it. A lease
+            // counts from the request, not from the reply: however long that took, it ends here
+            // before it ends at the sentinel.
             Claim::Applied(epoch) | Claim::Table(epoch, ..)
                 if matches!(answer.verdict, Verdict::Granted | Verdict::Drain) =>
             {
@@ -379,6 +402,7 @@ impl Leases {
             | Claim::Late(..)
             | Claim::Vouch(..) => {}
         }
+        // This lease delays that vote. The proxy stops early, so that the election need not wait.
         let is_new_vote = answer.fence_epoch > state.vote.max(held.epoch);
         held.blocks_vote |= is_new_vote && state.lease.is_some();
         state.vote = state.vote.max(answer.fence_epoch);
@@ -387,7 +411,10 @@ impl Leases {
     /// Returns whether, and until when, the proxy may write to the master of a group.
     pub fn write_permit(&self, group: u32) -> WritePermit {
         let states = |is_on: bool| {
-            let all = self.sentinels.values().filter_map(move |it| it.get(&group));
+            let all = self
+                .sentinels
+                .values()
+                .filter_map(move |groups| groups.get(&group));
             all.filter(move |state| state.is_on == Some(is_on))
         };
         let majority = self.majority();
@@ -397,10 +424,16 @@ impl Leases {
             return WritePermit::NotRequired;
         }
         let held = self.groups.get(&group).copied().unwrap_or_default();
+        // A lease for another epoch permits nothing at this master.
         let end = |(epoch, until): (Epoch, Time)| (epoch == held.epoch).then_some(until);
-        let all = self.sentinels.values().filter_map(|it| it.get(&group));
-        let granted = all.filter_map(|it| it.is_on.and(it.lease));
+        let all = self
+            .sentinels
+            .values()
+            .filter_map(|groups| groups.get(&group));
+        let granted = all.filter_map(|state| state.is_on.and(state.lease));
         let mut ends: Vec<Time> = granted.filter_map(end).collect();
+        // The permit ends when fewer than a majority of the leases last. From then on, the other
+        // sentinels suffice to elect a leader.
         ends.sort_unstable_by(|a, b| b.cmp(a));
         let until = ends.get(majority - 1).copied();
         WritePermit::Until(until.max(held.carried.and_then(end)).unwrap_or_default())

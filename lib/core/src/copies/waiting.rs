@@ -38,7 +38,10 @@ fn is_active(stats: &Stats, addr: &str) -> bool {
 }
 
 fn has_keys(stats: &Stats, addr: &str) -> bool {
-    stats.server_poll(addr).up().is_some_and(|info| info.has_keys())
+    stats
+        .server_poll(addr)
+        .up()
+        .is_some_and(|info| info.has_keys())
 }
 
 impl Waiting {
@@ -50,13 +53,13 @@ impl Waiting {
         let sentinels = stats.sentinels.model.servers.iter();
         let monitors = sentinels.filter_map(|addr| stats.sentinel_poll(addr).up());
         let monitors = Vec::from_iter(monitors.filter_map(|poll| poll.sentinel.get(&name)));
-        let mut flags = monitors.iter().filter_map(|it| it.master.get("flags"));
+        let mut flags = monitors.iter().filter_map(|seen| seen.master.get("flags"));
         let is_parked = master.text("master_addr") == parking().to_string();
         if !(is_parked && flags.any(|flags| flags.contains("o_down"))) {
             return None;
         }
 
-        let verdicts = monitors.iter().filter_map(|it| Verdict::of(&it.master));
+        let verdicts = monitors.iter().filter_map(|seen| Verdict::of(&seen.master));
         let mut reports = Vec::from_iter(verdicts.flat_map(|verdict| verdict.copies));
         reports.sort_by_key(|copy| Reverse(strength(copy.order)));
         let mut copies: Vec<Compared> = Vec::new();
@@ -81,7 +84,8 @@ impl Waiting {
 
     /// Returns the most probably newer replica in a standby zone that answers with keys.
     pub fn best_in(&self, stats: &Stats, zone: &str) -> Option<String> {
-        let is_there = |addr: &String| stats.placement.zone_at(addr, &stats.group.models) == Some(zone);
+        let is_there =
+            |addr: &String| stats.placement.zone_at(addr, &stats.group.models) == Some(zone);
         let addrs = self.copies.iter().map(|copy| copy.addr.to_string());
         addrs.filter(is_there).find(|addr| has_keys(stats, addr))
     }

@@ -13,11 +13,7 @@ use crate::model::Group;
 use crate::sites::MAY_BE_AHEAD;
 
 /// Adds the advice for a parked master that waits because of a standby replica.
-pub(super) fn advise(
-    seen: &Observed<'_>,
-    (gid, master): (u32, &str),
-    symptom: Symptom,
-) -> Symptom {
+pub(super) fn advise(seen: &Observed<'_>, (gid, master): (u32, &str), symptom: Symptom) -> Symptom {
     let mut groups = seen.stats.group.models.iter();
     let group = groups.find(|it| it.id == gid && !Quorum::of(seen).is_lost());
     let Some(group) = group else {
@@ -29,7 +25,10 @@ pub(super) fn advise(
             None => symptom,
         };
     };
-    let (standby, successor) = (waiting.standby.addr.to_string(), waiting.successor.as_deref());
+    let (standby, successor) = (
+        waiting.standby.addr.to_string(),
+        waiting.successor.as_deref(),
+    );
     let symptom = symptom.detail(waiting.describe());
     // The master copies a promoted standby, which may be of any age. So a mere sign of later writes
     // must not put the master's data at risk.
@@ -91,7 +90,8 @@ fn prefers_standby(
 fn holder<'a>(seen: &Observed<'a>, gid: u32) -> Option<&'a str> {
     let groups = &seen.stats.group.models;
     let mut monitors = seen.monitors(gid).into_iter().filter_map(|it| it.1);
-    let is_rejected = monitors.any(|it| Info(it).text("flags").contains("o_down") && Verdict::of(it).is_none());
+    let is_rejected =
+        monitors.any(|it| Info(it).text("flags").contains("o_down") && Verdict::of(it).is_none());
     let group = groups.iter().find(|it| it.id == gid)?;
     let addr = standbys(seen, group).max_by_key(|addr| {
         let info = seen.stats.server_poll(addr).up();
@@ -130,7 +130,9 @@ pub(super) fn opened_in_doubt(seen: &Observed<'_>, group: &Group) -> Vec<Symptom
                 "The master of group {gid} has opened without knowing whether the standby replica \
                  {standby} is newer."
             ))
-            .effect("That replica copies the master. Any later writes are then only in its old files.")
+            .effect(
+                "That replica copies the master. Any later writes are then only in its old files.",
+            )
             .advice(
                 "Check the last keys before the crash. The old files are in the last folder of \
                  set-aside, in the data directory of that replica.",

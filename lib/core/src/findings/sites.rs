@@ -113,10 +113,6 @@ pub(super) fn warn(seen: &Observed<'_>, group: &Group, replica: &str, symptom: S
     symptom
 }
 
-
-
-
-
 /// Reports a group whose servers in a standby zone all have priority 0, which no force overrides.
 fn barred(seen: &Observed<'_>, row: &ZoneRole) -> Option<Symptom> {
     let (placement, groups, zone) = (&seen.stats.placement, &seen.stats.group.models, &row.zone);

@@ -1,5 +1,14 @@
 //! The marks that one connection has sent to a master, and what each member has shown of them.
 //!
+//! After each batch of writes, a proxy sends a *mark*: a `PUBLISH`, which the master replicates in
+//! order with those writes. The proxy subscribes at each member. A member that delivers the mark
+//! has applied all writes before it, so those can be acknowledged.
+//!
+//! After a failover, marks also show which writes the promoted member lacks, so that the proxy can
+//! send them again. That needs more care, because a missing mark proves less than a delivered one.
+//! A write that is wrongly taken for missing would run twice.
+//!
+//! A *link* is one TCP connection to the master, and a connection opens a new link after each loss.
 //! A *position* counts the bytes that the connection has sent, over all its links. A mark carries
 //! its own position, so a request precedes it if the request ends there or earlier.
 
@@ -52,6 +61,9 @@ struct Link {
 
 impl Marks {
     /// Returns the position after `bytes` of the present link. It is never 0.
+    ///
+    /// Positions continue across links, so that a late mark of an earlier link confirms no new
+    /// write.
     #[inline]
     pub const fn position(&self, bytes: u64) -> u64 {
         self.base + bytes + 1
@@ -68,6 +80,8 @@ impl Marks {
     }
 
     /// Records that the master may have lost the first `bytes` of the link.
+    ///
+    /// A later mark must not confirm them: it would be delivered from a stream that lacks them.
     pub const fn void(&mut self, bytes: u64) {
         self.void_to = self.position(bytes);
     }
@@ -90,7 +104,11 @@ impl Marks {
     #[inline]
     pub fn handle_reply(&mut self, bytes: u64, is_accepted: bool) {
         let (position, link) = (self.position(bytes), &mut self.link);
-        if let Some(sent) = link.unanswered.pop_front_if(|it| it.position == position) {
+        if let Some(sent) = link
+            .unanswered
+            .pop_front_if(|sent| sent.position == position)
+        {
+            // A refused mark is in no stream, although the writes behind it may be.
             link.last_accepted = is_accepted.then_some(sent);
             if link.accepted.len() == ACCEPTED_MAX {
                 link.accepted.pop_front();
@@ -104,7 +122,7 @@ impl Marks {
         self.link.threshold = Some(
             self.link
                 .threshold
-                .map_or(threshold, |it| it.min(threshold)),
+                .map_or(threshold, |known| known.min(threshold)),
         );
     }
 
@@ -115,15 +133,25 @@ impl Marks {
 
     /// Returns the first mark after `position` that precedes all later writes in a replication
     /// stream that had ended by `ended`.
+    ///
+    /// If a member lacks such a mark, it lacks all writes behind it. That is false for a mark that
+    /// the master has refused: later writes may have run without it. An accepted mark is certain.
+    /// One without a reply is certain only if the master had no reason to refuse it:
+    /// - An ACL may deny one form of marks, so it must have the form of the last accepted one.
+    /// - A master answers `BUSY` once a script has run for the threshold. So the stream must have
+    ///   ended sooner than that after the last accepted mark.
     pub(super) fn first_certain(&self, position: u64, ended: Time) -> Option<u64> {
         let link = &self.link;
-        let accepted = link.accepted.iter().copied().find(|it| *it > position);
+        let accepted = link.accepted.iter().copied().find(|mark| *mark > position);
         accepted.or_else(|| {
             let (last, threshold) = link.last_accepted.zip(link.threshold)?;
             // The master's clock may run faster.
             let excludes_busy = ended.since(last.at) < threshold - threshold / 20;
-            let mut later = link.unanswered.iter().filter(|it| it.position > position);
-            let mark = later.find(|it| it.form == last.form && excludes_busy)?;
+            let mut later = link
+                .unanswered
+                .iter()
+                .filter(|sent| sent.position > position);
+            let mark = later.find(|sent| sent.form == last.form && excludes_busy)?;
             Some(mark.position)
         })
     }
@@ -150,7 +178,7 @@ impl Sample {
     pub fn parse(info: &str) -> Option<Self> {
         let field = |name: &str| {
             info.lines()
-                .find_map(|it| it.strip_prefix(name)?.strip_prefix(':'))
+                .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
         };
         let before = |name| field(name)?.parse::<u64>().ok()?.checked_sub(1);
         let has_backlog = field("repl_backlog_active") == Some("1");
@@ -166,6 +194,9 @@ impl Sample {
     }
 
     /// Returns true if all writes since `earlier` have arrived as commands, not in a snapshot.
+    ///
+    /// A snapshot has the writes but not the marks, so they would seem to be missing. A full sync
+    /// restarts the backlog, which then begins after the earlier offset.
     fn continues(&self, earlier: &Self) -> bool {
         let reached = match &self.previous {
             _ if self.history == earlier.history => self.offset,
@@ -177,15 +208,17 @@ impl Sample {
     }
 
     /// Returns the last offset that it has received from another server.
+    ///
+    /// A promoted member's own writes raise its offset too, but are not from the old master.
     fn received(&self) -> u64 {
         self.previous
             .as_ref()
             .filter(|_| self.is_master)
-            .map_or(self.offset, |it| it.1)
+            .map_or(self.offset, |(_, end)| *end)
     }
 }
 
-/// What the subscription at one process has delivered.
+/// What the subscription at one member has delivered. It is no host, unlike the witness of a site.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Witness {
@@ -211,15 +244,23 @@ impl Witness {
     }
 
     /// Records that marks may have been missed, as between two subscriptions.
+    ///
+    /// The next sample then starts over, so no mark before it counts as missing.
     pub fn handle_gap(&mut self) {
         self.sample = None;
     }
 
     /// Records a sample that has arrived in order with the marks. `now` is read after its arrival.
     pub fn handle_sample(&mut self, now: Time, sample: Sample, marks: &Marks) {
-        match self.sample.as_ref().filter(|it| sample.continues(it)) {
+        match self
+            .sample
+            .as_ref()
+            .filter(|earlier| sample.continues(earlier))
+        {
             Some(earlier) if earlier.received() == sample.received() => {}
             Some(_) => self.grown_at = now,
+            // Any mark that was sent so far may have passed unseen. Only later ones can prove an
+            // absence.
             None => (self.whole_after, self.grown_at) = (marks.last, now),
         }
         self.sample = Some(sample);
@@ -227,6 +268,6 @@ impl Witness {
 
     /// Returns true if its last sample shows a master.
     pub fn is_promoted(&self) -> bool {
-        self.sample.as_ref().is_some_and(|it| it.is_master)
+        self.sample.as_ref().is_some_and(|sample| sample.is_master)
     }
 }

@@ -1,8 +1,15 @@
 //! Decides what becomes of the requests that a failover has cut off
 //! (`docs/design/0040-writes-in-flight.md`).
 //!
-//! The promoted member has a prefix of each link. Marks show where that prefix ends, to within one
-//! batch.
+//! The proxy has sent writes to the old master, and has not acknowledged them. Each may or may not
+//! have reached the promoted member. Sending one again that it has would run it twice.
+//! Acknowledging one that it lacks would lose it. So the proxy does either only with a proof, and
+//! otherwise answers that the outcome is unknown.
+//!
+//! The promoted member has a prefix of each *link*, which is one TCP connection to the old master.
+//! A *mark* follows each batch of writes, and the member delivers those that it has received. So
+//! marks show where that prefix ends, to within one batch. A *position* counts the bytes of the
+//! requests.
 
 #[cfg(test)]
 mod tests;
@@ -68,12 +75,17 @@ impl Resolver {
     /// its master. Returns `None` if they prove nothing.
     pub fn new(marks: &Marks, witness: &Witness, old: &InSyncSet, new: &InSyncSet) -> Option<Self> {
         let sample = witness.sample.as_ref()?;
+        // The marks were seen at one process. They say nothing about a new master that is another
+        // process, or that has copied another stream since. And its sample must be from after its
+        // promotion, or more writes of the old master could still arrive.
         let is_successor = old.has(&new.master)
             && sample.is_master
             && sample.history == new.history
             && sample.previous.as_ref()?.0 == old.history;
-        // A mark of a later link hides how much of this one has arrived.
+        // A mark of a later link can arrive although the end of this link never did. It would make
+        // those writes seem present.
         let is_of_link = witness.seen <= marks.last();
+        // Up to here, the subscription may have missed marks, or the master may have lost writes.
         let after = witness.whole_after.max(marks.void_to());
         (is_successor && is_of_link).then(|| Self {
             present: after + 1..witness.seen + 1,
@@ -102,11 +114,16 @@ impl Resolver {
             self.note_run(session, end);
             return self.deliver(end, reach);
         }
+        // The write itself may be what has stopped the old master. Sending it again would then stop
+        // the new one too, and each later one. A message that it has published would also be
+        // repeated.
         let is_harmless = risk.is_some_and(|risk| match risk {
             Risk::Cheap => true,
             Risk::Slow => reach != Reach::Hung,
             Risk::Opaque => reach == Reach::Unreceived,
         });
+        // If a later request of its session has run, this one would run after it, and could undo
+        // it.
         match is_harmless && !self.is_overtaken(session, end) {
             true => Outcome::Resend,
             false => Outcome::Unknown,
@@ -141,6 +158,7 @@ impl Resolver {
         self.ran.get(&session) > Some(&end)
     }
 
+    /// The old master's reply is valid only if the new master has that request, and all before it.
     fn deliver(&self, end: u64, reach: Reach) -> Outcome {
         match reach == Reach::Answered && self.has(end) {
             true => Outcome::Deliver,

@@ -1,9 +1,17 @@
 //! What a proxy does while a member of the in-sync set delivers no mark
 //! (`docs/design/0027-keeping-members.md`).
 //!
-//! The member may be dead, or busy, or only this proxy may miss it. So the proxy draws a *ticket*
-//! and asks the sentinels. One that vouches for the ticket has seen the member with all that the
-//! master had after the ticket was drawn. Tickets increase within a proxy process.
+//! A write is acknowledged when each member has delivered the *mark* that follows it. A member that
+//! delivers none may be dead, or busy, or only this proxy may miss it. Waiting stops the writes,
+//! but removing a healthy member leaves the group with fewer copies.
+//!
+//! So the proxy draws a *ticket* and asks the sentinels. One that vouches for the ticket has read
+//! the master's offset after the ticket was drawn, and has seen the member reach it. The member
+//! then has each write that the master had answered before the ticket, and that counts like a mark.
+//! Tickets increase within a proxy process.
+//!
+//! A sentinel that cannot vouch yet may *excuse* the member for some time, as during a fork.
+//! Without an excuse, the proxy reports it as *late*, and an election removes it from the set.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -92,6 +100,8 @@ pub(crate) struct Inquiry {
 
 impl Standing {
     /// Returns the time before which no reply fails for lack of this member's confirmation.
+    ///
+    /// Its removal lets the reply succeed, so an earlier error would be needless.
     pub fn awaited_until(self) -> Time {
         self.excused_until + REMOVAL_MAX
     }
@@ -111,6 +121,9 @@ impl Voucher {
     }
 
     /// Records a ticket that was drawn after `last_reply` had arrived.
+    ///
+    /// It covers no later reply: the sentinel may read the master's offset before that write has
+    /// run.
     pub const fn ask(&mut self, now: Time, number: u64, last_reply: u64) {
         self.ticket = Some(Ticket {
             number,
@@ -120,25 +133,34 @@ impl Voucher {
     }
 
     /// Drops the open ticket, because its epoch has ended.
+    ///
+    /// Members are named by their index, so an answer in the next epoch could be about another one.
     pub const fn cancel(&mut self) {
         self.ticket = None;
     }
 
     /// Applies the sentinels' answers. Returns true if more replies are covered.
     pub fn update(&mut self, standing: Standing) -> bool {
-        let ticket = self.ticket.take_if(|it| it.number <= standing.vouched);
-        self.covered = ticket.map_or(self.covered, |it| it.last_reply);
+        // A higher ticket was drawn later, so it covers this one too. A lower one does not.
+        let ticket = self
+            .ticket
+            .take_if(|ticket| ticket.number <= standing.vouched);
+        self.covered = ticket.map_or(self.covered, |ticket| ticket.last_reply);
         ticket.is_some()
     }
 
     /// Decides what to do about a reply that is not covered.
     pub fn step(self, now: Time, wait: Wait, standing: Standing) -> Step {
-        let Some(ticket) = self.ticket.filter(|it| wait.reply <= it.last_reply) else {
+        // No member is reported before the sentinels were asked about this very reply. The fault
+        // may be this proxy's alone.
+        let Some(ticket) = self.ticket.filter(|ticket| wait.reply <= ticket.last_reply) else {
             let is_due = wait.waited > ASK_AFTER || wait.path != Path::Direct;
             return if is_due { Step::Ask } else { Step::Wait };
         };
         let excused_until = standing.excused_until.max(ticket.drawn_at + ANSWER_MAX);
         let is_late = wait.waited > LATE_AFTER && now > excused_until;
+        // If neither this proxy nor the sentinels reach it, no confirmation can come, so waiting is
+        // useless.
         if is_late || (wait.path == Path::Failed && standing.is_lost) {
             Step::Report
         } else {
@@ -169,10 +191,13 @@ impl Inquiry {
     }
 
     pub(crate) fn answered(&mut self, sentinel: &str, sent: Time, ticket: u64, answer: Answer) {
+        // A late answer about an earlier ticket must not confirm the writes since then.
         if ticket != self.asked || ticket <= self.vouched {
             return;
         }
         if answer.verdict == Verdict::Granted {
+            // One sentinel suffices, since it reports what it has seen. The member was just alive,
+            // so it is not late while the next ticket is in flight.
             (self.vouched, self.trusted_until) = (ticket, sent + LATE_AFTER);
             self.answers.clear();
             return self.open_next();
@@ -189,6 +214,7 @@ impl Inquiry {
         Standing {
             vouched: self.vouched,
             excused_until: excuse.unwrap_or_default().max(self.trusted_until),
+            // A minority may itself be cut off from the member.
             is_lost: excuse.is_none() && self.answers.len() >= majority,
         }
     }

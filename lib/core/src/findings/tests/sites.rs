@@ -187,7 +187,14 @@ fn only_a_proof_puts_a_standby_before_a_master_with_data() {
         publish(&mut product, "s_down,o_down", &verdict);
         let parked = crate::topology::parking();
         product.set(MASTER, &format!("role:slave master_addr:{parked}"));
-        product.set(REPLICA, if replica.is_newer() { "db0:keys=2" } else { "run_id:r" });
+        product.set(
+            REPLICA,
+            if replica.is_newer() {
+                "db0:keys=2"
+            } else {
+                "run_id:r"
+            },
+        );
         if master_keys > 0 {
             product.set(MASTER, "db0:keys=1");
         }
@@ -212,7 +219,8 @@ fn a_master_that_has_opened_in_doubt_is_a_warning_for_a_while() {
         };
         publish(&mut product, "master", &verdict);
         let found = find(&mut product, "writes-in-doubt");
-        let names_files = |it: Finding| it.summary.contains(STANDBY) && it.advice.contains("set-aside");
+        let names_files =
+            |it: Finding| it.summary.contains(STANDBY) && it.advice.contains("set-aside");
         assert_eq!(found.map(names_files), is_shown.then_some(true));
     }
 }
