@@ -381,7 +381,6 @@ fn machine(
     };
     let (snapshot, names) = (config.snapshot(myid), config.globals.names());
     let mut machine = Machine::with_names(now, settings, snapshot, names, known);
-    machine.enable_fence();
     if !cfg!(debug_assertions) {
         machine.survive_breaches();
     }

@@ -19,7 +19,7 @@ mod step;
 mod story;
 mod writes;
 
-use codis_sentinel_proto::rules::{AnyRule, Objections, Rule};
+use codis_sentinel_proto::rules::{Condition, Objections};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 pub use crate::counterexample::Counterexample;
@@ -80,7 +80,7 @@ pub struct Bound {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Safeguard {
     /// A rule of the sentinel.
-    Rule(AnyRule),
+    Rule(Condition),
     /// A proxy writes only with leases from a majority.
     ProxyLease,
     /// A proxy acknowledges a write only when all members have it.
@@ -174,14 +174,14 @@ impl Check {
     /// Returns true if no rule objects, apart from one that is left out.
     fn allows(&self, objections: Objections) -> bool {
         match self.removed {
-            Some(Safeguard::Rule(rule)) => objections.without_any(rule).is_empty(),
+            Some(Safeguard::Rule(rule)) => objections.except(rule).is_empty(),
             _ => objections.is_empty(),
         }
     }
 
     /// Returns true if `rule` objects, and is not left out.
-    fn insists(&self, objections: Objections, rule: Rule) -> bool {
-        objections.contains(rule) && self.has(Safeguard::Rule(AnyRule::Base(rule)))
+    fn insists(&self, objections: Objections, rule: Condition) -> bool {
+        objections.has(rule) && self.has(Safeguard::Rule(rule))
     }
 
     fn has(&self, safeguard: Safeguard) -> bool {

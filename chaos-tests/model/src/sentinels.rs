@@ -1,7 +1,7 @@
 //! What every sentinel does: hellos, leases, votes, and its own faults.
 
 use codis_core::epoch::Epoch;
-use codis_sentinel_proto::rules::Rule;
+use codis_sentinel_proto::rules::Condition;
 use codis_sentinel_proto::rules::epochs::{self, CastVote, LeaseRequest};
 use codis_sentinel_proto::rules::sets::{self, Report};
 
@@ -208,13 +208,13 @@ impl Check {
             has_older_lease: sentinel.leases & older != 0,
             may_have_forgotten_lease: sentinel.forgotten != 0,
         });
-        if self.insists(objections, Rule::VoteOnDisk) {
+        if self.insists(objections, Condition::VoteOnDisk) {
             sentinel.store();
         }
-        if self.insists(objections, Rule::VoteAfterLeases) {
+        if self.insists(objections, Condition::VoteAfterLeases) {
             sentinel.leases &= !older;
         }
-        if self.insists(objections, Rule::VoteAfterRestart) {
+        if self.insists(objections, Condition::VoteAfterRestart) {
             sentinel.forgotten = 0;
         }
     }

@@ -3,12 +3,11 @@
 #[path = "model/checks.rs"]
 mod checks;
 
-use codis_model::{Fault, Safeguard};
-use codis_sentinel_proto::rules::{AnyRule, Rule};
-
 use checks::{
     CRASH, NO_FAULT, SILENT_START, bound, counterexample, holds, loses, unfenced, without,
 };
+use codis_model::{Fault, Safeguard};
+use codis_sentinel_proto::rules::Condition;
 
 #[test]
 fn one_fault_of_any_kind_breaks_no_invariant() {
@@ -17,16 +16,15 @@ fn one_fault_of_any_kind_breaks_no_invariant() {
 
 #[test]
 fn a_write_is_lost_without_any_one_step_of_the_fence() {
-    for rule in AnyRule::all() {
+    for rule in Condition::ALL.iter().copied() {
         let (bound, step) = match rule {
-            // These have tests of their own.
-            AnyRule::Base(_) | AnyRule::InPlace => continue,
-            AnyRule::Marked | AnyRule::Promised | AnyRule::OrdersClosed => {
+            Condition::Marked | Condition::Promised | Condition::OrdersClosed => {
                 (NO_FAULT, "R follows M by an order of epoch 1")
             }
-            AnyRule::LaterReport => (bound(2, 2, 0, &[]), "M follows R by an order of epoch 2"),
-            AnyRule::MasterIntact => (SILENT_START, "M is opened"),
-            _ => panic!("{rule:?} needs a bound"),
+            Condition::LaterReport => (bound(2, 2, 0, &[]), "M follows R by an order of epoch 2"),
+            Condition::MasterIntact => (SILENT_START, "M is opened"),
+            // `tests/model/safeguards.rs` has a bound for each other one.
+            _ => continue,
         };
         loses(Safeguard::Rule(rule), bound, step);
     }
@@ -55,7 +53,7 @@ fn the_rule_of_the_dashboard_is_needed() {
 
 #[test]
 fn a_counterexample_is_printed_as_its_page_shows() {
-    let rule = AnyRule::Base(Rule::LeaseAfterVote);
+    let rule = Condition::LeaseAfterVote;
     let found = counterexample(without(Safeguard::Rule(rule), NO_FAULT));
     let page = include_str!("../../../docs/internals/model.md");
     assert!(page.contains(&format!("```\n{found}\n```")));
@@ -64,11 +62,7 @@ fn a_counterexample_is_printed_as_its_page_shows() {
 #[test]
 fn the_protocol_page_has_each_rule() {
     let page = include_str!("../../../docs/internals/protocol.md");
-    for rule in AnyRule::all() {
-        let name = match rule {
-            AnyRule::Base(rule) => format!("{rule:?}"),
-            _ => format!("{rule:?}"),
-        };
-        assert!(page.contains(&format!("| `{name}` |")), "{name}");
+    for rule in Condition::ALL.iter().copied() {
+        assert!(page.contains(&format!("| `{rule:?}` |")), "{rule:?}");
     }
 }

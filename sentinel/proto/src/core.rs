@@ -40,7 +40,7 @@ pub(crate) struct Core {
     pub(crate) rejoining: bool,
     /// A step that would break an invariant is only refused ([`crate::safety::invariants`]).
     pub(crate) survives_breaches: bool,
-    /// The shell executes the requests of [`crate::fence`].
+    /// False only for a shell that cannot execute the requests of [`crate::fence`].
     pub(crate) has_fence: bool,
     /// The highest known config epoch of each name that was ever monitored.
     pub(crate) floors: BTreeMap<String, Epoch>,
@@ -77,7 +77,7 @@ impl Core {
             epoch_rose: now,
             rejoining: false,
             survives_breaches: false,
-            has_fence: false,
+            has_fence: true,
             floors: BTreeMap::new(),
             holders: Holders::default(),
             removed: BTreeMap::new(),

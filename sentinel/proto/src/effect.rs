@@ -17,7 +17,7 @@ use crate::input::{Channel, Opinion};
 use crate::persist::Snapshot;
 
 /// A request to the shell, which executes effects in the order in which
-/// [`Machine::poll_effect`](crate::Machine::poll_effect) returns them.
+/// [`Machine::poll_output`](crate::Machine::poll_output) returns them.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum Effect {
@@ -35,7 +35,7 @@ pub enum Effect {
     /// Close one connection of a link. No `Disconnected` follows.
     Disconnect { link: LinkId, channel: Channel },
     /// Send a command on the connection that [`Command::channel`] selects. Commands for one
-    /// connection from one `poll_effect` drain are sent in a single write.
+    /// connection from one `poll_output` drain are sent in a single write.
     Send {
         link: LinkId,
         /// Identifies the command in its reply; never reused.

@@ -1,7 +1,6 @@
 //! The order fence as the shell sees it (`docs/design/0044-the-order-fence.md`).
 //!
-//! A shell that supports it calls [`Machine::enable_fence`], and drains [`Machine::poll_output`]
-//! instead of [`Machine::poll_effect`]. Without it, only timers protect against late orders.
+//! A shell drains [`crate::Machine::poll_output`], and executes its requests beside the effects.
 
 use codis_core::copies::Verdict;
 use codis_core::epoch::Epoch;
@@ -17,7 +16,7 @@ use crate::ids::{CommandId, LinkId};
 pub enum Output {
     Effect(Effect),
     /// Send this on the link's command connection, in order with its other commands, and pass the
-    /// result to [`Machine::handle_response`].
+    /// result to [`crate::Machine::handle_response`].
     Request {
         link: LinkId,
         id: CommandId,

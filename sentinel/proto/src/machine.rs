@@ -164,11 +164,6 @@ impl Machine {
         next.map(|at| at.min(self.core.stall.pulse()))
     }
 
-    /// Returns the next effect for the shell to execute.
-    pub fn poll_effect(&mut self) -> Option<Effect> {
-        self.core.out.pop()
-    }
-
     /// Returns the id of the last requested snapshot. A command is durable once that is persisted.
     pub fn last_persist(&self) -> PersistId {
         self.core.disk.last()

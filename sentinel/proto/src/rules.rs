@@ -1,8 +1,8 @@
 //! The safety rules of a sentinel, as functions without timers (`docs/internals/protocol.md`).
 //!
 //! [`crate::Machine`] decides when to take a step, and asks these functions whether it may. The
-//! model checker in `chaos-tests/model` asks the same functions. Each function returns the rules
-//! that the step would break, so the checker can also show what happens without one of them.
+//! model checker in `chaos-tests/model` asks the same functions. Each function returns the
+//! conditions that the step would break, so the checker can also show what happens without one.
 //!
 //! The module is public only for that checker, and may change in any version.
 
@@ -14,9 +14,13 @@ pub mod policy;
 pub mod seals;
 pub mod sets;
 
-/// A condition that the invariants depend on.
+pub use crate::released::rules::{AnyRule, Rule};
+
+/// A condition that the invariants depend on. The model checker finds a run that loses a write, or
+/// has two writers, when any one of them is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rule {
+#[doc(hidden)]
+pub enum Condition {
     /// A vote is cast only above the last vote and the config epoch.
     OneVote,
     /// A sentinel that has lost its state neither votes nor grants leases.
@@ -69,11 +73,23 @@ pub enum Rule {
     SealedRun,
     /// It counts only while the process has the data that it has loaded.
     SealedData,
+    /// An order is sent only on a connection whose mark the server has confirmed.
+    Marked,
+    /// After that confirmation, a majority has promised no epoch above the order's.
+    Promised,
+    /// A leader closes the other marked connections of each server that it names.
+    OrdersClosed,
+    /// It judges that server by a report that it has requested afterwards.
+    LaterReport,
+    /// A member stays only if it follows the master, or is the previous master with that role.
+    InPlace,
+    /// A master is reopened without a loss only with the process and the stream of its set.
+    MasterIntact,
 }
 
-impl Rule {
-    /// The rules without those of seals. Its length is part of the API, so prefer [`Rule::all`].
-    pub const ALL: [Self; 24] = [
+impl Condition {
+    /// All conditions, in the order of their declaration.
+    pub const ALL: &[Self] = &[
         Self::OneVote,
         Self::Abstain,
         Self::Rejoin,
@@ -98,63 +114,22 @@ impl Rule {
         Self::StillMember,
         Self::Testify,
         Self::Demote,
+        Self::SealedRun,
+        Self::SealedData,
+        Self::Marked,
+        Self::Promised,
+        Self::OrdersClosed,
+        Self::LaterReport,
+        Self::InPlace,
+        Self::MasterIntact,
     ];
 
-    /// Returns all variants. [`AnyRule::all`] has the other rules too.
-    pub fn all() -> impl Iterator<Item = Self> {
-        let of_seals = [Self::SealedRun, Self::SealedData];
-        Self::ALL.into_iter().chain(of_seals)
-    }
-}
-
-/// A condition that the invariants depend on. Unlike [`Rule`], this type can gain variants.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum AnyRule {
-    /// A rule of elections, leases, sets or seals.
-    Base(Rule),
-    /// An order is sent only on a connection whose mark the server has confirmed.
-    Marked,
-    /// After that confirmation, a majority has promised no epoch above the order's.
-    Promised,
-    /// A leader closes the other marked connections of each server that it names.
-    OrdersClosed,
-    /// It judges that server by a report that it has requested afterwards.
-    LaterReport,
-    /// A member stays only if it follows the master, or is the previous master with that role.
-    InPlace,
-    /// A master is reopened without a loss only with the process and the stream of its set.
-    MasterIntact,
-}
-
-impl AnyRule {
-    /// Returns all rules.
-    pub fn all() -> impl Iterator<Item = Self> {
-        Rule::all().map(Self::Base).chain([
-            Self::Marked,
-            Self::Promised,
-            Self::OrdersClosed,
-            Self::LaterReport,
-            Self::InPlace,
-            Self::MasterIntact,
-        ])
-    }
-
     const fn bit(self) -> u64 {
-        const LAST_BASE: u32 = Rule::SealedData as u32;
-        1 << match self {
-            Self::Base(rule) => rule as u32,
-            Self::Marked => LAST_BASE + 1,
-            Self::Promised => LAST_BASE + 2,
-            Self::OrdersClosed => LAST_BASE + 3,
-            Self::LaterReport => LAST_BASE + 4,
-            Self::InPlace => LAST_BASE + 5,
-            Self::MasterIntact => LAST_BASE + 6,
-        }
+        1 << self as u32
     }
 }
 
-/// The rules that a step would break.
+/// The conditions that a step would break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Objections(u64);
@@ -168,32 +143,24 @@ impl Objections {
         self.0 == 0
     }
 
-    /// Returns true if `rule` objects.
-    pub const fn contains(self, rule: Rule) -> bool {
-        self.contains_any(AnyRule::Base(rule))
+    /// Returns true if the step would break `condition`.
+    #[doc(hidden)]
+    pub const fn has(self, condition: Condition) -> bool {
+        self.0 & condition.bit() != 0
     }
 
-    /// Like [`Objections::contains`], for any rule.
-    pub const fn contains_any(self, rule: AnyRule) -> bool {
-        self.0 & rule.bit() != 0
+    /// Returns the objections of the other conditions.
+    #[doc(hidden)]
+    pub const fn except(self, condition: Condition) -> Self {
+        Self(self.0 & !condition.bit())
     }
 
-    /// Returns the objections of the other rules.
-    pub const fn without(self, rule: Rule) -> Self {
-        self.without_any(AnyRule::Base(rule))
-    }
-
-    /// Like [`Objections::without`], for any rule.
-    pub const fn without_any(self, rule: AnyRule) -> Self {
-        Self(self.0 & !rule.bit())
-    }
-
-    const fn require(self, rule: Rule, holds: bool) -> Self {
-        self.require_any(AnyRule::Base(rule), holds)
-    }
-
-    const fn require_any(self, rule: AnyRule, holds: bool) -> Self {
-        Self(if holds { self.0 } else { self.0 | rule.bit() })
+    const fn require(self, condition: Condition, holds: bool) -> Self {
+        Self(if holds {
+            self.0
+        } else {
+            self.0 | condition.bit()
+        })
     }
 }
 
@@ -202,8 +169,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_list_has_each_rule_once() {
-        let indexes = AnyRule::all().map(|rule| rule.bit().ilog2());
-        assert!(indexes.eq(0..=AnyRule::MasterIntact.bit().ilog2()));
+    fn the_list_has_each_condition_once() {
+        let indexes = Condition::ALL.iter().map(|condition| *condition as u32);
+        assert!(indexes.eq(0..=Condition::MasterIntact as u32));
     }
 }

@@ -2,46 +2,56 @@
 
 use codis_model::Fault::{CleanStop, ReplicaDamage, SentinelLoss, SentinelRestart, ServerCrash};
 use codis_model::{Bound, Check, Safeguard};
-use codis_sentinel_proto::rules::{AnyRule, Rule};
+use codis_sentinel_proto::rules::Condition;
 
 use crate::checks::{CRASH, NO_FAULT, SILENT_START, bound, counterexample, loses, without};
 
 /// Returns a small bound in which a rule is needed.
-const fn bound_for(rule: Rule) -> Bound {
-    match rule {
-        Rule::OneVote
-        | Rule::VoteAfterLeases
-        | Rule::Majority
-        | Rule::Withdraw
-        | Rule::LeaseEpoch
-        | Rule::LeaseAfterVote
-        | Rule::MemberProcess
-        | Rule::MembersOnly
-        | Rule::Demote => NO_FAULT,
-        Rule::VotersSet | Rule::HigherEpoch => bound(2, 2, 0, &[]),
-        Rule::Abstain | Rule::Rejoin | Rule::Floor | Rule::Testify => {
+/// Returns `None` for the conditions of the fence, which have tests of their own.
+const fn bound_for(rule: Condition) -> Option<Bound> {
+    Some(match rule {
+        Condition::Marked
+        | Condition::Promised
+        | Condition::OrdersClosed
+        | Condition::LaterReport
+        | Condition::InPlace
+        | Condition::MasterIntact => return None,
+        Condition::OneVote
+        | Condition::VoteAfterLeases
+        | Condition::Majority
+        | Condition::Withdraw
+        | Condition::LeaseEpoch
+        | Condition::LeaseAfterVote
+        | Condition::MemberProcess
+        | Condition::MembersOnly
+        | Condition::Demote => NO_FAULT,
+        Condition::VotersSet | Condition::HigherEpoch => bound(2, 2, 0, &[]),
+        Condition::Abstain | Condition::Rejoin | Condition::Floor | Condition::Testify => {
             bound(2, 1, 1, &[SentinelLoss])
         }
-        Rule::VoteOnDisk | Rule::VoteAfterRestart => bound(2, 1, 1, &[SentinelRestart]),
-        Rule::LeaseOnDisk => bound(2, 2, 1, &[SentinelRestart]),
-        Rule::LeaseWithSet => bound(2, 1, 2, &[SentinelLoss, ServerCrash]),
-        Rule::MasterYields => SILENT_START,
-        Rule::SealedRun => bound(2, 1, 1, &[CleanStop]),
-        Rule::SealedData => bound(2, 1, 2, &[CleanStop, ReplicaDamage]),
-        Rule::CaughtUp => CRASH,
-        Rule::StillMember | Rule::MemberStream | Rule::MemberIntact => {
+        Condition::VoteOnDisk | Condition::VoteAfterRestart => bound(2, 1, 1, &[SentinelRestart]),
+        Condition::LeaseOnDisk => bound(2, 2, 1, &[SentinelRestart]),
+        Condition::LeaseWithSet => bound(2, 1, 2, &[SentinelLoss, ServerCrash]),
+        Condition::MasterYields => SILENT_START,
+        Condition::SealedRun => bound(2, 1, 1, &[CleanStop]),
+        Condition::SealedData => bound(2, 1, 2, &[CleanStop, ReplicaDamage]),
+        Condition::CaughtUp => CRASH,
+        Condition::StillMember | Condition::MemberStream | Condition::MemberIntact => {
             bound(2, 1, 1, &[ReplicaDamage])
         }
-    }
+    })
 }
 
 #[test]
 fn each_rule_of_the_sentinel_is_needed() {
-    for rule in Rule::all() {
+    for rule in Condition::ALL.iter().copied() {
+        let Some(bound) = bound_for(rule) else {
+            continue;
+        };
         counterexample(Check {
             // The fence also stops the orders that these two forbid.
-            has_fence: !matches!(rule, Rule::Demote | Rule::Testify),
-            ..without(Safeguard::Rule(AnyRule::Base(rule)), bound_for(rule))
+            has_fence: !matches!(rule, Condition::Demote | Condition::Testify),
+            ..without(Safeguard::Rule(rule), bound)
         });
     }
 }
@@ -51,7 +61,7 @@ fn each_rule_of_the_sentinel_is_needed() {
 fn a_write_is_lost_if_a_member_may_follow_another_server() {
     let bound = bound(3, 2, 1, &[ServerCrash]);
     loses(
-        Safeguard::Rule(AnyRule::InPlace),
+        Safeguard::Rule(Condition::InPlace),
         bound,
         "which erases the write",
     );

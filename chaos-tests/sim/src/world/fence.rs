@@ -92,8 +92,8 @@ impl World {
 
     fn sentinel_response(&mut self, who: usize, request: &Request) -> Response {
         let local = self.sentinels[who].clock.local(self.now);
-        let has_fence = self.has_fence(who);
-        let Some(machine) = self.machine_mut(who).filter(|_| has_fence) else {
+        let is_known = self.has_fence(who) || matches!(request, Request::Verdict(_));
+        let Some(machine) = self.machine_mut(who).filter(|_| is_known) else {
             return Response::Unsupported;
         };
         match request {

@@ -195,10 +195,10 @@ impl World {
             Brain::Ours(Box::new(Machine::new(local, settings, snapshot)))
         });
         process.last_persist = PersistId(0);
-        if self.has_fence(who)
+        if !self.has_fence(who)
             && let Some(machine) = self.machine_mut(who)
         {
-            machine.enable_fence();
+            machine.disable_fence();
         }
         log!(
             self,

@@ -22,7 +22,8 @@ fn violations(path: &str, text: &str) -> Vec<String> {
     let Some(rank) = modules.iter().position(|name| *name == module) else {
         return vec![format!("{module} is on no floor")];
     };
-    let code = code_of(text);
+    // A released item keeps its public path.
+    let code = code_of(text).replace("pub use crate::released::", "");
     let root = [
         "crate::".to_owned(),
         "super::".repeat(path.split('/').count()),

@@ -34,12 +34,4 @@ impl Outbox {
     pub(crate) fn pop_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
-
-    /// Returns the next effect, for a shell without the fence.
-    pub(crate) fn pop(&mut self) -> Option<Effect> {
-        match self.pop_output()? {
-            Output::Effect(effect) => Some(effect),
-            Output::Request { .. } => panic!("a shell with the fence must call poll_output"),
-        }
-    }
 }

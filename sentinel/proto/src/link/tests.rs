@@ -1,6 +1,7 @@
 //! Unit tests of a link's connections and PING.
 
 use super::*;
+use crate::fence::Output;
 use crate::input::PingReply;
 use crate::timing::Timing;
 
@@ -21,9 +22,12 @@ fn data_link(down_after: u64) -> (Link, Outbox) {
 }
 
 fn drain(out: &mut Outbox) -> Vec<String> {
-    let name = |effect: Effect| format!("{effect:?}");
+    let name = |output| match output {
+        Output::Effect(effect) => format!("{effect:?}"),
+        Output::Request { request, .. } => format!("{request:?}"),
+    };
     let short = |text: String| text.split([' ', '{']).next().unwrap_or_default().to_owned();
-    std::iter::from_fn(|| out.pop())
+    std::iter::from_fn(|| out.pop_output())
         .map(name)
         .map(short)
         .collect()

@@ -13,11 +13,6 @@ use crate::rules::fence;
 use crate::schedule::Key;
 
 impl Machine {
-    /// Fences the orders of each master with an in-sync set. Call it before the first input.
-    pub const fn enable_fence(&mut self) {
-        self.core.has_fence = true;
-    }
-
     /// Returns the next effect or request for the shell to execute.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.core.out.pop_output()

@@ -9,7 +9,6 @@ use std::time::Duration;
 use crate::info::{Info, Role};
 use crate::rules::copies::{Files, TIME_SLACK};
 
-
 /// The append-only files of one server.
 #[derive(Debug, Default)]
 pub(crate) struct Aof {
@@ -69,7 +68,7 @@ impl Aof {
 
     /// Returns how far the last restart is known to have set the files back.
     pub(crate) fn setback(&self) -> Option<Duration> {
-        Some(self.setback).filter(|it| *it > TIME_SLACK)
+        Some(self.setback).filter(|setback| *setback > TIME_SLACK)
     }
 
     /// Returns true if the last restart is known to have lost writes.
@@ -90,5 +89,4 @@ impl Aof {
     pub(crate) fn is_whole(&self) -> bool {
         self.lost.is_some() && !self.has_lost_writes()
     }
-
 }

@@ -95,6 +95,8 @@ impl Lease {
 
 impl Leases {
     /// Assumes that the previous run granted leases of this duration until now.
+    ///
+    /// They are not stored, and a vote must not be sent while a proxy may still use one.
     pub(crate) fn restore(&mut self, now: Time, lasts: Duration, config_epoch: Epoch) {
         self.forgotten_until = now + with_drift(lasts);
         self.stored.value = config_epoch;
@@ -108,17 +110,22 @@ impl Leases {
         holder: HolderId,
         lease: Lease,
     ) -> bool {
-        // The checks below have passed for this epoch, and no lower one is granted afterwards.
+        // A renewal skips the checks below. They have passed for this epoch, and no lower one is
+        // granted afterwards.
         if self.renew(core.now, holder, lease) {
             return true;
         }
         self.held.retain(|_, held| held.until > core.now);
         let has_room = self.held.len() < HOLDERS_MAX || self.held.contains_key(&holder);
         let mut others = self.held.iter().filter(|(other, _)| **other != holder);
+        // A lease that is not recorded could not delay a vote. And a proxy with a lower epoch may
+        // still write to the previous master, so two masters would accept writes.
         if !has_room || others.any(|(_, held)| held.epoch < lease.epoch) {
             return false;
         }
-        // Once our vote for this epoch is on disk, a restart cannot grant leases for a lower one.
+        // The epoch must be on disk first. Otherwise we could restart with a lower one, and grant
+        // leases for the previous master beside this one. Our stored vote in it prevents that too,
+        // and saves a second write in a failover.
         if votes.epoch() == lease.epoch && core.disk.is_durable(votes.durable_with()) {
             self.stored.durable_with = votes.durable_with();
         } else if self.stored.value != lease.epoch {
@@ -141,11 +148,14 @@ impl Leases {
     /// Replaces a lease of the same epoch that has not ended. Returns false if there is none.
     pub(crate) fn renew(&mut self, now: Time, holder: HolderId, lease: Lease) -> bool {
         let held = self.held.get_mut(&holder);
-        let held = held.filter(|it| it.until > now && it.epoch == lease.epoch);
+        let held = held.filter(|held| held.until > now && held.epoch == lease.epoch);
         held.map(|held| *held = lease).is_some()
     }
 
     /// Drops a holder's lease if it is below `epoch`. Returns true in that case.
+    ///
+    /// The holder has reported that it stopped writing below that epoch. A later lease is still in
+    /// use, and dropping it would let a vote leave too early.
     pub(crate) fn release_below(&mut self, holder: HolderId, epoch: Epoch) -> bool {
         let is_below = self
             .held
@@ -186,9 +196,11 @@ impl Leases {
         if core.disk.has_refused(self.fenced.durable_with) {
             return FenceVerdict::Disk;
         }
-        let mut valid = self.held.values().filter(|it| it.until > core.now);
+        // `Done` lets the slot move. A proxy with an older table can write to this group for as
+        // long as its lease lasts, or again after a restart that loses the floor.
+        let mut valid = self.held.values().filter(|lease| lease.until > core.now);
         let is_leased = self.may_have_forgotten(core.now)
-            || valid.any(|lease| lease.revision.is_some_and(|it| it < floor));
+            || valid.any(|lease| lease.revision.is_some_and(|revision| revision < floor));
         if is_leased || !core.disk.is_durable(self.fenced.durable_with) {
             FenceVerdict::Pending
         } else {
@@ -203,6 +215,7 @@ impl Leases {
 
     /// Records a lease request for `epoch`.
     pub(crate) fn note_request(&mut self, core: &Core, epoch: Epoch, has_open_vote: bool) {
+        // One absurd epoch would otherwise block all leases, and exhaust the epochs.
         if is_plausible(epoch, core.current_epoch) {
             self.applied = self.applied.max(epoch);
         }
@@ -247,7 +260,9 @@ impl Leases {
         if self.confirm_at.is_some() {
             return false;
         }
+        // The random delay keeps the sentinels from splitting their votes.
         let mut at = core.now + core.random_ms(CONFIRM_MS_MIN, CONFIRM_MS_MAX);
+        // The peer that we have voted for may still be promoting a replica.
         if let Some(cast_at) = votes.cast_at().filter(|_| !votes.is_for_us(core)) {
             at = at.max(cast_at + PASSIVE_AFTER_VOTE);
         }

@@ -45,7 +45,7 @@ impl Loaded {
     pub(crate) fn note(&mut self, info: &Info) {
         let field = |name: &str| {
             let mut lines = info.text.lines();
-            lines.find_map(|it| it.strip_prefix(name)?.strip_prefix(':'))
+            lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
         };
         if self.run_id != info.run_id {
             let path = field(INFO_FIELD).unwrap_or_default();
@@ -77,14 +77,14 @@ impl Loaded {
     pub(crate) fn is_outdated(&self, set: &InSyncSet) -> bool {
         self.is_sealed()
             && set.master != self.run_id
-            && self.seals.iter().all(|it| it.run_id != set.master)
+            && self.seals.iter().all(|seal| seal.run_id != set.master)
     }
 
     /// Returns true if a replica still has the files of a run that is not in the set.
     pub(crate) fn is_of_former_member(&self, set: &InSyncSet, info: &Info) -> bool {
         self.is_sealed()
             && info.is_parked_since_start()
-            && !self.seals.iter().any(|it| set.has(&it.run_id))
+            && !self.seals.iter().any(|seal| set.has(&seal.run_id))
     }
 
     /// Returns true if the process has all writes that were acknowledged under `set`.
@@ -101,9 +101,9 @@ impl Loaded {
         } else {
             self.had_keys.0
         };
-        self.seals.iter().any(|it| {
-            let seal = Sealed::new(&*it.run_id, [&*it.history, &*it.history_before]);
-            seals::is_whole(set, parent, seal, self.history.as_deref(), report).is_empty()
+        self.seals.iter().any(|seal| {
+            let sealed = Sealed::new(&*seal.run_id, [&*seal.history, &*seal.history_before]);
+            seals::is_whole(set, parent, sealed, self.history.as_deref(), report).is_empty()
         })
     }
 }

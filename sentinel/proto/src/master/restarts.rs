@@ -88,7 +88,7 @@ impl Restarts {
     /// be older than that run's last writes.
     pub(crate) fn has_missed_last_run(&self) -> bool {
         self.open()
-            .is_some_and(|it| it.histories.is_empty() && it.keys_before.is_none())
+            .is_some_and(|restart| restart.histories.is_empty() && restart.keys_before.is_none())
     }
 
     /// Returns how much of the replication stream a replica has. One that waits for a full sync
@@ -97,8 +97,8 @@ impl Restarts {
         let Some(info) = replica else {
             return 0;
         };
-        let restart = self.open().filter(|it| it.verdict.is_some());
-        let is_ours = restart.is_some_and(|it| it.histories.contains(&info.data.history));
+        let restart = self.open().filter(|restart| restart.verdict.is_some());
+        let is_ours = restart.is_some_and(|restart| restart.histories.contains(&info.data.history));
         info.offset.max(if is_ours { info.data.offset } else { 0 })
     }
 
@@ -154,8 +154,8 @@ impl Restarts {
         // A run that was never accepted proves nothing about what the replicas had before it.
         let unaccepted = open
             .as_ref()
-            .filter(|it| it.ready.is_none() || it.verdict.is_some());
-        let alive = unaccepted.map(|it| it.alive).or(self.last_alive);
+            .filter(|restart| restart.ready.is_none() || restart.verdict.is_some());
+        let alive = unaccepted.map(|restart| restart.alive).or(self.last_alive);
         let Restart {
             mut histories,
             standbys,
@@ -185,7 +185,7 @@ impl Restarts {
     /// Records that a replica has been unreachable `since` then.
     pub(crate) fn note_absent(&mut self, replica: &Addr, since: Time) {
         let open = self.open.as_mut();
-        if let Some(restart) = open.filter(|it| since + OUTLIVED_BY <= it.alive) {
+        if let Some(restart) = open.filter(|restart| since + OUTLIVED_BY <= restart.alive) {
             restart.outlived.insert(replica.clone());
         }
     }
@@ -216,7 +216,11 @@ impl Restarts {
 
     /// Records that a promotable replica has more data. Returns true if that is new.
     pub(crate) fn set_verdict(&mut self, now: Time) -> bool {
-        let Some(restart) = self.open.as_mut().filter(|it| it.verdict.is_none()) else {
+        let Some(restart) = self
+            .open
+            .as_mut()
+            .filter(|restart| restart.verdict.is_none())
+        else {
             return false;
         };
         restart.is_reported = true;
@@ -229,7 +233,7 @@ impl Restarts {
     pub(crate) fn clear_verdict(&mut self) -> bool {
         self.open
             .as_mut()
-            .and_then(|it| it.verdict.take())
+            .and_then(|restart| restart.verdict.take())
             .is_some()
     }
 
@@ -237,7 +241,7 @@ impl Restarts {
     pub(crate) fn mark_reported(&mut self) -> bool {
         self.open
             .as_mut()
-            .is_some_and(|it| !std::mem::replace(&mut it.is_reported, true))
+            .is_some_and(|restart| !std::mem::replace(&mut restart.is_reported, true))
     }
 
     /// Ends the check.
@@ -270,7 +274,7 @@ impl Restarts {
     /// Ends the check if the master has been ready for long enough without a verdict.
     pub(crate) fn close_if_accepted(&mut self, now: Time) {
         self.open
-            .take_if(|it| it.verdict.is_none() && it.has_settled(now));
+            .take_if(|restart| restart.verdict.is_none() && restart.has_settled(now));
     }
 }
 
@@ -306,7 +310,7 @@ impl Restart {
     pub(crate) fn shrinkage(&self, master: &Data, is_only_server: bool) -> Option<String> {
         let (had, has) = self.keys_before.zip(master.keys)?;
         let is_lost = has < had && (has == 0 || (is_only_server && has < had / 2));
-        is_lost.then(|| format!("it had {had} keys and restarted with {has}"))
+        is_lost.then(|| format!("restart had {had} keys and restarted with {has}"))
     }
 
     /// Returns true if a replica's data is older than the master's, even if it has more keys: it

@@ -1,17 +1,29 @@
 //! The rules of the order fence (`docs/design/0044-the-order-fence.md`).
 //!
-//! A server obeys an order however late it arrives. So the sender marks its connection before it
-//! asks a majority, and a leader closes the marked connections after a majority has voted. One
-//! sentinel is in both majorities: the order has run before the leader's report, or never runs.
+//! An order such as `REPLICAOF` has no epoch, and a server obeys it however late it arrives. A late
+//! one could make the new master copy the old one, which erases acknowledged writes.
+//!
+//! Why a late order does no harm. Sentinel A decides in epoch 5 that server S must become a
+//! replica, and is then paused.
+//! 1. Before the pause, A has *marked* its connection to S with a client name. A majority has then
+//!    *promised* that it knows no later election.
+//! 2. B wins epoch 6. One of its voters was in A's majority, and promised before it voted. So A's
+//!    connection was marked before B was elected.
+//! 3. B closes all marked connections at S, and only then reads S's report.
+//!
+//! So A's order either ran before step 3, and B sees its effect, or its connection is gone.
 
 use codis_core::epoch::Epoch;
 use codis_core::orders::{Promise, is_cleared};
 
 use super::epochs::Voter;
 use super::sets::{Report, Set, has_stream, is_previous_master, may_keep_master};
-use super::{AnyRule, Objections};
+use super::{Condition, Objections};
 
 /// Returns a sentinel's answer to `SENTINEL PROMISE`.
+///
+/// It includes a binding vote, because that may have elected a leader whose configuration has not
+/// arrived yet. A sentinel that abstains may have forgotten such a vote, so it promises nothing.
 pub fn promise(voter: Voter) -> Promise {
     match voter.is_abstaining {
         true => Promise::Unknown,
@@ -23,6 +35,9 @@ pub fn promise(voter: Voter) -> Promise {
 ///
 /// `is_marked` is true if the server has confirmed the mark of this connection. The `answers`
 /// include the sender's own, and their questions were sent after that confirmation.
+///
+/// A leader would not close an unmarked connection. And with an answer from before the mark, a
+/// leader could be elected and close the connections in between, and so miss this one.
 pub fn may_order(
     is_marked: bool,
     epoch: Epoch,
@@ -30,20 +45,28 @@ pub fn may_order(
     voters: usize,
 ) -> Objections {
     Objections::NONE
-        .require_any(AnyRule::Marked, is_marked)
-        .require_any(AnyRule::Promised, is_cleared(epoch, answers, voters))
+        .require(Condition::Marked, is_marked)
+        .require(Condition::Promised, is_cleared(epoch, answers, voters))
 }
 
 /// Judges whether a leader may name a server as the master or as a member. It must have closed the
 /// other marked connections after its votes, and have requested the server's report after that.
+///
+/// Without the first, an order could still run after the server is named. Without the second, one
+/// could have run between the report and the closing. Either way, the set would name a server that
+/// is about to lose its data.
 pub const fn may_name(has_closed_orders: bool, has_later_report: bool) -> Objections {
     Objections::NONE
-        .require_any(AnyRule::OrdersClosed, has_closed_orders)
-        .require_any(AnyRule::LaterReport, has_later_report)
+        .require(Condition::OrdersClosed, has_closed_orders)
+        .require(Condition::LaterReport, has_later_report)
 }
 
 /// Judges whether a member's role lets it stay in a re-election. One that follows another server
 /// can lose its data at any time. [`super::sets::is_member`] judges the data that it has now.
+///
+/// So can a member that has the master role: it receives no further writes, and anyone can change
+/// its data. Only the previous master after a switchover may have that role, since no write is
+/// acknowledged until it follows.
 pub fn is_in_place<Id: Copy + Eq + Default, S: Set<Id>>(
     parent: Option<S>,
     member: Report<Id>,
@@ -53,16 +76,21 @@ pub fn is_in_place<Id: Copy + Eq + Default, S: Set<Id>>(
         true => is_previous_master(parent, member),
         false => follows_master,
     };
-    Objections::NONE.require_any(AnyRule::InPlace, stays)
+    Objections::NONE.require(Condition::InPlace, stays)
 }
 
 /// Judges whether a master that follows another server can be reopened without a loss.
+///
+/// An order that ran before the fence can leave the master following its own replica. It has lost
+/// nothing if it is the same process, and has not copied another stream.
 pub fn is_intact<Id: Copy + Eq + Default>(set: impl Set<Id>, master: Report<Id>) -> Objections {
     is_reopened(set, set.history(), master)
 }
 
 /// Judges whether a master still has the data of a report that passed [`is_intact`], and that had
 /// the replication id `intact`. A full sync can end before the order to reopen it arrives.
+///
+/// The leader would then name a master with another server's data as one without a loss.
 pub fn is_reopened<Id: Copy + Eq + Default>(
     set: impl Set<Id>,
     intact: Id,
@@ -71,11 +99,14 @@ pub fn is_reopened<Id: Copy + Eq + Default>(
     // While a server loads a full sync, it still shows the ids of the data that it has dropped.
     let has_data = !master.is_loading && has_stream(intact, master).is_empty();
     let is_same = master.run_id == set.master();
-    Objections::NONE.require_any(AnyRule::MasterIntact, is_same && has_data)
+    Objections::NONE.require(Condition::MasterIntact, is_same && has_data)
 }
 
 /// Returns true if the master that a switchover replaces is a member of the new set. An earlier
 /// leader may already have pointed it at the new master.
+///
+/// It then still has every write if it is intact. If it follows any other server, a full sync could
+/// replace its data after it was named.
 pub fn may_keep_previous<Id: Copy + Eq + Default>(
     set: impl Set<Id>,
     old: Report<Id>,

@@ -25,6 +25,10 @@ pub enum Evidence {
 
 impl Policy {
     /// Returns the policy of a master. A set stays in force until an election has ended it.
+    ///
+    /// Proxies promise their clients what the set of their lease says. If a changed setting alone
+    /// ended the policy, a sentinel could promote a replica that lacks those writes. A wanted set
+    /// counts too, because this sentinel may only have missed or lost it.
     pub const fn choose(has_set: bool, wants_set: bool, waits_for_master: bool) -> Self {
         if has_set || wants_set {
             Self::InSyncSet
@@ -46,6 +50,10 @@ impl Policy {
     }
 
     /// Returns the evidence that applies now.
+    ///
+    /// A master that has lost data is S_DOWN too, so that case comes first: its last offset is of
+    /// the new run, and says nothing about the replicas. While the master is up, its offset keeps
+    /// moving, so only the link can be judged.
     pub const fn evidence(self, is_master_down: bool, has_master_lost_data: bool) -> Evidence {
         match self {
             Self::Stock => Evidence::Link,

@@ -26,7 +26,7 @@ use crate::link::Link;
 use crate::master::Master;
 use crate::master::course::{Course, Failover, Next};
 use crate::master::leases::Lease;
-use crate::rules::Rule;
+use crate::rules::Condition;
 use crate::rules::epochs::{self, LeaseRequest};
 use crate::schedule::{Key, Who};
 
@@ -40,6 +40,8 @@ impl Master {
         let mut lasts = self.settings.lease;
         let verdict = match claim {
             None => Verdict::Refused,
+            // The proxy has stopped its writes below this epoch, so our vote need not wait for the
+            // rest of its lease.
             Some(Claim::Fenced(epoch)) => {
                 if self.leases.release_below(holder.id, epoch) {
                     self.note_stopped(core, holder.name);
@@ -71,6 +73,7 @@ impl Master {
                 answer.map_or(Verdict::Off, |(verdict, _)| verdict)
             }
             Some(Claim::Applied(epoch)) => self.grant(core, holder, epoch, None),
+            // Its majority could then miss the one that has voted or raised a floor.
             Some(Claim::Table(.., sentinels)) if !self.majorities_overlap(sentinels) => {
                 Verdict::Stale
             }
@@ -99,18 +102,23 @@ impl Master {
         let lasts = self.settings.lease;
         let lease = Lease::new(core.now, holder, lasts, epoch, revision);
         let drains = self.drains(core, holder) && epoch == self.config.epoch();
-        // A floor without an id comes from unconfirmed records, whose term may have gone back.
+        // Without the id of the product, the floor may be from records that were restored since.
+        // Their terms have gone back, so a table with a higher term may still be the older one.
         let has_id = self.settings.product_id.is_some();
         let is_unordered = |table: Revision, floor: Revision| {
             !has_id && floor.version() > 0 && table.term > floor.term
         };
         match (revision, self.settings.lease_floor) {
+            // The *floor* is the oldest slot table that may still write to this group. A proxy with
+            // an older one would write to a slot that has migrated away, and the new owner would
+            // lack that write. A sentinel that has lost its floor cannot tell, so it refuses.
             _ if lasts.is_zero() => Verdict::Off,
             (Some(_), Floor::Unknown) => Verdict::Refused,
             (Some(revision), Floor::At(floor)) if revision < floor => Verdict::Stale,
             (Some(revision), floor) if floor.outdates(revision) => Verdict::Stale,
             (Some(revision), Floor::At(floor)) if is_unordered(revision, floor) => Verdict::Refused,
-            // Our vote is neither sent nor counted while this lease lasts.
+            // A switchover lets requests in flight finish. Renewing is safe despite our vote, since
+            // that is neither sent nor counted while this lease lasts. A new lease would not be.
             _ if drains && self.leases.renew(core.now, holder.id, lease) => Verdict::Drain,
             _ if self.try_grant(core, holder, epoch, lease) => Verdict::Granted,
             _ => Verdict::Refused,
@@ -154,9 +162,13 @@ impl Master {
             has_set: self.in_sync.set().is_some(),
             is_stored: self.in_sync.is_durable(core),
         };
+        // A proxy with a higher epoch shows a failover that we have missed. Another proxy may have
+        // missed it too, and must not keep writing to the old master. And a proxy that does not
+        // wait for the members would acknowledge writes that a failover loses.
         let is_allowed = epochs::may_grant(self.voter(core), request).is_empty()
             && self.leases.applied() <= config_epoch
             && self.set_allows_holder(holder.name);
+        // This repeats the check independently, so that a defect above cannot allow two writers.
         if is_allowed && let Err(breach) = self.check_lease(core, epoch) {
             self.report_breach(core, breach);
             return false;
@@ -179,6 +191,8 @@ impl Master {
     }
 
     /// Returns true if one of our votes, or a proxy, has a higher epoch than the config epoch.
+    ///
+    /// An election may then have a result that we do not know, or none at all.
     fn is_unsettled(&self, core: &Core) -> bool {
         self.votes
             .binding_epoch(core, &self.course)
@@ -187,12 +201,17 @@ impl Master {
     }
 
     /// Returns true if an open vote blocks our leases, or may block those of our voters.
+    ///
+    /// That includes our own withdrawn vote: the peers that voted for us are still bound. It gets
+    /// only a few attempts, because each one pauses writes.
     fn needs_confirmation(&self, core: &Core) -> bool {
         let may_help = self.leases.has_confirmations_left();
         self.is_unsettled(core) || (self.votes.epoch() > self.config.epoch() && may_help)
     }
 
     /// Accounts for the leases of the previous run, which are not stored.
+    ///
+    /// If this sentinel voted at once, a proxy could still write with such a lease.
     pub(crate) fn restore_leases(&mut self, now: Time) {
         self.leases
             .restore(now, self.settings.lease, self.config.epoch());
@@ -208,16 +227,22 @@ impl Master {
             .last_below(core.now, self.votes.binding_epoch(core, &self.course))
     }
 
-    /// Answers a candidate. The vote is sent only after all conflicting leases have ended.
-    pub(crate) fn answer_candidate(&mut self, core: &mut Core, request: RequestId, it: Opinion) {
-        // `answer_with` waits for the disk.
+    /// Answers a candidate. The vote is sent only after all conflicting leases have ended. Otherwise
+    /// the candidate could promote a replica while a proxy still writes to the old master.
+    pub(crate) fn answer_candidate(
+        &mut self,
+        core: &mut Core,
+        request: RequestId,
+        opinion: Opinion,
+    ) {
+        // Only the leases are checked here, because `answer_with` waits for the disk.
         if self
             .vote_objections(core)
-            .without(Rule::VoteOnDisk)
+            .except(Condition::VoteOnDisk)
             .is_empty()
         {
-            core.answer_with(request, self, it);
-        } else if self.leases.queue_reply(request, it) {
+            core.answer_with(request, self, opinion);
+        } else if self.leases.queue_reply(request, opinion) {
             core.touch(Key::Master(self.id));
         } else {
             core.answer(request, None);
@@ -231,10 +256,12 @@ impl Master {
         }
         if self
             .vote_objections(core)
-            .without(Rule::VoteOnDisk)
+            .except(Condition::VoteOnDisk)
             .is_empty()
         {
             for (request, mut opinion) in self.leases.take_queued_replies() {
+                // The master may have recovered during the wait. An old opinion could cause a
+                // needless failover.
                 opinion.down = self.reports_down(core);
                 core.answer_with(request, self, opinion);
             }
@@ -253,12 +280,15 @@ impl Master {
     pub(crate) fn confirm_if_due(&mut self, core: &mut Core) -> Option<Time> {
         let at = self.leases.confirm_at()?.max(self.candidacy.yields_until());
         let is_there = core.link_is_up(self.server.node.link) && self.server.info.is_some();
+        // A dead master needs a failover, which this election would only delay. And after a
+        // failover that we have missed, it would put the old master back at a higher epoch.
         if !self.needs_confirmation(core) || !is_there || self.has_missed_failover() {
             // The next refused lease request schedules it again.
             self.leases.cancel_confirmation();
             return None;
         }
         if at <= core.now {
+            // Proxies ignore a master with a lower epoch than the one that they have.
             core.rise(self.leases.applied());
             self.leases.count_confirmation();
             self.start_reelection(core);

@@ -32,7 +32,6 @@ use crate::schedule::{Key, Who};
 /// A master whose uptime is at most this when it is first seen is assumed to have started with us.
 const JUST_STARTED: Duration = Duration::from_secs(2);
 
-
 impl Master {
     /// Tracks the connection to the master. When it is lost, requests the replicas' INFO at once,
     /// so that their data is on record even if they resync before the next poll.
@@ -119,7 +118,6 @@ impl Master {
         let mut replicas = self.replicas.values();
         self.restarts.open().is_some() && replicas.any(|replica| self.is_loading_member(replica))
     }
-
 
     /// Returns true if a sync could destroy what a restarted master lacks.
     pub(crate) fn may_have_surplus(&self, core: &Core, replica: &Replica) -> bool {
@@ -232,14 +230,4 @@ impl Master {
             && self.failover().is_none()
             && self.awaited_standby(core).is_none()
     }
-
-
-
-
-
-
-
-
-
 }
-

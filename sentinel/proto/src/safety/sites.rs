@@ -1,6 +1,5 @@
 //! Distant replicas, which writes do not wait for (`docs/design/0053-standby-zones.md`).
 
-
 use codis_core::addr::Addr;
 
 use crate::core::Core;

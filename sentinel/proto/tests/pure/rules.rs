@@ -10,18 +10,15 @@ mod policy;
 mod sets;
 
 use codis_sentinel_proto::rules::epochs::{CastVote, may_release};
-use codis_sentinel_proto::rules::{AnyRule, Objections, Rule};
+use codis_sentinel_proto::rules::{Condition, Objections};
 
-/// Asserts that exactly these rules object, in the order of [`Rule::all`].
+/// Asserts that exactly these conditions are broken, in the order of [`Condition::ALL`].
 #[track_caller]
-fn check(objections: Objections, expected: &[Rule]) {
-    let expected = expected.iter().copied().map(AnyRule::Base);
-    check_any(objections, &Vec::from_iter(expected));
-}
-
-#[track_caller]
-fn check_any(objections: Objections, expected: &[AnyRule]) {
-    let found = AnyRule::all().filter(|it| objections.contains_any(*it));
+fn check(objections: Objections, expected: &[Condition]) {
+    let found = Condition::ALL
+        .iter()
+        .copied()
+        .filter(|it| objections.has(*it));
     assert_eq!(Vec::from_iter(found), expected);
     assert_eq!(objections.is_empty(), expected.is_empty());
 }
@@ -33,6 +30,9 @@ fn leaving_out_a_rule_keeps_the_other_objections() {
         has_older_lease: true,
         may_have_forgotten_lease: false,
     });
-    check(both.without(Rule::VoteOnDisk), &[Rule::VoteAfterLeases]);
-    assert_eq!(both.without(Rule::Floor), both);
+    check(
+        both.except(Condition::VoteOnDisk),
+        &[Condition::VoteAfterLeases],
+    );
+    assert_eq!(both.except(Condition::Floor), both);
 }

@@ -271,15 +271,51 @@ fn after_a_crash_of_everything_a_group_waits_only_if_something_speaks_against_it
     let all = Vec::from_iter(0..100);
     let (short, longer) = (&all[..90], &all[..95]);
     for (name, files, master) in [
-        ("stale", [(9, 500, &[][..]), (9, 500, &[]), (2, 480, short)], Some(1)),
-        ("long off", [(9, 500, &[]), (9, 500, &[]), (50, 100, short)], Some(1)),
-        ("synced again", [(9, 100, &all), (9, 100, &all), (9, 900, &[])], Some(1)),
-        ("equal", [(9, 100, &all), (9, 100, &all), (9, 100, &all)], Some(1)),
-        ("member leads", [(9, 100, short), (9, 100, &all), (9, 100, longer)], Some(2)),
-        ("standby leads", [(9, 100, short), (9, 100, longer), (9, 100, &all)], None),
-        ("later files", [(9, 100, &[]), (9, 100, &[]), (9, 900, &all)], None),
-        ("later keys", [(9, 100, &all), (9, 100, &all), (7, 900, &[])], None),
-        ("empty", [(0, 900, &[]), (0, 900, &[]), (9, 100, &all)], None),
+        (
+            "stale",
+            [(9, 500, &[][..]), (9, 500, &[]), (2, 480, short)],
+            Some(1),
+        ),
+        (
+            "long off",
+            [(9, 500, &[]), (9, 500, &[]), (50, 100, short)],
+            Some(1),
+        ),
+        (
+            "synced again",
+            [(9, 100, &all), (9, 100, &all), (9, 900, &[])],
+            Some(1),
+        ),
+        (
+            "equal",
+            [(9, 100, &all), (9, 100, &all), (9, 100, &all)],
+            Some(1),
+        ),
+        (
+            "member leads",
+            [(9, 100, short), (9, 100, &all), (9, 100, longer)],
+            Some(2),
+        ),
+        (
+            "standby leads",
+            [(9, 100, short), (9, 100, longer), (9, 100, &all)],
+            None,
+        ),
+        (
+            "later files",
+            [(9, 100, &[]), (9, 100, &[]), (9, 900, &all)],
+            None,
+        ),
+        (
+            "later keys",
+            [(9, 100, &all), (9, 100, &all), (7, 900, &[])],
+            None,
+        ),
+        (
+            "empty",
+            [(0, 900, &[]), (0, 900, &[]), (9, 100, &all)],
+            None,
+        ),
     ] {
         let mut world = boot_all(files);
         world.run(ms(15_000));

@@ -188,8 +188,7 @@ impl World {
             announce_ip: None,
             seed: seed.wrapping_mul(31).wrapping_add(n as u64),
         };
-        let mut machine = Machine::new(self.now, settings, snapshot.clone());
-        machine.enable_fence();
+        let machine = Machine::new(self.now, settings, snapshot.clone());
         let life = self.sentinels.get(n).map_or(0, |old| old.life + 1);
         let sentinel = Sentinel {
             machine,

@@ -55,7 +55,9 @@ impl Peers {
         let promise = match response {
             Response::Promised(epoch) => Promise::Epoch(*epoch),
             Response::Unsupported => Promise::Unsupported,
-            Response::Done | Response::Marked(_) | Response::Judged(_) | Response::Failed => Promise::Unknown,
+            Response::Done | Response::Marked(_) | Response::Judged(_) | Response::Failed => {
+                Promise::Unknown
+            }
         };
         if let Some(peer) = self.known.values_mut().find(|peer| peer.node.link == link) {
             peer.promises.answered = Some((question, promise));

@@ -7,10 +7,12 @@ use codis_core::time::Time;
 
 use super::*;
 use crate::effect::Effect;
+use crate::event::Event;
+use crate::fence::Output;
+use crate::holders::{Holder, HolderId};
 use crate::ids::SentinelId;
 use crate::info::Info;
 use crate::master::course::{Course, Order, Stage};
-use crate::holders::{Holder, HolderId};
 use crate::master::leases::Lease;
 use crate::schedule::MasterId;
 use crate::settings::{MasterSettings, Settings};
@@ -88,8 +90,9 @@ fn a_leader_whose_lease_lasts_is_stopped_and_reported() {
     );
     assert!(confirm(&mut core, &mut master, "0/m/h").is_some());
 
-    let mut effects = std::iter::from_fn(|| core.out.pop());
-    assert!(effects.any(|it| matches!(it, Effect::Event(it) if it.name == "+broken-invariant")));
+    let mut effects = std::iter::from_fn(|| core.out.pop_output());
+    let is_breach = |event: &Event| event.name == "+broken-invariant";
+    assert!(effects.any(|it| matches!(it, Output::Effect(Effect::Event(it)) if is_breach(&it))));
     for seconds in [0, 10] {
         core.now = NOW + Duration::from_secs(seconds);
         master.check_obstacles(&mut core);

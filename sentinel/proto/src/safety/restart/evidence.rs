@@ -116,7 +116,12 @@ impl Master {
             has_tail: loaded.tail != Tail::default(),
             files: self.files_of(replica.server.aof.files()),
             has_former_seal: set.is_some_and(|set| loaded.is_of_former_member(set, info)),
-            file_times: loaded_at.zip(self.server.info.as_ref().and_then(|it| it.1.loaded_files)),
+            file_times: loaded_at.zip(
+                self.server
+                    .info
+                    .as_ref()
+                    .and_then(|(_, master)| master.loaded_files),
+            ),
             ..evidence_in(master, &info.data, histories)
         }
     }

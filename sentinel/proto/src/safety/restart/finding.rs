@@ -69,7 +69,9 @@ impl Master {
                 None if is_usable => unanswered.push(addr.clone()),
                 None => {}
                 Some((_, info)) => {
-                    let newer = self.order_of(core, replica).filter(|order| order.is_newer());
+                    let newer = self
+                        .order_of(core, replica)
+                        .filter(|order| order.is_newer());
                     let text = newer.map(|order| format!("{addr} {order}"));
                     if is_usable && !info.loading {
                         lacks = lacks.or(text);

@@ -51,7 +51,9 @@ impl Master {
         }
         let both = self.restarted().zip(self.order_of(core, replica));
         let hold = both.filter(|_| self.is_loaded());
-        match hold.map_or(Hold::Suspicion, |(master, order)| copies::hold(&master, order)) {
+        match hold.map_or(Hold::Suspicion, |(master, order)| {
+            copies::hold(&master, order)
+        }) {
             // Evidence is kept permanently, so it must not rest on the keys of a partial load.
             Hold::Evidence if replica.info().is_some_and(|info| info.loading) => Hold::Suspicion,
             hold @ (Hold::None | Hold::Doubt | Hold::Suspicion | Hold::Evidence) => hold,
@@ -82,7 +84,8 @@ impl Master {
     /// Returns the standby replica with the strongest hold on the master.
     pub(crate) fn awaited_standby<'a>(&'a self, core: &'a Core) -> Option<(&'a Addr, Hold)> {
         let standbys = self.standbys(core);
-        let holds = standbys.map(|it| (&it.server.node.shown, self.hold_of(core, it)));
+        let holds =
+            standbys.map(|replica| (&replica.server.node.shown, self.hold_of(core, replica)));
         holds
             .filter(|(_, hold)| *hold != Hold::None)
             .max_by_key(|(_, hold)| *hold)
@@ -100,7 +103,8 @@ impl Master {
     /// Keeps the evidence for standby replicas: our own, and that of the other sentinels. It then
     /// outlasts a restart of the replica, and one of the sentinel that has found it.
     pub(super) fn keep_evidence(&mut self, core: &Core) {
-        let own = (self.standbys(core)).filter(|it| self.own_hold(core, it) == Hold::Evidence);
+        let own =
+            (self.standbys(core)).filter(|replica| self.own_hold(core, replica) == Hold::Evidence);
         let verdicts = self.peers.verdicts(core, &self.server.run_id);
         let reported = verdicts.flat_map(|verdict| &verdict.copies);
         let reported = reported.filter(|copy| copy.hold == Hold::Evidence);
@@ -111,16 +115,16 @@ impl Master {
 
     /// Asks the other sentinels while a standby replica is in doubt. Returns when to ask again.
     pub(crate) fn ask_verdicts(&mut self, core: &mut Core) -> Option<Time> {
-        let is_in_doubt = |standby| {
-            matches!(self.own_hold(core, standby), Hold::Doubt | Hold::Suspicion)
-        };
+        let is_in_doubt =
+            |standby| matches!(self.own_hold(core, standby), Hold::Doubt | Hold::Suspicion);
         let is_due = self.awaits_opening() && self.standbys(core).any(is_in_doubt);
         is_due.then(|| self.peers.ask_verdicts(core, self.id, &self.name))
     }
 
     /// Records the standby replicas that the master is opened in doubt of, for the status.
     pub(crate) fn record_doubt(&mut self, core: &Core) {
-        let doubted = (self.standbys(core)).filter(|it| self.own_hold(core, it) == Hold::Doubt);
+        let doubted =
+            (self.standbys(core)).filter(|replica| self.own_hold(core, replica) == Hold::Doubt);
         let addrs = doubted.map(|standby| standby.server.node.shown.clone());
         self.restarts.record_doubt(core.now, addrs.collect());
     }
@@ -182,12 +186,13 @@ impl Master {
     fn rivals(&self, standby: &Replica, candidate: &Replica) -> Rivals {
         let reports = standby.info().zip(candidate.info());
         // While a server loads a full sync, it still shows the ids of the data that it has dropped.
-        let in_one_stream =
-            reports.filter(|(theirs, own)| theirs.data.history == own.data.history && !theirs.loading);
+        let in_one_stream = reports
+            .filter(|(theirs, own)| theirs.data.history == own.data.history && !theirs.loading);
         Rivals {
             offsets: in_one_stream.map(|(theirs, own)| (theirs.data.offset, own.data.offset)),
             leads: self.lead_of(standby).zip(self.lead_of(candidate)),
-            is_candidate_whole: !self.in_sync.excludes(candidate) && candidate.server.aof.is_whole(),
+            is_candidate_whole: !self.in_sync.excludes(candidate)
+                && candidate.server.aof.is_whole(),
         }
     }
 }

@@ -126,7 +126,9 @@ impl Disk {
             let first = write.text * COMMANDS;
             first..first + COMMANDS
         };
-        Tail::of(&Vec::from_iter(self.log[self.base..].iter().flat_map(commands)))
+        Tail::of(&Vec::from_iter(
+            self.log[self.base..].iter().flat_map(commands),
+        ))
     }
 
     fn has_all_of(&self, other: &Self) -> bool {
@@ -236,13 +238,20 @@ impl History {
         let is_member = !self.is_cut && !is_standby;
         let has_stream = !self.is_forked && (is_running || copy.fate == Fate::LoadsSnapshot);
         let (offset, keys) = (copy.disk.log.len(), [copy.disk.keys(), master.disk.keys()]);
-        let mut reached = self.samples.iter().filter(|(_, sampled)| *sampled <= offset);
+        let mut reached = self
+            .samples
+            .iter()
+            .filter(|(_, sampled)| *sampled <= offset);
         let lag = reached.next_back().zip(self.samples.last());
         let lag = lag.map(|(reached, last)| STEP * (last.0 - reached.0));
         let other = Other {
             is_standby,
             was_current: is_member,
-            past: if is_member { Past::InSync } else { Past::Lagged },
+            past: if is_member {
+                Past::InSync
+            } else {
+                Past::Lagged
+            },
             is_running_member: is_member && is_running,
             has_lost_offset: has_stream
                 && matches!((master.files, lag), (Files::Cut(setback), Some(lag)) if lag <= setback),
@@ -311,7 +320,11 @@ fn a_proof_is_never_wrong_and_two_copies_are_never_both_newer() {
                 Order::Unknown(_) => continue,
             };
             let case = || format!("{:?}: {order:?}\n{master:?}\n{copy:?}", history.events);
-            assert!(is_right || !matches!(reason, Reason::Proof(_)), "{}", case());
+            assert!(
+                is_right || !matches!(reason, Reason::Proof(_)),
+                "{}",
+                case()
+            );
             *kinds.entry(kind_of(reason)).or_default() |= !is_right;
             // Beside an empty master, any data is better than none.
             let can_swap = copy.fate != Fate::KeepsRunning
@@ -325,10 +338,14 @@ fn a_proof_is_never_wrong_and_two_copies_are_never_both_newer() {
         }
     });
     // So the assertion above fails if any of the weaker kinds is treated as a proof.
-    let (wrong, right): (BTreeMap<_, _>, _) = kinds.into_iter().partition(|(_, is_wrong)| *is_wrong);
+    let (wrong, right): (BTreeMap<_, _>, _) =
+        kinds.into_iter().partition(|(_, is_wrong)| *is_wrong);
     let names = |kinds: BTreeMap<String, bool>| BTreeSet::from_iter(kinds.into_keys());
     let set = |text: &str| BTreeSet::from_iter(text.split(' ').map(str::to_owned));
-    assert_eq!(names(wrong), set("HintFileTimes HintKeys HintWholeFiles Tails"));
+    assert_eq!(
+        names(wrong),
+        set("HintFileTimes HintKeys HintWholeFiles Tails")
+    );
     let proofs = "ProofLostOffset ProofOffsets ProofRunningMember ProofSeal";
     assert_eq!(names(right), set(proofs));
 }
@@ -362,7 +379,11 @@ fn a_standby_holds_a_master_only_if_something_speaks_against_that() {
         (cut(2), older, Hold::Evidence),
         (old_seal, silent, Hold::Evidence),
         (empty, older, Hold::Evidence),
-        (empty, Order::NotNewer(Reason::Proof(Proof::Seal)), Hold::None),
+        (
+            empty,
+            Order::NotNewer(Reason::Proof(Proof::Seal)),
+            Hold::None,
+        ),
     ] {
         assert_eq!(hold(&master, order), expected, "{master:?} {order:?}");
     }

@@ -1,7 +1,7 @@
 //! Votes, configurations, leases and demotions.
 
 use codis_core::epoch::Epoch;
-use codis_sentinel_proto::rules::Rule::*;
+use codis_sentinel_proto::rules::Condition::*;
 use codis_sentinel_proto::rules::epochs::*;
 
 use super::check;

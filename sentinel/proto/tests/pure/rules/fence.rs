@@ -3,11 +3,11 @@
 use codis_core::epoch::Epoch;
 use codis_core::in_sync::InSyncSet;
 use codis_core::orders::Promise;
-use codis_sentinel_proto::rules::AnyRule::*;
+use codis_sentinel_proto::rules::Condition::*;
 use codis_sentinel_proto::rules::epochs::Voter;
 use codis_sentinel_proto::rules::fence::*;
 
-use super::check_any as check;
+use super::check;
 use super::sets::{Change, MASTER, PROMOTED, REPLICA, changed, first_set};
 
 const LOSSES: [Change; 4] = [

@@ -2,7 +2,7 @@
 
 use codis_core::addr::Addr;
 use codis_core::in_sync::{InSyncSet, Member};
-use codis_sentinel_proto::rules::Rule::*;
+use codis_sentinel_proto::rules::Condition::*;
 use codis_sentinel_proto::rules::policy::Policy;
 use codis_sentinel_proto::rules::sets::*;
 
