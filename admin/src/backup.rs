@@ -66,7 +66,8 @@ pub async fn restore(dashboard: &Dashboard, wanted: &BackupRestore) -> anyhow::R
     until_signal(unfinished, work).await
 }
 
-/// A signal ends `work` in order if it would leave something `unfinished`, and a second one at once.
+/// A signal ends `work` in order if it would leave something `unfinished`, and a second one at
+/// once.
 async fn until_signal(
     unfinished: Option<&'static str>,
     work: impl AsyncFnOnce(&CancellationToken) -> anyhow::Result<Answer>,

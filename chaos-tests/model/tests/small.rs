@@ -62,7 +62,7 @@ fn a_counterexample_is_printed_as_its_page_shows() {
 #[test]
 fn the_protocol_page_has_each_rule() {
     let page = include_str!("../../../docs/internals/protocol.md");
-    for rule in Condition::ALL.iter().copied() {
+    for rule in Condition::ALL {
         assert!(page.contains(&format!("| `{rule:?}` |")), "{rule:?}");
     }
 }

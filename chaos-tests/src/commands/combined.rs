@@ -236,7 +236,7 @@ impl Selection {
         };
         for (_, script) in &mut scripts {
             script.write_ack = self.write_ack.unwrap_or(script.write_ack);
-            script.syncs_each_write = self.fsync_always;
+            script.syncs_each_write |= self.fsync_always;
             if self.no_read_ack && script.reads == Reads::Confirmed {
                 script.reads = Reads::Leased;
             }

@@ -27,7 +27,8 @@ use super::{Outcome, Script, Verdict};
 use crate::workload::{self, Pace, SlotRange};
 
 /// What `site-crash` does, in one line.
-pub const CRASH_ABOUT: &str = "all hosts or the active site crash beside a standby, and the drill follows the status's advice";
+pub const CRASH_ABOUT: &str =
+    "all hosts or the active site crash beside a standby; the drill follows the advice";
 /// What `site-latency` does, in one line.
 pub const LATENCY_ABOUT: &str = "compares the latency of writes with and without a distant standby";
 /// What `site-switch` does, in one line.

@@ -31,8 +31,9 @@ pub(super) fn advise(seen: &Observed<'_>, (gid, master): (u32, &str), symptom: S
     );
     let symptom = symptom.detail(waiting.describe());
     // The master copies a promoted standby, which may be of any age. So a mere sign of later writes
-    // must not put the master's data at risk.
-    if waiting.standby.order.is_proven_newer() || !seen.has_keys(master) {
+    // must not put the data of the active site at risk.
+    let is_only_copy = !seen.has_keys(master) && successor.is_none();
+    if waiting.standby.order.is_proven_newer() || is_only_copy {
         return prefers_standby(seen, (gid, master), (&standby, successor), symptom);
     }
     let symptom = symptom

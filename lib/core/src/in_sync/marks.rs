@@ -60,7 +60,8 @@ struct Link {
 }
 
 impl Marks {
-    /// Returns the position after `bytes` of the present link. It is never 0.
+    /// Returns the position after `bytes` of the present link. It is never 0, which stands for no
+    /// mark.
     ///
     /// Positions continue across links, so that a late mark of an earlier link confirms no new
     /// write.
@@ -108,7 +109,7 @@ impl Marks {
             .unanswered
             .pop_front_if(|sent| sent.position == position)
         {
-            // A refused mark is in no stream, although the writes behind it may be.
+            // A refused mark is in no stream, although later writes may be.
             link.last_accepted = is_accepted.then_some(sent);
             if link.accepted.len() == ACCEPTED_MAX {
                 link.accepted.pop_front();
@@ -118,6 +119,8 @@ impl Marks {
     }
 
     /// Records how long a script runs before the master answers `BUSY`.
+    ///
+    /// The setting can change while a mark is in flight, so the lowest value is the safe one.
     pub fn handle_threshold(&mut self, threshold: Duration) {
         self.link.threshold = Some(
             self.link
@@ -127,6 +130,9 @@ impl Marks {
     }
 
     /// Ends a link that has taken this many bytes.
+    ///
+    /// Its answers are dropped. The next link may reach another master, whose stream lacks those
+    /// marks.
     pub fn end_link(&mut self, bytes: u64) {
         (self.base, self.link) = (self.position(bytes), Link::default());
     }
@@ -134,7 +140,7 @@ impl Marks {
     /// Returns the first mark after `position` that precedes all later writes in a replication
     /// stream that had ended by `ended`.
     ///
-    /// If a member lacks such a mark, it lacks all writes behind it. That is false for a mark that
+    /// If a member lacks such a mark, it lacks all later writes. That is false for a mark that
     /// the master has refused: later writes may have run without it. An accepted mark is certain.
     /// One without a reply is certain only if the master had no reason to refuse it:
     /// - An ACL may deny one form of marks, so it must have the form of the last accepted one.
@@ -210,6 +216,8 @@ impl Sample {
     /// Returns the last offset that it has received from another server.
     ///
     /// A promoted member's own writes raise its offset too, but are not from the old master.
+    /// Counting them would make its stream seem to end later, and [`Marks::first_certain`] would
+    /// find no proof.
     fn received(&self) -> u64 {
         self.previous
             .as_ref()
@@ -218,7 +226,7 @@ impl Sample {
     }
 }
 
-/// What the subscription at one member has delivered. It is no host, unlike the witness of a site.
+/// What the subscription at one member has delivered.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Witness {
@@ -226,7 +234,9 @@ pub struct Witness {
     /// It has missed no mark after this position, up to its sample.
     pub(super) whole_after: u64,
     pub(super) sample: Option<Sample>,
-    /// When a sample first showed all that the process has received.
+    /// When a sample first showed all that the process has received. The old master's stream had
+    /// ended by then, so this is `ended` in [`Marks::first_certain`]. An earlier time would hide a
+    /// `BUSY`, so that a write that has run could be sent again. A later one only costs a proof.
     pub(super) grown_at: Time,
 }
 

@@ -217,6 +217,13 @@ impl Master {
         let reports = self.members().filter_map(Replica::info);
         let histories = reports.map(|it| it.data.history.clone()).collect();
         self.course.set_data(histories, loss, has_acks_on_disk);
+        let is_lossless = self
+            .replicas
+            .get(&to)
+            .is_some_and(|it| self.is_lossless(it));
+        if !(is_lossless || failover.forced) {
+            self.record_doubt(core);
+        }
         let chosen = Who::Replica(to.clone());
         self.emit_for(core, "+selected-slave", &chosen);
         self.emit_for(core, "+failover-state-send-slaveof-noone", &chosen);

@@ -9,6 +9,10 @@ use std::time::Duration;
 use crate::info::{Info, Role};
 use crate::rules::copies::{Files, TIME_SLACK};
 
+/// Files that were written for longer than this after the last report may have been rewritten
+/// unseen.
+const UNSEEN_MAX: Duration = Duration::from_secs(10);
+
 /// The append-only files of one server.
 #[derive(Debug, Default)]
 pub(crate) struct Aof {
@@ -23,6 +27,8 @@ pub(crate) struct Aof {
     lost: Option<u64>,
     /// How much older the files became in the last restart. A sync resets it.
     setback: Duration,
+    /// They were written long after the last report of the previous run.
+    has_gap: bool,
     /// No rewrite was due at some time since its last possible full sync.
     has_stream: bool,
 }
@@ -47,6 +53,8 @@ impl Aof {
             let times = self.written_at.zip(info.loaded_files);
             self.setback = times.map_or(Duration::ZERO, |(before, now)| before.saturating_sub(now));
             self.written_at = info.loaded_files;
+            let times = self.clock.zip(info.loaded_files);
+            self.has_gap = times.is_some_and(|(seen, written)| written > seen + UNSEEN_MAX);
         } else if sizes.is_some_and(|(before, now)| before != now) {
             self.written_at = self.clock;
         }
@@ -74,6 +82,12 @@ impl Aof {
     /// Returns true if the last restart is known to have lost writes.
     pub(crate) fn has_lost_writes(&self) -> bool {
         self.shrinkage().is_some() || self.setback().is_some()
+    }
+
+    /// Returns true if only a loss explains shorter or older files. A rewrite shortens them too,
+    /// and a sentinel that was cut off for long may have missed one.
+    pub(crate) fn has_certain_loss(&self) -> bool {
+        self.setback().is_some() || (self.shrinkage().is_some() && !self.has_gap)
     }
 
     /// Returns what the last restart has done to the files.

@@ -196,8 +196,8 @@ impl Leases {
         if core.disk.has_refused(self.fenced.durable_with) {
             return FenceVerdict::Disk;
         }
-        // `Done` lets the slot move. A proxy with an older table can write to this group for as
-        // long as its lease lasts, or again after a restart that loses the floor.
+        // `Done` lets the migration continue. A proxy with an older table can write to this group
+        // for as long as its lease lasts, or again after a restart that loses the floor.
         let mut valid = self.held.values().filter(|lease| lease.until > core.now);
         let is_leased = self.may_have_forgotten(core.now)
             || valid.any(|lease| lease.revision.is_some_and(|revision| revision < floor));

@@ -10,6 +10,8 @@
 //!
 //! A member of the current in-sync set that still has its data needs no comparison. It replaces the
 //! master by [`super::sets::may_replace_set`].
+//!
+//! Here an [`Order`] is the result of a comparison, not a command to a server.
 
 use std::time::Duration;
 
@@ -49,8 +51,7 @@ pub struct Other {
     pub is_running_member: bool,
     /// It has reached an offset that the master had before, and that the master's files lack.
     pub has_lost_offset: bool,
-    /// It has followed the master until the crash, or until an unknown time before it, and has not
-    /// restarted.
+    /// It has not restarted, and may have followed the master until the crash.
     pub has_kept_running: bool,
     /// How its replication id relates to the master's.
     pub stream: Stream,
@@ -115,6 +116,18 @@ pub enum Stream {
     Foreign,
 }
 
+impl Restarted {
+    const fn is_cut(&self) -> bool {
+        matches!(self.files, Files::Cut(_))
+    }
+
+    /// Returns true if it has lost an unknown amount, so that even a stale copy may be the best
+    /// one.
+    pub fn is_ruined(&self) -> bool {
+        self.is_empty || self.has_old_seal || self.files.is_older_than(Files::Whole)
+    }
+}
+
 impl Files {
     const fn setback(self) -> Duration {
         match self {
@@ -136,7 +149,7 @@ impl Files {
 
 /// Returns how a replica compares with the restarted master.
 pub fn compare(master: &Restarted, copy: &Other) -> Order {
-    debug_assert!(
+    assert!(
         !(master.is_sealed && master.has_old_seal),
         "a seal is of the last run or of an earlier one"
     );
@@ -159,6 +172,8 @@ fn by_proof(master: &Restarted, copy: &Other) -> Option<Order> {
         Stream::Synced => not_newer(Proof::Synced),
         // Two servers with one replication id have the same bytes up to the lower offset.
         Stream::Shared(own, theirs) if own <= theirs => not_newer(Proof::Offsets(own, theirs)),
+        // Redis Sentinel does not promote a replica whose link was down, and an operator has asked
+        // for its behaviour. A verdict would only keep the master down without a successor.
         Stream::Shared(..) if copy.past == Past::Ignored => Some(Order::Unknown(Doubt::Lagged)),
         Stream::Shared(own, theirs) => newer(Proof::Offsets(own, theirs)),
         Stream::Earlier | Stream::Foreign => None,
@@ -172,7 +187,7 @@ fn by_proof(master: &Restarted, copy: &Other) -> Option<Order> {
 /// 2. Clients write all Tuesday, and the job runs again. The servers rewrite their files.
 /// 3. The master restarts with Monday's disk. Both files end with the job, so they seem equal.
 ///
-/// So the tails never decide for files that are known to have gone back in time.
+/// So the tails never favour the copy that is known to have gone further back in time.
 fn by_tails(master: &Restarted, copy: &Other) -> Option<Order> {
     let lead = copy.lead?;
     let reason = Reason::Tails(lead.unsigned_abs());
@@ -180,7 +195,8 @@ fn by_tails(master: &Restarted, copy: &Other) -> Option<Order> {
         let is_old = master.has_old_seal || master.files.is_older_than(copy.files);
         return (!is_old && !has_later_files(copy)).then_some(Order::NotNewer(reason));
     }
-    // Either a job has fooled the tails, or the clocks of the two sites differ.
+    // Either a job has fooled the tails, or the clocks of the two sites differ. A member needs no
+    // such check: it had each write, so it cannot be much older than the master.
     let is_older = (copy.file_times).is_some_and(|(own, theirs)| own + SKEW_MAX < theirs);
     if copy.is_standby && is_older {
         return Some(Order::Unknown(Doubt::Contradictory));
@@ -197,9 +213,12 @@ fn by_tails(master: &Restarted, copy: &Other) -> Option<Order> {
 /// old disk has more keys than a new one after a deletion or a migration.
 fn by_files(master: &Restarted, copy: &Other) -> Option<Order> {
     let is_master_old = master.has_old_seal || master.files.is_older_than(copy.files);
-    let is_master_cut = matches!(master.files, Files::Cut(_));
-    let has_older_files = copy.has_former_seal
-        || (copy.file_times).is_some_and(|(own, theirs)| own + SKEW_MAX < theirs && !is_master_cut);
+    // The group has acknowledged writes since that replica left the set, and only the master can
+    // have them. That says nothing of a standby, which is never in the set.
+    let has_left = copy.has_former_seal && !copy.is_standby;
+    // Cutting a file sets its time to the present, so the time of a cut master shows no write.
+    let is_earlier = (copy.file_times).is_some_and(|(own, theirs)| own + SKEW_MAX < theirs);
+    let has_older_files = has_left || (is_earlier && !master.is_cut());
     // An empty master never wins this way. Its new files are the latest ones, and have nothing.
     if !master.is_empty {
         if copy.files.is_worse_than(master.files) {
@@ -212,7 +231,8 @@ fn by_files(master: &Restarted, copy: &Other) -> Option<Order> {
     // An empty replica has whole files too, so only one with keys beats an old disk.
     let beats_old_disk = master.has_old_seal && copy.has_keys;
     // A replica that lagged may have whole files, and still less than the master has kept. Beside
-    // an old disk it counts if its files are the later ones.
+    // an old disk it counts if its files are the later ones. That needs no margin for the clocks:
+    // the old disk is a known loss, so a wrong guess costs little.
     let is_later = copy.file_times.is_some_and(|(own, theirs)| own > theirs);
     let is_whole = match copy.was_current {
         true => master.files.is_worse_than(copy.files) || beats_old_disk,
@@ -228,7 +248,8 @@ fn by_files(master: &Restarted, copy: &Other) -> Option<Order> {
 ///
 /// A full sync writes new files without any new write, and a slow link delays the last one. So the
 /// time alone would make a quiet group wait whenever its standby has restarted. It counts only if
-/// the keys differ too, or if the standby has commands that the master may lack.
+/// the keys differ too, or if the standby has commands that the master may lack. It never counts
+/// for an active replica, which would be promoted on the word of a clock.
 fn has_later_files(copy: &Other) -> bool {
     let is_later = (copy.file_times).is_some_and(|(own, theirs)| own > theirs + SKEW_MAX);
     let has_own_commands = copy.has_tail && copy.lead.is_none();
@@ -241,13 +262,17 @@ fn by_keys(master: &Restarted, copy: &Other) -> Order {
     let counts = match copy.past {
         Past::InSync => true,
         // Its extra keys may be ones whose deletion it has missed, and its promotion would drop
-        // all writes since then. Only beside an empty master is any data better than none.
+        // all writes since then. Only beside an empty master is old data of this group better than
+        // none.
         Past::Lagged => master.is_empty,
+        // Nothing shows that these keys were ever this group's. It may be a server that was reused.
         Past::Unseen | Past::Ignored => false,
     };
     match extra_keys {
         Some((own, theirs)) if counts => Order::Newer(Reason::Hint(Hint::Keys(own, theirs))),
-        _ if copy.is_standby && copy.has_kept_running && master.is_outdone => {
+        // The master seems to have lost its last writes, and this standby has lost nothing. Its
+        // offset would show whether it has them, but the master's files have none.
+        _ if copy.is_standby && copy.has_kept_running && (master.is_outdone || master.is_cut()) => {
             Order::Unknown(Doubt::KeptRunning)
         }
         Some(_) => Order::Unknown(Doubt::Lagged),
@@ -261,14 +286,16 @@ fn by_keys(master: &Restarted, copy: &Other) -> Order {
 /// waits. But each wait is an outage that needs an operator. After a power cut, most standbys are
 /// silent or incomparable, and have no more than the master. So the master waits only if something
 /// speaks against it.
+///
+/// - With `Evidence`, all sentinels that learn of it wait for an operator.
+/// - With `Suspicion`, only this sentinel does, and it permits no other one to act.
+/// - With `Doubt`, it waits only for the answers of the others.
 pub fn hold(master: &Restarted, standby: Order) -> Hold {
-    let has_old_disk = master.has_old_seal || master.files.is_older_than(Files::Whole);
     match standby {
         Order::NotNewer(Reason::Proof(Proof::Seal)) => Hold::None,
         Order::Newer(_) | Order::Unknown(Doubt::Contradictory) => Hold::Evidence,
-        // This master has lost an unknown amount, so even a stale standby may be the best copy.
-        _ if master.is_empty || has_old_disk => Hold::Evidence,
-        // A sentinel that has seen the master serve can date this standby, and may rule it out.
+        _ if master.is_ruined() => Hold::Evidence,
+        // Another sentinel may know that this standby had stopped following long before.
         Order::Unknown(Doubt::KeptRunning) => Hold::Suspicion,
         // Another sentinel may have seen what this one has not. See `may_act_in_doubt`.
         Order::Unknown(_) => Hold::Doubt,
@@ -297,7 +324,8 @@ pub struct Answers {
 ///    the leader will do.
 ///
 /// Without this rule, A would open the master, and the standby would copy it. Every majority has B
-/// or C.
+/// or C. If B has restarted too, only C has the evidence. So A also waits a moment for each
+/// sentinel that may be running, although a majority has answered.
 pub const fn may_act_in_doubt(answers: Answers, voters: usize) -> bool {
     let is_majority = answers.without_evidence + 1 >= super::epochs::majority(voters);
     is_majority && !answers.has_objection && !answers.awaits_more
@@ -325,6 +353,8 @@ pub fn compare_rivals(rivals: Rivals) -> Order {
             leads: Some((standby, own)),
             ..
         } => (standby > own, Reason::Tails(standby.abs_diff(own))),
+        // It had each acknowledged write, and has lost at most the last moment. A standby lags by
+        // about as much, so that is not worth an outage.
         _ if rivals.is_candidate_whole => (false, Reason::Hint(Hint::WholeFiles)),
         _ => return Order::Unknown(Doubt::Incomparable),
     };

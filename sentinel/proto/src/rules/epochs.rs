@@ -6,6 +6,10 @@
 //!
 //! All rules rest on one fact: any two majorities share a sentinel. That sentinel must never both
 //! vote for a new leader and permit writes to the old master.
+//!
+//! Here a *leader* is the sentinel that has won an election. Sentinels announce their configuration
+//! and the highest epoch that they have seen in *hellos*. A vote is *open* while its epoch is above
+//! the voter's config epoch. An open vote is *binding* unless the voter has withdrawn it.
 
 use codis_core::epoch::Epoch;
 
@@ -108,7 +112,7 @@ pub fn may_count(own: Known, voters: Option<Known>) -> Objections {
 /// The `quorum` is an operator's setting, and can only demand more. With fewer votes than a
 /// majority, both sides of a partition could elect a leader.
 pub fn may_lead(votes: usize, voters: usize, quorum: usize) -> Objections {
-    debug_assert!(voters > 0, "the candidate itself is a voter");
+    assert!(voters > 0, "the candidate itself is a voter");
     Objections::NONE.require(Condition::Majority, votes >= majority(voters).max(quorum))
 }
 
@@ -126,8 +130,10 @@ pub const fn may_withdraw(is_for_itself: bool, was_elected: bool) -> Objections 
 /// hello since every election from before its start has ended.
 ///
 /// Its forgotten vote may have elected a leader. Such an election needed other voters too, and
-/// `others_needed` sentinels at most took no part in it. So if more than that have been heard, one
-/// of them knows that epoch, and this sentinel will not vote in it again.
+/// `others_needed` sentinels at most took no part in it. So if more than that have sent a hello,
+/// one of them has announced that epoch. The caller takes the highest announced epoch as its last
+/// vote, so [`may_vote`] refuses a second one. A lone sentinel has no rival that a second vote
+/// could elect.
 pub fn may_rejoin(heard: usize, voters: usize, quorum: usize) -> Objections {
     let is_alone = voters == 1 && quorum == 1;
     let others_needed = voters.saturating_sub(majority(voters).max(quorum));
@@ -147,7 +153,8 @@ pub fn may_adopt(own: Known, other: Known, is_same_master: bool) -> Objections {
 /// Judges whether the config epoch rises with the epoch floor.
 ///
 /// The *floor* is the epoch of the dashboard's record, which a new sentinel receives. It belongs to
-/// the master on record. A master that the sentinel has learned from a hello may be an older one.
+/// the master on record, so `is_from_operator` is true if the dashboard or an operator has named
+/// the present master. A master that the sentinel has learned from a hello may be an older one.
 /// With the floor as its epoch, it would pass for the latest and undo a failover.
 pub const fn may_follow_floor(is_from_operator: bool) -> Objections {
     Objections::NONE.require(Condition::Floor, is_from_operator)
@@ -176,7 +183,9 @@ pub fn may_grant(voter: Voter, request: LeaseRequest) -> Objections {
 
 /// Judges whether a sentinel's configuration may justify an order to a server: its own, or with its
 /// hello another sentinel's. One that abstains may have forgotten a failover. One that lacks its
-/// set cannot tell whether the master has restarted.
+/// set cannot tell whether the master has restarted, because only the set has the run id of its
+/// process. The caller passes `is_incomplete` for each of these. [`may_demote`] covers only the
+/// first.
 ///
 /// Either could make the true master a replica of one that has less, which erases the difference.
 pub const fn may_testify(is_incomplete: bool) -> Objections {
@@ -188,8 +197,9 @@ pub const fn may_testify(is_incomplete: bool) -> Objections {
 ///
 /// Why a majority must agree. Sentinel A misses a failover from M to R. It then sees that R is a
 /// master, and takes that for an error. Its order would make R copy M, and drop all writes since
-/// the failover. One of any majority has voted in that failover, and would announce its epoch. An
-/// open vote of A's own shows that such a failover may be in progress.
+/// the failover. A majority knew that failover before R took any write, because its leases need
+/// that. So one of any majority announces its config epoch. An open vote of A's own shows that such
+/// a failover may be in progress.
 pub fn may_demote(voter: Voter, agreeing: usize, voters: usize) -> Objections {
     let is_current = voter.voted <= voter.config && agreeing + 1 >= majority(voters);
     may_testify(voter.is_abstaining).require(Condition::Demote, is_current)
@@ -199,9 +209,9 @@ pub fn may_demote(voter: Voter, agreeing: usize, voters: usize) -> Objections {
 /// because an election without a result must not keep the server out of its group. Instead, no
 /// promotion may be in progress, and the server must not have succeeded the master.
 ///
-/// Both show that a later leader may have promoted that server again, and the order would erase its
-/// new writes. `expects_switch` is true during an election and shortly after it. `has_succeeded` is
-/// true if the server's replication id continues the master's.
+/// Either of those would mean that a later leader may have promoted that server again, and the
+/// order would erase its new writes. `expects_switch` is true during an election and shortly after
+/// it. `has_succeeded` is true if the server's replication id continues the master's.
 pub const fn may_demote_former(
     voter: Voter,
     agreeing: usize,
@@ -215,6 +225,9 @@ pub const fn may_demote_former(
 
 /// Judges a leader's order to follow a master, which only its votes justify. After the leader's
 /// time, a later one may have promoted that server, so the order needs [`may_demote`].
+///
+/// That time is a few seconds, and its voters start no election for longer. So no later leader
+/// exists within it.
 pub const fn may_redirect(is_in_time: bool) -> Objections {
     Objections::NONE.require(Condition::Demote, is_in_time)
 }

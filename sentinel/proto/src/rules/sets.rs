@@ -76,6 +76,9 @@ impl Info {
             is_linked: self.master_link_up,
             is_loading: self.loading,
             has_skipped: self.abilities.skipped > 0,
+            // `is_flushed` is a replica that was made a master by hand, and then lost all keys. And
+            // a replica of an empty group has a backlog of its stream, which only a full sync
+            // drops.
             is_emptied: self.is_flushed
                 || self.lacks_backlog && self.data.keys == Some(0) && !self.loading,
         }
@@ -161,8 +164,8 @@ pub fn may_have_writes<Id: Copy + Eq + Default, S: Set<Id>>(
 /// Returns true if the master is another process than the set names, or has another stream.
 ///
 /// It may then lack acknowledged writes: it has restarted, or was a replica of another server in
-/// between. While it still is one, it shows that server's id, which [`super::fence::is_intact`]
-/// judges.
+/// between. While it still is one, it shows that server's id, and takes no write. It gets the
+/// master role back only if it still has the stream of the set ([`super::fence::is_intact`]).
 pub fn has_master_changed<Id: Copy + Eq>(set: impl Set<Id>, master: Report<Id>) -> bool {
     master.run_id != set.master() || (master.is_master && master.history != set.history())
 }
@@ -223,7 +226,8 @@ pub enum Consent {
 /// Judges the choice of a replica without an operator.
 ///
 /// A replica outside the set may lack any number of acknowledged writes. So it is chosen only if
-/// that loss is accepted, and never while a member may return with those writes.
+/// that loss is accepted, and never while a member may return with those writes. A group without a
+/// set replicates asynchronously, and has no such promise to keep.
 pub const fn may_promote(policy: Policy, is_member: bool, consent: Consent) -> Objections {
     let accepts_loss = matches!(consent, Consent::LastResort { has_holder: false });
     let is_allowed = !policy.uses_set() || is_member || accepts_loss;
@@ -238,12 +242,13 @@ pub const fn may_force(is_forced: bool, is_master_down: bool) -> bool {
 }
 
 /// Judges whether the chosen replica's latest report is still that of a member. `chosen` has the
-/// members' replication ids at the choice: it may have followed an unpublished promotion.
+/// members' replication ids at the choice.
 ///
 /// Time passes between the choice and the promotion. A replica that restarts or copies another
 /// server meanwhile has lost what it was chosen for. An earlier leader may also have promoted a
 /// member and stopped before it published that. The other members then have a newer id than the
-/// set, with the same writes, so those ids count too.
+/// set, with the same writes, so those ids count too. Each id in `chosen` is that of a server which
+/// had passed [`is_member`], so none is of a foreign stream.
 pub fn is_still_member<Id: Copy + Eq + Default>(
     set: impl Set<Id>,
     chosen: impl IntoIterator<Item = Id>,
@@ -266,7 +271,7 @@ pub const fn may_proceed(is_still_member: bool, reports_loss: bool) -> Objection
 }
 
 /// Returns true if the master that a switchover replaces is a member of the new set. It has every
-/// acknowledged write without a probe.
+/// acknowledged write, so its offset need not be checked.
 ///
 /// That holds only for the process and the stream of the old set. A restarted master may lack
 /// writes, and could be promoted as a member later.

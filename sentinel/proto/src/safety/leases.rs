@@ -9,6 +9,10 @@
 //! healthy master. The current master is then re-elected at a new epoch. That needs the disks of a
 //! majority, so a vote that cannot have elected a leader blocks no lease: one that the disk refused
 //! and that was never sent, or our own in an attempt that we aborted.
+//!
+//! Here a *leader* is the sentinel that has won an election. A proxy is the *holder* of its leases,
+//! and each of its requests is a *claim*. To *drain* is to let a proxy finish its requests in
+//! flight before a planned switchover.
 
 mod fence;
 
@@ -31,6 +35,7 @@ use crate::rules::epochs::{self, LeaseRequest};
 use crate::schedule::{Key, Who};
 
 impl Master {
+    /// Answers one claim of a proxy.
     pub(crate) fn claimed(
         &mut self,
         core: &mut Core,
@@ -47,6 +52,8 @@ impl Master {
                     self.note_stopped(core, holder.name);
                     core.touch(Key::Master(self.id));
                 }
+                // Other proxies still finish their requests. This one should hold its new ones
+                // meanwhile, rather than ask again or fail them.
                 if self.drains(core, holder) {
                     Verdict::Drain
                 } else {
@@ -68,10 +75,15 @@ impl Master {
                 Verdict::Refused
             }
             Some(Claim::Vouch(epoch, member, ticket)) => {
+                // The proxy misses a member's confirmation of a write, and asks whether we see that
+                // member with it. If we do not yet, `lasts` says how long the member is still
+                // excused. `Off` says that we cannot tell, so that the proxy does not wait for us.
                 let answer = self.vouch(core, holder.name, (epoch, member, ticket));
                 lasts = answer.map(|(_, excused)| excused).unwrap_or_default();
                 answer.map_or(Verdict::Off, |(verdict, _)| verdict)
             }
+            // A proxy sends this form until its slot table requires the slot fence. It has no
+            // revision to check, and the dashboard knows that the fence does not cover that proxy.
             Some(Claim::Applied(epoch)) => self.grant(core, holder, epoch, None),
             // Its majority could then miss the one that has voted or raised a floor.
             Some(Claim::Table(.., sentinels)) if !self.majorities_overlap(sentinels) => {
@@ -92,6 +104,13 @@ impl Master {
         }
     }
 
+    /// Judges a request for a lease.
+    ///
+    /// The *floor* is the oldest slot table that may still write to this group. A proxy with an
+    /// older one would write to a slot that has migrated away, and the new owner would lack that
+    /// write. A table's *revision* has the term of the dashboard that sent it, and the *version* of
+    /// the records, which counts their changes across terms. Version 0 is that of an older
+    /// dashboard, which has none.
     fn grant(
         &mut self,
         core: &mut Core,
@@ -109,12 +128,12 @@ impl Master {
             !has_id && floor.version() > 0 && table.term > floor.term
         };
         match (revision, self.settings.lease_floor) {
-            // The *floor* is the oldest slot table that may still write to this group. A proxy with
-            // an older one would write to a slot that has migrated away, and the new owner would
-            // lack that write. A sentinel that has lost its floor cannot tell, so it refuses.
             _ if lasts.is_zero() => Verdict::Off,
+            // This sentinel has lost its floor with its disk, so any table may be too old.
             (Some(_), Floor::Unknown) => Verdict::Refused,
             (Some(revision), Floor::At(floor)) if revision < floor => Verdict::Stale,
+            // A later term with a lower version is a dashboard that runs on restored, older
+            // records.
             (Some(revision), floor) if floor.outdates(revision) => Verdict::Stale,
             (Some(revision), Floor::At(floor)) if is_unordered(revision, floor) => Verdict::Refused,
             // A switchover lets requests in flight finish. Renewing is safe despite our vote, since
@@ -125,6 +144,8 @@ impl Master {
         }
     }
 
+    /// Returns true if a switchover waits for this proxy. An older proxy does not know that
+    /// verdict, and would take it for a failure.
     fn drains(&self, core: &Core, holder: Holder<'_>) -> bool {
         holder.can_drain() && self.drains_until(core).is_some()
     }
@@ -173,6 +194,8 @@ impl Master {
             self.report_breach(core, breach);
             return false;
         }
+        // That still refuses while the epoch is not on disk, or another proxy has a lease for a
+        // lower one and may write to the previous master.
         is_allowed && self.leases.try_grant(core, &self.votes, holder.id, lease)
     }
 
@@ -200,7 +223,8 @@ impl Master {
             > self.config.epoch()
     }
 
-    /// Returns true if an open vote blocks our leases, or may block those of our voters.
+    /// Returns true if an open vote or a proxy's higher epoch blocks our leases, or if our
+    /// candidacy may block those of our voters.
     ///
     /// That includes our own withdrawn vote: the peers that voted for us are still bound. It gets
     /// only a few attempts, because each one pauses writes.
@@ -227,8 +251,9 @@ impl Master {
             .last_below(core.now, self.votes.binding_epoch(core, &self.course))
     }
 
-    /// Answers a candidate. The vote is sent only after all conflicting leases have ended. Otherwise
-    /// the candidate could promote a replica while a proxy still writes to the old master.
+    /// Answers a candidate. The vote is sent only after all conflicting leases have ended.
+    /// Otherwise the candidate could promote a replica while a proxy still writes to the old
+    /// master.
     pub(crate) fn answer_candidate(
         &mut self,
         core: &mut Core,
@@ -245,6 +270,7 @@ impl Master {
         } else if self.leases.queue_reply(request, opinion) {
             core.touch(Key::Master(self.id));
         } else {
+            // The queue has a limit. No vote is safe, and the candidate asks again.
             core.answer(request, None);
         }
     }
@@ -278,6 +304,7 @@ impl Master {
 
     /// Starts to re-elect the current master if votes block its leases. Returns when that is due.
     pub(crate) fn confirm_if_due(&mut self, core: &mut Core) -> Option<Time> {
+        // After a failed attempt of its own, a sentinel leaves the next one to the others.
         let at = self.leases.confirm_at()?.max(self.candidacy.yields_until());
         let is_there = core.link_is_up(self.server.node.link) && self.server.info.is_some();
         // A dead master needs a failover, which this election would only delay. And after a
@@ -303,6 +330,8 @@ impl Master {
         failover: &Failover,
         set: Option<InSyncSet>,
     ) -> Next {
+        // This repeats the leader's checks independently: that its votes count, and that the set
+        // names no server which may lack writes.
         if let Err(breach) = self.check_confirmation(core, failover, set.as_ref()) {
             return self.abort_for_breach(core, breach);
         }
@@ -310,6 +339,8 @@ impl Master {
         self.leases.cancel_confirmation();
         self.candidacy.note_won(core.now);
         self.course = Course::Idle;
+        // This is the floor of epochs, not of slot tables. It outlasts a removal of the monitor, so
+        // that a new one cannot reuse this epoch.
         core.raise_floor(&self.name, self.config.epoch());
         core.disk.want();
         let payload = format!(

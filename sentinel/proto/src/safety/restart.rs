@@ -112,8 +112,8 @@ impl Master {
             && replica.info().is_some_and(|info| info.loading)
     }
 
-    /// Returns true if the check waits for such a member. A smaller file loads sooner, so the master
-    /// that has lost more would otherwise open first.
+    /// Returns true if the check waits for such a member. A smaller file loads sooner, so the
+    /// master that has lost more would otherwise open first.
     pub(crate) fn awaits_load(&self) -> bool {
         let mut replicas = self.replicas.values();
         self.restarts.open().is_some() && replicas.any(|replica| self.is_loading_member(replica))
@@ -159,8 +159,8 @@ impl Master {
         }
     }
 
-    /// Ends `master-reboot-down-after-period` once the data is loaded. That period ends at the first
-    /// `PONG`, which a parked master never sends.
+    /// Ends `master-reboot-down-after-period` once the data is loaded. That period ends at the
+    /// first `PONG`, which a parked master never sends.
     fn note_parked_load(&mut self) {
         let report = self.server.info.as_ref();
         if self.awaits_opening() && report.is_some_and(|(_, info)| !info.loading) {
@@ -222,7 +222,8 @@ impl Master {
     /// Returns true if the verdict has stood for failover-timeout without O_DOWN, as happens when
     /// the other sentinels do not know the replica with more data. The master has served clients
     /// all that time, so the lost data will not return, and our S_DOWN alone only keeps us from
-    /// advertising it. A master that waits for a standby has served no client, so that verdict stays.
+    /// advertising it. A master that waits for a standby has served no client, so that verdict
+    /// stays.
     fn is_alone_in_verdict(&self, core: &Core) -> bool {
         let old = |at: Time| core.age(at) > self.settings.failover_timeout;
         self.restarts.lost_data().is_some_and(old)

@@ -366,6 +366,52 @@ fn a_sentinel_in_doubt_opens_no_master_without_the_verdicts_of_a_majority() {
     assert!(has_opened_in_doubt(&world));
 }
 
+/// The last sentinel and the standby were cut off before a rewrite made the master's files shorter.
+#[test]
+fn a_rewrite_that_one_sentinel_has_missed_proves_nothing() {
+    let mut world = with_standby();
+    let files = |bytes, seconds| {
+        format!("aof_current_size:{bytes}\r\nserver_time_usec:{seconds}000000\r\n")
+    };
+    (1..=2).for_each(|n| edit(&mut world, n).trouble = files(5000, 100));
+    world.run(ms(3000));
+    world.cut.extend([1, 2].map(|n| (sentinel(2), server(n))));
+    edit(&mut world, 1).has_offsets = false;
+    (1..=2).for_each(|n| edit(&mut world, n).offset = 2000);
+    (1..=2).for_each(|n| edit(&mut world, n).trouble = files(4000, 9000));
+    world.run(ms(20_000));
+    (1..=2).for_each(|n| world.kill(n));
+    world.cut.clear();
+    let path = format!("config_file:/{PARKED_MASTER}/../{WRITTEN_PREFIX}9000000/../redis.conf\r\n");
+    boot(&mut world, 2, 100, &files(4000, 9001));
+    boot_parked(&mut world, 1, 100, &(path + &files(4000, 9001)));
+    let is_open = |it: &World| it.servers[&server(1)].master.is_none();
+    world.until(ms(10_000), "the master opens", is_open);
+    assert!(!world.log().contains("files have lost"), "{}", world.log());
+}
+
+/// The replica has missed deletions, so it has more keys than the master.
+#[test]
+fn a_hold_by_the_standby_promotes_no_replica_that_was_not_in_sync() {
+    let mut world = with_stale_replica(1000);
+    let shown =
+        |seconds| format!("config_file:/{PARKED_MASTER}/../{WRITTEN_PREFIX}{seconds}000/../");
+    edit(&mut world, 1).trouble = format!("{WHOLE_FILE}server_time_usec:100000000\r\n");
+    world.run(ms(3000));
+    edit(&mut world, 1).trouble = "aof_current_size:6000\r\nserver_time_usec:103000000\r\n".into();
+    world.run(ms(3000));
+    world.kill(1);
+    edit(&mut world, 2).data.keys = 500;
+    boot_parked(
+        &mut world,
+        1,
+        100,
+        &format!("{}\r\n{SHORT_FILE}", shown(97)),
+    );
+    assert_held(&mut world);
+    force(&mut world, 2);
+}
+
 #[test]
 fn an_emptied_master_waits_for_a_standby_that_was_cut_off_before() {
     let mut world = with_standby();

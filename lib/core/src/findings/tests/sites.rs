@@ -168,7 +168,8 @@ fn only_a_proof_puts_a_standby_before_a_master_with_data() {
         (1, unknown, (hint, Hold::Evidence), [open, to_standby]),
         (1, hint, (tails, Hold::Evidence), [to_replica, to_standby]),
         (1, unknown, (unknown, Hold::Doubt), [open, to_standby]),
-        (0, hint, (unknown, Hold::Evidence), [to_standby, to_replica]),
+        (0, hint, (unknown, Hold::Evidence), [to_replica, to_standby]),
+        (0, unknown, (unknown, Hold::Evidence), [to_standby, open]),
         (1, tails, (unknown, Hold::None), ["", ""]),
     ] {
         let mut product = with_standby(1000);

@@ -68,14 +68,17 @@ impl Peers {
 
     /// Counts those verdicts. With `is_patient`, a peer that may be running is still awaited.
     pub(crate) fn count_verdicts(&self, core: &Core, run_id: &str, is_patient: bool) -> Answers {
-        let objects = |verdict: &Verdict| {
-            verdict.is_rejected || (verdict.copies.iter()).any(|copy| copy.hold == Hold::Evidence)
-        };
+        let hold = |verdict: &Verdict| verdict.copies.iter().map(|copy| copy.hold).max();
+        let objects =
+            |verdict: &Verdict| verdict.is_rejected || hold(verdict) == Some(Hold::Evidence);
+        // A suspicion binds no other sentinel, but it is no permission either.
+        let permits =
+            |verdict: &&Verdict| !verdict.is_rejected && hold(verdict) <= Some(Hold::Doubt);
         let verdicts = || self.verdicts(core, run_id);
         let mut running = self.known.values().filter(|peer| !peer.node.is_lost(core));
         let is_one_silent = running.any(|peer| peer.verdicts.verdict(core, run_id).is_none());
         Answers {
-            without_evidence: verdicts().filter(|verdict| !objects(verdict)).count(),
+            without_evidence: verdicts().filter(permits).count(),
             has_objection: verdicts().any(objects),
             awaits_more: is_patient && is_one_silent,
         }

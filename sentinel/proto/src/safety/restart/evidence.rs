@@ -102,6 +102,8 @@ impl Master {
         };
         let has_stream =
             set.is_some_and(|set| sets::has_stream(set.history.as_str(), info.report()).is_empty());
+        // A sentinel that has never seen the master serve cannot tell how far it has followed.
+        let may_have_all = self.timeline.is_empty() || self.timeline.is_reached_by(&info.data);
         // A replica that has synced since its start no longer has the files that it loaded.
         let loaded_at = info.loaded_files.filter(|_| info.is_parked_since_start());
         Other {
@@ -110,8 +112,7 @@ impl Master {
             past: self.past_of(restart, replica),
             is_running_member: self.has_outlived_master(replica),
             has_lost_offset: self.has_lost_offset(master, info),
-            // With a timeline, `has_lost_offset` has judged it.
-            has_kept_running: has_stream && !has_restarted && self.timeline.is_empty(),
+            has_kept_running: has_stream && !has_restarted && may_have_all,
             lead: self.lead_of(replica),
             has_tail: loaded.tail != Tail::default(),
             files: self.files_of(replica.server.aof.files()),
@@ -153,7 +154,7 @@ impl Master {
     fn has_lost_offset(&self, master: &Data, replica: &Info) -> bool {
         let aof = &self.server.aof;
         let lag = self.timeline.lag(replica);
-        aof.has_lost_writes()
+        aof.has_certain_loss()
             // One that has copied the restarted master has lost those writes too.
             && replica.data.history != master.history
             && lag.is_some_and(|lag| lag <= aof.setback().unwrap_or_default())

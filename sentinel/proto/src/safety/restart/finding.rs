@@ -94,7 +94,8 @@ impl Master {
         for addr in &unanswered {
             self.ask_info_unless_in_flight(core, &Who::Replica(addr.clone()));
         }
-        // `Gone` and `Whole` accept the master, so they must wait for each server that may have more.
+        // `Gone` and `Whole` accept the master, so they must wait for each server that may have
+        // more.
         let is_open = !unanswered.is_empty() || self.awaits_load() || self.must_yield(core);
         match (lacks, gone) {
             (Some(what), _) => Finding::Lacks(what),

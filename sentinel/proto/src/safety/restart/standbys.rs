@@ -3,6 +3,16 @@
 //! A standby replica is at another site. Writes do not wait for it, and only an operator promotes
 //! it. But it copies whichever server becomes the master. So if it may be the best copy, the only
 //! way to keep its writes is that the group has no master until an operator decides.
+//!
+//! After a restart, the master is *checked*: [`copies::compare`] orders each replica beside it, and
+//! `restarts.open()` is that check in progress. A standby then has one of four *holds* on the
+//! master:
+//!
+//! - `None`: the master may be opened or replaced.
+//! - `Doubt`: that needs the answers of the other sentinels.
+//! - `Suspicion`: this sentinel does neither, and permits no other one to.
+//! - `Evidence`: no sentinel that learns of it does either. It is kept in memory until the check
+//!   ends.
 
 use codis_core::addr::Addr;
 use codis_core::copies::{Compared, Hold, Order, Proof, Reason, Verdict};
@@ -18,7 +28,7 @@ use crate::unfit::{self, Unfit};
 
 impl Master {
     /// Returns true for a standby replica that may have data. Removing it from the group is how an
-    /// operator gives up one that never answers.
+    /// operator can do without one that never answers.
     fn is_standby(&self, core: &Core, replica: &Replica) -> bool {
         // One that was empty when it fell silent may have synced since.
         let is_answering = replica.server.node.s_down.is_none();
@@ -40,7 +50,8 @@ impl Master {
 
     /// Returns what this sentinel's own knowledge says of a replica, before it asks the others.
     fn own_hold(&self, core: &Core, replica: &Replica) -> Hold {
-        // Only a parked master can wait. An open one is copied within a second.
+        // Only a parked master can wait: one that serves is copied within a second. And an operator
+        // can choose that a restart with less data never takes a master out of service.
         let can_wait = self.awaits_opening() && self.settings.lost_data_failover;
         let restart = self.restarts.open();
         let Some(restart) = restart.filter(|_| can_wait && self.is_standby(core, replica)) else {
@@ -50,12 +61,14 @@ impl Master {
             return Hold::Evidence;
         }
         let both = self.restarted().zip(self.order_of(core, replica));
-        let hold = both.filter(|_| self.is_loaded());
-        match hold.map_or(Hold::Suspicion, |(master, order)| {
-            copies::hold(&master, order)
-        }) {
-            // Evidence is kept permanently, so it must not rest on the keys of a partial load.
-            Hold::Evidence if replica.info().is_some_and(|info| info.loading) => Hold::Suspicion,
+        // A master that still loads cannot be judged, so it must not be opened or replaced yet.
+        let Some((master, order)) = both.filter(|_| self.is_loaded()) else {
+            return Hold::Suspicion;
+        };
+        let is_loading = replica.info().is_some_and(|info| info.loading);
+        match copies::hold(&master, order) {
+            // Evidence is never withdrawn, so it must not rest on the keys of a partial load.
+            Hold::Evidence if is_loading && !master.is_ruined() => Hold::Suspicion,
             hold @ (Hold::None | Hold::Doubt | Hold::Suspicion | Hold::Evidence) => hold,
         }
     }
@@ -70,6 +83,8 @@ impl Master {
 
     fn may_act_in_doubt(&self, core: &Core) -> bool {
         let restart = self.restarts.open();
+        // For the first seconds, a majority is not enough. The one sentinel with evidence may only
+        // be a little slower than the others.
         let is_patient = restart.is_some_and(|restart| !restart.has_settled(core.now));
         let answers = (self.peers).count_verdicts(core, &self.server.run_id, is_patient);
         // A standby that is about to answer is not silent.
@@ -95,6 +110,8 @@ impl Master {
     /// would open that master without a look at the standby.
     pub(super) fn check_parked_master(&mut self, core: &Core) {
         let is_unchecked = self.awaits_opening() && self.restarts.is_unchecked(&self.server.run_id);
+        // A master with the sealed files of its last clean stop has every write, so it needs no
+        // check.
         if is_unchecked && !self.has_sealed_data() && self.standbys(core).next().is_some() {
             self.restarts.begin_without_history(core.now);
         }
@@ -121,7 +138,8 @@ impl Master {
         is_due.then(|| self.peers.ask_verdicts(core, self.id, &self.name))
     }
 
-    /// Records the standby replicas that the master is opened in doubt of, for the status.
+    /// Records the standby replicas that are in doubt when the master is opened or replaced. The
+    /// status warns of them.
     pub(crate) fn record_doubt(&mut self, core: &Core) {
         let doubted =
             (self.standbys(core)).filter(|replica| self.own_hold(core, replica) == Hold::Doubt);
@@ -131,11 +149,6 @@ impl Master {
 
     /// Returns what this sentinel publishes about the last restart.
     pub(crate) fn restart_verdict(&self, core: &Core) -> Verdict {
-        // A peer takes a verdict without evidence as permission. So it is only given for a run that
-        // this sentinel has compared, which it does not do in TILT.
-        let is_judged = self.awaits_opening()
-            && self.is_loaded()
-            && !(core.stall.is_tilt() || self.awaits_comparison(core));
         let compared = |replica: &Replica| {
             Some(Compared {
                 addr: replica.server.node.shown.clone(),
@@ -143,11 +156,22 @@ impl Master {
                 hold: self.hold_of(core, replica),
             })
         };
+        let copies = Vec::from_iter(self.replicas.values().filter_map(compared));
+        // Peers count only a verdict with the master's run id, and take one without a hold as
+        // permission. So that id waits for all reports. It also waits for the end of TILT, the
+        // pause after a stall of this process, in which its reports may be outdated.
+        let is_complete =
+            self.is_loaded() && !(core.stall.is_tilt() || self.awaits_comparison(core));
+        let has_evidence = copies.iter().any(|copy| copy.hold == Hold::Evidence);
+        let is_judged = self.awaits_opening() && (is_complete || has_evidence);
         let doubt = self.restarts.doubt().cloned();
         let millis = |at| u64::try_from(core.age(at).as_millis()).unwrap_or(u64::MAX);
         Verdict {
-            run_id: (is_judged.then(|| self.server.run_id.clone())).unwrap_or_default(),
-            copies: self.replicas.values().filter_map(compared).collect(),
+            run_id: match is_judged {
+                true => self.server.run_id.clone(),
+                false => String::new(),
+            },
+            copies,
             opened_in_doubt: doubt.map(|(at, standbys)| (millis(at), standbys)),
             is_rejected: false,
         }
@@ -173,6 +197,8 @@ impl Master {
                 Evidence::Surplus => {
                     self.awaited_standby(core).is_some() && !matches!(order, Order::NotNewer(_))
                 }
+                // The master is up with its data, so this promotion drops no write that a standby
+                // has.
                 Evidence::Link => false,
             }
         };
@@ -186,11 +212,14 @@ impl Master {
     fn rivals(&self, standby: &Replica, candidate: &Replica) -> Rivals {
         let reports = standby.info().zip(candidate.info());
         // While a server loads a full sync, it still shows the ids of the data that it has dropped.
+        // A candidate that loads is refused anyway.
         let in_one_stream = reports
             .filter(|(theirs, own)| theirs.data.history == own.data.history && !theirs.loading);
         Rivals {
             offsets: in_one_stream.map(|(theirs, own)| (theirs.data.offset, own.data.offset)),
             leads: self.lead_of(standby).zip(self.lead_of(candidate)),
+            // It was a member, and its files are no shorter than before its restart. If nothing
+            // else orders the two, that permits its promotion.
             is_candidate_whole: !self.in_sync.excludes(candidate)
                 && candidate.server.aof.is_whole(),
         }

@@ -1,5 +1,7 @@
 //! Which replicas may replace a master that has lost data in a restart.
 
+use codis_core::copies::{Doubt, Order};
+
 use super::streams::follows_present_run;
 use crate::core::Core;
 use crate::master::Master;
@@ -34,6 +36,13 @@ impl Master {
         let is_silent = self.silence_deadline(core, &self.server.node) <= core.now;
         if is_silent && !self.replicas.values().any(is_better) {
             return None;
+        }
+        // The verdict may rest on the standby alone. It is then no reason to promote a replica that
+        // has only missed deletions, which would lose far more than the master has.
+        let is_lagged = self.order_of(core, replica) == Some(Order::Unknown(Doubt::Lagged));
+        if is_lagged && self.awaited_standby(core).is_some() {
+            let text = "it was not in sync; only a forced promotion accepts the loss";
+            return Some(Unfit::lossy(unfit::NEEDS_FORCE, text));
         }
         let text = if follows_present_run(&master, &info.data) {
             "it has already synced with the restarted master"

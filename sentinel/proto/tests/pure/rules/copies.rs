@@ -25,7 +25,7 @@ enum Event {
     Delete,
     /// A job changes a value, with the same commands each time.
     Job,
-    /// The master rewrites its files, and the sentinel sees their new size.
+    /// The master rewrites its files.
     Rewrite,
     /// The replica loses its link, and leaves the set.
     Cut,
@@ -165,10 +165,7 @@ impl History {
             Event::Add => next.write(write(now, 1, true)),
             Event::Delete => next.write(write(now, -1, true)),
             Event::Job => next.write(write(0, 0, true)),
-            Event::Rewrite => {
-                next.disks[0].rewrite(now);
-                next.report(now);
-            }
+            Event::Rewrite => next.disks[0].rewrite(now),
             Event::Cut => next.is_cut = true,
             Event::Fork => {
                 next.disks[1].push(write(now, 1, false), now);
@@ -219,7 +216,11 @@ impl History {
             }
         });
         Some(Server {
-            tail: has_aof.then(|| disk.tail()).unwrap_or_default(),
+            tail: if has_aof {
+                disk.tail()
+            } else {
+                Tail::default()
+            },
             disk,
             fate,
             files,
@@ -244,6 +245,14 @@ impl History {
             .filter(|(_, sampled)| *sampled <= offset);
         let lag = reached.next_back().zip(self.samples.last());
         let lag = lag.map(|(reached, last)| STEP * (last.0 - reached.0));
+        // Files that were written after the last report may have been rewritten.
+        let seen_at = STEP * self.samples.last().map_or(0, |(step, _)| *step);
+        let has_lost_offset = match (master.files, lag) {
+            (Files::Cut(setback), Some(lag)) => {
+                lag <= setback && master.disk.written_at() <= seen_at
+            }
+            _ => false,
+        };
         let other = Other {
             is_standby,
             was_current: is_member,
@@ -253,8 +262,7 @@ impl History {
                 Past::Lagged
             },
             is_running_member: is_member && is_running,
-            has_lost_offset: has_stream
-                && matches!((master.files, lag), (Files::Cut(setback), Some(lag)) if lag <= setback),
+            has_lost_offset: has_stream && has_lost_offset,
             stream: match master.fate {
                 Fate::LoadsSnapshot if has_stream => {
                     Stream::Shared(offset as u64, master.disk.log.len() as u64)
@@ -386,6 +394,20 @@ fn a_standby_holds_a_master_only_if_something_speaks_against_that() {
         ),
     ] {
         assert_eq!(hold(&master, order), expected, "{master:?} {order:?}");
+    }
+}
+
+#[test]
+fn a_clean_stop_does_not_make_a_standby_older() {
+    let [own, theirs] = [9000, 100].map(Duration::from_secs);
+    for (is_standby, is_newer) in [(true, true), (false, false)] {
+        let copy = Other {
+            is_standby,
+            has_former_seal: true,
+            file_times: Some((own, theirs)),
+            ..Other::default()
+        };
+        assert_eq!(compare(&Restarted::default(), &copy).is_newer(), is_newer);
     }
 }
 
