@@ -10,11 +10,11 @@ use codis_core::topology::Topology;
 
 use crate::event::Event;
 
-pub use crate::event::ScriptFacts;
 use crate::hello::Hello;
 use crate::ids::{CommandId, LinkId, PersistId, RequestId, SentinelId};
 use crate::input::{Channel, Opinion};
 use crate::persist::Snapshot;
+pub use crate::scripts::ScriptFacts;
 
 /// A request to the shell, which executes effects in the order in which
 /// [`Machine::poll_output`](crate::Machine::poll_output) returns them.

@@ -1,7 +1,7 @@
 //! Events that report what a sentinel observed and did. Names and payloads match Redis Sentinel,
 //! because subscribers and scripts rely on them.
 
-use codis_core::epoch::Epoch;
+use crate::scripts::ScriptFacts;
 
 /// An event to log, publish and pass to the notification script.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -98,15 +98,4 @@ mod tests {
         let quiet = Event::new("+slave", String::new(), script);
         assert_eq!((quiet.level, quiet.script), (Level::Notice, None));
     }
-}
-
-/// The data that a script receives on standard input (`script-stdin-json`).
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct ScriptFacts {
-    pub master: String,
-    /// The master's config epoch.
-    pub config_epoch: Epoch,
-    /// The highest epoch seen.
-    pub current_epoch: Epoch,
 }

@@ -31,6 +31,7 @@ pub mod input;
 pub mod persist;
 pub mod recorded;
 mod schedule;
+mod scripts;
 pub mod settings;
 pub mod timing;
 mod unfit;

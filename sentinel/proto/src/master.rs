@@ -54,7 +54,7 @@ use self::witness::Witness;
 use self::writes::Writes;
 use crate::core::Core;
 use crate::effect::Command;
-use crate::event::{Event, Notification, ScriptFacts};
+use crate::event::{Event, Notification};
 use crate::hello::Hello;
 use crate::ids::{LinkId, SentinelId};
 use crate::info::Role;
@@ -63,6 +63,7 @@ use crate::master::instance::{Node, Replica, Server};
 use crate::recorded::INSTANCES_MAX;
 use crate::rules::epochs;
 use crate::schedule::{Key, MasterId, User, Who};
+use crate::scripts::ScriptFacts;
 use crate::settings::MasterSettings;
 
 /// One monitored master.
