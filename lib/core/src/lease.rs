@@ -9,6 +9,14 @@
 //!
 //! [`Leases`] is the proxy's side. It has no clock and no connection: the caller feeds it the
 //! sentinels' replies, and asks which claims to send and until when it may write.
+//!
+//! That promise needs such a table. Without one, the sentinels' replies show whether they grant
+//! leases at all, and a proxy that gets too few replies writes as in a product without leases. When
+//! the table first requires leases, writes continue for one second while they are requested.
+//!
+//! The *fence* of a group is the highest epoch at which a sentinel has voted, and [`Claim::Fenced`]
+//! reports that writes below it have stopped. [`Leases::is_fenced`] is about the slot fence
+//! instead.
 
 mod aliases;
 mod messages;
@@ -106,7 +114,9 @@ impl Leases {
     /// Replaces the set of sentinels whose leases count.
     ///
     /// The majority changes with the list, so the present leases are kept until they expire.
-    /// Otherwise each added sentinel would interrupt the writes.
+    /// Otherwise each added sentinel would interrupt the writes. That is safe because the list
+    /// changes by one at a time, so the old majority overlaps the new one. Without a table, a
+    /// missing lease interrupts nothing.
     pub fn follow(&mut self, sentinels: &[String]) {
         if self.table.is_some() {
             self.carry_over(Time::ZERO);
@@ -114,6 +124,8 @@ impl Leases {
         self.sentinels.retain(|name, _| sentinels.contains(name));
         for sentinel in sentinels {
             let answers = self.sentinels.entry(sentinel.clone()).or_default();
+            // A sentinel also refuses a table because its list of sentinels is too short. If the
+            // table itself is too old, the next reply says so again.
             answers.values_mut().for_each(|state| state.stale = None);
         }
     }
@@ -290,6 +302,8 @@ impl Leases {
         }
         for state in self.sentinels.values_mut() {
             let state = state.entry(group).or_default();
+            // An earlier release at this epoch does not cover the leases since then, so it is sent
+            // again.
             (state.lease, state.released) = (None, Epoch::ZERO);
         }
     }
@@ -372,6 +386,8 @@ impl Leases {
             Claim::Applied(_) | Claim::Table(..) | Claim::Fenced(_) => {}
         }
         state.is_on = Some(answer.verdict != Verdict::Off);
+        // This sentinel grants no further lease, and its votes say nothing about them. One that it
+        // has granted stays valid, because its vote still waits for that.
         if answer.verdict == Verdict::Off {
             return;
         }
@@ -381,6 +397,8 @@ impl Leases {
         if state.is_draining {
             held.drains_until = sent + answer.lasts;
         } else if was_draining {
+            // The votes are about to leave, so requests are held a moment longer. This only affects
+            // how long they wait, never whether they may be written.
             held.drains_until = held.drains_until.min(sent + QUIET_AFTER_STOP);
         }
         match claim {
@@ -391,6 +409,8 @@ impl Leases {
             Claim::Applied(epoch) | Claim::Table(epoch, ..)
                 if matches!(answer.verdict, Verdict::Granted | Verdict::Drain) =>
             {
+                // The second condition is a group that has never stopped, whose time of 0 means
+                // nothing.
                 if sent > held.stopped.1 || held.stopped.0 == Epoch::ZERO {
                     state.lease = Some((epoch, sent + answer.lasts));
                 }
@@ -419,6 +439,8 @@ impl Leases {
         };
         let majority = self.majority();
         // A dashboard without the slot fence does not say whether the product uses leases.
+        // Requiring them anyway would stop all writes beside sentinels that have none. The price is
+        // that such a product has no protection until a majority has granted leases.
         let are_off = || states(false).next().is_some() || states(true).count() < majority;
         if self.table.is_none() && are_off() {
             return WritePermit::NotRequired;
@@ -430,6 +452,7 @@ impl Leases {
             .sentinels
             .values()
             .filter_map(|groups| groups.get(&group));
+        // A lease counts even if its sentinel has since stopped granting them.
         let granted = all.filter_map(|state| state.is_on.and(state.lease));
         let mut ends: Vec<Time> = granted.filter_map(end).collect();
         // The permit ends when fewer than a majority of the leases last. From then on, the other

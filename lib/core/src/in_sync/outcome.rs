@@ -48,7 +48,7 @@ pub enum Risk {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reach {
-    /// The host has not acknowledged it.
+    /// The kernel of the master's host has not acknowledged its bytes.
     Unreceived,
     /// The link has ended without a reply.
     Lost,
@@ -58,7 +58,7 @@ pub enum Reach {
     Answered,
 }
 
-/// Decides about the requests of one link, newest first. Without a proof, all are unknown.
+/// Decides about the requests of one link, newest first. Without a proof, all writes are unknown.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Resolver {
@@ -76,8 +76,10 @@ impl Resolver {
     pub fn new(marks: &Marks, witness: &Witness, old: &InSyncSet, new: &InSyncSet) -> Option<Self> {
         let sample = witness.sample.as_ref()?;
         // The marks were seen at one process. They say nothing about a new master that is another
-        // process, or that has copied another stream since. And its sample must be from after its
-        // promotion, or more writes of the old master could still arrive.
+        // process, or that has copied another stream since. One outside the old set may even lack
+        // acknowledged writes, so that no resent write would run on the data that its client has
+        // seen. And its sample must be from after its promotion, or more writes of the old master
+        // could still arrive.
         let is_successor = old.has(&new.master)
             && sample.is_master
             && sample.history == new.history
@@ -89,6 +91,9 @@ impl Resolver {
         let after = witness.whole_after.max(marks.void_to());
         (is_successor && is_of_link).then(|| Self {
             present: after + 1..witness.seen + 1,
+            // The first mark that the member lacks although the old master has certainly accepted
+            // it, or would have. A refused mark is missing too, but later writes may have run.
+            // `grown_at` bounds when the old stream ended.
             absent_after: marks.first_certain(after.max(witness.seen), witness.grown_at),
             ran: BTreeMap::new(),
         })
@@ -116,7 +121,8 @@ impl Resolver {
         }
         // The write itself may be what has stopped the old master. Sending it again would then stop
         // the new one too, and each later one. A message that it has published would also be
-        // repeated.
+        // repeated. One that the host has probably never received is an unlikely cause. In each
+        // case, only the marks prove that the new master lacks it.
         let is_harmless = risk.is_some_and(|risk| match risk {
             Risk::Cheap => true,
             Risk::Slow => reach != Reach::Hung,
@@ -158,7 +164,7 @@ impl Resolver {
         self.ran.get(&session) > Some(&end)
     }
 
-    /// The old master's reply is valid only if the new master has that request, and all before it.
+    /// The old master's reply is valid only if the new master has that request.
     fn deliver(&self, end: u64, reach: Reach) -> Outcome {
         match reach == Reach::Answered && self.has(end) {
             true => Outcome::Deliver,

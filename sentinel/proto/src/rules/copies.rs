@@ -195,8 +195,9 @@ fn by_tails(master: &Restarted, copy: &Other) -> Option<Order> {
         let is_old = master.has_old_seal || master.files.is_older_than(copy.files);
         return (!is_old && !has_later_files(copy)).then_some(Order::NotNewer(reason));
     }
-    // Either a job has fooled the tails, or the clocks of the two sites differ. A member needs no
-    // such check: it had each write, so it cannot be much older than the master.
+    // Either a job has fooled the tails, or the clocks of the two sites differ. An active replica
+    // counts below only if it was current or the master has an old disk, so it cannot be much
+    // older.
     let is_older = (copy.file_times).is_some_and(|(own, theirs)| own + SKEW_MAX < theirs);
     if copy.is_standby && is_older {
         return Some(Order::Unknown(Doubt::Contradictory));
@@ -232,7 +233,8 @@ fn by_files(master: &Restarted, copy: &Other) -> Option<Order> {
     let beats_old_disk = master.has_old_seal && copy.has_keys;
     // A replica that lagged may have whole files, and still less than the master has kept. Beside
     // an old disk it counts if its files are the later ones. That needs no margin for the clocks:
-    // the old disk is a known loss, so a wrong guess costs little.
+    // the old disk is a known loss, so a wrong guess costs little. One that was in sync until the
+    // end was also current.
     let is_later = copy.file_times.is_some_and(|(own, theirs)| own > theirs);
     let is_whole = match copy.was_current {
         true => master.files.is_worse_than(copy.files) || beats_old_disk,
@@ -265,7 +267,7 @@ fn by_keys(master: &Restarted, copy: &Other) -> Order {
         // all writes since then. Only beside an empty master is old data of this group better than
         // none.
         Past::Lagged => master.is_empty,
-        // Nothing shows that these keys were ever this group's. It may be a server that was reused.
+        // It may never have had more than a part of the data, or have been away for any time.
         Past::Unseen | Past::Ignored => false,
     };
     match extra_keys {
@@ -294,6 +296,8 @@ pub fn hold(master: &Restarted, standby: Order) -> Hold {
     match standby {
         Order::NotNewer(Reason::Proof(Proof::Seal)) => Hold::None,
         Order::Newer(_) | Order::Unknown(Doubt::Contradictory) => Hold::Evidence,
+        // The signs that call a standby older cannot be trusted beside such a master. A standby
+        // cannot have synced with it either, since a parked master serves no sync.
         _ if master.is_ruined() => Hold::Evidence,
         // Another sentinel may know that this standby had stopped following long before.
         Order::Unknown(Doubt::KeptRunning) => Hold::Suspicion,

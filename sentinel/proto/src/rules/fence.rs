@@ -64,9 +64,10 @@ pub const fn may_name(has_closed_orders: bool, has_later_report: bool) -> Object
 /// Judges whether a member's role lets it stay in a re-election. One that follows another server
 /// can lose its data at any time. [`super::sets::is_member`] judges the data that it has now.
 ///
-/// So can a member that has the master role: it receives no further writes, and anyone can change
-/// its data. Only the previous master after a switchover may have that role, since no write is
-/// acknowledged until it follows.
+/// A member that has the master role receives no further writes, and was detached by an unknown
+/// party that may change its data. The exception is the previous master after a switchover, whose
+/// own set is the `parent`. A leader has left it in that role, and its leases have ended, so no
+/// proxy writes to it.
 pub fn is_in_place<Id: Copy + Eq + Default, S: Set<Id>>(
     parent: Option<S>,
     member: Report<Id>,
@@ -105,8 +106,9 @@ pub fn is_reopened<Id: Copy + Eq + Default>(
 /// Returns true if the master that a switchover replaces is a member of the new set. An earlier
 /// leader may already have pointed it at the new master.
 ///
-/// It then still has every write if it is intact. If it follows any other server, a full sync could
-/// replace its data after it was named.
+/// If it is still a master, it must be the process of the set with its stream, since a restart may
+/// have lost writes. If it already follows the new master, it must be intact. If it follows any
+/// other server, a full sync could replace its data after it was named.
 pub fn may_keep_previous<Id: Copy + Eq + Default>(
     set: impl Set<Id>,
     old: Report<Id>,

@@ -36,6 +36,8 @@ use crate::schedule::{Key, Who};
 
 impl Master {
     /// Answers one claim of a proxy.
+    ///
+    /// `None` is a claim that could not be read, and permits nothing.
     pub(crate) fn claimed(
         &mut self,
         core: &mut Core,
@@ -120,9 +122,12 @@ impl Master {
     ) -> Verdict {
         let lasts = self.settings.lease;
         let lease = Lease::new(core.now, holder, lasts, epoch, revision);
+        // A lease for another epoch must not be renewed: it is for a master that has been replaced.
         let drains = self.drains(core, holder) && epoch == self.config.epoch();
-        // Without the id of the product, the floor may be from records that were restored since.
-        // Their terms have gone back, so a table with a higher term may still be the older one.
+        // Terms are comparable only within one set of records, which the id of the product names. A
+        // floor without that id may be from restored records, whose terms have gone back. A table
+        // with a higher term may then be the older one. An older dashboard never restores records
+        // with versions, so its floor is exempt.
         let has_id = self.settings.product_id.is_some();
         let is_unordered = |table: Revision, floor: Revision| {
             !has_id && floor.version() > 0 && table.term > floor.term
@@ -132,12 +137,13 @@ impl Master {
             // This sentinel has lost its floor with its disk, so any table may be too old.
             (Some(_), Floor::Unknown) => Verdict::Refused,
             (Some(revision), Floor::At(floor)) if revision < floor => Verdict::Stale,
-            // A later term with a lower version is a dashboard that runs on restored, older
-            // records.
+            // A higher term does not make a table newer if its records have a lower version. Its
+            // dashboard runs on an old copy of them.
             (Some(revision), floor) if floor.outdates(revision) => Verdict::Stale,
             (Some(revision), Floor::At(floor)) if is_unordered(revision, floor) => Verdict::Refused,
             // A switchover lets requests in flight finish. Renewing is safe despite our vote, since
-            // that is neither sent nor counted while this lease lasts. A new lease would not be.
+            // that is neither sent nor counted while this lease lasts. After a gap, the vote may
+            // have left, so no new lease is granted.
             _ if drains && self.leases.renew(core.now, holder.id, lease) => Verdict::Drain,
             _ if self.try_grant(core, holder, epoch, lease) => Verdict::Granted,
             _ => Verdict::Refused,
@@ -177,6 +183,9 @@ impl Master {
         self.leases
             .note_request(core, epoch, self.votes.epoch() > config_epoch);
         self.plan_confirmation(core);
+        // The proxy waits for the members of the set that comes with its lease. Without a set, it
+        // would acknowledge writes that no replica has. And if a restart could bring back an older
+        // set, a later leader could promote a replica that lacks them.
         let request = LeaseRequest {
             epoch,
             wants_set: self.settings.wanted_min().is_some(),
@@ -270,7 +279,7 @@ impl Master {
         } else if self.leases.queue_reply(request, opinion) {
             core.touch(Key::Master(self.id));
         } else {
-            // The queue has a limit. No vote is safe, and the candidate asks again.
+            // The queue has a limit. Sending no vote does no harm, since the candidate asks again.
             core.answer(request, None);
         }
     }

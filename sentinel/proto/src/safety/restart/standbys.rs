@@ -67,7 +67,8 @@ impl Master {
         };
         let is_loading = replica.info().is_some_and(|info| info.loading);
         match copies::hold(&master, order) {
-            // Evidence is never withdrawn, so it must not rest on the keys of a partial load.
+            // Evidence is never withdrawn, so it must not rest on the keys of a partial load. That
+            // of an empty master or an old disk does not depend on the standby's keys.
             Hold::Evidence if is_loading && !master.is_ruined() => Hold::Suspicion,
             hold @ (Hold::None | Hold::Doubt | Hold::Suspicion | Hold::Evidence) => hold,
         }
@@ -87,7 +88,8 @@ impl Master {
         // be a little slower than the others.
         let is_patient = restart.is_some_and(|restart| !restart.has_settled(core.now));
         let answers = (self.peers).count_verdicts(core, &self.server.run_id, is_patient);
-        // A standby that is about to answer is not silent.
+        // A replica that is connected and has not reported yet may show evidence in a moment. The
+        // master would otherwise open just before that.
         !self.awaits_comparison(core) && copies::may_act_in_doubt(answers, self.voters())
     }
 
@@ -158,8 +160,10 @@ impl Master {
         };
         let copies = Vec::from_iter(self.replicas.values().filter_map(compared));
         // Peers count only a verdict with the master's run id, and take one without a hold as
-        // permission. So that id waits for all reports. It also waits for the end of TILT, the
-        // pause after a stall of this process, in which its reports may be outdated.
+        // permission. So a permission waits for all reports, and for the end of TILT: the pause
+        // after a stall of this process, in which its reports may be outdated. Evidence need not
+        // wait. And a sentinel that does not see the master parked has judged no standby, so it
+        // permits nothing.
         let is_complete =
             self.is_loaded() && !(core.stall.is_tilt() || self.awaits_comparison(core));
         let has_evidence = copies.iter().any(|copy| copy.hold == Hold::Evidence);
@@ -181,6 +185,7 @@ impl Master {
     pub(crate) fn refusal_by_standby(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
         let may_be_ahead = |standby: &&Replica| {
             let order = copies::compare_rivals(self.rivals(standby, replica));
+            // This says what a candidate is measured by, and is unrelated to `Hold::Evidence`.
             match self.evidence() {
                 // The master is down, and may return with all writes. Waiting loses nothing, so
                 // only a proof permits the promotion. An offset from before the master's end is
@@ -197,8 +202,8 @@ impl Master {
                 Evidence::Surplus => {
                     self.awaited_standby(core).is_some() && !matches!(order, Order::NotNewer(_))
                 }
-                // The master is up with its data, so this promotion drops no write that a standby
-                // has.
+                // The master is up with all writes. Replacing it accepts no loss: other rules
+                // refuse a replica that lags behind it.
                 Evidence::Link => false,
             }
         };
