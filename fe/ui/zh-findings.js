@@ -430,8 +430,8 @@ export const FINDINGS = {
     "Group {gid} 的 master 已开放，但无法确定灾备 replica {standby} 的数据是否更新。",
   "That replica copies the master. Any later writes are then only in its old files.":
     "该 replica 会复制 master。如果它有更新的写入，此后只保存在它的旧文件中。",
-  "Check the last keys before the crash. The old files are in the last folder of set-aside, in the data directory of that replica.":
-    "请检查崩溃前最后写入的 key。旧文件位于该 replica 数据目录下 set-aside 中的最后一个文件夹。",
+  "Check the last keys before the crash. The old files are below set-aside in the data directory of that replica, and its log names their folder. Copy them soon, because it keeps only two such folders.":
+    "请检查崩溃前最后写入的 key。旧文件位于该 replica 数据目录的 set-aside 下，其日志中记有具体的文件夹。请尽快复制，因为只保留两个这样的文件夹。",
   "Start the master, or check the standby replica {standby}: it may have later writes, which the promotion of another replica would overwrite.":
     "请启动 master，或检查灾备 replica {standby}：它可能有更新的写入，提升其他 replica 会覆盖这些写入。",
   "The servers of group {gid} in standby zone {zone} have priority 0.": "group {gid} 在灾备可用区 {zone} 中的实例优先级均为 0。",

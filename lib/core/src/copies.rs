@@ -121,7 +121,7 @@ pub struct Verdict {
     /// The replicas, while the restart is being checked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<Compared>,
-    /// The milliseconds since it has opened the master in doubt, and the standby replicas whose
+    /// The milliseconds since the group has continued in doubt, and the standby replicas whose
     /// order was unknown then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub opened_in_doubt: Option<(u64, Vec<Addr>)>,

@@ -38,12 +38,18 @@ pub(super) async fn run(
 ) -> anyhow::Result<Answer> {
     let model: Topom = dashboard.get_path("/api/topom/model").await?;
     let (stats, product) = (dashboard.fresh_stats().await?, &model.product_name);
-    if !stats.placement.zones.values().any(|known| known == zone) {
-        bail!("no host is in zone {zone}: see codis-admin zone list");
+    let servers = stats.group.models.iter().flat_map(|group| &group.servers);
+    let mut zones =
+        servers.map(|server| stats.placement.zone_at(&server.addr, &stats.group.models));
+    if !zones.any(|known| known == Some(zone)) {
+        bail!("no server is in zone {zone}: see codis-admin zone list");
     }
     let all = stats.group.models.iter();
     let steps = Vec::from_iter(all.filter_map(|group| step(&stats, product, group, zone)));
     if steps.is_empty() {
+        if confirm {
+            check_others(&stats)?;
+        }
         let text = "no group waits for a standby replica\n".to_owned();
         return Answer::lines(text, &steps);
     }
@@ -65,8 +71,11 @@ pub(super) async fn run(
             format!("cannot continue group {group}, so the later ones still wait")
         })?;
     }
-    await_masters(dashboard, &steps).await?;
-    Answer::lines(describe(&steps), &steps)
+    let stats = await_masters(dashboard, &steps).await?;
+    let checked = check_others(&stats).inspect_err(|_| note(&describe(&steps)));
+    checked.context("the listed groups have continued")?;
+    let notes = "These groups have continued.\n".to_owned();
+    Answer::lines_and_notes(describe(&steps), notes, &steps)
 }
 
 /// Returns `None` unless the group waits.
@@ -115,24 +124,47 @@ async fn carry_out(
     groups::run(dashboard, &command, false).await.map(drop)
 }
 
-/// Waits until each group has an open master. The order to open one is only queued.
-async fn await_masters(dashboard: &Dashboard, steps: &[Step]) -> anyhow::Result<()> {
+/// Returns the groups with servers whose master does not answer in that role.
+fn without_master(stats: &Stats) -> impl Iterator<Item = u32> {
+    let is_down = |group: &&Group| {
+        group.servers.first().is_some_and(|master| {
+            let poll = stats.group.stats.get(&master.addr);
+            poll.and_then(|poll| poll.stats.get("role"))
+                .is_none_or(|role| role != "master")
+        })
+    };
+    stats
+        .group
+        .models
+        .iter()
+        .filter(is_down)
+        .map(|group| group.id)
+}
+
+/// Fails if a group is down for another reason, as when its empty master does not start.
+fn check_others(stats: &Stats) -> anyhow::Result<()> {
+    match without_master(stats).next() {
+        Some(group) => bail!(
+            "group {group} has no master, and this command cannot continue it: follow the advice \
+             of codis-admin status"
+        ),
+        None => Ok(()),
+    }
+}
+
+/// Waits until each of these groups has an open master. The order to open one is only queued.
+async fn await_masters(dashboard: &Dashboard, steps: &[Step]) -> anyhow::Result<Stats> {
     let deadline = Instant::now() + OPEN_MAX;
     loop {
         let stats = dashboard.fresh_stats().await?;
-        let is_open = |step: &&Step| {
-            let group = stats.group.models.iter().find(|it| it.id == step.group);
-            let master =
-                group.and_then(|group| stats.group.stats.get(&group.servers.first()?.addr));
-            master.is_some_and(|poll| poll.stats.get("role").is_some_and(|it| it == "master"))
+        let is_listed = |group: &u32| steps.iter().any(|step| step.group == *group);
+        let Some(group) = without_master(&stats).find(is_listed) else {
+            return Ok(stats);
         };
-        match steps.iter().find(|step| !is_open(step)) {
-            None => return Ok(()),
-            Some(Step { group, .. }) if Instant::now() >= deadline => {
-                bail!("group {group} still has no master: see codis-admin status")
-            }
-            Some(_) => sleep(POLL).await,
+        if Instant::now() >= deadline {
+            bail!("group {group} still has no master: see codis-admin status");
         }
+        sleep(POLL).await;
     }
 }
 

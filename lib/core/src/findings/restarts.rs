@@ -1,7 +1,7 @@
 //! A restarted master beside a standby: one that waits for an operator, and one that has opened in
 //! doubt. The advice follows the sentinels' [`Verdict`].
 
-use super::observed::{Info, Observed, host};
+use super::observed::{Info, Observed};
 use super::sentinels::Quorum;
 use super::sites::{is_standby, standbys};
 use super::symptom::quoted;
@@ -74,8 +74,7 @@ fn prefers_standby(
                  {standby}. Start that one, or repair its link. Or give up the later writes that \
                  it may have."
             ))
-            .redis_cli(standby, "PING")
-            .caused_by(Code::HostDown, host(standby));
+            .redis_cli(standby, "PING");
     }
     symptom
         .advice(format!(
@@ -135,8 +134,9 @@ pub(super) fn opened_in_doubt(seen: &Observed<'_>, group: &Group) -> Vec<Symptom
                 "That replica copies the master. Any later writes are then only in its old files.",
             )
             .advice(
-                "Check the last keys before the crash. The old files are in the last folder of \
-                 set-aside, in the data directory of that replica.",
+                "Check the last keys before the crash. The old files are below set-aside in the \
+                 data directory of that replica, and its log names their folder. Copy them soon, \
+                 because it keeps only two such folders.",
             )
             .redis_cli(&standby, "CONFIG GET dir")
             .began(seen.facts.now.saturating_sub_unsigned(millis / 1000))

@@ -222,7 +222,7 @@ impl Master {
             .get(&to)
             .is_some_and(|it| self.is_lossless(it));
         if !(is_lossless || failover.forced) {
-            self.record_doubt(core);
+            self.restarts.record_doubt(core.now);
         }
         let chosen = Who::Replica(to.clone());
         self.emit_for(core, "+selected-slave", &chosen);

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::info::{Info, Role};
+use crate::info::{Data, Info, Role};
 use crate::rules::copies::{Files, TIME_SLACK};
 
 /// Files that were written for longer than this after the last report may have been rewritten
@@ -27,6 +27,8 @@ pub(crate) struct Aof {
     lost: Option<u64>,
     /// How much older the files became in the last restart. A sync resets it.
     setback: Duration,
+    /// The ids and the offset of the data in them, by the last report that had any.
+    data: Option<Data>,
     /// They were written long after the last report of the previous run.
     has_gap: bool,
     /// No rewrite was due at some time since its last possible full sync.
@@ -58,6 +60,14 @@ impl Aof {
         } else if sizes.is_some_and(|(before, now)| before != now) {
             self.written_at = self.clock;
         }
+        // A replica that has restarted shows new ids until it syncs, but whole files still have the
+        // data that it had before.
+        let shows_no_stream = info.role == Role::Replica && info.master_link_down_ms < 0;
+        if !shows_no_stream {
+            self.data = Some(info.data.clone());
+        } else if !self.is_whole() {
+            self.data = None;
+        }
         if info.master_link_up {
             self.setback = Duration::ZERO;
         }
@@ -82,6 +92,11 @@ impl Aof {
     /// Returns true if the last restart is known to have lost writes.
     pub(crate) fn has_lost_writes(&self) -> bool {
         self.shrinkage().is_some() || self.setback().is_some()
+    }
+
+    /// Returns the position of its data in a replication stream, also after a restart.
+    pub(crate) const fn data(&self) -> Option<&Data> {
+        self.data.as_ref()
     }
 
     /// Returns true if only a loss explains shorter or older files. A rewrite shortens them too,

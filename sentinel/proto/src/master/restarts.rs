@@ -36,7 +36,7 @@ pub(crate) struct Restarts {
     loss: Option<(Time, String)>,
     /// The last run that was accepted despite a verdict.
     accepted_run: String,
-    /// When this sentinel last opened the master in doubt, and beside which standby replicas.
+    /// When the group last continued in doubt, and beside which standby replicas.
     doubt: Option<(Time, Vec<Addr>)>,
 }
 
@@ -54,6 +54,8 @@ pub(crate) struct Restart {
     /// The standby replicas that keep the master parked by evidence. That evidence may be gone by
     /// now: a restart of the replica removes its offset, and a partition hides its reports.
     standbys: BTreeSet<Addr>,
+    /// The standby replicas that were in doubt when the master was last seen parked.
+    doubted: Vec<Addr>,
     /// When the new run was first seen. Only later reports of replicas are final.
     seen: Time,
     /// When the previous run was last seen alive.
@@ -173,6 +175,7 @@ impl Restarts {
             unsynced,
             outlived: BTreeSet::new(),
             standbys,
+            doubted: Vec::new(),
             seen: now,
             alive: alive.unwrap_or(now),
             ready: None,
@@ -264,9 +267,17 @@ impl Restarts {
         self.doubt.as_ref()
     }
 
-    /// Records that the master is opened although these standby replicas may have more.
-    pub(crate) fn record_doubt(&mut self, now: Time, standbys: Vec<Addr>) {
-        if !standbys.is_empty() {
+    /// Records which standby replicas are in doubt now.
+    pub(crate) fn note_doubted(&mut self, standbys: Vec<Addr>) {
+        if let Some(restart) = &mut self.open {
+            restart.doubted = standbys;
+        }
+    }
+
+    /// Records that the group continues although those standby replicas may have more.
+    pub(crate) fn record_doubt(&mut self, now: Time) {
+        let doubted = (self.open.as_mut()).map(|restart| std::mem::take(&mut restart.doubted));
+        if let Some(standbys) = doubted.filter(|standbys| !standbys.is_empty()) {
             self.doubt = Some((now, standbys));
         }
     }
@@ -310,7 +321,7 @@ impl Restart {
     pub(crate) fn shrinkage(&self, master: &Data, is_only_server: bool) -> Option<String> {
         let (had, has) = self.keys_before.zip(master.keys)?;
         let is_lost = has < had && (has == 0 || (is_only_server && has < had / 2));
-        is_lost.then(|| format!("restart had {had} keys and restarted with {has}"))
+        is_lost.then(|| format!("it had {had} keys and restarted with {has}"))
     }
 
     /// Returns true if a replica's data is older than the master's, even if it has more keys: it

@@ -63,19 +63,19 @@ impl Timeline {
         self.last_reached(replica).map(|index| self.0[index].asked)
     }
 
-    /// Returns how long before the last sample that was.
-    pub(crate) fn lag(&self, replica: &Info) -> Option<Duration> {
-        Some(self.0.last()?.asked.since(self.complete_until(replica)?))
-    }
-
-    /// Returns true if `data` has reached the last sample.
-    pub(crate) fn is_reached_by(&self, data: &Data) -> bool {
-        let last = self.0.last();
-        last.is_some_and(|last| last.history == data.history && last.offset <= data.offset)
+    /// Returns how long before the last sample a replica has stopped following. `data` is its
+    /// position, which a restart removes from its `report`.
+    pub(crate) fn lag(&self, report: &Info, data: &Data) -> Option<Duration> {
+        let reached = self.0[self.last_reached_at(report, data)?].asked;
+        Some(self.0.last()?.asked.since(reached))
     }
 
     fn last_reached(&self, replica: &Info) -> Option<usize> {
-        let (report, own) = (replica.report(), &replica.data);
+        self.last_reached_at(replica, &replica.data)
+    }
+
+    fn last_reached_at(&self, replica: &Info, own: &Data) -> Option<usize> {
+        let report = replica.report();
         let is_damaged = report.is_loading || report.is_emptied || report.has_skipped;
         if is_damaged || replica.role == Role::Master || own.history.is_empty() {
             return None;
@@ -115,7 +115,10 @@ mod tests {
         let rough = until(190_000).unwrap();
         assert!(at(18_000) <= rough && rough <= at(19_000), "{rough:?}");
         assert_eq!(until(9), None);
-        assert_eq!(timeline.lag(&stalled), Some(Duration::from_secs(19_899)));
+        assert_eq!(
+            timeline.lag(&stalled, &stalled.data),
+            Some(Duration::from_secs(19_899))
+        );
     }
 
     #[test]

@@ -229,18 +229,17 @@ fn by_files(master: &Restarted, copy: &Other) -> Option<Order> {
             return Some(Order::NotNewer(Reason::Hint(Hint::FileTimes)));
         }
     }
-    // An empty replica has whole files too, so only one with keys beats an old disk.
-    let beats_old_disk = master.has_old_seal && copy.has_keys;
     // A replica that lagged may have whole files, and still less than the master has kept. Beside
     // an old disk it counts if its files are the later ones. That needs no margin for the clocks:
     // the old disk is a known loss, so a wrong guess costs little. One that was in sync until the
     // end was also current.
     let is_later = copy.file_times.is_some_and(|(own, theirs)| own > theirs);
     let is_whole = match copy.was_current {
-        true => master.files.is_worse_than(copy.files) || beats_old_disk,
-        false => beats_old_disk && is_later && copy.past == Past::Lagged,
+        true => master.files.is_worse_than(copy.files) || master.has_old_seal,
+        false => master.has_old_seal && is_later && copy.past == Past::Lagged,
     };
-    if is_whole {
+    // An empty replica has whole files too, and nothing to restore.
+    if is_whole && copy.has_keys {
         return Some(Order::Newer(Reason::Hint(Hint::WholeFiles)));
     }
     has_later_files(copy).then_some(Order::Newer(Reason::Hint(Hint::FileTimes)))

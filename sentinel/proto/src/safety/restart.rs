@@ -142,6 +142,7 @@ impl Master {
             return self.restarts.give_up(&self.server.run_id);
         }
 
+        self.follow_doubt(core);
         match self.find(core) {
             Finding::Open => {}
             Finding::Lacks(what) if self.would_stay_parked(core) => {

@@ -218,7 +218,7 @@ fn verdict(world: &World, n: usize) -> Verdict {
 }
 
 fn has_opened_in_doubt(world: &World) -> bool {
-    (0..3).any(|n| verdict(world, n).opened_in_doubt.is_some())
+    (0..3).all(|n| verdict(world, n).opened_in_doubt.is_some())
 }
 
 #[test]
@@ -354,6 +354,25 @@ fn the_evidence_of_one_sentinel_stops_the_others_and_outlasts_its_restart() {
 }
 
 #[test]
+fn a_proof_outlasts_restarts_of_the_standby_only_while_its_files_are_whole() {
+    let mut world = held_after_power_cut();
+    for (file, is_proven) in [
+        (WHOLE_FILE, true),
+        (WHOLE_FILE, true),
+        (SHORT_FILE, false),
+        (SHORT_FILE, false),
+    ] {
+        world.kill(3);
+        boot(&mut world, 3, 99, file);
+        let run_id = format!("{:?}", world.now);
+        edit(&mut world, 3).run_id = run_id;
+        assert_held(&mut world);
+        let order = verdict(&world, 0).copies[1].order;
+        assert_eq!(order.is_proven_newer(), is_proven, "{order:?}");
+    }
+}
+
+#[test]
 fn a_sentinel_in_doubt_opens_no_master_without_the_verdicts_of_a_majority() {
     let mut world = boot_all([(9, 100, &[]); 3]);
     let denied = (0..3).map(|n| (sentinel(n), Response::Unsupported));
@@ -363,7 +382,7 @@ fn a_sentinel_in_doubt_opens_no_master_without_the_verdicts_of_a_majority() {
     world.clients.refusing.clear();
     let is_open = |it: &World| it.servers[&server(1)].master.is_none();
     world.until(ms(30_000), "the master opens", is_open);
-    assert!(has_opened_in_doubt(&world));
+    world.until(ms(15_000), "a warning", has_opened_in_doubt);
 }
 
 /// The last sentinel and the standby were cut off before a rewrite made the master's files shorter.

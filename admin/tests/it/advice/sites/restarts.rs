@@ -59,7 +59,7 @@ async fn one_command_continues_all_waiting_groups_from_either_site() {
         refused(
             board,
             "codis-admin zone continue north",
-            "no host is in zone",
+            "no server is in zone",
         );
         admin(board, &format!("{line} --confirm"));
         for (standby, key) in east.iter().zip(&keys) {
@@ -136,6 +136,8 @@ async fn empty_servers_do_not_replace_the_standby() {
         },
     )
     .await;
+    let resume = "codis-admin zone continue east --confirm";
+    refused(board, resume, "group 1 has no master");
     let promote = format!("codis-admin group promote 1 {empty} --force");
     refused(board, &promote, "would lose its own");
     let is_down = async || board.status().await.groups[0].servers[2].health.state == "down";

@@ -106,7 +106,6 @@ impl Master {
         let intact = demoted.filter(|info| self.is_intact(info));
         let has_lost_stream = demoted.is_some() && intact.is_none();
         let history = intact.map(|info| info.data.history.clone());
-        self.record_doubt(core);
         self.in_sync.note_opening(failover.epoch, history);
         self.emit_for(core, "+master-resumes", &Who::Master);
         // The order removes the evidence, so a later leader could not report this.

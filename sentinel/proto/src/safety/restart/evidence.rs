@@ -1,5 +1,7 @@
 //! Gathers what [`crate::rules::copies`] needs to compare a replica with its restarted master.
 
+use std::time::Duration;
+
 use codis_core::copies::{Doubt, Order};
 use codis_core::identity::Tail;
 
@@ -92,18 +94,17 @@ impl Master {
             true => &[],
             false => restart.histories(),
         };
+        let earlier = replica.server.aof.data().filter(|_| is_standby);
+        let lag = self.timeline.lag(info, earlier.unwrap_or(&info.data));
+        let has_reached_end = lag.is_some_and(|lag| lag.is_zero());
         let was_current = match set {
-            // This is its data before its own restart, if it had one.
-            Some(_) if is_standby && self.in_sync.excludes(replica) => (replica.server.in_sync)
-                .as_ref()
-                .is_some_and(|(_, data)| self.timeline.is_reached_by(data)),
-            Some(_) => !self.in_sync.excludes(replica),
+            Some(_) => !self.in_sync.excludes(replica) || (is_standby && has_reached_end),
             None => replica.lag.is_in_sync(),
         };
         let has_stream =
             set.is_some_and(|set| sets::has_stream(set.history.as_str(), info.report()).is_empty());
         // A sentinel that has never seen the master serve cannot tell how far it has followed.
-        let may_have_all = self.timeline.is_empty() || self.timeline.is_reached_by(&info.data);
+        let may_have_all = self.timeline.is_empty() || has_reached_end;
         // A replica that has synced since its start no longer has the files that it loaded.
         let loaded_at = info.loaded_files.filter(|_| info.is_parked_since_start());
         Other {
@@ -111,7 +112,7 @@ impl Master {
             was_current,
             past: self.past_of(restart, replica),
             is_running_member: self.has_outlived_master(replica),
-            has_lost_offset: self.has_lost_offset(master, info),
+            has_lost_offset: self.has_lost_offset(master, info, lag),
             has_kept_running: has_stream && !has_restarted && may_have_all,
             lead: self.lead_of(replica),
             has_tail: loaded.tail != Tail::default(),
@@ -151,9 +152,8 @@ impl Master {
     /// The timeline has the master's offset at each report. Files that are shorter than at the last
     /// report end before its offset. Files that are older by some time end before the offset of
     /// that much earlier.
-    fn has_lost_offset(&self, master: &Data, replica: &Info) -> bool {
+    fn has_lost_offset(&self, master: &Data, replica: &Info, lag: Option<Duration>) -> bool {
         let aof = &self.server.aof;
-        let lag = self.timeline.lag(replica);
         aof.has_certain_loss()
             // One that has copied the restarted master has lost those writes too.
             && replica.data.history != master.history

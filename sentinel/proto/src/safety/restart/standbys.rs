@@ -140,13 +140,16 @@ impl Master {
         is_due.then(|| self.peers.ask_verdicts(core, self.id, &self.name))
     }
 
-    /// Records the standby replicas that are in doubt when the master is opened or replaced. The
-    /// status warns of them.
-    pub(crate) fn record_doubt(&mut self, core: &Core) {
-        let doubted =
-            (self.standbys(core)).filter(|replica| self.own_hold(core, replica) == Hold::Doubt);
+    /// Follows which standby replicas are in doubt, and records them once the master has opened.
+    /// Each sentinel does so, so that the warning of the status outlasts a restart of the leader.
+    pub(super) fn follow_doubt(&mut self, core: &Core) {
+        if !self.awaits_opening() {
+            return self.restarts.record_doubt(core.now);
+        }
+        let is_doubted = |standby: &&Replica| self.own_hold(core, standby) == Hold::Doubt;
+        let doubted = self.standbys(core).filter(is_doubted);
         let addrs = doubted.map(|standby| standby.server.node.shown.clone());
-        self.restarts.record_doubt(core.now, addrs.collect());
+        self.restarts.note_doubted(addrs.collect());
     }
 
     /// Returns what this sentinel publishes about the last restart.
