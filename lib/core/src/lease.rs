@@ -401,26 +401,19 @@ impl Leases {
             // how long they wait, never whether they may be written.
             held.drains_until = held.drains_until.min(sent + QUIET_AFTER_STOP);
         }
-        match claim {
-            Claim::Fenced(epoch) => state.released = state.released.max(epoch),
-            // A lease requested before the stop has been released, so no vote waits for it. A lease
-            // counts from the request, not from the reply: however long that took, it ends here
-            // before it ends at the sentinel.
-            Claim::Applied(epoch) | Claim::Table(epoch, ..)
-                if matches!(answer.verdict, Verdict::Granted | Verdict::Drain) =>
-            {
-                // The second condition is a group that has never stopped, whose time of 0 means
-                // nothing.
-                if sent > held.stopped.1 || held.stopped.0 == Epoch::ZERO {
-                    state.lease = Some((epoch, sent + answer.lasts));
-                }
-            }
-            Claim::Applied(_)
-            | Claim::Table(..)
-            | Claim::Wrote(_)
-            | Claim::Lost(_)
-            | Claim::Late(..)
-            | Claim::Vouch(..) => {}
+        if let Claim::Fenced(epoch) = claim {
+            state.released = state.released.max(epoch);
+        }
+        // A lease requested before the stop has been released, so no vote waits for it. The second
+        // condition is a group that has never stopped, whose time of 0 means nothing.
+        let is_after_stop = sent > held.stopped.1 || held.stopped.0 == Epoch::ZERO;
+        if let Claim::Applied(epoch) | Claim::Table(epoch, ..) = claim
+            && matches!(answer.verdict, Verdict::Granted | Verdict::Drain)
+            && is_after_stop
+        {
+            // A lease counts from the request, not from the reply: however long that took, it ends
+            // here before it ends at the sentinel.
+            state.lease = Some((epoch, sent + answer.lasts));
         }
         // This lease delays that vote. The proxy stops early, so that the election need not wait.
         let is_new_vote = answer.fence_epoch > state.vote.max(held.epoch);
