@@ -14,7 +14,7 @@ use super::operator::{
     until_writes,
 };
 use super::relay::RelayedProxy;
-use crate::tool::{admin_with, refusal, stdout};
+use crate::tool::{admin_with, stdout};
 
 /// Stops a replica and closes its link, so that it misses the writes that follow.
 async fn disconnect(board: &Dashboard, master: &Redis, replica: &Redis) {
@@ -143,8 +143,10 @@ async fn force_promotes_an_empty_replica_and_ends_the_wait_for_a_master() {
         .await
         .last_resort;
     let cut_off = cut_off_proxy(&mut bed, &board).await;
-    let warning = refusal(&attempt(&board, &advised_too, &[]));
-    assert!(warning.contains("the server was promoted"), "{warning}");
+    let output = attempt(&board, &advised_too, &[]);
+    let warning = codis_bed::tool::stderr(&output);
+    let is_fenced = warning.contains("is behind, but cannot write to a former master");
+    assert!(output.status.success() && is_fenced, "{warning}");
     assert_promoted(&board, 1, &behind[0], &behind[1]).await;
     until_writes(data, "first").await;
     old_master(&board, &cut_off, commands(&warning, "codis-admin ")[0]).await;
@@ -178,7 +180,7 @@ async fn a_promotion_succeeds_if_a_proxy_confirms_it_late() {
     assert_eq!(epoch, Some(1.0));
 }
 
-/// The proxy has missed a promotion in group 1, whose error advised `command`.
+/// The proxy has missed a promotion in group 1, whose warning advised `command`.
 async fn old_master(board: &Dashboard, cut_off: &RelayedProxy, command: &str) {
     let named = format!("Proxy {} has different routes", cut_off.relay.addr);
     until(&named, async || shown(board, command, &[]).contains(&named)).await;

@@ -191,9 +191,12 @@ async fn a_standby_replica_is_replaced_only_in_its_zone() {
     admin(board, "host zone 127.0.0.4 west");
     admin(board, &format!("spare add {}", near.addr));
     east[0].process.kill();
-    let blocked = board.finding("replacement-blocked").await;
-    let why = format!("{blocked:?}");
-    assert!(why.contains("not in the standby zone east"), "{why}");
+    // Until down-after has passed, the first obstacle is the opinion of the sentinels.
+    until("the spare's zone is the obstacle", async || {
+        let blocked = board.finding("replacement-blocked").await;
+        blocked.detail.contains("not in the standby zone east")
+    })
+    .await;
 
     let far = eastern(&product, 3).await;
     admin(board, &format!("spare add {}", far.addr));

@@ -196,6 +196,12 @@ async fn a_proxy_that_is_removed_inside_a_hold_registers_again() {
     proxy.ready().await;
     redis_call(&proxy.data, &["SET", "k", "1"]).await.unwrap();
     let token = board.stats().await.proxy.models.remove(0).token;
+    // A poll from before its start makes the dashboard send the slots again, which ends a hold.
+    until("the dashboard knows that it is online", async || {
+        let polled = board.stats().await.proxy.stats.remove(&token);
+        polled.and_then(|it| it.stats).is_some_and(|it| it.online)
+    })
+    .await;
     board.put(&format!("proxy/remove/X/{token}/1")).await;
     let xauth = codis_core::xauth::proxy(codis_bed::product::PRODUCT, "", &token);
     let hold = format!(r#"[{{"id":{},"locked":true}}]"#, SlotId::of_key(b"k"));

@@ -40,6 +40,7 @@ const OWN_FIELDS: &[&str] = &[
     "refused-after-milliseconds",
     "restart-loss",
     "restart-loss-time",
+    "restart-verdict",
     "servers-fsync-always",
     "unclean-after-milliseconds",
     "unreachable-after-milliseconds",
