@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use codis_runtime::tls;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 /// How long a server may take to answer.
@@ -42,7 +41,7 @@ async fn answers(addr: &str) -> bool {
 
 /// Any Redis reply counts: a server that requires a password or is loading its data is alive.
 async fn ping(addr: &str) -> std::io::Result<bool> {
-    let mut stream = TcpStream::connect(addr).await?;
+    let mut stream = codis_runtime::resolver::connect(addr).await?;
     stream.write_all(b"*1\r\n$4\r\nPING\r\n").await?;
     let kind = stream.read_u8().await?;
     Ok(matches!(kind, b'+' | b'-'))

@@ -389,7 +389,9 @@ impl Round<'_> {
             .filter(|it| it.master == *master && it.roster.id_at(master).is_some())
             .collect();
         let ip = match named.iter().find_map(|it| it.master_ip) {
-            None if !named.is_empty() => resolve(master.host()).await.first().copied(),
+            None if !named.is_empty() => {
+                codis_runtime::resolver::answering(master, &resolve(master.host()).await).await
+            }
             ip => ip,
         };
         match (ip, &self.server.before.role) {

@@ -18,10 +18,15 @@ pub async fn resolve_ip(addr: &Addr) -> io::Result<String> {
     let found = tokio::time::timeout(RESOLVE_MAX, lookup).await;
     let found =
         found.map_err(|_| io::Error::other(format!("resolve {addr}: no answer in time")))??;
-    let first = found
-        .first()
-        .ok_or_else(|| io::Error::other(format!("resolve {addr}: no address")))?;
-    Ok(first.to_string())
+    let ip = codis_runtime::resolver::answering(addr, &found).await;
+    let ip = ip.ok_or_else(|| io::Error::other(format!("resolve {addr}: no address")))?;
+    Ok(ip.to_string())
+}
+
+/// Returns true if the host of `addr` is a name with several addresses.
+pub(crate) async fn has_several_ips(addr: &Addr) -> bool {
+    let found = tokio::time::timeout(RESOLVE_MAX, codis_runtime::resolver::resolve(addr.host()));
+    matches!(found.await, Ok(Ok(ips)) if ips.len() > 1)
 }
 
 /// The address of a server for the sentinels, which is the same for all: they agree about an

@@ -14,7 +14,7 @@ use redis::{Cmd, FromRedisValue};
 use tokio::time::Instant;
 
 use self::fence::Setback;
-use crate::peers::addresses::{address_for, is_loopback};
+use crate::peers::addresses::{address_for, has_several_ips, is_loopback};
 pub use crate::peers::servers::may_order;
 use crate::term::context::Context;
 use crate::term::state::Audit;
@@ -148,11 +148,15 @@ async fn send_role(context: &Context, mut peer: Peer, master: Option<&str>) -> R
 /// when it moves, and a replica would block while it resolves the name.
 ///
 /// Sentinels know a loopback name only by its address, also those that are added later.
+///
+/// A replica also gets the address of a name that has several, because it would dial only one.
 async fn for_replicas(context: &Context, server: &str, master: Option<&str>) -> Option<String> {
     let cluster = context.state.cluster();
-    let master = master.filter(|it| identity::expected(it).is_some());
+    let has_id = identity::expected(master?).is_some();
     let (master, server): (Addr, Addr) = (master?.parse().ok()?, server.parse().ok()?);
-    if !(cluster.has_sentinels() || is_loopback(&master).await && is_loopback(&server).await) {
+    let is_local = is_loopback(&master).await;
+    let is_followed = has_id && (cluster.has_sentinels() || is_local && is_loopback(&server).await);
+    if !is_followed && (is_local || !has_several_ips(&master).await) {
         return None;
     }
     let ip = address_for(&master, &cluster.sentinel().servers)

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use codis_runtime::peer::{Error, Fields};
 use codis_topom::inquiry::ServerState;
-use tokio::net::TcpStream;
 
 use crate::term::context::Context;
 use crate::term::state::Audit;
@@ -38,7 +37,7 @@ pub async fn info(context: &Context, addr: &str) -> Result<Fields, Error> {
 /// Checks whether a process listens at the address. Only a refused connection proves that a server
 /// accepts no writes: one that does not answer the dashboard may still answer clients.
 pub async fn knock(addr: &str) -> ServerState {
-    match tokio::time::timeout(ANSWER_MAX, TcpStream::connect(addr)).await {
+    match tokio::time::timeout(ANSWER_MAX, codis_runtime::resolver::connect(addr)).await {
         Ok(Ok(_)) => ServerState::Listens,
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => ServerState::Gone,
         Ok(Err(error)) => ServerState::Unknown(format!("{addr}: {error}")),

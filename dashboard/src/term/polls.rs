@@ -121,6 +121,7 @@ impl Polls {
         held(&self.proxies).retain(|token| cluster.proxy(token).is_ok());
         let is_registered = |token: &String, _: &mut _| cluster.proxy(token).is_ok();
         self.notes().probes.overloads.retain(is_registered);
+        (self.notes().probes.client_ports).retain(|token, _| cluster.proxy(token).is_ok());
         (self.notes().leases_reads).retain(|token, _| cluster.proxy(token).is_ok());
         let sentinels = &cluster.sentinel().servers;
         held(&self.sentinels).retain(|addr| sentinels.iter().any(|known| known == addr));
@@ -253,6 +254,16 @@ impl Polls {
             Some(overloads) => all.insert(token.to_owned(), overloads),
             None => all.remove(token),
         };
+    }
+
+    /// Stores how clients reach a proxy.
+    pub(crate) fn set_client_ports(
+        &self,
+        token: &str,
+        ports: Option<codis_core::api::ClientPorts>,
+    ) {
+        let all = &mut self.notes().probes.client_ports;
+        all.insert(token.to_owned(), ports.unwrap_or_default());
     }
 
     /// Stores whether the reads of a proxy need a lease; `None` if it does not say.

@@ -6,6 +6,7 @@
 //! have never been resolved.
 
 mod cache;
+mod connect;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,6 +18,9 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 pub use cache::{prefetch, resolve};
+pub(crate) use connect::connect_to;
+#[doc(hidden)]
+pub use connect::{answering, connect};
 
 /// How long a lookup may take before it is reported as failed.
 const PATIENCE: Duration = Duration::from_secs(2);

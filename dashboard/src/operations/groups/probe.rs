@@ -8,7 +8,6 @@ use codis_core::identity::{Binding, INFO_FIELD, ServerId, Shown};
 use codis_core::model::Group;
 use codis_runtime::peer::{self, Error, Fields, Login, Peer, master_of};
 use codis_topom::admission::{Finding, Keys, Probe, judge_info, kind, total_keys};
-use tokio::net::TcpStream;
 
 use crate::base::failure::Failure;
 use crate::peers::identities;
@@ -101,7 +100,7 @@ async fn ask(context: &Context, addr: &str) -> Result<Asked, Failure> {
     let parsed: Addr = addr
         .parse()
         .map_err(|error| Failure::new(format!("{error}")))?;
-    let connected = TcpStream::connect((parsed.host(), parsed.port())).await;
+    let connected = codis_runtime::resolver::connect(&parsed.to_string()).await;
     drop(connected.map_err(|error| Failure::new(format!("{addr}: {error}")))?);
     let greeted = greet(addr, &context.settings.server_login()).await;
     let (mut peer, info) = match peer::diagnose(greeted).await {

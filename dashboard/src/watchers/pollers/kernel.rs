@@ -28,7 +28,7 @@ pub(super) struct KernelProbe<'a> {
 impl<'a> KernelProbe<'a> {
     /// Returns `None` unless the kernel accepts a connection.
     pub async fn open(context: &'a Context, addr: &'a str) -> Option<Self> {
-        let connected = timeout(CONNECT_MAX, TcpStream::connect(addr)).await;
+        let connected = timeout(CONNECT_MAX, codis_runtime::resolver::connect(addr)).await;
         let stream = connected.ok()?.ok()?;
         sockopt::set_tcp_keepidle(&stream, KEEPALIVE_EVERY).ok()?;
         sockopt::set_tcp_keepintvl(&stream, KEEPALIVE_EVERY).ok()?;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 /// A handshake record with an empty `ClientHello`, which every TLS server rejects with an alert.
 pub const EMPTY_HELLO: &[u8] = b"\x16\x03\x01\x00\x04\x01\x00\x00\x00";
@@ -14,7 +13,7 @@ const ANSWER_MAX: Duration = Duration::from_millis(500);
 /// Returns true if a running process speaks TLS at `addr`, whatever its certificate is.
 pub async fn is_tls_port(addr: &str) -> bool {
     let first_byte = async {
-        let mut tcp = TcpStream::connect(addr).await?;
+        let mut tcp = crate::resolver::connect(addr).await?;
         tcp.write_all(EMPTY_HELLO).await?;
         tcp.read_u8().await
     };

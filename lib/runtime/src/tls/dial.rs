@@ -151,15 +151,7 @@ fn parse(addr: &str) -> io::Result<Addr> {
 }
 
 async fn open(addr: &Addr) -> io::Result<TcpStream> {
-    let tcp = match addr.host().contains('%') {
-        // An IP address cannot carry the zone of a link-local one.
-        true => TcpStream::connect((addr.host(), addr.port())).await?,
-        false => {
-            let ips = crate::resolver::resolve(addr.host()).await?;
-            let with_port = |ip| std::net::SocketAddr::new(ip, addr.port());
-            TcpStream::connect(&*Vec::from_iter(ips.into_iter().map(with_port))).await?
-        }
-    };
+    let tcp = crate::resolver::connect_to(addr).await?;
     tcp.set_nodelay(true)?;
     Ok(tcp)
 }
