@@ -8,6 +8,7 @@ mod dashboard;
 pub(crate) mod databases;
 mod digest;
 mod finding;
+mod forecast;
 mod keys;
 mod monitor;
 mod overload;
@@ -16,12 +17,15 @@ mod problem;
 mod protections;
 mod proxy;
 mod recovery;
+mod sharding;
 mod sites;
 mod status;
 mod sync;
 mod traffic;
 mod usage;
 
+#[doc(hidden)]
+pub use applications::ClientPorts;
 pub use applications::{CrossSlotErrors, EVICTION_FIELD, WRITERS_FIELD};
 pub use backup::{
     BackupStatus, Cut, CutPause, CutQuery, Cuts, CutsQuery, DataSize, Follower, GroupCut,
@@ -39,6 +43,8 @@ pub use dashboard::{
 pub use databases::DatabaseStatus;
 pub use digest::slots_digest;
 pub use finding::{Finding, Severity};
+#[doc(hidden)]
+pub use forecast::MemoryForecast;
 pub use keys::{BigKeys, HotKeys, HotQuery, KeyInfo, KeyLoad, KeyQuery, ScanQuery};
 pub use monitor::{
     MonitorBatch, MonitorFilter, MonitorPoll, MonitorQuery, MonitorReport, MonitoredRequest,
@@ -52,6 +58,8 @@ pub use proxy::{
     RuntimeGc, RuntimeGeneral, RuntimeHeap, Rusage, RusageRaw, Sessions, Slot,
 };
 pub use recovery::{Overlap, ProxyWitness, Recovery, RecoveryRequest};
+#[doc(hidden)]
+pub use sharding::{Risk, RiskReport, RiskyRequests, ShardingCheck};
 pub(crate) use sites::seconds_behind;
 pub use sites::{GroupTakeover, Takeover, ZoneRole};
 pub use status::{

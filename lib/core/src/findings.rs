@@ -149,6 +149,9 @@ pub struct Facts<'a> {
 pub struct Probes {
     /// The last report of each proxy that detects overloads, by its token.
     pub overloads: BTreeMap<String, Vec<Overload>>,
+    /// How clients reach each proxy, by its token.
+    #[doc(hidden)]
+    pub client_ports: BTreeMap<String, crate::api::ClientPorts>,
     /// The servers that do not answer, although their kernel does.
     pub listening: BTreeSet<String>,
     /// The output buffer limit of normal clients, for each server that has one.

@@ -19,3 +19,14 @@ pub struct CrossSlotErrors {
     /// The number of requests.
     pub count: u64,
 }
+
+/// How clients reach a proxy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ClientPorts {
+    /// The URL of its port for keys, without a password or a database; `None` without a TCP port.
+    pub url: Option<String>,
+    /// The connections that its Sentinel port has recently refused.
+    pub sentinel_refusals: u64,
+}

@@ -20,6 +20,10 @@ pub struct FullProxyStats {
     /// Whether its reads need a lease; `None` if it does not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leases_reads: Option<bool>,
+    /// How its clients reach it; `None` if it does not say.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_ports: Option<super::ClientPorts>,
 }
 
 /// A server at which the backlog of one client keeps delaying others. If those clients use

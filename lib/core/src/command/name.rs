@@ -38,3 +38,14 @@ impl Name {
         shown
     }
 }
+
+/// Returns the name in Redis of a `SENTINEL` subcommand in lower case, which may be Valkey's.
+pub fn sentinel_subcommand(name: &str) -> &str {
+    match name {
+        "primary" => "master",
+        "primaries" => "masters",
+        "get-primary-addr-by-name" => "get-master-addr-by-name",
+        "is-primary-down-by-addr" => "is-master-down-by-addr",
+        _ => name,
+    }
+}

@@ -1,19 +1,23 @@
-//! Applications that bypass the proxies, or that need a pinned database.
+//! Applications that bypass the proxies, cannot find one, or need a pinned database.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::observed::Observed;
+use super::observed::{Info, Observed};
 use super::{Code, Symptom};
-use crate::api::{Severity, WRITERS_FIELD};
+use crate::api::{ClientPorts, Severity, WRITERS_FIELD};
 use crate::model::{Group, Proxy};
 
 /// Fewer refused requests may be an operator's attempts.
 const WARNING_MIN: u64 = 10;
 const NAMED_MAX: usize = 5;
+/// The number of databases that servers have by default.
+const DATABASES_MIN: u16 = 16;
 
 pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     out.extend(cross_slot(seen));
+    let proxies = seen.stats.proxy.models.iter();
+    out.extend(proxies.filter_map(|it| full_sentinel_port(seen, it)));
     // A proxy of Codis 3.2 does not name its connections, so it looks like an application.
     let is_named = |it: &Proxy| {
         seen.stats
@@ -51,6 +55,27 @@ fn direct_writes(seen: &Observed<'_>, group: &Group) -> Option<Symptom> {
     })
 }
 
+/// Returns how clients reach a proxy, if it answers.
+fn ports<'a>(seen: &Observed<'a>, proxy: &Proxy) -> Option<&'a ClientPorts> {
+    seen.stats.proxy_poll(proxy).up()?;
+    seen.probes.client_ports.get(&proxy.token)
+}
+
+fn full_sentinel_port(seen: &Observed<'_>, proxy: &Proxy) -> Option<Symptom> {
+    let (addr, count) = (&proxy.admin_addr, ports(seen, proxy)?.sentinel_refusals);
+    (count > 0).then(|| {
+        Symptom::new(Severity::Warning, Code::ConnectionsFull, addr)
+            .summary(format!(
+                "The Sentinel port of proxy {addr} has recently refused {count} connections."
+            ))
+            .effect("New applications in Sentinel mode may find no master.")
+            .advice(
+                "Close its subscribed connections, or raise proxy_max_clients and the limit of \
+                 open files (LimitNOFILE).",
+            )
+    })
+}
+
 fn cross_slot(seen: &Observed<'_>) -> Option<Symptom> {
     let proxies = seen.stats.proxy.models.iter();
     let polls = proxies.filter_map(|it| seen.stats.proxy_poll(it).up());
@@ -75,9 +100,45 @@ fn cross_slot(seen: &Observed<'_>) -> Option<Symptom> {
         .summary(format!(
             "{count} requests have recently got CROSSSLOT: {clients}."
         ))
-        .effect("They need their keys on one group, so they have not run.")
-        .advice("Pin an empty database, and configure the application to use it.");
-    Some(symptom.admin("db pin DATABASE"))
+        .effect("They need their keys on one group, so they have not run.");
+    Some(advise_database(seen, symptom))
+}
+
+/// Names an empty pinned database, or else an empty one that can be pinned.
+fn advise_database(seen: &Observed<'_>, symptom: Symptom) -> Symptom {
+    let stats = seen.stats;
+    let is_empty = |db: &u16| {
+        let mut masters = stats
+            .group
+            .models
+            .iter()
+            .filter_map(|it| it.servers.first());
+        let has_keys = |it: Info<'_>| it.0.contains_key(&format!("db{db}"));
+        !masters.any(|it| stats.server_poll(&it.addr).up().is_some_and(has_keys))
+    };
+    let url = stats
+        .proxy
+        .models
+        .iter()
+        .find_map(|it| ports(seen, it)?.url.as_ref());
+    match (stats.pins.iter().map(|(db, _)| db).find(is_empty), url) {
+        (Some(db), Some(url)) => symptom.advice(format!(
+            "Configure the application to use database {db}, which is pinned and empty: {url}/{db}"
+        )),
+        (Some(db), None) => symptom.advice(format!(
+            "Configure the application to use database {db}, which is pinned and empty."
+        )),
+        (None, _) => match (1..DATABASES_MIN).find(is_empty) {
+            Some(db) => symptom
+                .advice(format!(
+                    "Pin database {db}, which is empty, and configure the application to use it."
+                ))
+                .admin(format!("db pin {db}")),
+            None => symptom
+                .advice("Configure the application to use a pinned database. None is empty.")
+                .admin("db list"),
+        },
+    }
 }
 
 /// Returns the summary of a finding without the addresses and names of clients, if it has any.

@@ -1,0 +1,18 @@
+//! The memory that the groups are expected to use after a migration of slots.
+
+use serde::{Deserialize, Serialize};
+
+/// The memory of one group's master, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MemoryForecast {
+    /// The group.
+    pub group: u32,
+    /// Its `maxmemory`; 0 for none.
+    pub limit: u64,
+    /// What it uses now.
+    pub used: u64,
+    /// An estimate of what it will use.
+    pub expected: u64,
+}
