@@ -280,6 +280,7 @@ impl Core {
         }
         let attempts = link.attempts;
         let (next, closed) = link.sweep(self.now, self.stall.lost, &mut self.out);
+        link.choose_ip(self.now.before(self.stall.lost), &self.hosts);
         if link.attempts != attempts || self.hosts.wrong_ip(host).is_some() {
             // The server may have restarted at another address, or the resolver has caught up.
             self.resolve(host);

@@ -9,7 +9,11 @@
 //! The names of a roster are *pinned*: they are resolved and displayed whatever the settings are,
 //! and two of them are never the same server.
 //!
+//! All addresses of a name count as that host, and each of its ports uses one that has answered.
+//!
 //! If name resolution is off and the table is empty, addresses are compared as text.
+
+mod choices;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -38,6 +42,8 @@ pub(crate) struct Hosts {
     pub(crate) names: Names,
     /// The IP address of each name, keyed in lower case.
     ips: BTreeMap<String, IpAddr>,
+    /// The names that have several addresses, in lower case.
+    choices: BTreeMap<String, choices::Choices>,
     /// The result of the last lookup of each pinned name; empty if it failed.
     answers: BTreeMap<String, Vec<IpAddr>>,
     /// Hellos that wait for a name to be resolved.
@@ -62,9 +68,9 @@ impl Hosts {
         !self.pinned.is_empty() && self.pinned.contains(&host.to_ascii_lowercase())
     }
 
-    /// Returns the last address of a pinned name.
-    pub(crate) fn pinned_ip(&self, host: &str) -> Option<IpAddr> {
-        self.is_pinned(host).then(|| self.ip_of(host))?
+    /// Returns the last address of a process with a pinned name.
+    pub(crate) fn pinned_ip(&self, addr: &Addr) -> Option<IpAddr> {
+        self.is_pinned(addr.host()).then(|| self.ip_at(addr))?
     }
 
     /// Returns the last addresses of the pinned names.
@@ -75,6 +81,7 @@ impl Hosts {
 
     /// Records what the resolver says, even if a server's id has overruled that.
     pub(crate) fn note_answers(&mut self, host: &str, answers: &[IpAddr]) {
+        self.note_choices(host, answers);
         if self.is_pinned(host) {
             self.answers
                 .insert(host.to_ascii_lowercase(), answers.to_vec());
@@ -84,7 +91,7 @@ impl Hosts {
     /// Returns where a pinned name leads, if its server has shown its id somewhere else. Proxies
     /// would not reach that server.
     pub(crate) fn wrong_ip(&self, host: &str) -> Option<IpAddr> {
-        let ip = self.pinned_ip(host)?;
+        let ip = self.is_pinned(host).then(|| self.ip_of(host))??;
         let answers = self.answers.get(&host.to_ascii_lowercase())?;
         answers.first().copied().filter(|_| !answers.contains(&ip))
     }
@@ -100,8 +107,7 @@ impl Hosts {
 
     /// Returns the address for `REPLICAOF`. A server would block while it resolves a pinned name.
     pub(crate) fn for_replicas(&self, addr: &Addr) -> Addr {
-        let ip = self.pinned_ip(addr.host());
-        ip.map_or_else(
+        self.pinned_ip(addr).map_or_else(
             || self.announced(addr),
             |ip| Addr::new(ip.to_string(), addr.port()),
         )
@@ -133,12 +139,15 @@ impl Hosts {
         }
         let ips = self.ip_of(a.host()).zip(self.ip_of(b.host()));
         let by_name = self.names.resolve && a.host().eq_ignore_ascii_case(b.host());
-        by_name || ips.is_some_and(|(a, b)| a == b)
+        let is_shared = |(of_a, of_b)| {
+            of_a == of_b || self.has_choice(a.host(), of_b) || self.has_choice(b.host(), of_a)
+        };
+        by_name || ips.is_some_and(is_shared)
     }
 
     /// Returns the address to connect to; `None` while the name is unresolved.
     pub(crate) fn reachable(&self, addr: &Addr) -> Option<Addr> {
-        match self.ip_of(addr.host()) {
+        match self.ip_at(addr) {
             Some(ip) => Some(Addr::new(ip.to_string(), addr.port())),
             None if self.is_name(addr.host()) => None,
             None => Some(addr.clone()),
@@ -152,7 +161,7 @@ impl Hosts {
         if self.names.announce || self.is_pinned(host) || host.parse::<IpAddr>().is_ok() {
             return addr.clone();
         }
-        match self.ip_of(host) {
+        match self.ip_at(addr) {
             Some(ip) => Addr::new(ip.to_string(), addr.port()),
             None if self.names.resolve => Addr::new("", addr.port()),
             None => addr.clone(),
@@ -189,6 +198,9 @@ impl Hosts {
         }
         if known.is_none() && self.ips.len() >= HOSTS_MAX {
             return false;
+        }
+        if let Some(choices) = self.choices.get_mut(&host) {
+            choices.answered.clear();
         }
         self.ips.insert(host, *first);
         true

@@ -17,6 +17,7 @@ use crate::ids::{CommandId, LinkId};
 use crate::input::{Channel, DisconnectReason};
 use crate::schedule::{MasterId, User, sooner};
 
+mod dial;
 mod fence;
 mod identity;
 mod latency;
@@ -28,6 +29,7 @@ mod reach;
 mod recheck;
 mod refusals;
 
+pub(crate) use dial::Dial;
 pub(crate) use fence::{RETRY_PERIOD, Step};
 pub(crate) use outbox::Outbox;
 pub(crate) use pace::Pace;
@@ -101,6 +103,7 @@ impl Conn {
 pub(crate) struct Link {
     pub(crate) id: LinkId,
     pub(crate) addr: Addr,
+    pub(crate) dial: Dial,
     pub(crate) auth: Auth,
     pub(crate) pace: Pace,
     /// The instances that use the link. Several masters share the link to a sentinel.
@@ -140,6 +143,7 @@ impl Link {
         Self {
             id,
             addr,
+            dial: Dial::default(),
             auth,
             pace,
             users: BTreeSet::new(),
@@ -227,6 +231,7 @@ impl Link {
         if channel == Channel::Command {
             self.local_ip = local_ip;
             self.opened += 1;
+            self.dial.has_answered = true;
             self.down_since = None;
             self.ping.in_flight = None;
             self.ping.sent = None;
@@ -442,6 +447,7 @@ impl Link {
         conn.state = State::Connecting;
         conn.attempted = Some(now);
         self.attempts += 1;
+        self.dial.is_due |= channel == Channel::Command;
         out.push(Effect::Connect {
             link: self.id,
             channel,

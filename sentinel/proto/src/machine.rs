@@ -239,6 +239,7 @@ impl Machine {
         if let Some(link) = self.core.links.get_mut(&id) {
             link.connected(self.core.now, channel, local_ip);
             if channel == Channel::Command {
+                self.keep_answering_address(id);
                 self.core.check_new_connection(id);
             }
             self.core.touch(Key::Link(id));

@@ -182,9 +182,8 @@ impl Node {
         };
         let myid = self.process.myid.clone();
         let short: String = myid.chars().take(NAME_ID_LEN).collect();
-        let ip = self.machine.reachable(&addr);
         Target {
-            ip: ip.and_then(|addr| addr.host().parse().ok()),
+            ip: self.machine.dialed(link),
             addr,
             source: self.source,
             credentials,

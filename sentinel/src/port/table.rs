@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use codis_core::command::sentinel_subcommand;
 use serde::Deserialize;
 
 mod find;
@@ -167,7 +168,11 @@ pub fn rows() -> &'static [Spec] {
 
 /// Looks up a row by name, ignoring case. A subcommand is named `command|subcommand`.
 pub fn get(name: &str) -> Option<&'static Spec> {
-    let number = TABLE.by_name.get(&name.to_ascii_lowercase());
+    let mut name = name.to_ascii_lowercase();
+    if let Some(part) = name.strip_prefix("sentinel|") {
+        name = format!("sentinel|{}", sentinel_subcommand(part));
+    }
+    let number = TABLE.by_name.get(&name);
     number.map(|number| &TABLE.rows[*number])
 }
 

@@ -199,3 +199,28 @@ fn a_start_does_not_depend_on_the_resolver() {
         sentinel.master() == format!("{} 30", server.host)
     });
 }
+
+#[codis_bed::test]
+fn a_name_with_an_address_that_refuses_is_used_at_the_other_one() {
+    let house = House::new();
+    let (hosts, port) = ([own_host(), own_host(), own_host()], free_port("127.0.0.1"));
+    let [unused, of_master, of_replica] = &hosts;
+    house.names(&[("db-1", unused), ("db-1", of_master)]);
+    let start = |host: &String| Server::at(Path::new("redis-server"), host.clone(), port, "");
+    let (_master, replica) = (start(of_master), start(of_replica));
+    replica
+        .client()
+        .call(&format!("REPLICAOF {of_master} {port}"));
+    let lines = format!("sentinel resolve-hostnames yes\nsentinel monitor m db-1 {port} 1\n");
+    let sentinel = Sentinel::run_by(&house.program("ours", &Sentinel::our_program()), &lines);
+    wait_for("it knows the replica", || {
+        sentinel.master_field("num-slaves") == "1"
+    });
+    let named = show(&sentinel.call("SENTINEL GET-PRIMARY-ADDR-BY-NAME m"));
+    assert!(named.contains(&format!("{of_master},")), "{named}");
+    replica.client().call(&format!("REPLICAOF {unused} {port}"));
+    wait_for("the replica has the address that answers", || {
+        let info = show(&replica.client().call("INFO replication"));
+        info.contains(of_master) && info.contains("master_link_status:up")
+    });
+}

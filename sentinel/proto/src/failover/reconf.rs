@@ -262,6 +262,24 @@ impl Master {
             && replica.follows.as_ref().is_some_and(is_old)
     }
 
+    /// Returns true if a replica cannot connect to another address of the master's name than the
+    /// one that answers. A replica that the master lists is syncing, and must not be interrupted.
+    fn follows_silent_address(&self, core: &Core, replica: &Replica) -> bool {
+        let info = replica.info().filter(|it| !it.master_link_up);
+        let configured = info.and_then(|it| it.master.as_ref()?.host().parse().ok());
+        let is_other = |ip| {
+            core.hosts.has_choice(self.addr().host(), ip)
+                && core.hosts.ip_at(self.addr()) != Some(ip)
+        };
+        let is_replica = |it: &Addr| core.hosts.same(it, &replica.server.node.addr);
+        let of_master = self.server.info.as_ref();
+        let restart = self.restarts.open();
+        configured.is_some_and(is_other)
+            && core.link_is_trusted(self.server.node.link)
+            && restart.is_none_or(|it| core.age(it.seen()) > MOVED_AFTER)
+            && of_master.is_some_and(|it| !it.1.replicas.iter().any(is_replica))
+    }
+
     /// Returns true if a replica waits to be compared with the master, and that has happened.
     fn may_unpark(&self, core: &Core, replica: &Replica) -> bool {
         let link = core.link(self.server.node.link);
@@ -299,12 +317,13 @@ impl Master {
         }
         // A server blocks while it resolves its master's name, which it does when the master dies.
         let configured = replica.info().and_then(|it| it.master.as_ref());
-        let by_name = configured.is_some_and(|it| core.hosts.pinned_ip(it.host()).is_some())
-            && replica.follows.as_ref() == Some(self.addr());
-        if by_name || self.has_moved_from(core, replica) || self.may_unpark(core, replica) {
+        let by_name = configured.is_some_and(|it| core.hosts.pinned_ip(it).is_some());
+        let needs_address = replica.follows.as_ref() == Some(self.addr())
+            && (by_name || self.follows_silent_address(core, replica));
+        if needs_address || self.has_moved_from(core, replica) || self.may_unpark(core, replica) {
             timeout = timeout.min(MOVED_AFTER);
         }
-        let astray = by_name || replica.follows.as_ref() != Some(self.addr());
+        let astray = needs_address || replica.follows.as_ref() != Some(self.addr());
         let ordered = replica.ordered_until.is_some_and(|until| core.now < until);
         let due = core.age(replica.follows_since) > timeout
             && replica.server.node.was_up_for(core, timeout)

@@ -48,6 +48,13 @@ impl Machine {
         self.core.hosts.reachable(addr)
     }
 
+    /// Returns the IP address to dial for an [`Effect::Connect`] of this link. It differs from
+    /// [`Self::reachable`] while the link tries the other addresses of a name.
+    #[doc(hidden)]
+    pub fn dialed(&self, link: LinkId) -> Option<IpAddr> {
+        self.core.link(link)?.dial.ip
+    }
+
     /// Returns the address of an [`Effect::Connect`] as views display it.
     pub fn shown(&self, addr: &Addr) -> Addr {
         self.core.hosts.shown(addr)
@@ -94,6 +101,16 @@ impl Machine {
         }
         for hello in self.core.hosts.unpark(host) {
             self.apply_hello(&hello);
+        }
+    }
+
+    /// Makes the address at which a link has connected that of its process.
+    pub(crate) fn keep_answering_address(&mut self, id: LinkId) {
+        let link = self.core.links.get(&id).filter(|it| it.is_up());
+        if let Some((addr, ip)) = link.and_then(|it| Some((&it.addr, it.dial.ip?)))
+            && self.core.hosts.note_answered(addr, ip)
+        {
+            self.refresh_shown_addresses();
         }
     }
 

@@ -101,6 +101,7 @@ impl Master {
         let was_trusted = link.identity.is_trusted();
         let is_news = link.identity.note(shown, checked.err());
         if let Err(mismatch) = checked {
+            link.dial.is_wrong = true;
             link.reject(awake, &mut core.out);
             if is_news {
                 let payload = format!("{} #{mismatch}", self.describe(who));

@@ -4,7 +4,7 @@ use codis_core::addr::Addr;
 
 use crate::core::Core;
 use crate::effect::Effect;
-use crate::link::Link;
+use crate::link::{Dial, Link};
 use crate::schedule::Key;
 
 impl Core {
@@ -24,6 +24,7 @@ impl Core {
             if concerned(&link.addr) {
                 link.close(awake, &mut self.out);
                 // This evidence is about the previous address.
+                link.dial = Dial::default();
                 link.refusals = None;
                 link.reach.note_answer();
                 ids.push(link.id);

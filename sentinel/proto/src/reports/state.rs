@@ -53,7 +53,7 @@ impl Master {
             in_sync: self.in_sync.set().map(InSyncSet::addrs),
             member_has_acks: self.has_holder(core),
             roster: self.settings.product_ids.clone(),
-            master_ip: core.hosts.pinned_ip(self.addr().host()),
+            master_ip: core.hosts.pinned_ip(self.addr()),
         }
     }
 

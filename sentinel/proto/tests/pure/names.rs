@@ -13,7 +13,7 @@ use codis_sentinel_proto::ids::{LinkId, RequestId};
 use codis_sentinel_proto::info::Info;
 use codis_sentinel_proto::persist::Snapshot;
 use codis_sentinel_proto::settings::Settings;
-use codis_sentinel_proto::{Channel, Effect, Input, Machine, Opinion, Reply};
+use codis_sentinel_proto::{Channel, DisconnectReason, Effect, Input, Machine, Opinion, Reply};
 
 use crate::world::{ms, sentinel_id};
 
@@ -224,7 +224,7 @@ fn a_name_that_moves_is_reconnected_and_a_failure_changes_nothing() {
     fed.feed(Input::Disconnected {
         link,
         channel: Channel::Command,
-        reason: codis_sentinel_proto::DisconnectReason::Closed,
+        reason: DisconnectReason::Closed,
     });
     fed.pass(2000);
     assert!(fed.asks_for("db-1") > asked);
@@ -358,4 +358,67 @@ fn a_question_about_an_address_is_about_the_master_known_by_name() {
     assert_eq!(fed.asks_for("other"), 1, "the next question may know it");
     fed.resolved("other", &["10.0.0.1"]);
     assert_eq!(fed.ask(4, "other"), Some(true));
+}
+
+impl Fed {
+    /// Runs for `span` milliseconds, in which only `listening` accepts connections. Returns the
+    /// addresses that were dialed for commands.
+    fn dial(&mut self, span: u64, listening: Option<&str>) -> Vec<String> {
+        let mut dialed = Vec::new();
+        for _ in 0..span / 10 {
+            for effect in std::mem::take(&mut self.seen) {
+                let Effect::Connect { link, channel, .. } = effect else {
+                    continue;
+                };
+                let ip = self.machine.dialed(link).unwrap().to_string();
+                let (local_ip, reason) = ("10.0.0.99".to_owned(), DisconnectReason::Refused);
+                self.feed(match Some(&*ip) == listening {
+                    true => Input::Connected {
+                        link,
+                        channel,
+                        local_ip,
+                    },
+                    false => Input::Disconnected {
+                        link,
+                        channel,
+                        reason,
+                    },
+                });
+                dialed.extend((channel == Channel::Command).then_some(ip));
+            }
+            self.pass(10);
+        }
+        dialed.dedup();
+        dialed
+    }
+}
+
+#[test]
+fn a_name_with_several_addresses_keeps_the_one_that_answers() {
+    let (v4, v6) = ("10.0.0.1", "fd00::1");
+    let mut fed = Fed::new(false, &[]);
+    fed.resolved("db-1", &[v6, v4]);
+    let link = fed.seen.iter().find_map(|it| match it {
+        Effect::Connect { link, .. } => Some(*link),
+        _ => None,
+    });
+    assert_eq!(fed.dial(100, Some(v4)), [v6, v4]);
+    assert_eq!(fed.stored(), Addr::new(v4, 6379));
+    assert_eq!(fed.ask(1, v6), Some(false));
+    fed.resolved("db-1", &[v6, v4]);
+    fed.resolved("db-1", &[]);
+    fed.feed(Input::Disconnected {
+        link: link.unwrap(),
+        channel: Channel::Command,
+        reason: DisconnectReason::Closed,
+    });
+    assert_eq!(
+        fed.dial(2500, None),
+        [v4],
+        "its refusals show a dead process"
+    );
+    assert!(fed.dial(2000, None).len() > 2, "then both are tried");
+    assert_eq!(fed.stored(), Addr::new(v4, 6379), "neither has answered");
+    fed.dial(2000, Some(v6));
+    assert_eq!(fed.stored(), Addr::new(v6, 6379));
 }

@@ -1,5 +1,6 @@
 //! `SENTINEL`: dispatches the subcommands.
 
+use codis_core::command::sentinel_subcommand;
 use codis_core::resp::Value;
 
 use super::super::render::bulk;
@@ -18,7 +19,7 @@ pub(super) fn run(context: &mut Context<'_>, request: &Request) -> Outcome {
         .unwrap_or_default();
     let words: Vec<String> = args[2..].iter().map(text).collect();
     let first = words.first().map_or("", String::as_str);
-    match subcommand.as_str() {
+    match sentinel_subcommand(&subcommand) {
         "masters" => masters::masters(context),
         "master" => masters::master(context, first),
         "replicas" | "slaves" => masters::replicas(context, first),
@@ -78,7 +79,7 @@ FENCE <name> <epoch> <revision>
 FLUSHCONFIG
     Write the state to disk.
 GET-MASTER-ADDR-BY-NAME <name>
-    Return the address of the current master.
+    Return the address of the current master. Also GET-PRIMARY-ADDR-BY-NAME.
 HELP
     Print this help.
 HISTORY [<name>]
@@ -92,9 +93,9 @@ LEASE <holder> <number> [APPLIED|FENCED <name> <epoch>] ...
     TABLE <name> <epoch>/<revision>/<sentinels> is APPLIED with the proxy's slot table revision.
     LATE <name> <epoch>/<index> reports that writes wait for a member of the in-sync set.
 MASTER <name>
-    Show the state of a master.
+    Show the state of a master. Also PRIMARY.
 MASTERS
-    Show the state of all masters.
+    Show the state of all masters. Also PRIMARIES.
 MONITOR <name> <ip> <port> <quorum>
     Start monitoring a master.
 MYID

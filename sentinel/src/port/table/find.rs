@@ -80,6 +80,7 @@ mod tests {
         assert_eq!(found("ping hello"), Ok("ping"));
         assert_eq!(found("COMMAND"), Ok("command"));
         assert_eq!(found("Command Count"), Ok("command|count"));
+        assert_eq!(found("sentinel PRIMARIES"), Ok("sentinel|masters"));
         assert_eq!(found("sentinel topology"), Ok("sentinel|topology"));
     }
 
