@@ -10,6 +10,7 @@
 mod admit;
 mod caches;
 mod complete;
+mod counters;
 mod doubts;
 mod machine;
 mod pass;

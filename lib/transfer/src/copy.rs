@@ -209,6 +209,8 @@ impl Copy<'_> {
                 continue;
             }
             let ends_in = ends_in(Some(&time));
+            let bytes = dump.as_bytes().unwrap_or_default();
+            self.ledger.streams.note_dump(keys.db, key, bytes);
             let dump = match dump {
                 Value::Bulk(dump) => dump,
                 Value::Null => None,

@@ -8,6 +8,7 @@
 
 mod doubts;
 mod routes;
+mod streams;
 mod unconfirmed;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -21,6 +22,7 @@ use crate::pieces::{Followed, Pieces};
 use crate::slots::Slots;
 use doubts::Doubts;
 pub use routes::Routes;
+use streams::Streams;
 use unconfirmed::Unconfirmed;
 
 /// A key close to its TTL may have expired at only one of the servers, and the same command would
@@ -98,6 +100,8 @@ pub struct Ledger {
     pub routes: Routes,
     /// The databases that must be compared again. No command is forwarded to them.
     pub doubts: Doubts,
+    /// The streams among the copied keys.
+    pub streams: Streams,
     db: u32,
     keys: BTreeMap<u32, HashMap<Box<[u8]>, Known>>,
     stale: VecDeque<Key>,
@@ -435,6 +439,7 @@ impl Ledger {
     /// Drops the entries of slots without a target.
     pub fn forget(&mut self) {
         let routes = &self.routes;
+        self.streams.forget(routes);
         for (db, keys) in &mut self.keys {
             keys.retain(|key, _| routes.of(*db, key).is_some());
         }

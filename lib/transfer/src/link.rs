@@ -139,9 +139,22 @@ impl Link {
                 self.push(&command(&[words[0], key], &words[1..]));
             }
         }
+        self.exchange(keys.len() * commands.len()).await
+    }
+
+    /// Returns the reply to `XINFO GROUPS` for each key.
+    pub(crate) async fn stream_groups(&mut self, keys: &[Bytes]) -> Result<Vec<Value>, Error> {
+        for key in keys {
+            self.push(&[&b"XINFO"[..], b"GROUPS", key]);
+        }
+        self.exchange(keys.len()).await
+    }
+
+    /// Sends the queued commands, and returns `count` replies.
+    async fn exchange(&mut self, count: usize) -> Result<Vec<Value>, Error> {
         self.flush().await?;
         let mut replies = Vec::new();
-        for _ in 0..keys.len() * commands.len() {
+        for _ in 0..count {
             replies.push(self.receive().await?);
         }
         Ok(replies)

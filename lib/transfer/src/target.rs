@@ -8,7 +8,9 @@ mod keys;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use bytes::Bytes;
 use codis_core::copy::Mark;
+use codis_core::resp::Value;
 use codis_core::resp::{encode_command, write_array, write_bulk};
 use codis_runtime::peer::Login;
 
@@ -243,6 +245,16 @@ impl Target {
         self.select(db);
         self.settle().await;
         self.failure.is_none()
+    }
+
+    /// Returns the replies to `XINFO GROUPS`, after all queued commands; none after a failure.
+    pub async fn stream_groups(&mut self, db: u32, keys: &[Bytes]) -> Vec<Value> {
+        if !self.enter(db).await {
+            return Vec::new();
+        }
+        let outcome = self.link.stream_groups(keys).await;
+        let replies = outcome.map_err(|error| self.note(Err(error)));
+        replies.unwrap_or_default()
     }
 
     /// Sends what is queued if there is enough of it, or if `all` is set. Limits the commands in

@@ -66,6 +66,7 @@ impl Copier {
         for _ in 0..ROUNDS_MAX {
             self.resolve_doubts(Some(slots)).await?;
             while self.step(Some(slots)).await? {}
+            self.copy_counters(slots).await?;
             for number in &targets {
                 self.targets[*number].check_memory().await;
             }

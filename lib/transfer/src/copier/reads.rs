@@ -175,6 +175,7 @@ impl Copier {
 
     /// Sends a command to a target. If the target does not support it, its keys are read instead.
     async fn forward(&mut self, number: usize, db: u32, entry: &Entry) {
+        self.machine.ledger.streams.note_command(db, entry);
         let basis = self.basis(db, entry);
         let target = &mut self.targets[number];
         let mut queue =

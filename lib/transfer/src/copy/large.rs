@@ -29,6 +29,9 @@ impl Copy<'_> {
             return false;
         };
         self.ledger.divide(db, key, pieces);
+        if kind == "stream" {
+            self.ledger.streams.note(db, key);
+        }
         let key = key.clone();
         self.todo.push_back(Read::Piece(Large { db, key }, piece));
         true

@@ -53,6 +53,9 @@ impl Copy<'_> {
                 });
                 command.extend([Word(key), batch.value(record)]);
             } else {
+                if let (Form::Dump, Word(dump)) = (record.form, batch.value(record)) {
+                    self.ledger.streams.note_dump(db, key, dump);
+                }
                 push_record(&mut self.targets[number], batch, record, date);
             }
             copied.keys += u64::from(is_last);

@@ -16,8 +16,8 @@ use codis_core::resp::Value;
 use super::{Followed, PIECE_BYTES};
 use crate::features::Features;
 use crate::read::command;
-pub use page::Query;
 use page::{Id, Page};
+pub use page::{Query, groups};
 
 /// Entries of a piece, and how many more for those that clients have added since the last one.
 const ENTRIES_MAX: usize = 500;

@@ -214,6 +214,11 @@ fn group(info: &Value) -> Option<Group<'_>> {
     })
 }
 
+/// Parses the reply to `XINFO GROUPS`.
+pub fn groups(reply: &Value) -> Option<Vec<Group<'_>>> {
+    each(reply, group)
+}
+
 fn field<'a>(info: &'a Value, name: &str) -> Option<&'a Value> {
     let mut pairs = info.as_array()?.chunks_exact(2);
     pairs.find(|pair| pair[0].as_str() == Some(name))?.last()
