@@ -92,6 +92,8 @@ fn routes(control: Arc<Control>) -> Router {
         .route("/api/proxy/slowlog/reset/{xauth}", put(reset_slow_log))
         .route("/api/proxy/membership/{xauth}", put(membership))
         .route("/api/proxy/keys/hot/{xauth}", post(hot_keys))
+        .route("/api/proxy/db/check/{xauth}", post(risks::<false>))
+        .route("/api/proxy/db/recheck/{xauth}", post(risks::<true>))
         .route("/api/proxy/clients/{xauth}", post(clients::<false>))
         .route("/api/proxy/clients/kill/{xauth}", post(clients::<true>))
         .route("/api/proxy/clients/signal/{xauth}", post(signal))
@@ -352,6 +354,11 @@ async fn hot_keys(
 ) -> Answer {
     control.check_xauth(&xauth)?;
     aside(move || Ok(json(&control.hot_keys(query.seconds)))).await
+}
+
+async fn risks<const RESETS: bool>(State(control): Api, Path(xauth): Path<String>) -> Answer {
+    control.check_xauth(&xauth)?;
+    Ok(json(&control.risks(RESETS)))
 }
 
 async fn clients<const KILLS: bool>(

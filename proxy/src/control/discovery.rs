@@ -2,17 +2,18 @@
 //! (`docs/design/0051-the-sentinel-port.md`).
 //!
 //! Each proxy judges its own `standing`. One with the port also `poll`s the others, and its
-//! `roster` decides which of them are named. The `port` runs a `session` for each client. Only
-//! `poll` and `port` do I/O.
+//! `roster` decides which of them are named. The `port` runs a `session` for each client. Its
+//! `seats` limit them. Only `poll` and `port` do I/O.
 
 mod instances;
 mod poll;
 mod port;
 mod roster;
+mod seats;
 mod session;
 mod standing;
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -37,10 +38,7 @@ pub(super) struct Discovery {
     announcement: watch::Sender<Announcement>,
     /// `None` until the proxy is online and has asked its peers.
     view: watch::Sender<Option<Arc<View>>>,
-    /// The connections to the port.
-    pub clients: AtomicUsize,
-    /// Those that it has refused at its limit.
-    pub refused: AtomicU64,
+    pub seats: Arc<seats::Seats>,
 }
 
 /// The query of `/proxy/announcement`.
@@ -61,9 +59,15 @@ impl Discovery {
                 ports: Ports::new(model, tls, is_tls_only, shared.sentinel_port),
             }),
             view: watch::Sender::default(),
-            clients: AtomicUsize::new(0),
-            refused: AtomicU64::new(0),
+            seats: Arc::default(),
         }
+    }
+
+    /// Returns the URL at which clients reach this proxy, without a password or a database.
+    pub fn url(&self) -> Option<String> {
+        let ports = &self.announcement.borrow().ports;
+        let plain = ports.plain.as_ref().map(|addr| format!("redis://{addr}"));
+        plain.or_else(|| ports.tls.as_ref().map(|addr| format!("rediss://{addr}")))
     }
 
     pub fn named_count(&self) -> usize {

@@ -75,6 +75,10 @@ impl Control {
                 "total_connections_received",
                 self.metrics.sum(|c| &c.sessions),
             )
+            .line(
+                "rejected_connections",
+                self.shared.own_counts.rejected.load(Ordering::Relaxed),
+            )
     }
 
     fn pubsub(&self) -> Section {

@@ -1,6 +1,11 @@
 //! Answers questions about this proxy's load: its hot keys, its clients and their requests.
 
-use codis_core::api::{ClientFilter, ClientInfo, KeyLoad, Membership, MonitorBatch, MonitorPoll};
+use std::sync::PoisonError;
+use std::time::Instant;
+
+use codis_core::api::{
+    ClientFilter, ClientInfo, KeyLoad, Membership, MonitorBatch, MonitorPoll, RiskReport,
+};
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -26,6 +31,17 @@ impl Control {
     pub(super) fn hot_keys(&self, seconds: u64) -> Vec<KeyLoad> {
         let now = self.shared.origin.elapsed().as_micros() as u64;
         hot::loads(self.shared.started().map(|it| &it.hot), now, seconds)
+    }
+
+    /// Returns the requests that may depend on one group. With `resets`, counting starts again.
+    pub(super) fn risks(&self, resets: bool) -> RiskReport {
+        let mut since = (self.shared.risks_since.lock()).unwrap_or_else(PoisonError::into_inner);
+        if resets {
+            *since = Instant::now();
+            self.shared.started().for_each(|it| it.risks.clear());
+        }
+        let requests = self.shared.started().flat_map(|it| it.risks.rows());
+        RiskReport::new(since.elapsed().as_secs(), requests.collect())
     }
 
     /// Returns the clients that match, ordered by id. With `kills`, they are closed.

@@ -1,6 +1,6 @@
 //! Reports overloads. They do not affect readiness: all proxies share the same servers.
 
-use codis_core::api::{FullProxyStats, Overload};
+use codis_core::api::{ClientPorts, FullProxyStats, Overload};
 
 use super::Control;
 
@@ -39,6 +39,9 @@ impl Control {
         full.failed_probes = Some(self.prober.failures());
         let settings = self.settings();
         full.leases_reads = Some(settings.ha_read_lease || settings.proxy_read_ack);
+        let ports = full.client_ports.insert(ClientPorts::default());
+        ports.url = self.discovery.url();
+        ports.sentinel_refusals = self.discovery.seats.recent_refusals();
         full
     }
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use codis_core::command::CrossSlot;
+use codis_core::pins::Pins;
 use codis_core::units::TimeSpan;
 
 /// A reply on its way to a client: borrowed from the read buffer of a backend, or owned.
@@ -184,6 +185,14 @@ pub fn not_allowed(name: &str) -> Bytes {
 /// What a client can do about keys on several groups.
 pub(crate) const CROSS_GROUP_REMEDY: &str =
     "put a common {tag} in the keys, or use a pinned database (codis-admin db pin)";
+
+/// Returns an error that ends with the advice to use a pinned database, with the number of one.
+pub(crate) fn name_database(error: &[u8], pins: &Pins) -> Option<Bytes> {
+    let start = error.strip_suffix(b"pinned database (codis-admin db pin)\r\n")?;
+    let (db, _) = pins.iter().next()?;
+    let end = format!("pinned database, such as database {db} (codis-admin db list)\r\n");
+    Some([start, end.as_bytes()].concat().into())
+}
 
 /// A request that needs its keys on one group.
 pub(crate) fn cross_group() -> Bytes {

@@ -15,6 +15,7 @@ mod login;
 pub(crate) mod memory;
 mod muted;
 mod presence;
+mod reports;
 pub mod ring;
 mod signals;
 mod subscriptions;
@@ -32,11 +33,10 @@ use codis_core::resp::Protocol;
 use crate::data::net::outgoing::Outgoing;
 use crate::data::net::poller::PeerId;
 use crate::data::net::stream::Stream;
-use crate::data::reply::{ABORTED, Outcome, Reply};
+use crate::data::reply::{Outcome, Reply};
 use crate::data::session::buffer_pool::Busy;
 use crate::data::session::local::Local;
 use crate::data::session::ring::{Done, Meta};
-use crate::data::stats::slow::SlowRequest;
 use abandoned::Interest;
 pub(crate) use abandoned::{DELAY_MAX, PROMPT_MAX};
 use holes::Hole;
@@ -282,7 +282,13 @@ impl Session {
         if self.closed.get() || self.killed.get() {
             return None;
         }
-        let last = outcome != Outcome::Answered && self.local.settings.session_break_on_failure;
+        let (reply, last) = match outcome {
+            Outcome::Answered => (reply, false),
+            Outcome::Refused | Outcome::Failed => {
+                let last = self.local.settings.session_break_on_failure;
+                (self.own_error(reply), last)
+            }
+        };
         let meta = self.put(place, reply, last, outcome)?;
         Some(self.local.now().saturating_sub(meta.born))
     }
@@ -290,27 +296,6 @@ impl Session {
     /// Like [`Session::complete`], and the session closes after this reply.
     pub fn complete_last(&self, place: u64, reply: Reply<'_>) {
         self.put(place, reply, true, Outcome::Answered);
-    }
-
-    /// Adds a request to the slow log if it took long enough. If its place in the ring was gone,
-    /// the time since it began to wait is used.
-    pub fn note_time(&self, took: Option<u64>, since: u64, raw: &[u8], backend: &str) {
-        let micros = took.unwrap_or_else(|| self.local.now().saturating_sub(since));
-        if self.local.is_slow(micros) {
-            self.note_slow(micros, raw, backend);
-        }
-    }
-
-    #[cold]
-    fn note_slow(&self, micros: u64, raw: &[u8], backend: &str) {
-        let name = self.name.borrow();
-        let request = SlowRequest {
-            micros,
-            client: self.peer_text.get_or_init(|| self.peer().into()),
-            name: name.as_deref().unwrap_or_default(),
-            backend,
-        };
-        self.local.slow().add(raw, request);
     }
 
     fn put(&self, place: u64, reply: Reply<'_>, last: bool, outcome: Outcome) -> Option<Meta> {
@@ -370,23 +355,6 @@ impl Session {
             (Some(out), Reply::Slice(slice)) => out.copy(slice),
             (Some(out), Reply::Shared(bytes)) => out.push(bytes),
             (None, _) => {}
-        }
-    }
-
-    #[cold]
-    fn note_error(&self, command: u16, error: &[u8]) {
-        const NAME_BYTES_MAX: usize = 40;
-        let cause = error
-            .strip_prefix(ABORTED.as_bytes())
-            .unwrap_or(&error[1..]);
-        if cause.starts_with(b"CROSSSLOT") {
-            let mut client = self
-                .peer
-                .map_or("unix".to_owned(), |it| it.ip().to_string());
-            if let Some(name) = &*self.name.borrow() {
-                client += &format!(" {}", name[..name.len().min(NAME_BYTES_MAX)].escape_ascii());
-            }
-            self.local.shared.cross_slot.add(command, client);
         }
     }
 

@@ -39,13 +39,16 @@ use crate::data::shared::recording::Recording;
 use crate::data::shared::scripts::Scripts;
 use crate::data::shared::tls_port::TlsPort;
 use crate::data::shared::users::Users;
+use crate::data::stats::census::RiskCensus;
 use crate::data::stats::counters::Counters;
 use crate::data::stats::cross_slot::CrossSlotLog;
 use crate::data::stats::hot::HotKeys;
 use crate::data::stats::log_limit::LogLimit;
 use crate::data::stats::metrics::{Info, LinkMetrics, Refusals};
 use crate::data::stats::overload::Overloads;
-use crate::data::stats::slow::SlowLog;
+use crate::data::stats::own::OwnCounts;
+use crate::data::stats::slow::{SlowLog, Stalls};
+use crate::data::stats::totals::Totals;
 use crate::route::Table;
 use crate::settings::{Config, HoldNow, Settings};
 
@@ -79,6 +82,11 @@ pub struct Shared {
     /// The port of `proxy_sentinel_addr`.
     pub(crate) sentinel_port: Option<u16>,
     pub(crate) cross_slot: CrossSlotLog,
+    /// Since when the workers count the requests that may depend on one group.
+    pub(crate) risks_since: Mutex<Instant>,
+    pub(crate) stalls: Stalls,
+    pub(crate) own_counts: OwnCounts,
+    pub(crate) totals: Mutex<Totals>,
     pub(crate) late_writes: LateWrites,
     /// Open sessions.
     pub alive: AtomicUsize,
@@ -163,6 +171,8 @@ pub struct Port {
     pub runtime: OnceLock<RuntimeMetrics>,
     /// Samples of its keys.
     pub(crate) hot: HotKeys,
+    /// Its requests that may depend on one group.
+    pub(crate) risks: RiskCensus,
     /// Questions about its clients.
     pub(crate) censuses: Queue<Census>,
     /// Questions that it answers when its present requests have been answered.
@@ -183,6 +193,7 @@ impl Port {
             slow,
             runtime: OnceLock::new(),
             hot: HotKeys::default(),
+            risks: RiskCensus::default(),
             censuses: Queue::default(),
             drains: Queue::default(),
             letters: Queue::default(),
@@ -232,6 +243,10 @@ impl Shared {
             tls_port: None,
             sentinel_port: None,
             cross_slot: CrossSlotLog::default(),
+            risks_since: Mutex::new(Instant::now()),
+            stalls: Stalls::default(),
+            own_counts: OwnCounts::default(),
+            totals: Mutex::default(),
             late_writes: LateWrites::default(),
             alive: AtomicUsize::new(0),
             departed: AtomicUsize::new(0),

@@ -169,6 +169,60 @@ fn info_sums_the_groups_that_answer() {
 }
 
 #[codis_bed::test]
+fn no_counter_falls_while_a_master_is_silent_or_after_it_was_replaced() {
+    let servers = [(); 3].map(|()| Server::start(&[]));
+    let fixture = Fixture::online(patient(), &[&servers[0], &servers[1]]);
+    let mut client = fixture.client();
+    for key in [0, 1].map(|it| key_on(it, 2, 0)) {
+        pipeline(
+            &mut client,
+            &[&format!("SET {key} v"), &format!("GET {key}")],
+        );
+    }
+    let mut counters = || {
+        let text = client.text(&["INFO", "all"]);
+        let calls = field(&text, "cmdstat_get").unwrap().split(',').next();
+        format!(
+            "{} {}",
+            field(&text, "keyspace_hits").unwrap(),
+            calls.unwrap()
+        )
+    };
+    wait_for("both are counted", || counters() == "2 calls=2");
+    servers[0].signal(Signal::STOP);
+    assert_eq!(counters(), "2 calls=2");
+    servers[0].signal(Signal::CONT);
+    assert_eq!(counters(), "2 calls=2");
+    fixture
+        .fill(&spread(&[&servers[2], &servers[1]], 1))
+        .unwrap();
+    assert_eq!(counters(), "2 calls=2");
+}
+
+#[codis_bed::test]
+fn the_counters_include_what_only_the_proxy_has_seen() {
+    let server = Server::start(&[]);
+    let mut settings = settings();
+    settings.proxy_max_clients = 1;
+    let fixture = Fixture::online(settings, &[&server]);
+    let mut client = fixture.client();
+    pipeline(&mut client, &["SET k v", "INCR k", "SYNC", "EXEC"]);
+    for _ in 0..3 {
+        assert!(
+            fixture
+                .client()
+                .read()
+                .text()
+                .contains("max number of clients")
+        );
+    }
+    let text = client.text(&["INFO"]);
+    assert_eq!(field(&text, "rejected_connections"), Some("3"));
+    assert_eq!(field(&text, "total_error_replies"), Some("3"));
+    assert_eq!(field(&text, "errorstat_ERR"), Some("count=3"));
+}
+
+#[codis_bed::test]
 fn config_get_shows_only_listed_parameters() {
     let args = [
         "--maxmemory",

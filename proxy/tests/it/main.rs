@@ -80,6 +80,7 @@ mod tracking;
 mod transactions;
 mod turns;
 mod unread;
+mod unsharded;
 mod unwell;
 mod users;
 mod users_differential;

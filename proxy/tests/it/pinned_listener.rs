@@ -58,6 +58,11 @@ fn database_0_is_the_pinned_database() {
         assert!(client.text(&["CLIENT", "INFO"]).contains(" db=0 "));
     }
     assert_eq!(get(servers[0], "3", &key), "3");
+    assert!(
+        client
+            .text(&["SWAPDB", "5", "0"])
+            .contains("cannot name database 0")
+    );
     let mut plain = fixture.client();
     assert_eq!(plain.text(&["GET", &key]), "(nil)");
     assert_eq!(plain.text(&["SELECT", "3"]), "OK");

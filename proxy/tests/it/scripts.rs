@@ -103,6 +103,34 @@ fn new_masters_get_the_scripts_at_once() {
     }
 }
 
+#[codis_bed::test]
+fn a_loaded_script_outlives_its_proxy_and_its_master() {
+    let (master, mut replica) = (Server::start(&[]), Server::start(&[]));
+    let with_replica = |slot| Slot {
+        replica_groups: vec![vec![replica.addr()]],
+        ..slot
+    };
+    let slots = Vec::from_iter(spread(&[&master], 0).into_iter().map(with_replica));
+    let fixture = Fixture::serving(patient(), &slots);
+    let mut client = fixture.client();
+    let name = load(&mut client);
+    wait_for("the replica has it", || has(&replica, &name));
+    assert_eq!(client.text(&["SCRIPT", "FLUSH"]), "OK");
+    wait_for("the replica has lost it", || !has(&replica, &name));
+    client.text(&["MULTI"]);
+    client.text(&["SCRIPT", "LOAD", TEXT]);
+    assert_eq!(client.text(&["EXEC"]), name);
+    wait_for("it has that of a transaction", || has(&replica, &name));
+    let port = replica.port;
+    replica.kill();
+    assert_eq!(client.text(&["SCRIPT", "LOAD", "return 2"]).len(), 40);
+    replica = Server::start_at(port, &[]);
+    wait_for("it has it after a restart", || has(&replica, &name));
+    drop((client, fixture, master));
+    let next = Fixture::serving(patient(), &spread(&[&replica], 1));
+    assert_eq!(next.client().text(&["EVALSHA", &name, "1", "k", "1"]), "1");
+}
+
 /// A server can lose its scripts without the proxy's knowledge. Nothing has run then, so the proxy
 /// loads the script and retries, unless no client has loaded that script.
 #[codis_bed::test]

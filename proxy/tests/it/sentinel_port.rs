@@ -165,6 +165,30 @@ fn a_successor_answers_as_its_predecessor_did() {
 }
 
 #[codis_bed::test]
+fn the_longest_idle_connection_without_a_subscription_makes_room() {
+    let server = Server::start(&[]);
+    let site = Site::start(&server, "proxy_max_clients = 4");
+    let [mut subscriber, mut silent, mut active] = [1, 2, 3].map(|host| site.client(host));
+    subscriber.text(&["SUBSCRIBE", "+switch-master"]);
+    let mut leaked = Vec::new();
+    for _ in 0..20 {
+        assert_eq!(active.text(&["PING"]), "PONG");
+        let mut client = site.client(4);
+        let asked = client.text(&["SENTINEL", "GET-PRIMARY-ADDR-BY-NAME", "mymaster"]);
+        assert_eq!(asked, site.name());
+        leaked.push(client);
+    }
+    assert!(silent.try_read().is_none() && leaked[0].try_read().is_none());
+    assert!(subscriber.text(&["PING"]).starts_with("pong"));
+    assert!(active.text(&["SENTINEL", "PRIMARIES"]).contains("mymaster"));
+    assert!(
+        active
+            .text(&["SENTINEL", "PRIMARY", "mymaster"])
+            .contains("mymaster")
+    );
+}
+
+#[codis_bed::test]
 fn the_port_has_its_own_limit_and_password_and_the_log_names_each_remedy() {
     let server = Server::start(&[]);
     let site = Site::start(
@@ -175,13 +199,18 @@ fn the_port_has_its_own_limit_and_password_and_the_log_names_each_remedy() {
     for client in &mut clients {
         assert!(client.text(ASK).starts_with("-NOAUTH"));
     }
+    for client in &mut clients {
+        client.text(&["AUTH", "pw"]);
+        client.text(&["SUBSCRIBE", "+switch-master"]);
+    }
     let refusal = site.client(9).read().text();
     assert_eq!(refusal, "-ERR max number of clients reached");
     let error = site.place.client().text(ASK);
     let (_, port) = site.port.split_once(':').unwrap();
     assert!(error.ends_with(&format!("to port {port}")), "{error}");
 
-    let client = &mut clients[0];
+    clients[0].text(&["UNSUBSCRIBE"]);
+    let client = &mut site.client(9);
     assert!(client.text(&["AUTH", "other"]).starts_with("-WRONGPASS"));
     client.send_raw(b"AUTH \"pw\"\r\n");
     assert_eq!(client.read().text(), "OK");

@@ -41,6 +41,38 @@ fn entries(value: &Value) -> Vec<Vec<Value>> {
     entries.iter().map(members).collect()
 }
 
+#[codis_bed::test]
+fn the_victims_of_a_slow_script_do_not_push_it_out() {
+    const SCRIPT: &str = "local began = redis.call('TIME') repeat local now = redis.call('TIME') \
+                          until (now[1] - began[1]) * 1e6 + now[2] - began[2] > 400000";
+    let server = Server::start(&[]);
+    let fixture = Fixture::online(keeping_from(TimeSpan::from_millis(100)), &[&server]);
+    let mut clients = Vec::from_iter((0..=200).map(|_| fixture.client()));
+    clients
+        .iter_mut()
+        .for_each(|it| drop(it.run(&["EXISTS", "k"])));
+    let before = fixture.stats().ops.total;
+    server.signal(Signal::STOP);
+    clients[0].send(&["EVAL", SCRIPT, "1", "k"]);
+    wait_for("the proxy has the script", || {
+        fixture.stats().ops.total > before
+    });
+    clients[1..]
+        .iter_mut()
+        .for_each(|it| it.send(&["GET", "k"]));
+    wait_for("it has all", || fixture.stats().ops.total > before + 200);
+    server.signal(Signal::CONT);
+    clients.iter_mut().for_each(|it| drop(it.read()));
+    let log = entries(&clients[0].run(&["SLOWLOG", "GET", "-1"]));
+    let count = |name| {
+        log.iter()
+            .filter(|it| it[3].text().starts_with(name))
+            .count()
+    };
+    assert_eq!(count("EVAL"), 1);
+    assert!((1..20).contains(&count("GET")), "{}", count("GET"));
+}
+
 /// A server that sleeps delays the requests of its keys: they, and they alone, are kept, with who
 /// sent them.
 #[codis_bed::test]

@@ -8,7 +8,7 @@ use codis_bed::process::Signal;
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::daemon::Place;
-use super::harness::{Server, Text, slot, spread, wait_for};
+use super::harness::{Client, Server, Text, slot, spread, wait_for};
 
 fn reply(stream: &mut impl Read, expected: &[u8]) {
     let mut got = vec![0; expected.len()];
@@ -127,4 +127,25 @@ fn servers_are_reached_over_a_path() {
     assert_eq!(client.text(&["MGET", "a", "b", "c"]), "1 2 3");
     assert_eq!(server.run(&["DBSIZE"]).text(), "3");
     assert_eq!(client.text(&["PING", &path]), "PONG");
+}
+
+#[codis_bed::test]
+fn tcp_on_all_addresses_accepts_both_families() {
+    if !codis_bed::need::own_network("sockets::tcp_on_all_addresses_accepts_both_families") {
+        return;
+    }
+    let server = Server::start(&[]);
+    let mut place = Place::new("");
+    let port = place.addr.rsplit_once(':').unwrap().1.to_owned();
+    place.addr = format!("0.0.0.0:{port}");
+    place.write_settings("proto_type = \"tcp\"");
+    place.write_slots(&spread(&[&server], 0));
+    let published = format!("--host-proxy=127.0.0.1:{port}");
+    let _proxy = place.start(&["--fillslots=slots.json", &published]);
+    place.wait_served();
+    for host in ["127.0.0.1", "[::1]"] {
+        let line = Client::connect(&format!("{host}:{port}")).text(&["CLIENT", "INFO"]);
+        let [addr, laddr] = [format!(" addr={host}:"), format!(" laddr={host}:")];
+        assert!(line.contains(&addr) && line.contains(&laddr), "{line}");
+    }
 }

@@ -232,12 +232,36 @@ fn everything_is_invalidated_when_notices_may_be_missing() {
             expect(&mut client, "invalidate A");
         }
         expect(&mut client, FLUSH);
+        if number > 0 {
+            // Lettuce may store a reply after these messages, and ignores the second one.
+            expect_after_flushes(&mut client, "invalidate A");
+        }
         send(&mut client, "EXISTS A");
         while matches!(client.read(), Value::Push(_)) {}
         wait_for("a write succeeds", || {
             run(&mut fixture.client(), "SET A x") == "OK"
         });
         expect_after_flushes(&mut client, "invalidate A");
+    }
+}
+
+/// The cache of Lettuce stores a value some time after its reply, and ignores a flush.
+#[codis_bed::test]
+fn a_cache_that_stores_late_keeps_no_key_that_has_moved() {
+    let (servers, fixture) = start(patient());
+    let mut client = tracking(fixture.client(), "ON");
+    let keys = BTreeSet::from_iter((0..12).map(|it| key_on(0, 2, it)));
+    for key in &keys {
+        run(&mut client, &format!("GET {key}"));
+    }
+    fixture
+        .fill(&spread(&[&servers[1], &servers[0]], 1))
+        .unwrap();
+    while client.read().text() != FLUSH {}
+    let mut stored = keys;
+    while !stored.is_empty() {
+        let message = client.read().text();
+        stored.retain(|key| message.split(' ').all(|it| it != key));
     }
 }
 
@@ -361,6 +385,6 @@ fn a_recipient_gets_the_tracked_keys_that_fit_its_limit_when_slots_move() {
         let named = BTreeSet::from_iter(messages.take_while(|it| it != FLUSH));
         assert!(expected.contains(&named.len()), "{}", named.len());
         send(&mut recipient, "ECHO open");
-        expect_after_flushes(&mut recipient, "open");
+        while recipient.read().text() != "open" {}
     }
 }

@@ -5,7 +5,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -19,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::roster::{ClientKey, View};
+use super::seats::Seat;
 use super::session::{Context, Effect, Session};
 use super::standing::Transport;
 use crate::control::Control;
@@ -55,9 +55,6 @@ struct Server {
     failures: LogLimit,
     refusals: LogLimit,
 }
-
-/// Counts a connection until it is dropped.
-struct Counted(Arc<Server>);
 
 impl Port {
     /// Serves those of `listeners` that belong to the port, if there are any.
@@ -121,22 +118,29 @@ impl Server {
                 sleep(ACCEPT_PAUSE).await;
                 continue;
             };
-            if let Some(counted) = self.admit(&accepted) {
-                tokio::spawn(async move { counted.0.serve(accepted, peer, id).await });
+            if let Some(seat) = self.admit(&accepted) {
+                let (server, evicted) = (self.clone(), seat.evicted.clone());
+                tokio::spawn(async move {
+                    tokio::select! {
+                        _ = server.serve(accepted, (peer, id), seat) => {}
+                        () = evicted.notified() => {}
+                    }
+                });
             }
             tokio::task::yield_now().await;
         }
     }
 
-    fn admit(self: &Arc<Self>, accepted: &OwnedFd) -> Option<Counted> {
-        let discovery = &self.control.discovery;
+    fn admit(&self, accepted: &OwnedFd) -> Option<Seat> {
+        let seats = &self.control.discovery.seats;
         let files = usize::try_from(usage::files_max() / FILES_PART).unwrap_or(usize::MAX);
         let limit = self.control.settings().proxy_max_clients.min(files);
-        if discovery.clients.load(Ordering::Relaxed) < limit && !is_reserved(accepted) {
-            discovery.clients.fetch_add(1, Ordering::Relaxed);
-            return Some(Counted(self.clone()));
+        if !is_reserved(accepted)
+            && let Some(seat) = seats.take(limit)
+        {
+            return Some(seat);
         }
-        discovery.refused.fetch_add(1, Ordering::Relaxed);
+        seats.note_refusal();
         if self.refusals.is_due() {
             tracing::warn!(
                 limit,
@@ -152,7 +156,12 @@ impl Server {
         None
     }
 
-    async fn serve(&self, accepted: OwnedFd, peer: SocketAddr, id: i64) -> io::Result<()> {
+    async fn serve(
+        &self,
+        accepted: OwnedFd,
+        (peer, id): (SocketAddr, i64),
+        mut seat: Seat,
+    ) -> io::Result<()> {
         let (shared, began) = (&self.control.shared, Instant::now());
         let settings = &shared.config.proxy_sentinel;
         let mut session = Session::new(id, ClientKey::of(peer.ip()), Transport::Plain, settings);
@@ -174,8 +183,12 @@ impl Server {
                 return close(stream, NOT_ONLINE).await;
             };
             session.follow(context);
+            let has_input = !input.is_empty();
             if !self.answer(&mut session, context, (&mut input, &mut scanner), peer) {
                 return close(stream, &session.take_output()).await;
+            }
+            if has_input {
+                seat.note_activity(session.subscriptions() > 0);
             }
             let limit = non_zero(shared.settings.session_send_timeout.duration());
             within(limit, stream.send(&session.take_output())).await?;
@@ -263,13 +276,6 @@ impl Server {
         };
         session.send(&Value::error(format!("ERR Protocol error: {reason}")));
         false
-    }
-}
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        let clients = &self.0.control.discovery.clients;
-        clients.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

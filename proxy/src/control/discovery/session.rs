@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use codis_acl::Digest;
 use codis_core::addr::Addr;
+use codis_core::command::sentinel_subcommand;
 use codis_core::escape::escape;
 use codis_core::glob;
 use codis_core::resp::{Protocol, Value};
@@ -281,7 +282,7 @@ impl Session {
                 NO_SUCH_MASTER.to_owned()
             })
         };
-        match (part, args) {
+        match (sentinel_subcommand(part), args) {
             ("get-master-addr-by-name", [name]) => Ok(Value::Array(find(name).ok().map(|_| {
                 let port = master.port().to_string();
                 vec![bulk(master.host().as_bytes()), Value::bulk(port)]

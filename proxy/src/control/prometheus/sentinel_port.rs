@@ -1,7 +1,6 @@
 //! Metrics of the Sentinel port.
 
 use std::fmt;
-use std::sync::atomic::Ordering;
 
 use codis_runtime::metrics::put;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -12,10 +11,10 @@ use crate::control::Control;
 
 pub(super) fn encode(control: &Control, out: &mut DescriptorEncoder<'_>) -> fmt::Result {
     let discovery = &control.discovery;
-    let clients = gauge(discovery.clients.load(Ordering::Relaxed) as u64);
+    let clients = gauge(discovery.seats.taken() as u64);
     let help = "Connections to the Sentinel port";
     put(out, "sentinel_port_clients", help, &clients)?;
-    let refused = ConstCounter::new(discovery.refused.load(Ordering::Relaxed));
+    let refused = ConstCounter::new(discovery.seats.refusals());
     let help = "Connections that the Sentinel port refused at its limit";
     put(out, "sentinel_port_refusals", help, &refused)?;
     let named = gauge(discovery.named_count() as u64);

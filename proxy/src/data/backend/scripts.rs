@@ -1,5 +1,6 @@
 //! Loads the scripts of clients on servers that lack them.
 
+mod replicas;
 mod search;
 
 use std::cell::{RefCell, RefMut};
@@ -55,10 +56,12 @@ impl Backends {
     /// sends afterwards follow on the same connections.
     pub(crate) fn spread_seen_script(self: &Rc<Self>, name: &[u8], db: u16, lane: Lane) {
         let name = parse_name(name).filter(|name| self.known_scripts().names.insert(*name));
-        let Some((name, text)) =
-            name.and_then(|it| Some((it, self.shared.scripts.find_seen(&it)?)))
-        else {
+        let Some(name) = name.filter(|it| self.shared.scripts.find_loaded(it).is_none()) else {
             return;
+        };
+        let Some(text) = self.shared.scripts.find_seen(&name) else {
+            // Proxies that restart one after the other would lose all texts otherwise.
+            return self.learn_script(name);
         };
         let shared = self.shared.clone();
         let request = Request {
@@ -123,7 +126,7 @@ impl Backends {
     }
 }
 
-/// Counts a seen script as loaded once a server has accepted it, unless it was flushed meanwhile.
+/// Counts a seen script as loaded once a server has accepted it.
 #[derive(Debug)]
 struct SeenScript {
     name: Name,
@@ -132,9 +135,8 @@ struct SeenScript {
 
 impl ReplyHandler for SeenScript {
     fn on_reply(&self, reply: &[u8], _: Outcome) {
-        let scripts = &self.shared.scripts;
-        if let (Some(text), true) = (scripts.find_seen(&self.name), reply.starts_with(b"$")) {
-            scripts.keep(&self.name, text);
+        if reply.starts_with(b"$") {
+            self.shared.scripts.keep_seen(&self.name);
         }
     }
 }

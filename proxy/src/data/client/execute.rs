@@ -28,6 +28,7 @@ use crate::data::routing::split::{Kind, Split};
 use crate::data::routing::together::Together;
 use crate::data::shared::Shared;
 use crate::data::shared::users::{Account, Identity};
+use crate::data::stats::census;
 use crate::route::Table;
 
 impl Io {
@@ -152,6 +153,10 @@ impl Io {
     /// Removes the request from the buffer and answers it.
     fn answer(&mut self, command: u16, len: usize, reply: Bytes, outcome: Outcome) {
         let local = &self.router.local;
+        // The session counts the errors of the other outcomes.
+        if outcome == Outcome::Answered {
+            local.shared.own_counts.note_reply(&reply);
+        }
         let logged = local.is_slow(0).then(|| self.encode_args());
         self.buf.advance(len);
         // Its bytes count although it keeps none: they share a buffer with waiting requests.
@@ -299,7 +304,11 @@ impl Io {
         slots: Vec<SlotId>,
     ) -> Result<(), Rejection> {
         Together::admit(&self.router, &self.session, head, &slots)?;
-        if self.shared().crossing.is_due() {
+        // On one group, `codis-admin db check` reports such requests.
+        let table = self.router.backends.table.borrow();
+        let is_sharded = table.masters.iter().filter(|it| **it).nth(1).is_some();
+        drop(table);
+        if is_sharded && self.shared().crossing.is_due() {
             let name = String::from_utf8_lossy(self.args().next().unwrap_or_default());
             tracing::warn!(
                 command = &*name,
@@ -386,6 +395,15 @@ impl Environment for Io {
         };
         let admitted = self.router.admit(&self.session, head, slot);
         !matches!(admitted, Err(Rejection::NoRoom))
+    }
+
+    fn note_risk(&self, kind: census::Kind, client: &ClientState) {
+        let place = Some(self.session.next_place());
+        if self.counted_place.replace(place) != place {
+            let library = client.library.as_ref().map_or(&[][..], |it| &it.name);
+            let risks = &self.router.local.port.risks;
+            risks.add(kind, self.session.client(library));
+        }
     }
 
     fn see_script(&self, text: &[u8]) {

@@ -52,6 +52,8 @@ pub(super) struct Io {
     pub job: Option<Rc<Changes>>,
     /// The place in the ring behind the last `PUBLISH` or `SPUBLISH`.
     pub after_publish: u64,
+    /// The place of the last request that was counted as a risk.
+    pub counted_place: std::cell::Cell<Option<u64>>,
     /// Which of the parallel connections to a backend the session uses.
     pub lane: u16,
     /// When the client connected, in microseconds of the worker's clock.
@@ -101,6 +103,7 @@ impl Io {
             input: Input::Open,
             job: None,
             after_publish: 0,
+            counted_place: None.into(),
             bytes_in: 0,
             readable: true,
             ended: false,

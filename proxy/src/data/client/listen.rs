@@ -119,6 +119,7 @@ impl Admission {
         let counters = &clients.local.counters().tls;
         if is_reserved(&accepted) {
             clients.local.counters().fails.add(1);
+            note_rejected(clients);
             if !matches!(self, Self::Tls(_)) {
                 let _ = Stream::from(accepted).write(reply::NO_FILES);
             }
@@ -238,6 +239,11 @@ pub(crate) fn is_reserved(accepted: &OwnedFd) -> bool {
     u64::from(accepted.as_raw_fd().unsigned_abs()) >= files_for_clients(usage::files_max())
 }
 
+fn note_rejected(clients: &Clients) {
+    let rejected = &clients.local.shared.own_counts.rejected;
+    rejected.fetch_add(1, Ordering::Relaxed);
+}
+
 fn greet(clients: &Rc<Clients>, stream: Stream, peer: Option<SocketAddr>, first_db: u16) {
     clients.local.tick();
     let settings = &clients.local.settings;
@@ -249,6 +255,7 @@ fn greet(clients: &Rc<Clients>, stream: Stream, peer: Option<SocketAddr>, first_
     let refusal = if !clients.local.shared.online.load(Ordering::Relaxed) {
         Some(reply::NOT_ONLINE)
     } else if alive.saturating_sub(departed) > settings.proxy_max_clients {
+        note_rejected(clients);
         Some(reply::MAX_CLIENTS)
     } else {
         None

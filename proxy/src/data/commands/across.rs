@@ -1,5 +1,6 @@
 //! Commands with keys in several slots that are not split.
 
+use codis_core::api::Risk;
 use codis_core::command::{Access, Args, Command};
 use codis_core::slot::SlotId;
 
@@ -12,14 +13,21 @@ use crate::settings::CrossSlots;
 impl Call<'_> {
     #[cold]
     pub(super) fn forward_cross_slot(&self, command: Command) -> Action {
+        let is_first = self.settings().proxy_cross_slot == CrossSlots::First;
+        let is_valid = command.takes(self.count());
+        let plan = || Plan::new(command, &self.args().collect::<Vec<_>>());
+        let plan = (is_valid && !is_first && self.max_collected() > 0)
+            .then(plan)
+            .flatten();
+        if is_valid && plan.as_ref().is_none_or(|it| it.keys() > across::KEYS_MAX) {
+            self.note_risk(Risk::Fails, self.client.db, command);
+        }
         // Any server rejects a wrong number of arguments.
-        if self.settings().proxy_cross_slot == CrossSlots::First || !command.takes(self.count()) {
+        if is_first || !is_valid {
             return Action::Forward(self.access(command), command.slot(self));
         }
         let slots = command.slots(self);
-        if self.may_collect(&slots)
-            && let Some(plan) = Plan::new(command, &self.args().collect::<Vec<_>>())
-        {
+        if let Some(plan) = plan.filter(|_| self.may_collect(&slots)) {
             if plan.keys() <= across::KEYS_MAX {
                 if !self.env.is_answered() {
                     return Action::Wait;
@@ -43,9 +51,12 @@ impl Call<'_> {
     fn may_collect(&self, slots: &[SlotId]) -> bool {
         let table = self.env.table();
         let routes = || slots.iter().map(|slot| table.route(*slot));
-        self.settings().proxy_cross_group_max_bytes.as_usize() > 0
-            && (table.common_master(slots).is_none()
-                || routes().any(|it| it.hold_for(self.client.db).is_held()))
+        (table.common_master(slots).is_none()
+            || routes().any(|it| it.hold_for(self.client.db).is_held()))
             && routes().all(|it| it.hold != Hold::Moving)
+    }
+
+    fn max_collected(&self) -> usize {
+        self.settings().proxy_cross_group_max_bytes.as_usize()
     }
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use codis_core::api::ClientInfo;
+use codis_core::api::{ClientInfo, Risk};
 use codis_core::command::{Access, Args, Command, Name, Script};
 use codis_core::pins::Pins;
 use codis_core::resp::{Protocol, Value};
@@ -22,6 +22,7 @@ use crate::data::routing::split::Kind;
 use crate::data::shared::Shared;
 use crate::data::shared::pubsub::Tally;
 use crate::data::shared::users::{Account, Identity};
+use crate::data::stats::census;
 use crate::route::{BackendId, Table};
 use crate::settings::Settings;
 
@@ -169,6 +170,9 @@ pub(crate) trait Environment {
     /// Returns false if the queue to the master of `slot` is full. The session is woken later.
     fn has_room_at(&self, slot: SlotId, client: &ClientState) -> bool;
 
+    /// Counts the current request, once however often it is interpreted.
+    fn note_risk(&self, kind: census::Kind, client: &ClientState);
+
     /// Keeps the script of an `EVAL`.
     fn see_script(&self, text: &[u8]);
 
@@ -239,6 +243,23 @@ impl<'a> Call<'a> {
         self.pins
             .slot(db)
             .map_or_else(|| command.slots(self), |slot| vec![slot])
+    }
+
+    /// Returns all slots, if one master owns them. Its databases are then whole.
+    pub(super) fn all_slots_together(&self) -> Option<Vec<SlotId>> {
+        let all = Vec::from_iter(SlotId::all());
+        self.env.table().common_master(&all).map(|_| all)
+    }
+
+    /// Records a request in database `db` that may depend on one group.
+    pub(super) fn note_risk(&self, risk: Risk, db: u16, command: Command) {
+        let kind = census::Kind {
+            risk,
+            db,
+            command: command.name(),
+            contents: census::Contents::default(),
+        };
+        self.env.note_risk(kind, self.client);
     }
 
     /// Returns which servers may run a command. A replica may lack what is watched or tracked.

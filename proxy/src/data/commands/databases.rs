@@ -1,6 +1,7 @@
 //! `COPY`, `MOVE` and `SWAPDB`, whose keys may be in two databases.
 
 use bytes::Bytes;
+use codis_core::api::Risk;
 use codis_core::command::{Access, Args, Command, CrossSlot, Databases};
 use codis_core::slot::SlotId;
 
@@ -20,6 +21,9 @@ impl Call<'_> {
         };
         if dbs == [db, db] && kind != Databases::SwapDb {
             return self.forward(command);
+        }
+        if slots.len() > 1 && dbs.iter().any(|db| self.pins.slot(*db).is_none()) {
+            self.note_risk(Risk::Fails, db, command);
         }
         self.barrier(|call| {
             let (raw, pins) = (call.request(), dbs.map(|db| (db, call.pins.slot(db))));
@@ -47,23 +51,20 @@ impl Call<'_> {
             }
             Databases::SwapDb => {
                 let dbs = [self.database_arg(1)?, self.database_arg(2)?];
-                return match dbs.map(|db| self.pins.slot(db)) {
-                    [Some(one), Some(other)] if one == other => Ok((vec![one], dbs)),
-                    _ => Err(reply::error(
+                self.check_target(dbs[0].min(dbs[1]), command)?;
+                let slots = match dbs.map(|db| self.pins.slot(db)) {
+                    [Some(one), Some(other)] if one == other => Some(vec![one]),
+                    _ => self.all_slots_together(),
+                };
+                return slots.map(|it| (it, dbs)).ok_or_else(|| {
+                    reply::error(
                         "ERR SWAPDB needs two databases that are pinned to the same slot \
                          (codis-admin db pin --slot)",
-                    )),
-                };
+                    )
+                });
             }
         };
-        // The request is forwarded unchanged, so the server would use its own database 0.
-        if dbs[1] == 0 && self.client.first_db != 0 {
-            return Err(reply::error(&format!(
-                "ERR {} cannot name database 0 on this port: use {}",
-                command.name(),
-                self.client.first_db
-            )));
-        }
+        self.check_target(dbs[1], command)?;
         let mut slots = [0, 1]
             .map(|it| self.pins.slot_of(dbs[it], self.get(keys[it])))
             .to_vec();
@@ -78,6 +79,19 @@ impl Call<'_> {
             )));
         }
         Ok((slots, dbs))
+    }
+
+    /// Refuses database 0 on the pinned port. The request is forwarded unchanged, so the server
+    /// would use its own database 0.
+    fn check_target(&self, db: u16, command: Command) -> Result<(), Bytes> {
+        if db == 0 && self.client.first_db != 0 {
+            return Err(reply::error(&format!(
+                "ERR {} cannot name database 0 on this port: use {}",
+                command.name(),
+                self.client.first_db
+            )));
+        }
+        Ok(())
     }
 
     /// Parses an argument as a database, as strictly as a server does.

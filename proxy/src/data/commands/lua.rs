@@ -1,6 +1,7 @@
 //! Scripts and functions, which every group must have.
 
 use bytes::Bytes;
+use codis_core::api::Risk;
 use codis_core::command::{Access, Args, Command, Function, Handling, Script};
 use codis_core::copy::RECEIPT_LIBRARY;
 
@@ -35,14 +36,27 @@ impl Call<'_> {
     }
 
     /// Keeps the script of an `EVAL`, or makes sure that all masters have that of an `EVALSHA`.
+    /// In a sharded database, each call of a script or a function counts as a risk.
     #[inline(never)]
     pub(super) fn note_script(&self, command: Command) {
         let is_valid = command.handling() == Handling::Forward && command.takes(self.count());
         match command.name() {
-            _ if !is_valid || !self.client.authenticated => {}
+            _ if !is_valid || !self.client.authenticated => return,
             "EVAL" | "EVAL_RO" => self.env.see_script(self.get(1)),
             "EVALSHA" | "EVALSHA_RO" => self.env.spread_script(self.get(1), self.client),
-            _ => {}
+            "FCALL" | "FCALL_RO" => {}
+            _ => return,
+        }
+        let db = self
+            .client
+            .queue
+            .as_ref()
+            .map_or(self.client.db, |it| it.db);
+        if self.pins.slot(db).is_none() {
+            let risk = command
+                .only_slot(self)
+                .map_or(Risk::Fails, |_| Risk::Script);
+            self.note_risk(risk, db, command);
         }
     }
 

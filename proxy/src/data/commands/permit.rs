@@ -115,6 +115,7 @@ impl Call<'_> {
     fn note_denial(&self, account: &Account, context: Context, denied: &Denied) {
         let shared = self.env.shared();
         shared.users.denials.fetch_add(1, Ordering::Relaxed);
+        shared.own_counts.note_denial(denied.reason());
         let (now, line) = (shared.moment(), self.line());
         let (reason, object, user) = (denied.reason(), denied.object(), account.user.name());
         let mut log = shared.users.log();

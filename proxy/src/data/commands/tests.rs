@@ -55,6 +55,8 @@ impl Environment for Offline {
         true
     }
 
+    fn note_risk(&self, _: crate::data::stats::census::Kind, _: &ClientState) {}
+
     fn see_script(&self, _: &[u8]) {}
 
     fn spread_script(&self, _: &[u8], _: &ClientState) {}

@@ -1,14 +1,16 @@
 //! `MULTI`, `EXEC`, `DISCARD` and `WATCH`. The proxy queues the commands itself, so a server sees
 //! nothing of a transaction before `EXEC`.
 
+mod slots;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use codis_core::api::Risk;
 use codis_core::command::{
-    self, Access, Acl, Args, Client, Command, Handling, Keyspace, Local, Name, PubSub, Script,
-    Special,
+    self, Access, Acl, Args, Client, Command, Handling, Local, Script, Special,
 };
 use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
@@ -20,8 +22,7 @@ use crate::data::jobs::keyspace::visible::Listing;
 use crate::data::jobs::transaction::{Code, Need, Remote, Step, Transaction, Watch};
 use crate::data::reply::{self, Outcome};
 use crate::data::routing::split::Kind;
-use crate::data::shared::pubsub::names;
-use crate::settings::Multi;
+use crate::data::stats::census::Contents;
 
 const QUEUED: Bytes = Bytes::from_static(b"+QUEUED\r\n");
 const PREVIOUS_ERRORS: Bytes =
@@ -58,6 +59,7 @@ pub(crate) struct Queue {
     first_slot: Option<SlotId>,
     /// The slots of all keys.
     slots: BTreeSet<SlotId>,
+    contents: Contents,
     /// The version of the users' rules at `MULTI`.
     rules: u64,
 }
@@ -123,6 +125,9 @@ impl Call<'_> {
     fn watch(&mut self, command: Command) -> Action {
         let (slots, raw) = (self.slots_in(self.client.db, command), self.request());
         let watch: Rc<Watch> = self.client.watch.get_or_insert_default().clone();
+        if self.pin().is_none() && watch.is_apart(&slots) {
+            self.note_risk(Risk::Fails, self.client.db, command);
+        }
         Action::Run(Job::new(|task| async move {
             watch.add(&task, slots, raw).await
         }))
@@ -238,8 +243,17 @@ impl Call<'_> {
             _ => None,
         };
         let split = split.filter(|kind| kind.is_divisible(self));
-        self.check_group(queue, &slots, split.is_some())?;
         queue.slots.extend(&slots);
+        if !slots.is_empty() {
+            queue.contents.add(command.name());
+        }
+        let checked = self.check_group(queue, &slots, split.is_some());
+        if self.may_split() && split.is_none() && slots.len() > 1 {
+            self.note_risk(Risk::Fails, queue.db, command);
+        } else if checked.is_err() {
+            self.note_transaction(queue, None);
+        }
+        checked?;
         Ok(Queued::Step(Step::Remote(Remote {
             raw: self.request(),
             db: queue.db,
@@ -257,6 +271,7 @@ impl Call<'_> {
         if command.handling() == Handling::Special(Special::Script(Script::Load)) {
             // A later command of the transaction may call it.
             self.env.see_script(self.get(2));
+            return Some(Need::Copies);
         }
         match command.name() {
             "EVALSHA" | "EVALSHA_RO" => Some(Need::Code(Code::Script(name()))),
@@ -267,76 +282,6 @@ impl Call<'_> {
             }
             _ => None,
         }
-    }
-
-    /// Returns the slots of a command that a server can run inside a transaction.
-    fn queued_slots(&self, db: u16, command: Command) -> Result<Vec<SlotId>, Bytes> {
-        let name = || Name::shown(self.get(0));
-        let pinned = || {
-            self.pins.slot(db).map(|slot| vec![slot]).ok_or_else(|| {
-                reply::error(&format!(
-                    "ERR {} concerns all groups: send it outside of the transaction, or use a \
-                     pinned database (codis-admin db pin)",
-                    name()
-                ))
-            })
-        };
-        if let Handling::PubSub(PubSub::Publish | PubSub::ShardPublish) = command.handling() {
-            names::check(command::Channels::Plain, self.get(1))?;
-        }
-        match command.handling() {
-            Handling::Forward
-            | Handling::Unblocked
-            | Handling::Blocking(_)
-            | Handling::Split(_)
-            | Handling::PubSub(PubSub::ShardPublish) => Ok(self.slots_in(db, command)),
-            Handling::PubSub(PubSub::Publish)
-            | Handling::Local(Local::Echo | Local::Time)
-            | Handling::Special(Special::Ping | Special::Info | Special::Role)
-            | Handling::Keyspace(Keyspace::Wait | Keyspace::WaitAof) => Ok(Vec::new()),
-            Handling::Keyspace(
-                Keyspace::DbSize
-                | Keyspace::FlushDb
-                | Keyspace::Keys
-                | Keyspace::RandomKey
-                | Keyspace::Scan,
-            )
-            | Handling::Special(Special::Script(Script::Exists | Script::Load)) => {
-                self.check_flush(command)?;
-                self.check_patterns(command).and_then(|()| pinned())
-            }
-            _ => Err(reply::error(&format!(
-                "ERR {} is not allowed inside a transaction: send it before MULTI",
-                name()
-            ))),
-        }
-    }
-
-    /// Refuses a command that needs another group than the transaction has.
-    fn check_group(
-        &self,
-        queue: &mut Queue,
-        slots: &[SlotId],
-        is_split: bool,
-    ) -> Result<(), Bytes> {
-        let Some(own) = slots.first() else {
-            return Ok(());
-        };
-        let first = match (self.may_split(), is_split) {
-            (true, true) => return Ok(()),
-            (true, false) => *own,
-            (false, _) => *queue.first_slot.get_or_insert(*own),
-        };
-        let table = self.env.table();
-        let is_apart = |slot: &SlotId| table.route(*slot).master != table.route(first).master;
-        if slots.iter().any(is_apart) {
-            return Err(reply::cross_group());
-        }
-        Ok(())
-    }
-
-    fn may_split(&self) -> bool {
-        self.settings().proxy_multi == Multi::Split && self.client.watch.is_none()
     }
 
     fn deferred(&self, queue: &mut Queue) -> Result<Queued, Bytes> {
@@ -373,6 +318,9 @@ impl Call<'_> {
         let Some(queue) = queue.filter(|queue| !queue.is_aborted) else {
             return Action::answer(PREVIOUS_ERRORS);
         };
+        if !may_split {
+            self.note_transaction(&queue, watch.as_deref());
+        }
         let remote = queue.commands.iter().filter_map(|queued| match queued {
             Queued::Step(Step::Remote(command)) => Some(command),
             Queued::Step(Step::Local(_)) | Queued::Deferred(..) => None,

@@ -181,8 +181,11 @@ impl Cache {
     }
 
     /// Invalidates everything. Some libraries ignore that, so the tracked keys are named first.
+    /// They are named again later, because a library may not have stored its last replies yet.
     pub fn flush(&self) {
-        self.invalidate(self.entries.take().into_keys().map(|it| it.1).collect());
+        let keys = Vec::from_iter(self.entries.take().into_keys().map(|it| it.1));
+        self.with_untracked(|it| keys.iter().for_each(|key| it.insert(None, key.clone())));
+        self.invalidate(keys);
         self.clear();
         self.push(None);
         let head = self.session.places().start;

@@ -22,6 +22,7 @@ use super::keyspace::visible::Listing;
 use super::{Answer, Task, encode, messages, rebinding};
 use crate::data::reply::{self, Failure};
 use crate::data::routing::split::{Kind, Split};
+use crate::data::shared::scripts::loaded_name;
 
 /// How often the part of a split transaction is regrouped because its slots have changed owners.
 const REGROUPINGS_MAX: usize = 16;
@@ -57,6 +58,8 @@ pub(crate) enum Need {
     Code(Code),
     /// The cursor must be that of the process.
     Cursor(Scan),
+    /// The script that it loads must outlive the process.
+    Copies,
 }
 
 /// A transaction that is about to run.
@@ -83,6 +86,9 @@ struct Replies<'a> {
 impl Replies<'_> {
     fn record(&mut self, piece: &Piece, reply: Bytes) {
         let (command, pubsub) = (&piece.command, &self.task.router.local.shared.pubsub);
+        if let (Some(Need::Copies), Some(name)) = (&command.need, loaded_name(&reply)) {
+            self.task.router.local.shared.scripts.keep_seen(&name);
+        }
         let counted = pubsub.count_receivers(&command.raw, &reply);
         let mut reply = counted.unwrap_or(reply);
         if let Some(listing) = command.listing {

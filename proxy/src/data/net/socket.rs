@@ -12,6 +12,7 @@ use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use codis_runtime::host;
 use rustix::net::SocketFlags;
 use socket2::{Domain, Protocol, SockAddr, SockRef, Socket, TcpKeepalive, Type};
 
@@ -235,11 +236,13 @@ fn resolve(proto: &str, address: &str) -> io::Result<SocketAddr> {
         "tcp6" => found.is_ipv6(),
         _ => true,
     };
-    // An empty host means all addresses of this host.
-    let any = if proto == "tcp4" { "0.0.0.0" } else { "[::]" };
-    let whole = match address.strip_prefix(':') {
-        Some(port) => format!("{any}:{port}"),
-        None => address.to_owned(),
+    // An empty host means all addresses of this host. With `tcp`, so does `0.0.0.0`, as in Go.
+    let port_alone = address.strip_prefix("0.0.0.0").unwrap_or(address);
+    let whole = match (proto, address.starts_with(':')) {
+        ("tcp4", true) => format!("0.0.0.0{address}"),
+        ("tcp6", true) => format!("[::]{address}"),
+        ("tcp", _) if port_alone.starts_with(':') => host::to_listen(port_alone).into_owned(),
+        _ => address.to_owned(),
     };
     let mut found = whole.to_socket_addrs()?;
     found.find(fits).ok_or_else(|| {
@@ -307,7 +310,14 @@ fn remove_stale(path: &Path, kind: Type) -> io::Result<()> {
 pub(crate) fn accept(listener: impl AsFd) -> io::Result<(OwnedFd, Option<SocketAddr>)> {
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let (accepted, peer) = rustix::net::acceptfrom_with(listener, flags)?;
-    Ok((accepted, peer.and_then(|peer| peer.try_into().ok())))
+    let peer = peer.and_then(|peer| peer.try_into().ok());
+    Ok((accepted, peer.map(canonical)))
+}
+
+/// Returns an IPv4 address as such, although a socket for both families has mapped it to IPv6.
+pub(super) fn canonical(mut addr: SocketAddr) -> SocketAddr {
+    addr.set_ip(addr.ip().to_canonical());
+    addr
 }
 
 /// Connects to a Unix socket.

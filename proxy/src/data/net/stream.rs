@@ -194,7 +194,8 @@ impl Stream {
 
     /// The address that the peer has dialled; none for a Unix socket.
     pub fn local_addr(&self) -> Option<SocketAddr> {
-        getsockname(&self.fd).ok()?.try_into().ok()
+        let addr = getsockname(&self.fd).ok()?.try_into();
+        addr.ok().map(super::socket::canonical)
     }
 
     /// Shuts down the writing side.

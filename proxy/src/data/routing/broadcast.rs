@@ -18,6 +18,7 @@ use crate::data::request::{Caller, Composite, Origin, Request};
 use crate::data::session::Session;
 use crate::data::shared::Shared;
 use crate::data::shared::pubsub::Question;
+use crate::data::shared::scripts::loaded_name;
 
 /// An admitted broadcast that has not been sent yet.
 #[derive(Debug)]
@@ -57,9 +58,10 @@ impl Recipients {
         let backends = &router.backends;
         if self.script == Script::Flush {
             backends.shared.scripts.clear();
+            (backends.shared.scripts.wanted).send_modify(|it| it.flushes += 1);
         }
         if self.script != Script::Exists {
-            // A replica may become the master. Its reply is dropped.
+            // The later reads of the client follow on these connections. The reply is dropped.
             for replica in backends.live_replicas() {
                 replica.push(backends, request.clone());
             }
@@ -68,11 +70,13 @@ impl Recipients {
             caller,
             script: self.script,
             text,
+            began: request.since,
             shared: backends.shared.clone(),
             merged: RefCell::new(MergedReply {
                 open: self.masters.len() + usize::from(self.script == Script::Flush),
                 reply: None,
                 error: None,
+                has_changed: self.script == Script::Flush,
             }),
         });
         if self.script == Script::Flush {
@@ -95,6 +99,7 @@ struct Broadcast {
     caller: Caller,
     script: Script,
     text: Bytes,
+    began: u64,
     shared: Arc<Shared>,
     merged: RefCell<MergedReply>,
 }
@@ -107,6 +112,8 @@ struct MergedReply {
     reply: Option<Bytes>,
     /// The error of a server, or else that of a connection.
     error: Option<(Bytes, Outcome)>,
+    /// The replicas must follow a change before the client gets its reply.
+    has_changed: bool,
 }
 
 impl Composite for Broadcast {
@@ -159,6 +166,8 @@ impl Broadcast {
         merged.open -= 1;
         if outcome == Outcome::Answered && !reply.starts_with(b"-") {
             let before = merged.reply.take();
+            let is_first_load = self.script == Script::Load && before.is_none();
+            merged.has_changed |= is_first_load && self.keep(&reply);
             merged.reply = Some(self.join(before, reply));
         } else if merged
             .error
@@ -171,6 +180,7 @@ impl Broadcast {
             return None;
         }
         let (reply, error) = (merged.reply.take(), merged.error.take());
+        let has_changed = merged.has_changed;
         drop(merged);
         let (reply, outcome) = match (reply, error) {
             (Some(reply), error) if error.is_none() || self.script != Script::Flush => {
@@ -179,24 +189,33 @@ impl Broadcast {
             (_, Some(error)) => error,
             (_, None) => return None,
         };
-        self.session()
-            .complete(self.caller.place, Reply::Shared(reply), outcome)
+        let (session, place) = (self.session().clone(), self.caller.place);
+        if !has_changed {
+            return session.complete(place, Reply::Shared(reply), outcome);
+        }
+        tokio::task::spawn_local(async move {
+            session.local.shared.scripts.until_copied().await;
+            session.local.tick();
+            session.complete(place, Reply::Shared(reply), outcome);
+        });
+        Some(self.session().local.now().saturating_sub(self.began))
+    }
+
+    /// Keeps the script that a server has accepted with `reply`. Returns true if it is new.
+    fn keep(&self, reply: &[u8]) -> bool {
+        let Some(name) = loaded_name(reply) else {
+            return false;
+        };
+        let is_new = self.shared.scripts.find_loaded(&name).is_none();
+        self.shared.scripts.keep(&name, self.text.clone());
+        self.shared.pubsub.activate();
+        is_new
     }
 
     fn join(&self, before: Option<Bytes>, reply: Bytes) -> Bytes {
         match (self.script, before) {
-            (Script::Load, None) => {
-                let name = reply
-                    .strip_prefix(b"$40\r\n")
-                    .and_then(|name| name.get(..40));
-                if let Some(name) = name {
-                    self.shared.scripts.keep(name, self.text.clone());
-                    self.shared.pubsub.activate();
-                }
-                reply
-            }
             (Script::Exists, Some(before)) => both(&before, &reply).unwrap_or(before),
-            (Script::Exists | Script::Flush, None) => reply,
+            (_, None) => reply,
             (Script::Load | Script::Flush, Some(before)) => before,
         }
     }

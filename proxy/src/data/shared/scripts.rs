@@ -3,7 +3,7 @@
 //! A server keeps scripts only in memory, and from version 7 on does not replicate them. So a
 //! server that restarts, joins, or becomes master lacks them. Each new connection to a server loads
 //! those that are kept here, and a later `SCRIPT LOAD` is sent to every server. The names of
-//! scripts come from the servers.
+//! scripts come from the servers. The replicas get them too, so that they outlive this process.
 //!
 //! A script that was only *seen* in `EVAL` is kept apart, and counts as loaded once a client uses
 //! its name. Some applications generate a script for each call, and those must neither reach all
@@ -13,9 +13,11 @@ use std::collections::{HashMap, VecDeque};
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use tokio::sync::watch;
 
 use crate::data::stats::log_limit::LogLimit;
 
@@ -26,6 +28,8 @@ pub const SCRIPTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 const OVERHEAD_BYTES: usize = 128;
 /// The number of seen scripts that are kept, as in Redis 7.4.
 pub(crate) const SEEN_MAX: usize = 500;
+/// The longest time for which a reply waits until the replicas have a change.
+pub(crate) const COPY_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The SHA-1 of a script in hexadecimal digits, in lower case.
 pub type Name = [u8; 40];
@@ -36,13 +40,36 @@ pub struct Scripts {
     kept: Mutex<Kept>,
     /// Increases when a script is first seen, or any is forgotten.
     generation: AtomicU64,
+    /// How often all scripts were forgotten.
+    clears: AtomicU64,
     forgotten: LogLimit,
+    /// What the replicas should have.
+    pub(crate) wanted: watch::Sender<Changes>,
+    /// What they have, as far as they answer.
+    pub(crate) copied: watch::Sender<Changes>,
+}
+
+/// Counts the changes that replicas must follow. Neither number decreases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Changes {
+    /// The new scripts.
+    pub added: u64,
+    /// The `SCRIPT FLUSH` requests of this proxy's clients.
+    pub flushes: u64,
+}
+
+#[derive(Debug)]
+struct Loaded {
+    text: Bytes,
+    /// The turn in which it was loaded last.
+    turn: u64,
+    /// [`Changes::added`] after it was first loaded.
+    number: u64,
 }
 
 #[derive(Debug, Default)]
 struct Kept {
-    /// With the turn in which each was loaded last.
-    all: HashMap<Name, (u64, Bytes)>,
+    all: HashMap<Name, Loaded>,
     turn: u64,
     bytes: usize,
     /// Oldest first. They have a budget of their own.
@@ -59,6 +86,11 @@ pub(crate) fn parse_name(name: &[u8]) -> Option<Name> {
     Some(name.map(|byte| byte.to_ascii_lowercase()))
 }
 
+/// Returns the name in the reply to a `SCRIPT LOAD` that has succeeded.
+pub(crate) fn loaded_name(reply: &[u8]) -> Option<Name> {
+    parse_name(reply.strip_prefix(b"$40\r\n")?.get(..40)?)
+}
+
 fn name_of(text: &[u8]) -> Option<Name> {
     let mut name = String::new();
     for byte in digest(&SHA1_FOR_LEGACY_USE_ONLY, text).as_ref() {
@@ -73,14 +105,14 @@ impl Kept {
     }
 
     fn find(&self, name: &Name) -> Option<&Bytes> {
-        let loaded = self.all.get(name).map(|(_, text)| text);
+        let loaded = self.all.get(name).map(|it| &it.text);
         loaded.or_else(|| self.find_seen(name))
     }
 
-    fn remove(&mut self, name: &Name) {
-        if let Some((_, text)) = self.all.remove(name) {
-            self.bytes -= cost(&text);
-        }
+    fn remove(&mut self, name: &Name) -> Option<Loaded> {
+        let loaded = self.all.remove(name)?;
+        self.bytes -= cost(&loaded.text);
+        Some(loaded)
     }
 }
 
@@ -95,15 +127,19 @@ impl Scripts {
             return;
         };
         let mut kept = self.kept();
-        kept.remove(&name);
+        let known = kept.remove(&name).map(|it| it.number);
+        let number = known.unwrap_or_else(|| {
+            self.wanted.send_modify(|it| it.added += 1);
+            self.wanted.borrow().added
+        });
         kept.seen.retain(|it| it.0 != name);
         kept.turn += 1;
         kept.bytes += cost(&text);
         let turn = kept.turn;
-        kept.all.insert(name, (turn, text));
+        kept.all.insert(name, Loaded { text, turn, number });
         let mut forgets = false;
         while kept.bytes > SCRIPTS_BYTES_MAX {
-            let oldest = kept.all.iter().min_by_key(|(_, (turn, _))| *turn);
+            let oldest = kept.all.iter().min_by_key(|(_, it)| it.turn);
             let Some(oldest) = oldest.map(|(name, _)| *name) else {
                 break;
             };
@@ -116,6 +152,13 @@ impl Scripts {
                 limit = SCRIPTS_BYTES_MAX,
                 "scripts of clients exceed the limit: the oldest are not loaded on new servers"
             );
+        }
+    }
+
+    /// Counts a seen script as loaded, unless it was flushed meanwhile.
+    pub(crate) fn keep_seen(&self, name: &Name) {
+        if let Some(text) = self.find_seen(name) {
+            self.keep(name, text);
         }
     }
 
@@ -141,7 +184,7 @@ impl Scripts {
 
     /// Returns a script that a server has accepted.
     pub(crate) fn find_loaded(&self, name: &[u8]) -> Option<Bytes> {
-        Some(self.kept().all.get(&parse_name(name)?)?.1.clone())
+        Some(self.kept().all.get(&parse_name(name)?)?.text.clone())
     }
 
     /// Returns a script that was seen, and is not loaded.
@@ -163,8 +206,26 @@ impl Scripts {
     /// All loaded scripts.
     pub fn all(&self) -> Vec<(Name, Bytes)> {
         let kept = self.kept();
-        let copy = |(name, (_, text)): (&Name, &(u64, Bytes))| (*name, text.clone());
+        let copy = |(name, it): (&Name, &Loaded)| (*name, it.text.clone());
         kept.all.iter().map(copy).collect()
+    }
+
+    /// Returns the loaded scripts that were added after the first `added` ones.
+    pub(crate) fn added_after(&self, added: u64) -> Vec<Bytes> {
+        let kept = self.kept();
+        let newer = kept.all.values().filter(|it| it.number > added);
+        newer.map(|it| it.text.clone()).collect()
+    }
+
+    /// Waits briefly until the replicas have followed the changes so far.
+    pub(crate) async fn until_copied(&self) {
+        let (wanted, mut copied) = (*self.wanted.borrow(), self.copied.subscribe());
+        drop(tokio::time::timeout(COPY_WAIT_MAX, copied.wait_for(|it| *it >= wanted)).await);
+    }
+
+    /// Returns how often all scripts were forgotten.
+    pub(crate) fn clears(&self) -> u64 {
+        self.clears.load(Ordering::Acquire)
     }
 
     /// Returns true if none is loaded.
@@ -175,6 +236,7 @@ impl Scripts {
     /// Forgets all of them.
     pub fn clear(&self) {
         *self.kept() = Kept::default();
+        self.clears.fetch_add(1, Ordering::Release);
         self.generation.fetch_add(1, Ordering::Release);
     }
 }

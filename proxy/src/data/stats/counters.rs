@@ -245,7 +245,7 @@ impl Counters {
     }
 }
 
-fn error_code(reply: &[u8]) -> usize {
+pub(super) fn error_code(reply: &[u8]) -> usize {
     let text = &reply[1..];
     let end = text.iter().position(|byte| matches!(byte, b' ' | b'\r'));
     let code = &text[..end.unwrap_or(text.len())];

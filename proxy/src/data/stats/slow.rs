@@ -4,12 +4,16 @@
 //! rings by the ids of their entries. Arguments are truncated as in Redis, and those that may be
 //! secret are left out.
 
+mod stalls;
+
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use codis_core::command::{self, Name};
+
+pub(crate) use self::stalls::{Sample, Stalls};
 
 /// Arguments of a request that an entry shows; the last one says how many more there were.
 const ARGS_MAX: usize = 32;
@@ -68,9 +72,14 @@ impl SlowLog {
         }
     }
 
-    /// How many entries all rings that share the ids have taken.
+    /// Returns the number of slow requests at all rings that share the ids.
     pub fn taken(&self) -> u64 {
         self.ids.load(Ordering::Relaxed)
+    }
+
+    /// Counts a slow request that gets no entry.
+    pub(crate) fn skip(&self) {
+        self.ids.fetch_add(1, Ordering::Relaxed);
     }
 
     fn entries(&self) -> MutexGuard<'_, VecDeque<Arc<Entry>>> {

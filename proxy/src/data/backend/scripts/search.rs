@@ -35,8 +35,11 @@ impl Backends {
     /// Returns the text of a script if another proxy has it, and keeps it.
     pub(crate) async fn fetch_script(&self, name: Name) -> Option<Bytes> {
         let question = Question::Script(Bytes::copy_from_slice(&name));
+        let clears = self.shared.scripts.clears();
         let answers = self.shared.pubsub.ask(question).await.unwrap_or_default();
-        let text = answers.received.into_iter().flatten().next()?;
+        let text = answers.received.into_iter().flatten().next();
+        // An answer from before a flush must not bring the script back.
+        let text = text.filter(|_| clears == self.shared.scripts.clears())?;
         self.shared.scripts.keep(&name, text.clone());
         Some(text)
     }

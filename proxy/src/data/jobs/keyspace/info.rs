@@ -2,7 +2,9 @@
 
 mod merge;
 
-use std::sync::atomic::Ordering;
+use std::sync::PoisonError;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use bytes::Bytes;
 use codis_core::resp::Value;
@@ -15,6 +17,8 @@ use super::visible::without_servers;
 use super::{bad_reply, parse};
 use crate::data::jobs::{Answer, Task};
 use crate::data::shared::Shared;
+use crate::data::stats::totals::SECTIONS;
+use crate::route::BackendId;
 
 /// The section that says how many groups are counted.
 const GROUPS: &str = "Codis";
@@ -31,9 +35,10 @@ pub(crate) struct Query {
 
 /// Merges the replies of the masters that answer.
 pub(crate) async fn info(task: Task, query: Query) -> Answer {
+    let asked = Instant::now();
     let survey = survey(&task, &query.raw).await?;
     let (table, counted) = (task.table(), survey.replies.len());
-    let mut merged = Merged::default();
+    let (mut merged, mut texts) = (Merged::default(), Vec::new());
     for (master, reply) in survey.replies {
         let number = |db: u16| {
             let has_keys = |pin| {
@@ -46,12 +51,15 @@ pub(crate) async fn info(task: Task, query: Query) -> Answer {
         };
         let text = parse(Ok(reply))?;
         let text = text.as_bytes().ok_or_else(bad_reply)?;
-        merged.add(&without_servers(&String::from_utf8_lossy(text)), number);
-    }
-    for (title, name, value) in own_figures(&task.router.local.shared) {
-        merged.set(title, name, value);
+        let text = without_servers(&String::from_utf8_lossy(text));
+        merged.add(&text, number);
+        texts.push((master, text));
     }
     let shared = &task.router.local.shared;
+    set_counters(&mut merged, shared, &texts, asked);
+    for (title, name, value) in own_figures(shared) {
+        merged.set(title, name, value);
+    }
     let tracking = shared
         .started()
         .map(|it| it.counters.tracking_clients.get());
@@ -67,6 +75,36 @@ pub(crate) async fn info(task: Task, query: Query) -> Answer {
         merged.set(GROUPS, "groups_counted", counted as u64);
     }
     Ok(Value::verbatim(merged.text()).to_bytes_as(task.lane.protocol))
+}
+
+/// Replaces the sums of counters by totals that never fall, and adds the proxy's own counts.
+fn set_counters(
+    merged: &mut Merged,
+    shared: &Shared,
+    texts: &[(BackendId, String)],
+    asked: Instant,
+) {
+    let mut totals = shared.totals.lock().unwrap_or_else(PoisonError::into_inner);
+    totals.add(texts, asked, Instant::now());
+    let table = shared.table.load();
+    totals.retain(|server| table.is_master(server));
+    for title in SECTIONS {
+        for (name, value) in totals.lines(title) {
+            merged.set(title, name, value);
+        }
+    }
+    drop(totals);
+    let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+    let (own, users) = (&shared.own_counts, &shared.users);
+    merged.increase("rejected_connections", count(&own.rejected));
+    merged.increase("acl_access_denied_auth", count(&users.failed_logins));
+    for (name, count) in own.denials() {
+        merged.increase(name, count);
+    }
+    for (code, count) in own.errors() {
+        merged.increase("total_error_replies", count);
+        merged.add_errors(code, count);
+    }
 }
 
 /// Returns the figures about clients. Those of the servers describe the proxies.

@@ -1,4 +1,4 @@
-//! Keys that were invalidated together with the reply of their read.
+//! Keys that were invalidated together with the reply of their read, or with a whole cache.
 //!
 //! A library may store the value only after it has handled that invalidation. So each such key is
 //! named again shortly afterwards. One that no master could track is also named when that has

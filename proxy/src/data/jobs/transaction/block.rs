@@ -132,7 +132,7 @@ impl Block {
         }
         let called = needs().filter_map(|need| match need {
             Need::Code(code) => Some(code),
-            Need::Cursor(_) => None,
+            Need::Cursor(_) | Need::Copies => None,
         });
         let mut commands = code::provide(task, to, called.collect(), &binding).await?;
         let loads = commands.len();

@@ -65,9 +65,9 @@ impl Code {
         let Self::Script(name) = self else {
             return None;
         };
-        if let Some((name, text)) = self.untried(task) {
+        if let Some((name, _)) = self.untried(task) {
             if server_has {
-                task.router.local.shared.scripts.keep(&name, text);
+                task.router.local.shared.scripts.keep_seen(&name);
             }
             return None;
         }

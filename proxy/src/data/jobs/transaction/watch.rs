@@ -141,6 +141,17 @@ impl Watch {
         }
     }
 
+    /// Returns true if the watched keys and `slots` are not all in one slot.
+    pub fn is_apart(&self, slots: &[SlotId]) -> bool {
+        let state = self.0.borrow();
+        let watched = match &*state {
+            State::Active(active) => Some(active.arrivals.keys()),
+            State::Empty | State::Conflict | State::Failed(_) => None,
+        };
+        let mut all = watched.into_iter().flatten().chain(slots);
+        all.next().is_some_and(|first| all.any(|it| it != first))
+    }
+
     /// Returns true if a hold of `slot` is waiting for this watch.
     pub fn delays(&self, table: &Table, slot: SlotId) -> bool {
         matches!(&*self.0.borrow(), State::Active(active) if active.grace.delays(table, slot))

@@ -68,6 +68,25 @@ impl Merged {
         }
     }
 
+    /// Adds to a counter of the section Stats, if the reply has that counter.
+    pub fn increase(&mut self, name: &str, count: u64) {
+        let stats = self.sections.iter_mut().find(|it| it.title == "Stats");
+        if let Some(section) = stats.filter(|it| it.get(name).is_some()) {
+            section.add(name, &count.to_string(), false);
+        }
+    }
+
+    /// Adds errors with one code, if the reply lists errors.
+    pub fn add_errors(&mut self, code: &str, count: u64) {
+        if let Some(section) = self.sections.iter_mut().find(|it| it.title == "Errorstats") {
+            section.add(
+                &format!("errorstat_{code}"),
+                &format!("count={count}"),
+                false,
+            );
+        }
+    }
+
     /// Returns the position of a section, which is appended if it is new.
     pub fn section(&mut self, title: &str) -> usize {
         let found = self.sections.iter().position(|it| it.title == title);
