@@ -3,6 +3,7 @@
 pub(crate) mod addresses;
 pub(crate) mod identities;
 pub mod keyspace;
+pub(crate) mod memory;
 pub mod names;
 pub mod orders;
 pub mod servers;

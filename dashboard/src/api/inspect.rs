@@ -5,11 +5,12 @@ use axum::extract::RawQuery;
 use axum::routing::{post, put};
 use codis_core::api::{ClientFilter, ClientQuery, HotQuery, KeyQuery, MonitorQuery, ScanQuery};
 use codis_runtime::http::{JsonBody, json, ok};
+use codis_topom::rebalance::Plan;
 
 use super::call::Call;
 use super::{App, Reply};
 use crate::base::failure::Failure;
-use crate::operations::{inspect, key_search};
+use crate::operations::{inspect, key_search, rebalance};
 
 /// Returns the routes that change nothing, and so are not audited.
 pub fn queries() -> Router<App> {
@@ -17,6 +18,8 @@ pub fn queries() -> Router<App> {
         .route("/keys/hot/{xauth}", post(hot_keys))
         .route("/keys/find/{xauth}", post(find_key))
         .route("/keys/big/{xauth}", post(big_keys))
+        .route("/db/check/{xauth}", post(check_sharding))
+        .route("/slots/forecast/{xauth}", post(forecast))
         .route("/clients/{xauth}", post(clients))
         .route("/monitor/{xauth}", post(monitor))
 }
@@ -26,6 +29,7 @@ pub fn routes() -> Router<App> {
     Router::new()
         .route("/keys/scan/{xauth}/{gid}", put(scan))
         .route("/keys/cancel-scan/{xauth}", put(cancel_scan))
+        .route("/db/recheck/{xauth}", put(reset_check))
         .route("/clients/kill/{xauth}/{by}/{whom}", put(kill))
 }
 
@@ -39,6 +43,19 @@ async fn find_key(call: Call, JsonBody(query): JsonBody<KeyQuery>) -> Reply {
 
 async fn big_keys(call: Call) -> Reply {
     Ok(json(&call.context.scanner.report()))
+}
+
+async fn forecast(call: Call, JsonBody(plan): JsonBody<Plan>) -> Reply {
+    Ok(json(&rebalance::forecast(&call.context, &plan).await?))
+}
+
+async fn check_sharding(call: Call) -> Reply {
+    Ok(json(&inspect::check_sharding(&call.context, false).await))
+}
+
+async fn reset_check(call: Call) -> Reply {
+    call.context.order()?;
+    Ok(json(&inspect::check_sharding(&call.context, true).await))
 }
 
 async fn clients(call: Call, JsonBody(query): JsonBody<ClientQuery>) -> Reply {

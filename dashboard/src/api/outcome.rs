@@ -18,7 +18,8 @@ use crate::term::context::Context;
 
 /// The beginnings of the routes whose changes each proxy must confirm.
 const FOR_PROXIES: &[&str] = &[
-    "db/",
+    "db/pin/",
+    "db/unpin/",
     "group/balance",
     "group/del/",
     "group/promote/",

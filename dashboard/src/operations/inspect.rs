@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use codis_core::api::{
     ClientFilter, ClientInfo, ClientLoad, ClientQuery, ClientRanking, HotKeys, HotQuery, KeyLoad,
-    MonitorBatch, MonitorPoll, MonitorQuery, MonitorReport,
+    MonitorBatch, MonitorPoll, MonitorQuery, MonitorReport, RiskReport, ShardingCheck,
 };
 use codis_core::model::Proxy;
 use codis_runtime::http::ClientError;
@@ -69,6 +69,18 @@ pub async fn hot_keys(context: &Context, query: HotQuery) -> Result<HotKeys, Fai
         missing,
         ..HotKeys::rank(loads, query.limit)
     })
+}
+
+/// Asks what would break if the slots were on several groups. With `resets`, the proxies first
+/// forget what they have counted.
+pub async fn check_sharding(context: &Context, resets: bool) -> ShardingCheck {
+    let (api, what) = (
+        &context.proxies,
+        if resets { "db/recheck" } else { "db/check" },
+    );
+    let ask = |proxy| async move { api.query::<RiskReport>(&proxy, what, &()).await };
+    let (reports, missing) = ask_all(context, ask).await;
+    ShardingCheck::new(reports, missing)
 }
 
 pub async fn clients(context: &Context, query: &ClientQuery) -> ClientRanking {

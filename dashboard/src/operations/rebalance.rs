@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use codis_core::api::MemoryForecast;
 use codis_runtime::peer::{self, Peer};
 use codis_topom::goal::{Counted, Weights};
-use codis_topom::rebalance::Plan;
-use codis_topom::{Cluster, edit};
+use codis_topom::rebalance::{Memory, Plan};
+use codis_topom::{Cluster, Refusal, edit};
 use tokio::task::JoinSet;
 
 use crate::base::failure::Failure;
-use crate::peers::keyspace;
+use crate::peers::{keyspace, memory};
 use crate::term::context::Context;
 use crate::term::state::Audit;
 
@@ -28,7 +29,7 @@ const GREET_MAX: Duration = Duration::from_millis(700);
 /// There is nothing to level, or a server does not tell what must be known.
 pub async fn plan(context: &Context, goal: impl Into<Goal>) -> Result<Plan, Failure> {
     let Goal { by, moves_pinned } = goal.into();
-    let weights = weights(context, by).await?;
+    let weights = Basis::collect(context, by).await?;
     Ok(weights.plan(&context.state.cluster(), moves_pinned)?)
 }
 
@@ -42,7 +43,7 @@ pub async fn carry_out(
     goal: impl Into<Goal>,
 ) -> Result<Plan, Failure> {
     let Goal { by, moves_pinned } = goal.into();
-    let weights = weights(context, by).await?;
+    let weights = Basis::collect(context, by).await?;
     let made = Arc::new(Mutex::new(Plan::new()));
     let kept = made.clone();
     let queue = move |cluster: &Cluster| {
@@ -56,11 +57,39 @@ pub async fn carry_out(
     Ok(std::mem::take(&mut *made))
 }
 
-async fn weights(context: &Context, by: By) -> Result<Weights, Failure> {
-    match by {
-        By::Slots => Ok(Weights::None),
-        By::Memory => Ok(Weights::Memory(maxmemory(context))),
-        By::Keys => count_all(context).await.map(Weights::Keys),
+/// Returns the memory of each group before and after a plan.
+pub(crate) async fn forecast(
+    context: &Context,
+    plan: &Plan,
+) -> Result<Vec<MemoryForecast>, Failure> {
+    let memory = memory::measure(context).await?;
+    Ok(memory.forecast(&context.state.cluster(), plan))
+}
+
+/// What a plan is made from.
+enum Basis {
+    Weights(Weights),
+    /// Pinned databases take a part of the memory.
+    Memory(Memory),
+}
+
+impl Basis {
+    async fn collect(context: &Context, by: By) -> Result<Self, Failure> {
+        Ok(Self::Weights(match by {
+            By::Slots => Weights::None,
+            By::Keys => Weights::Keys(count_all(context).await?),
+            By::Memory => match memory::measure(context).await? {
+                memory if memory.has_pinned() => return Ok(Self::Memory(memory)),
+                _ => Weights::Memory(maxmemory(context)),
+            },
+        }))
+    }
+
+    fn plan(&self, cluster: &Cluster, moves_pinned: bool) -> Result<Plan, Refusal> {
+        match self {
+            Self::Weights(weights) => weights.plan(cluster, moves_pinned),
+            Self::Memory(memory) => memory.plan(cluster, moves_pinned),
+        }
     }
 }
 

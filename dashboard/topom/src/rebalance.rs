@@ -3,6 +3,7 @@
 //!
 //! No plan migrates a slot with a pinned database, which may be as large as its group.
 
+mod memory;
 mod weighted;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,8 @@ use codis_core::slot::SLOTS;
 
 use crate::{Cluster, Refusal};
 
+#[doc(hidden)]
+pub use memory::{GroupMemory, Memory, Sample};
 pub use weighted::{by_keys, by_memory};
 
 /// The slots to migrate, each with its target group.

@@ -27,7 +27,7 @@ pub struct Writers {
     /// The time of the last sample, and the master's count of changes then.
     last: Option<(Time, u64)>,
     hosts: BTreeMap<String, Host>,
-    /// The samples in a row with changes that only a transaction can have made.
+    /// The samples in a row with changes that only a transaction or a script can have made.
     unexplained: u32,
 }
 
@@ -71,6 +71,11 @@ impl<'a> Client<'a> {
         has_keys.then(|| command.access())
     }
 
+    /// Returns true if its last command may only have read, although it counts as a write.
+    fn is_opaque(self) -> bool {
+        ["exec", "eval", "evalsha", "fcall"].contains(&self.get("cmd"))
+    }
+
     fn describe(self) -> String {
         let name = String::from_iter(self.get("name").chars().take(NAME_CHARS_MAX));
         let detail = format!("{} {name}", self.get("cmd").to_uppercase());
@@ -108,13 +113,13 @@ impl Writers {
         let has_own_writer = recent().any(is_own_writer);
         let is_burst = changes >= before + BURST_MIN && !has_own_writer;
         let has_writer = has_own_writer
-            || recent().any(|it| it.get("cmd") != "exec" && it.access() == Some(Access::Write));
+            || recent().any(|it| !it.is_opaque() && it.access() == Some(Access::Write));
         self.unexplained = match changes > before && !has_writer {
             true => self.unexplained + 1,
             false => 0,
         };
-        // A monitor's transaction only reads, and looks the same as one that writes.
-        let is_exec_writing = self.unexplained >= STREAK_MIN || (is_burst && !has_writer);
+        // A monitor's transaction or script only reads, and looks the same as one that writes.
+        let is_opaque_writing = self.unexplained >= STREAK_MIN || (is_burst && !has_writer);
         let mut by_host = BTreeMap::<&str, Vec<_>>::new();
         for client in list.lines().map(Client).filter(|it| it.access().is_some()) {
             let host = client.get("addr").rsplit_once(':').unwrap_or_default().0;
@@ -131,7 +136,7 @@ impl Writers {
             }
             // The script of an operator may only read, or make many changes.
             clients.retain(|it| it.get("cmd") != "eval" || is_pool);
-            clients.retain(|it| it.get("cmd") != "exec" || is_exec_writing);
+            clients.retain(|it| !it.is_opaque() || is_opaque_writing);
             let writer = clients.iter().find(|it| it.access() == Some(Access::Write));
             host.writer = writer.map(|it| it.describe()).or(host.writer.take());
             let has_burst = is_burst && writer.is_some();
@@ -209,6 +214,16 @@ mod tests {
         assert_eq!(found(&[&beside_proxy, exec, &beside_proxy, exec], 1), None);
         let beside_writer = format!("{exec}\naddr=b:1 idle=0 cmd=set");
         assert_eq!(found(&[&*beside_writer; 9], 400).unwrap(), "b:1 (SET)");
+    }
+
+    #[test]
+    fn a_script_counts_only_if_no_other_client_explains_the_changes() {
+        for command in ["evalsha", "fcall"] {
+            let script = format!("addr=a:1 idle=0 cmd={command}");
+            assert!(found(&[&*script; 4], 1).is_some());
+            let beside_proxy = format!("{script}\naddr=b:1 name=codis-proxy:t idle=0 cmd=set");
+            assert_eq!(found(&[&*beside_proxy; 9], 400), None);
+        }
     }
 
     proptest! {

@@ -141,6 +141,7 @@ async fn stats(context: &Context, kept: &Kept, proxy: &Proxy) -> Result<ProxyAns
         Ok(full) => {
             context.polls.set_overloads(&proxy.token, full.overloads);
             (context.polls).set_leases_reads(&proxy.token, full.leases_reads);
+            (context.polls).set_client_ports(&proxy.token, full.client_ports);
             (context.polls).set_failed_probes(&proxy.admin_addr, full.failed_probes);
             let stats = full.stats;
             let figures = ProxyFigures {
@@ -168,7 +169,7 @@ async fn stats(context: &Context, kept: &Kept, proxy: &Proxy) -> Result<ProxyAns
 
 /// Opens a connection: the kernel of the proxy takes it, whatever its process does.
 async fn connect(kept: &Kept, proxy: &Proxy, is_kept: bool) -> Result<ProxyAnswer, ProxyFailure> {
-    let stream = TcpStream::connect(&proxy.admin_addr).await;
+    let stream = codis_runtime::resolver::connect(&proxy.admin_addr).await;
     let stream = stream.map_err(|error| broken(&error))?;
     if is_kept {
         held(&kept.probes).insert(proxy.token.clone(), stream);

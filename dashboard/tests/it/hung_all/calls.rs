@@ -110,6 +110,11 @@ impl<'a> Calls<'a> {
             let answer = self.timed("POST", &path, r#"{"db": 0}"#).await;
             assert_eq!(answer.status, 200, "{query}: {}", answer.body);
         }
+        for query in ["db/check", "slots/forecast"] {
+            let path = format!("/api/topom/{query}/{secret}");
+            let answer = self.timed("POST", &path, "{}").await;
+            assert_eq!(answer.status, 200, "{query}: {}", answer.body);
+        }
         for page in ["confirm", "server/allowed", "group/balance"] {
             self.get(&format!("/api/topom/{page}/{secret}"), End::Well)
                 .await;
@@ -117,6 +122,7 @@ impl<'a> Calls<'a> {
         let changes = [
             "keys/scan/X/0",
             "keys/cancel-scan/X",
+            "db/recheck/X",
             "group/balance/X",
             "server/set/X/1/hz/10",
             "server/unset/X/1/hz",

@@ -246,3 +246,60 @@ proptest::proptest! {
         proptest::prop_assert_eq!(plan(&cluster).unwrap(), naive(&cluster));
     }
 }
+
+const MB: u64 = 1 << 20;
+
+/// Returns groups of 100 MB with this many MB of sharded keys. The first also has slots 0 and 1,
+/// with this many MB of pinned keys. Each of those databases is one large key.
+fn with_pins(sharded: [u64; 2], pinned: [u64; 2]) -> (Cluster, Memory) {
+    let mut cluster = cluster(&[1, 2], [owned(0..512, 1), owned(512..1024, 2)].concat());
+    let pins = [0, 1].map(|it| (it + 1, codis_core::slot::SlotId::new(it).unwrap()));
+    cluster.apply(&crate::Change::PutPins(pins.into_iter().collect()));
+    let samples = [0, 1].map(|slot| Sample {
+        pin: Some(slot),
+        keys: 1,
+        measured: 1,
+        bytes: pinned[usize::from(slot)] * MB,
+    });
+    let first = GroupMemory::new(
+        100 * MB,
+        (sharded[0] + pinned[0] + pinned[1]) * MB,
+        0,
+        &samples,
+    );
+    let second = GroupMemory::new(100 * MB, sharded[1] * MB, 0, &[]);
+    (cluster, Memory::from_iter([(1, first), (2, second)]))
+}
+
+#[test]
+fn a_plan_by_memory_counts_pinned_databases() {
+    for (sharded, pinned, moves_pinned, percent) in [
+        ([35, 35], [50, 0], false, [60, 60]),
+        ([20, 20], [70, 0], false, [70, 40]),
+        ([10, 10], [40, 40], false, [80, 20]),
+        ([10, 10], [40, 40], true, [50, 50]),
+        ([20, 20], [70, 0], true, [70, 40]),
+        ([1, 1], [1, 0], true, [2, 1]),
+    ] {
+        let (cluster, memory) = with_pins(sharded, pinned);
+        let plan = memory.plan(&cluster, moves_pinned).unwrap();
+        let forecast = memory.forecast(&cluster, &plan);
+        let expected = Vec::from_iter(forecast.iter().map(|it| (it.expected + MB / 2) / MB));
+        assert_eq!(expected, percent, "{sharded:?} {pinned:?}");
+    }
+}
+
+#[test]
+fn memory_that_no_sample_explains_belongs_to_a_pinned_database_with_many_keys() {
+    let sample = |pin| Sample {
+        pin,
+        keys: 100_000,
+        measured: 1000,
+        bytes: MB / 10,
+    };
+    let first = GroupMemory::new(100 * MB, 70 * MB, 0, &[sample(None), sample(Some(0))]);
+    let memory = Memory::from_iter([(1, first), (2, GroupMemory::default())]);
+    let plan = (1..512).map(|slot| (slot, 2)).collect();
+    let forecast = memory.forecast(&with_pins([0, 0], [0, 0]).0, &plan);
+    assert_eq!(forecast[0].expected / MB, 60);
+}

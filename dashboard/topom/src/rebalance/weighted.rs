@@ -130,7 +130,7 @@ fn slots_by_group(cluster: &Cluster) -> Result<BTreeMap<u32, GroupSlots>, Refusa
     Ok(held)
 }
 
-const fn goes_to(slot: &SlotMapping) -> u32 {
+pub(super) const fn goes_to(slot: &SlotMapping) -> u32 {
     match slot.action.state {
         ActionState::Nothing => slot.group_id,
         ActionState::Pending
