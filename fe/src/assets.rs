@@ -47,10 +47,12 @@ const EMBEDDED: &[(&str, &[u8])] = embedded![
     "views/login.js",
     "views/members.js",
     "views/overview.js",
+    "views/sharding.js",
     "views/slots.js",
     "views/start.js",
     "views/traffic.js",
     "zh-findings.js",
+    "zh-sharding.js",
     "zh.js",
     "zones.js",
 ];

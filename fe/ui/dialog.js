@@ -3,10 +3,11 @@
 import { commands, fieldProblem } from "./actions.js";
 import * as api from "./api.js";
 import { h, update } from "./dom.js";
-import { groupName, share } from "./format.js";
+import { bytes, groupName, share } from "./format.js";
 import { t } from "./i18n.js";
-import { bar, button, table } from "./parts.js";
+import { bar, button, missingProxies, table } from "./parts.js";
 import { shares, SLOTS } from "./slots.js";
+import { riskTable } from "./views/sharding.js";
 
 const dialog = () => /** @type {HTMLDialogElement} */ (document.getElementById("dialog"));
 const close = () => dialog().close();
@@ -58,14 +59,36 @@ function valueOf({ kind }, element) {
   return kind === "number" ? Number(element.value) : element.value.trim();
 }
 
-/** @param {Status} status @param {Record<number, number>} moves */
-function shareTable(status, moves) {
+/** @param {Status} status @param {Record<number, number>} moves @param {MemoryForecast[]} forecasts */
+function shareTable(status, moves, forecasts) {
   const rows = shares(status.slots, moves);
   if (rows.length === 0) return h("p", { class: "dim" }, t("No slot would migrate."));
   /** @param {number} slots */
   const cell = (slots) => h("span", { class: "gauge" }, bar(slots / SLOTS), `${slots} (${share(slots)})`);
-  return table([t("Group"), t("Slots before"), t("Slots after")],
-    rows.map(({ group, before, after }) => ({ key: group, cells: [groupName(group), cell(before), cell(after)] })));
+  /** @param {number} id */
+  function memory(id) {
+    const { expected, limit } = forecasts.find(({ group }) => group === id) ?? {};
+    if (expected === undefined) return "–";
+    return limit ? h("span", { class: expected > limit && "critical" }, `${bytes(expected)} (${Math.floor(100 * expected / limit)} %)`) : bytes(expected);
+  }
+  return table([t("Group"), t("Slots before"), t("Slots after"), t("Expected memory")],
+    rows.map(({ group, before, after }) => ({ key: group, cells: [groupName(group), cell(before), cell(after), memory(group)] })));
+}
+
+/** The most requests that a dialog lists. */
+const RISKS_SHOWN = 5;
+
+/** Returns the preview of a migration. It does without what the dashboard cannot estimate. @param {Status} status @param {Record<number, number>} moves */
+async function movePreview(status, moves) {
+  const spreads = Object.keys(moves).length > 0 && new Set(status.slots.map((range) => range.group_id)).size === 1;
+  /** @type {[MemoryForecast[], ShardingCheck | null]} */
+  const [forecasts, check] = await Promise.all([
+    api.query(status.product, "slots/forecast", moves).catch(() => []),
+    spreads ? api.query(status.product, "db/check", {}).catch(() => null) : null,
+  ]);
+  const risks = check?.requests.slice(0, RISKS_SHOWN) ?? [];
+  return [shareTable(status, moves, forecasts), check && missingProxies(check.missing), risks.length > 0 && [
+    h("p", { class: "warning" }, t("One group has all slots so far, and applications may depend on that.")), riskTable(risks)]];
 }
 
 /**
@@ -93,8 +116,9 @@ export function ask(action, status, done) {
     try {
       const moves = action.plan ? (await api.put(product, action.plan(mine))).answer : action.moves?.(mine, status());
       const details = action.details ? await action.details() : [];
+      const migration = moves && await movePreview(status(), moves);
       if (mine !== values) return;
-      update(preview, [...action.effect(mine, status()), ...details].map((line) => h("p", {}, line)), moves && shareTable(status(), moves),
+      update(preview, [...action.effect(mine, status()), ...details].map((line) => h("p", {}, line)), migration,
         h("h3", {}, t("Equivalent command")), h("pre", { class: "command" }, commands(action, mine, dashboard)));
       confirm.disabled = moves !== undefined && Object.keys(moves).length === 0;
     } catch (error) {

@@ -10,7 +10,9 @@ export function queriesOf({ section, entity, query }, status) {
   if (section === "keys") return entity ? ["found"] : ["hot", "big"];
   if (section === "clients" && entity) return query.paused ? [] : ["requests"];
   if (section === "clients") return ["clients"];
-  return status.findings.some(({ code }) => code === "group-overloaded") ? ["hottest"] : [];
+  /** @type {Query[]} */
+  const needed = status.findings.some(({ code }) => code === "group-overloaded") ? ["hottest"] : [];
+  return section === "slots" ? [...needed, "sharding"] : needed;
 }
 
 /** Returns a text that changes when the answers no longer apply. @param {Route} route */
@@ -21,6 +23,7 @@ export const subjectOf = ({ product, section, entity, query }) =>
 export const QUERIES = {
   hot: ({ product, query }) => api.query(product, "keys/hot", { seconds: Number(query.seconds) || 10 }),
   hottest: ({ product }) => api.query(product, "keys/hot", { limit: 200 }),
+  sharding: ({ product }) => api.query(product, "db/check", {}),
   big: ({ product }) => api.query(product, "keys/big", {}),
   found: ({ product, entity }) => api.query(product, "keys/find", { key: entity }),
   clients: ({ product, query }) => api.query(product, "clients", { group_by: query.group || null, by_bytes: query.by === "bytes", limit: CLIENTS_SHOWN }),

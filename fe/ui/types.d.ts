@@ -115,7 +115,11 @@ interface MonitorReport {
 }
 
 /** The extras that only operators may read. */
-type Query = "hot" | "hottest" | "big" | "found" | "clients" | "requests";
+type Query = "hot" | "hottest" | "big" | "found" | "clients" | "requests" | "sharding";
+
+interface RiskyRequests { risk: "fails" | "script"; db: number; command: string; client: string; count: number }
+interface ShardingCheck { is_clean: boolean; requests: RiskyRequests[]; watched: Record<string, number>; missing: Record<string, string> }
+interface MemoryForecast { group: number; limit: number; used: number; expected: number }
 
 interface Session { user: string; role: "viewer" | "operator"; can_log_out: boolean }
 
@@ -136,6 +140,7 @@ interface Extras {
   found?: KeyInfo[] | string;
   clients?: ClientRanking | string;
   requests?: MonitorReport | string;
+  sharding?: ShardingCheck | string;
 }
 
 /** The input of a view. */

@@ -198,7 +198,14 @@ export const FINDINGS = {
   "{count} requests have recently got CROSSSLOT: {clients}.":
     "最近有 {count} 个请求收到 CROSSSLOT：{clients}。",
   "They need their keys on one group, so they have not run.": "这些请求的 key 必须位于同一个 group，因此没有执行。",
-  "Pin an empty database, and configure the application to use it.": "请固定一个空数据库，并让应用改用它。",
+  "Configure the application to use database {db}, which is pinned and empty: {url}/{db}": "请让应用改用已固定的空数据库 {db}：{url}/{db}",
+  "Configure the application to use database {db}, which is pinned and empty.": "请让应用改用已固定的空数据库 {db}。",
+  "Pin database {db}, which is empty, and configure the application to use it.": "请固定空数据库 {db}，并让应用改用它。",
+  "Configure the application to use a pinned database. None is empty.": "请让应用改用固定的数据库。目前没有空的数据库。",
+  "The Sentinel port of proxy {addr} has recently refused {count} connections.": "proxy {addr} 的 Sentinel 端口最近拒绝了 {count} 个连接。",
+  "New applications in Sentinel mode may find no master.": "Sentinel 模式的新应用可能找不到 master。",
+  "Close its subscribed connections, or raise proxy_max_clients and the limit of open files (LimitNOFILE).":
+    "请关闭其中处于订阅状态的连接，或提高 proxy_max_clients 和打开文件数上限（LimitNOFILE）。",
   "At the limit it refuses writes.": "达到上限后它会拒绝写入。",
   "Master {addr} uses {percent} % of the memory of its host.": "Master {addr} 已使用主机内存的 {percent} %。",
   "The kernel may kill it.": "内核可能会终止该进程。",

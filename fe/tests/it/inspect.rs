@@ -95,7 +95,14 @@ async fn a_viewer_sees_no_keys_and_no_clients() {
         .await;
     let flags = ["--user-header=X-User", "--trusted-proxies", "127.0.0.1"];
     let fe = start(&product.bed, &product.board, "ana:-:operator", &flags).await;
-    for route in ["keys/hot", "keys/big", "keys/find", "clients", "monitor"] {
+    for route in [
+        "keys/hot",
+        "keys/big",
+        "keys/find",
+        "clients",
+        "monitor",
+        "db/check",
+    ] {
         let path = format!(
             "/api/topom/{route}/{}?forward={PRODUCT}",
             xauth::dashboard(PRODUCT)
@@ -139,4 +146,30 @@ async fn findings_name_no_clients_for_a_viewer() {
             assert_eq!(body.contains("secret-shop"), is_shown, "{path} by {user}");
         }
     }
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn the_page_shows_what_sharding_would_break_before_it_migrates() {
+    let product = Product::groups(&[0, 0]).without_sentinels().proxies(1);
+    let product = product.start().await;
+    let mut client = Client::connect(product.data());
+    client.run(&["CLIENT", "SETNAME", NAME]);
+    client.run(&["SMOVE", "a", "b", "m"]);
+    client.run(&["EVAL", "return 1", "0"]);
+    let (_fe, mut page) = open(&product.bed, &product.board, "demo/slots").await;
+    for text in [
+        "SMOVE",
+        NAME,
+        "Fails",
+        "Cannot be judged",
+        "has watched for",
+    ] {
+        page.shows("#sharding", text).await;
+    }
+    for text in ["SMOVE", "Expected memory"] {
+        preview(&mut page, "#slots", "Rebalance", text).await;
+    }
+    page.click("#sharding button", "Count anew").await;
+    page.click("#dialog [type=submit]", "").await;
+    page.shows("#sharding", "No request so far").await;
 }

@@ -9,6 +9,7 @@ import { href } from "../route.js";
 import { bySlot, moving, parseRange, progress, size, SLOTS } from "../slots.js";
 import { skipStandby } from "../zones.js";
 import { ownFindings } from "./findings.js";
+import { sharding } from "./sharding.js";
 
 const SIDE = 32;
 const COLOURS = ["#4c86d9", "#35a58c", "#e0a13a", "#9673d3", "#58b5d4", "#8aab45", "#d3779f", "#8a93a3"];
@@ -148,6 +149,6 @@ export function slots(view) {
           selected && chosen.some((range) => range.state) && action(actions.cancelMigration(selected)),
           action(actions.moveSlots(status, selected))))),
       owners(view))),
-    databases(view),
+    databases(view), sharding(view),
   ];
 }
