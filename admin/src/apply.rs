@@ -28,12 +28,13 @@ use tokio::time::{Instant, sleep};
 pub use self::drain::drain;
 use self::file::Description;
 use self::finish::Entrance;
+pub(crate) use self::finish::{check_name, dashboards};
 use self::plan::{Permits, Plan};
 use self::state::State;
 use self::step::Step;
 use crate::changes::{Failed, has_code};
 use crate::command::{Apply, Common, Format};
-use crate::dashboard::Dashboard;
+use crate::dashboard::{Dashboard, sharding};
 use crate::output::{self, Answer, printable};
 use crate::setup::{Folder, Secret};
 use crate::verbose_client::{VerboseClient, is_locked};
@@ -99,7 +100,7 @@ pub async fn run(
 ) -> anyhow::Result<Answer> {
     let as_json = common.output == Format::Json;
     let wanted = file::load(&command.file)?;
-    let addrs = finish::dashboards(&wanted, common)?;
+    let addrs = dashboards(wanted.cluster.as_ref(), common)?;
     let folder = Folder::of_description(&command.file);
     let login = match &folder {
         Some(folder) => folder.login(Secret::Server)?,
@@ -108,7 +109,7 @@ pub async fn run(
     let client_login = finish::client_login(&wanted, folder.as_ref()).context(UNCHANGED)?;
     let mut waiting = Waiting::new(command.wait.map(Duration::from_secs));
     let dashboard = connect(&client, &addrs, &mut waiting).await?;
-    finish::check_name(&wanted, &dashboard).context(UNCHANGED)?;
+    check_name(wanted.cluster.as_ref(), &dashboard).context(UNCHANGED)?;
     let mut run = Run {
         dashboard: &dashboard,
         wanted: &wanted,
@@ -121,6 +122,7 @@ pub async fn run(
     };
     let plan = run.check().await.context(UNCHANGED)?;
     let (steps, notes) = (plan.steps, plan.notes);
+    run.check_sharding(&steps).await.context(UNCHANGED)?;
     if !as_json {
         output::print(lines(&steps).as_bytes())?;
     }
@@ -146,7 +148,7 @@ pub async fn run(
     let mut entrance = None;
     if let Some(cluster) = wanted.cluster.as_ref().filter(|_| !command.dry_run) {
         notes.extend(run.await_hosts(cluster).await?);
-        let access = entrance.insert(Entrance::of(cluster, folder.as_ref()));
+        let access = entrance.insert(Entrance::of(&wanted, cluster, folder.as_ref()));
         notes.extend(access.try_login(cluster, client_login.as_ref()).await?);
     }
     let report = Report {
@@ -203,6 +205,20 @@ impl Run<'_> {
             };
             self.waiting.pause(deadline, &reasons).await?;
         }
+    }
+
+    /// Shows what would break, if `steps` take slots away from the group that has all of them. A
+    /// cluster that `init` has kept unsharded needs a clean check, or `--force`.
+    async fn check_sharding(&self, steps: &[Step]) -> anyhow::Result<()> {
+        let migrates = |it: &Step| matches!(it, Step::Rebalance { .. } | Step::Drain { .. });
+        if !steps.iter().any(migrates) || !self.state().await?.is_on_one_group() {
+            return Ok(());
+        }
+        match self.wanted.cluster.as_ref().and_then(|it| it.unsharded) {
+            Some(_) => sharding::require_clean(Ok(self.dashboard), self.permits.force).await?,
+            None => sharding::show_risks(self.dashboard).await,
+        }
+        Ok(())
     }
 
     pub(crate) async fn execute_all(&mut self, steps: &[Step]) -> anyhow::Result<()> {

@@ -61,6 +61,7 @@ pub fn read(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Re
             let command = Command::Dashboard(DashboardCommand::Backup(restore));
             Ok(Request { command, common })
         }
+        Line::Check(..) => Err(unsupported("db check")),
         Line::Setup(..) => Err(unsupported("init and join")),
         Line::Zone(..) => Err(unsupported("zone")),
     }
@@ -86,6 +87,7 @@ pub(crate) fn lacks_dashboard(words: Vec<String>) -> bool {
             subcommands::parse(words, Some(DASHBOARD_VARIABLE.to_owned())),
             Ok(CommandLine(
                 Line::Request(Request { command: Command::Dashboard(_), common })
+                | Line::Check(_, common)
                 | Line::Restore(_, common)
                 | Line::Zone(_, common)
             )) if common.dashboard.as_deref() == Some(DASHBOARD_VARIABLE)

@@ -14,6 +14,7 @@ use codis_runtime::tls;
 
 pub(crate) use backup::BackupRestore;
 pub use backup::{BackupCommand, Keep, Writing};
+pub(crate) use objects::DbCheck;
 pub use objects::{
     DbCommand, GroupCommand, ImportCommand, ProxyCommand, SentinelCommand, SlotsCommand, Source,
 };
@@ -81,6 +82,7 @@ pub struct CommandLine(pub(crate) Line);
 #[derive(Debug)]
 pub(crate) enum Line {
     Request(Request),
+    Check(DbCheck, Common),
     Restore(BackupRestore, Common),
     Setup(SetupCommand, Common),
     Zone(ZoneCommand, Common),
@@ -246,7 +248,7 @@ pub enum DashboardCommand {
     /// List, assign and migrate slots
     #[command(subcommand, after_help = objects::SLOTS_EXAMPLES)]
     Slots(SlotsCommand),
-    /// List, pin and migrate databases
+    /// List, check, pin and migrate databases
     #[command(subcommand, after_help = objects::DB_EXAMPLES)]
     Db(DbCommand),
     /// List, add and remove proxies

@@ -16,6 +16,7 @@ mod rebalance;
 pub(crate) mod records;
 pub(crate) mod sentinels;
 pub(crate) mod servers;
+pub(crate) mod sharding;
 pub(crate) mod slots;
 pub(crate) mod spares;
 pub(crate) mod standard;
@@ -149,13 +150,22 @@ impl Dashboard {
         call: &str,
         body: &(impl serde::Serialize + Sync),
     ) -> anyhow::Result<T> {
-        let path = self.path(call, &[]);
-        let query = async |addr: &str| self.client.query(addr, &path, body).await;
-        let answer = match self.call_with_retry(query, can_retry_read).await {
+        let answer = match self.try_query(call, body).await {
             missing @ Err(ClientError::Status { code: 404, .. }) => with_advice(missing),
             other => other.map_err(anyhow::Error::from),
         };
         answer.with_context(|| format!("cannot read {call}"))
+    }
+
+    /// Like [`Self::query`], for a caller that can do without the route.
+    async fn try_query<T: DeserializeOwned>(
+        &self,
+        call: &str,
+        body: &(impl serde::Serialize + Sync),
+    ) -> Result<T, ClientError> {
+        let path = self.path(call, &[]);
+        let query = async |addr: &str| self.client.query(addr, &path, body).await;
+        self.call_with_retry(query, can_retry_read).await
     }
 
     /// Builds the path of a call: its name, the `xauth`, then the parameters.

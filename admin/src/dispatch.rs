@@ -1,9 +1,11 @@
 //! Passes each command that needs a dashboard to the module that runs it.
 
-use crate::command::{Common, DashboardCommand, Format, ImportCommand, Listing};
+use crate::command::{
+    Common, DashboardCommand, DbCommand, Format, GroupCommand, ImportCommand, Listing, SlotsCommand,
+};
 use crate::dashboard::{
     Dashboard, addresses, clients, databases, failovers, groups, hosts, keys, listings, logs,
-    proxies, records, sentinels, servers, slots, spares, status, write_ack,
+    proxies, records, sentinels, servers, sharding, slots, spares, status, write_ack,
 };
 use crate::output::Answer;
 use crate::verbose_client::VerboseClient;
@@ -34,6 +36,9 @@ pub async fn run(
     }
     let connected = Dashboard::connect(client, addrs).await;
     let connected = connected.map(|it| it.with_checks(!common.has_old_flags));
+    if let Some(dashboard) = connected.as_ref().ok().filter(|_| spreads_slots(command)) {
+        sharding::warn(dashboard).await;
+    }
     match command {
         Cmd::Apply(_) | Cmd::Backup(_) | Cmd::RollOut(_) => {
             unreachable!("they connect by themselves")
@@ -81,6 +86,17 @@ pub async fn run(
         Cmd::Reload => connected?.reload().await,
         Cmd::LogLevel(level) => connected?.put("loglevel", &[level]).await,
     }
+}
+
+/// Returns true if a command may put the slots of one group on several, if only for a while.
+const fn spreads_slots(command: &DashboardCommand) -> bool {
+    use SlotsCommand::{Assign, Move, Rebalance};
+    matches!(
+        command,
+        DashboardCommand::Slots(Move { .. } | Rebalance { .. } | Assign { to: Some(_), .. })
+            | DashboardCommand::Db(DbCommand::Move { .. })
+            | DashboardCommand::Group(GroupCommand::Drain { .. })
+    )
 }
 
 async fn run_import(

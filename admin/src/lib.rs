@@ -41,7 +41,7 @@ use crate::command::{
     Command, CommandLine, Common, DashboardCommand, Format, Line, Request, SetupCommand,
     ZoneCommand,
 };
-use crate::dashboard::{Dashboard, addresses, zones};
+use crate::dashboard::{Dashboard, addresses, sharding, zones};
 use crate::output::Answer;
 use crate::setup::Folder;
 use crate::verbose_client::VerboseClient;
@@ -76,6 +76,11 @@ pub async fn execute_and_report(line: &CommandLine) -> ExitCode {
             let work = Box::pin(execute_with(request, &changes));
             let has_outcome = request.command.has_outcome();
             report(work, has_outcome, &request.common, &changes).await
+        }
+        Line::Check(command, common) => {
+            let check = async |dashboard: &Dashboard| sharding::run(dashboard, command).await;
+            let work = Box::pin(at_dashboard(check, common, &changes));
+            report(work, command.reset, common, &changes).await
         }
         Line::Restore(wanted, common) => {
             let restore = async |dashboard: &Dashboard| backup::restore(dashboard, wanted).await;

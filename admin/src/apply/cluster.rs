@@ -23,6 +23,9 @@ pub struct Cluster {
     /// Full servers evict keys.
     pub is_cache: bool,
     pub uses_tls: bool,
+    /// True while an added host gets no group. With either value, slots leave their only group
+    /// only after a clean check.
+    pub unsharded: Option<bool>,
     /// The names for which the proxies answer as sentinels.
     pub sentinel_masters: Vec<String>,
     /// `None` if the hosts run etcd.

@@ -25,6 +25,12 @@ use crate::setup::{ANSWER_MAX, Folder, Secret, accepts_connections, shell_word};
 pub struct Entrance {
     name: String,
     proxies: Vec<String>,
+    /// For applications that expect one Redis, without the password.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    url: Option<String>,
+    /// For data that is spread over the groups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sharded_url: Option<String>,
     /// `None` if a proxy refuses that password.
     #[serde(skip_serializing_if = "Option::is_none")]
     password_file: Option<String>,
@@ -40,10 +46,10 @@ pub struct Entrance {
 
 /// Returns the addresses of the dashboards. The variable may be left from another cluster, so the
 /// hosts of the description take precedence over it.
-pub fn dashboards(wanted: &Description, common: &Common) -> anyhow::Result<Vec<String>> {
+pub fn dashboards(cluster: Option<&Cluster>, common: &Common) -> anyhow::Result<Vec<String>> {
     let given = common.dashboard.as_deref();
     let is_flag = given.is_some() && given != std::env::var(DASHBOARD_VARIABLE).ok().as_deref();
-    match &wanted.cluster {
+    match cluster {
         Some(cluster) if !is_flag => {
             addresses::parse(&cluster.addrs(Role::Dashboard, DASHBOARD_PORT).join(","))
         }
@@ -70,8 +76,8 @@ const fn client_port(cluster: &Cluster) -> u16 {
     }
 }
 
-pub fn check_name(wanted: &Description, dashboard: &Dashboard) -> anyhow::Result<()> {
-    let Some(Cluster { name, .. }) = &wanted.cluster else {
+pub fn check_name(cluster: Option<&Cluster>, dashboard: &Dashboard) -> anyhow::Result<()> {
+    let Some(Cluster { name, .. }) = cluster else {
         return Ok(());
     };
     ensure!(
@@ -150,7 +156,7 @@ impl Run<'_> {
 
 impl Entrance {
     /// Without a folder, the files are those of a host.
-    pub fn of(cluster: &Cluster, folder: Option<&Folder>) -> Self {
+    pub fn of(wanted: &Description, cluster: &Cluster, folder: Option<&Folder>) -> Self {
         let file = |secret: Secret| match folder {
             Some(folder) => folder.file(secret).display().to_string(),
             None => secret.on_host(),
@@ -161,9 +167,16 @@ impl Entrance {
         };
         let scheme = if cluster.uses_tls { "https" } else { "http" };
         let pages = addrs(Role::Dashboard, PAGE_PORT).into_iter();
+        let proxies = addrs(Role::Proxy, client_port(cluster));
+        let redis = if cluster.uses_tls { "rediss" } else { "redis" };
+        let url = |db: u16| Some(format!("{redis}://{}/{db}", proxies.first()?));
+        let pinned = wanted.pins.iter().flat_map(|it| it.keys().copied()).next();
+        let is_sharded = wanted.groups.len() > 1 && pinned != Some(0);
         Self {
             name: cluster.name.clone(),
-            proxies: addrs(Role::Proxy, client_port(cluster)),
+            url: if is_sharded { pinned } else { Some(0) }.and_then(url),
+            sharded_url: url(0).filter(|_| is_sharded),
+            proxies,
             password_file: Some(file(Secret::Client)),
             ca_file: cluster.uses_tls.then(|| file(Secret::TlsCa)),
             sentinels: match cluster.sentinel_masters.is_empty() {
@@ -207,6 +220,14 @@ impl fmt::Display for Entrance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\n{} is ready.\n\nFor applications:", self.name)?;
         writeln!(f, "  proxies    {}", self.proxies.join(" "))?;
+        match (&self.url, &self.sharded_url) {
+            (Some(url), None) => writeln!(f, "  URL        {url}")?,
+            (Some(url), Some(_)) => writeln!(f, "  URL        {url} for frameworks and queues")?,
+            (None, _) => {}
+        }
+        if let Some(url) = &self.sharded_url {
+            writeln!(f, "  URL        {url} for sharded data")?;
+        }
         if !self.sentinels.is_empty() {
             let (addrs, names) = (self.sentinels.join(" "), self.master_names.join(", "));
             writeln!(f, "  sentinels  {addrs}, with the master names {names}")?;

@@ -201,6 +201,12 @@ impl State {
         self.slot_count(0) == self.slots.len()
     }
 
+    /// Returns true if one group has all slots, and none is migrating.
+    pub fn is_on_one_group(&self) -> bool {
+        let owner = self.slots.first().map_or(0, |it| it.owner);
+        owner != 0 && (self.slots.iter()).all(|it| it.owner == owner && it.target.is_none())
+    }
+
     /// Iterates over the migrating slots, each with its target.
     pub fn migrations(&self) -> impl Iterator<Item = (u16, u32)> + '_ {
         let slots = (0..).zip(&self.slots);

@@ -1,12 +1,12 @@
 //! Reads a command line with a sub-command, and recognizes one.
 
-use clap::{Arg, ArgAction, CommandFactory as _, FromArgMatches as _, Subcommand as _};
+use clap::{Arg, ArgAction, Args as _, CommandFactory as _, FromArgMatches as _, Subcommand as _};
 
 use super::{NO_DASHBOARD, Refusal, grammar, sections};
 use crate::actions::ACTIONS;
 use crate::command::{
-    BackupRestore, Command, CommandLine, Common, DashboardCommand, Line, Request, SetupCommand,
-    ZoneCommand, ZoneRoot,
+    BackupRestore, Command, CommandLine, Common, DashboardCommand, DbCheck, Line, Request,
+    SetupCommand, ZoneCommand, ZoneRoot,
 };
 
 /// Words that print a part of the overview when they stand alone.
@@ -59,6 +59,8 @@ fn command() -> clap::Command {
     let released = Request::command();
     let about = released.get_about().cloned().unwrap_or_default();
     let all = ZoneRoot::augment_subcommands(SetupCommand::augment_subcommands(released));
+    let check = DbCheck::augment_args(clap::Command::new("check"));
+    let all = all.mut_subcommand("db", |db| db.subcommand(check));
     all.about(about).after_help(format!(
         "{EXAMPLES}\n\nThese flags work too, and `codis-admin flags` explains them: --version {}",
         flags.join(" ")
@@ -98,16 +100,23 @@ pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<CommandLin
             _ => refuse(NOT_WATCHED),
         };
     }
-    let backup = matches.subcommand_matches("backup");
-    if let Some(restore) = backup.and_then(|backup| backup.subcommand_matches("restore")) {
-        let wanted = BackupRestore::from_arg_matches(restore).map_err(Refusal::Grammar)?;
+    let part = |object, verb| matches.subcommand_matches(object)?.subcommand_matches(verb);
+    let unwatched = || {
         let mut common = Common::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
-        common.dashboard = common.dashboard.or(dashboard);
-        return match (&common.dashboard, common.watch) {
-            (_, Some(_)) => refuse(NOT_WATCHED),
-            (None, _) => refuse(NO_DASHBOARD),
-            (Some(_), None) => Ok(CommandLine(Line::Restore(wanted, common))),
-        };
+        common.dashboard = common.dashboard.or(dashboard.clone());
+        match (&common.dashboard, common.watch) {
+            (_, Some(_)) => Err(Refusal::Pattern(NOT_WATCHED.to_owned())),
+            (None, _) => Err(Refusal::Pattern(NO_DASHBOARD.to_owned())),
+            (Some(_), None) => Ok(common),
+        }
+    };
+    if let Some(restore) = part("backup", "restore") {
+        let wanted = BackupRestore::from_arg_matches(restore).map_err(Refusal::Grammar)?;
+        return Ok(CommandLine(Line::Restore(wanted, unwatched()?)));
+    }
+    if let Some(check) = part("db", "check") {
+        let check = DbCheck::from_arg_matches(check).map_err(Refusal::Grammar)?;
+        return Ok(CommandLine(Line::Check(check, unwatched()?)));
     }
     let mut request = Request::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
     let common = &mut request.common;

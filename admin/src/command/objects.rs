@@ -17,6 +17,7 @@ pub const SLOTS_EXAMPLES: &str = "Examples:
   codis-admin slots rebalance --by memory --confirm --wait";
 pub const DB_EXAMPLES: &str = "Examples:
   codis-admin db list
+  codis-admin db check
   codis-admin db pin 1-15
   codis-admin db pin 3 4 --slot 17
   codis-admin db move 3 --to 2 --wait";
@@ -286,6 +287,17 @@ pub enum DbCommand {
         #[arg(long)]
         force: bool,
     },
+}
+
+/// Show the commands and clients that would fail if a database were sharded over more groups
+///
+/// Each proxy counts them from its start. The exit code is 0 only if there are none, no script has
+/// run in a sharded database, and every proxy has answered.
+#[derive(Args, Debug)]
+pub(crate) struct DbCheck {
+    /// Forget the counts first, after you have corrected an application
+    #[arg(long)]
+    pub reset: bool,
 }
 
 /// A command for proxies.

@@ -11,9 +11,10 @@ some can fail together.
 Repeat the command to renew the certificates; it keeps the passwords and the placement.
 
 Examples:
-  codis-admin init shop 10.0.0.1 10.0.0.2 10.0.0.3 --data 12gb
+  codis-admin init shop 10.0.0.1 10.0.0.2 10.0.0.3 --data 12gb --unsharded
   codis-admin init shop a@rack-1 b@rack-2 c@rack-3 --tls --sentinel-masters mymaster
   codis-admin init shop 10.0.0.4
+  codis-admin init shop --shard
   codis-admin init shop --replace 10.0.0.2=10.0.0.12";
 
 const JOIN_HELP: &str = "Run it as root. It overwrites no edited file, and restarts nothing.
@@ -44,16 +45,25 @@ pub(crate) struct Init {
     /// The memory that all your data takes in one Redis [default: 1gb]
     #[arg(long, value_name = "SIZE")]
     pub data: Option<ByteSize>,
+    /// Keep all keys in one group with two replicas, so that database 0 is like one Redis
+    #[arg(long, conflicts_with = "pin_db0")]
+    pub unsharded: bool,
+    /// Add groups to a cluster that has one, if `db check` is clean
+    #[arg(long, conflicts_with_all = ["unsharded", "pin_db0", "replace"])]
+    pub shard: bool,
+    /// Shard it even if the check is not clean
+    #[arg(long, requires = "shard")]
+    pub force: bool,
     /// The number of groups, or shards [default: one for each host with servers]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub groups: Option<u16>,
-    /// The replicas of each group [default: 1]
+    /// The replicas of each group [default: 1, or 2 with --unsharded]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=5))]
     pub replicas: Option<u8>,
     /// A full server evicts the least recently used keys, instead of refusing writes
     #[arg(long)]
     pub cache: bool,
-    /// Pin database 0 too: every command works in it, but it must fit into one server
+    /// Pin database 0 too. Unlike with --unsharded, it cannot be sharded while it has keys
     #[arg(long)]
     pub pin_db0: bool,
     /// Answer clients in Sentinel mode for these master names, separated by commas
@@ -77,7 +87,7 @@ pub(crate) struct Init {
     /// Rebuild a lost folder; run it as root on a host with a dashboard
     #[arg(long, conflicts_with_all = [
         "hosts", "data", "groups", "replicas", "cache", "pin_db0", "sentinel_masters", "tls",
-        "etcd", "zookeeper", "replace",
+        "etcd", "zookeeper", "replace", "unsharded", "shard",
     ])]
     pub recover: bool,
 }

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::bail;
+use codis_core::api::MemoryForecast;
 use codis_runtime::http::ClientError;
 use serde_json::Value;
 
 use super::{Dashboard, flag, wait};
 use crate::changes::failed_to;
-use crate::output::Answer;
+use crate::output::{Answer, bytes, note, table};
 
 /// How far a rebalance goes, and how its plan is printed.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +46,9 @@ pub async fn run(
         .put_path(&path)
         .await
         .map_err(failed_to("rebalance the slots"))?;
+    if !plan.is_empty() {
+        show_forecast(dashboard, &plan).await;
+    }
     if !confirm && !plan.is_empty() {
         eprintln!(
             "codis-admin: nothing was changed; add --confirm to migrate these {} slots",
@@ -58,6 +62,27 @@ pub async fn run(
         return Ok(Answer::Printed);
     }
     Ok(answer)
+}
+
+/// Prints the expected memory of the groups to stderr, because programs read the plan on stdout.
+async fn show_forecast(dashboard: &Dashboard, plan: &BTreeMap<u16, u32>) {
+    let forecast = dashboard.try_query::<Vec<MemoryForecast>>("slots/forecast", plan);
+    match forecast.await {
+        Ok(groups) => note(&forecast_table(&groups)),
+        Err(ClientError::Status { code: 404, .. }) => {}
+        Err(error) => eprintln!("codis-admin: cannot estimate the memory of the groups: {error}"),
+    }
+}
+
+fn forecast_table(groups: &[MemoryForecast]) -> String {
+    let row = |it: &MemoryForecast| {
+        let shown = |used: u64| match used.saturating_mul(100).checked_div(it.limit) {
+            Some(percent) => format!("{} ({percent}%)", bytes(used)),
+            None => bytes(used),
+        };
+        vec![it.group.to_string(), shown(it.used), shown(it.expected)]
+    };
+    table("GROUP MEMORY EXPECTED", groups.iter().map(row).collect())
 }
 
 /// Refuses `--by` for a Codis 3.2 dashboard, which would ignore it and plan by slots. Such a

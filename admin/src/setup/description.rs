@@ -163,6 +163,9 @@ fn cluster_text(cluster: &Cluster) -> String {
     let mut key = |key: &str, value: String| {
         let _infallible = write!(text, "\n{key} = {value}");
     };
+    if let Some(unsharded) = cluster.unsharded {
+        key("unsharded", unsharded.to_string());
+    }
     if let Some(coordinator) = &cluster.coordinator {
         key(coordinator.kind, json!(coordinator.addr).to_string());
     }

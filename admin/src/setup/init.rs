@@ -69,6 +69,10 @@ pub async fn run(command: &Init, common: &Common) -> anyhow::Result<Answer> {
         checked.await.context(UNCHANGED)?;
         state.has_new_authorities = false;
     }
+    if command.shard && state.is_created && before.layout.wanted.groups.len() == 1 {
+        let checked = checks::sharding(&folder, &before.layout.cluster, command.force, common);
+        checked.await.context(UNCHANGED)?;
+    }
     state.name = Some(layout.cluster.name.clone());
     state.groups = layout.wanted.groups.keys().copied().collect();
     state.serial = now.as_second().max(state.serial + 1);

@@ -234,10 +234,13 @@ impl Layout {
         free.min_by_key(|it| (shares_zone(it), wanted.server_ports(it).len()))
     }
 
+    pub fn pins_db0(&self) -> bool {
+        (self.wanted.pins.as_ref()).is_some_and(|it| it.contains_key(&0))
+    }
+
     /// Sets `maxmemory` for this much data. The data of a store takes three quarters of it.
     pub fn size_for(&mut self, data: ByteSize) {
-        let is_pinned = (self.wanted.pins.as_ref()).is_some_and(|it| it.contains_key(&0));
-        let groups = if is_pinned {
+        let groups = if self.pins_db0() {
             1
         } else {
             self.wanted.groups.len()

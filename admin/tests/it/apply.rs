@@ -1,5 +1,6 @@
 //! `apply` on real dashboards, servers and sentinels.
 
+mod sharding;
 mod zones;
 
 use std::io::{BufRead as _, BufReader, Write as _};

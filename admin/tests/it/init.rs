@@ -112,6 +112,39 @@ fn a_repetition_keeps_the_secrets_and_the_placement_and_renews_the_bundles() {
 }
 
 #[codis_bed::test]
+fn an_unsharded_cluster_gets_groups_only_when_it_is_sharded() {
+    let folder = tempfile::tempdir().unwrap();
+    let (folder, new) = (folder.path(), &format!("{NEW} --unsharded"));
+    let copies = || {
+        let description = text(folder, "cluster.toml");
+        let groups = description
+            .lines()
+            .filter(|it| it.starts_with("servers = "));
+        Vec::from_iter(groups.map(|it| it.matches(':').count()))
+    };
+    refused(folder, &format!("{new} --groups 2"), "has one group");
+    refused(folder, &format!("{NEW} --shard"), "without --shard");
+    assert!(done(folder, new).contains("Database 0 is unsharded"));
+    done(folder, "init shop 192.0.2.4");
+    refused(folder, "init shop --groups 2", "use --shard");
+    refused(folder, "init shop --shard --groups 1", "raise --groups");
+    assert_eq!(copies(), [3]);
+    for _ in 0..2 {
+        let printed = done(folder, "init shop --shard --replicas 1");
+        assert!(printed.contains("Database 0 is sharded"), "{printed}");
+        assert_eq!(copies(), [3, 2, 2, 2]);
+    }
+    refused(folder, "init shop --unsharded", "apply --prune");
+    done(folder, "init shop 192.0.2.5");
+    assert_eq!(copies().len(), 5);
+    done(
+        folder,
+        "init pinned 192.0.2.1 192.0.2.2 192.0.2.3 --pin-db0",
+    );
+    refused(folder, "init pinned --shard", "database 0 is pinned");
+}
+
+#[codis_bed::test]
 fn a_mistake_is_named_before_anything_changes() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

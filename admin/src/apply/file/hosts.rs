@@ -12,11 +12,12 @@ use crate::apply::cluster::{
     Cluster, Coordinator, Host, Role, is_host_address, is_host_name, is_master_name,
 };
 
-const CLUSTER_KEYS: [&str; 7] = [
+const CLUSTER_KEYS: [&str; 8] = [
     "name",
     "maxmemory",
     "cache",
     "tls",
+    "unsharded",
     "sentinel_masters",
     "etcd",
     "zookeeper",
@@ -49,6 +50,7 @@ impl Reader<'_> {
             maxmemory: self.or_problem(size, maxmemory, sizes).unwrap_or_default(),
             is_cache: self.flag(table, "cache").unwrap_or(false),
             uses_tls: self.flag(table, "tls").unwrap_or(false),
+            unsharded: self.flag(table, "unsharded"),
             sentinel_masters: masters.unwrap_or_default(),
             coordinator: self.coordinator(table),
             hosts,

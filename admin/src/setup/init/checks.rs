@@ -1,4 +1,5 @@
-//! Asks the running cluster whether `init` may replace a host, or use the CAs of `--recover`.
+//! Asks the running cluster whether `init` may replace a host, shard, or use the CAs of
+//! `--recover`.
 
 use anyhow::{Context as _, ensure};
 use codis_core::addr::host_of;
@@ -6,11 +7,12 @@ use codis_runtime::peer::{Login, Peer};
 use futures_util::future::join_all;
 
 use super::Content;
-use crate::apply::cluster::{DASHBOARD_PORT, ETCD_PORT, Host, Role};
-use crate::apply::{note_line, observe};
+use crate::apply::cluster::{Cluster, DASHBOARD_PORT, ETCD_PORT, Host, Role};
+use crate::apply::{check_name, dashboards, note_line, observe};
 use crate::changes::Changes;
 use crate::command::{Common, Init};
 use crate::dashboard::Dashboard;
+use crate::dashboard::sharding::require_clean;
 use crate::output::note;
 use crate::setup::folder::Folder;
 use crate::setup::running::{self, ANSWER_MAX, accepts_connections};
@@ -86,6 +88,24 @@ pub async fn run(
         refuse(&last_copies)?;
     }
     Ok(())
+}
+
+/// Shows what sharding would break, and refuses it unless that is nothing, or `force` is set.
+pub async fn sharding(
+    folder: &Folder,
+    cluster: &Cluster,
+    force: bool,
+    common: &Common,
+) -> anyhow::Result<()> {
+    let client = crate::client(&folder.log_in()?, common, &Changes::default());
+    let addrs = dashboards(Some(cluster), common)?;
+    match Dashboard::connect(client, addrs).await {
+        Ok(dashboard) => {
+            check_name(Some(cluster), &dashboard)?;
+            require_clean(Ok(&dashboard), force).await
+        }
+        Err(error) => require_clean(Err(error), force).await,
+    }
 }
 
 fn etcd(folder: &Folder, servers: &[String]) -> anyhow::Result<codis_coordinator::Etcd> {

@@ -32,7 +32,17 @@ pub fn new_layout(command: &Init, folder: &Path) -> anyhow::Result<Layout> {
         check_product_name(&name).is_ok(),
         "the folder names the cluster, and {name:?} may have only letters, digits, `_`, `.` and `-`"
     );
+    ensure!(
+        !command.shard,
+        "there is no folder {}, and a new cluster is sharded without --shard",
+        folder.display()
+    );
+    ensure!(
+        !command.unsharded || command.groups.is_none_or(|it| it == 1),
+        "an unsharded cluster has one group: remove --groups, or --unsharded"
+    );
     let cluster = Cluster {
+        unsharded: command.unsharded.then_some(true),
         name: name.into_owned(),
         is_cache: command.cache,
         uses_tls: command.tls,
@@ -42,8 +52,8 @@ pub fn new_layout(command: &Init, folder: &Path) -> anyhow::Result<Layout> {
     };
     let machines = resolve(&named(command)?, &[])?;
     let mut layout = Layout::new(cluster, &machines, command.pin_db0)?;
-    // A pinned database 0 leaves nothing to shard, so a third host has another copy.
-    let (groups, replicas) = match command.pin_db0 {
+    // With nothing to shard, a third host has another copy.
+    let (groups, replicas) = match command.pin_db0 || command.unsharded {
         true => (1, 2),
         false => (layout.server_hosts().len(), 1),
     };
@@ -64,17 +74,7 @@ pub fn change(
     let lost = command.replace.as_deref().map(|it| replace(it, layout));
     let lost = lost.transpose()?;
     let added = add_hosts(command, layout)?;
-    let count = layout.wanted.groups.len();
-    // A repeated command line has the old number beside a new host.
-    let new = command
-        .groups
-        .map_or(added, |it| usize::from(it).saturating_sub(count));
-    ensure!(
-        command.groups.is_none_or(|it| usize::from(it) >= count),
-        "the cluster has {count} groups: to remove one, delete it in cluster.toml, and run `apply \
-         --prune`"
-    );
-    layout.add_groups(new, replicas(layout))?;
+    add_groups(command, layout, added)?;
     layout.cluster.is_cache |= command.cache;
     if !command.sentinel_masters.is_empty() {
         layout.cluster.sentinel_masters = sentinel_masters(command)?;
@@ -87,14 +87,53 @@ pub fn change(
     Ok(lost)
 }
 
+/// Adds the groups that the options ask for, or else one for each added host.
+fn add_groups(command: &Init, layout: &mut Layout, added_hosts: usize) -> anyhow::Result<()> {
+    let count = layout.wanted.groups.len();
+    let wanted = command.groups.map(usize::from);
+    ensure!(
+        wanted.is_none_or(|it| it >= count) && (!command.unsharded || count == 1),
+        "the cluster has {count} groups: to remove one, delete it in cluster.toml, and run `apply \
+         --prune`"
+    );
+    let mut default = count + added_hosts;
+    if command.unsharded {
+        layout.cluster.unsharded = Some(true);
+    } else if command.shard && (count == 1 || layout.cluster.unsharded == Some(true)) {
+        ensure!(
+            !layout.pins_db0(),
+            "database 0 is pinned, so it stays in one group: to add groups for the other \
+             databases, use --groups"
+        );
+        ensure!(
+            wanted != Some(1),
+            "a sharded cluster has two groups or more: raise --groups"
+        );
+        layout.cluster.unsharded = Some(false);
+        default = layout.server_hosts().len();
+    }
+    if layout.cluster.unsharded == Some(true) {
+        ensure!(
+            wanted.is_none_or(|it| it == count),
+            "the cluster is unsharded: to add groups, use --shard"
+        );
+        return Ok(());
+    }
+    let replicas = command
+        .replicas
+        .map_or_else(|| replicas(layout), usize::from);
+    // A repeated command line has the old number beside a new host.
+    layout.add_groups(wanted.unwrap_or(default).saturating_sub(count), replicas)
+}
+
 /// Refuses the options that cannot change an existing folder.
 fn check_fixed(command: &Init, layout: &Layout) -> anyhow::Result<()> {
     let Layout { wanted, cluster } = layout;
-    let is_pinned = wanted.pins.as_ref().is_some_and(|it| it.contains_key(&0));
+    let is_sharding = command.shard && wanted.groups.len() == 1;
     let coordinator = coordinator(command)?;
     let changes = [
         ("--tls", command.tls && !cluster.uses_tls),
-        ("--pin-db0", command.pin_db0 && !is_pinned),
+        ("--pin-db0", command.pin_db0 && !layout.pins_db0()),
         (
             "the coordinator",
             coordinator.is_some() && coordinator != cluster.coordinator,
@@ -103,7 +142,7 @@ fn check_fixed(command: &Init, layout: &Layout) -> anyhow::Result<()> {
             "--replicas",
             command
                 .replicas
-                .is_some_and(|it| usize::from(it) != replicas(layout)),
+                .is_some_and(|it| usize::from(it) != replicas(layout) && !is_sharding),
         ),
     ];
     match changes.into_iter().find(|it| it.1) {

@@ -14,6 +14,10 @@ use crate::setup::layout::Layout;
 use crate::setup::secrets::Secret;
 use crate::setup::shell_word;
 
+const SHARDED: &str = "\
+Database 0 is sharded: a transaction or a script there needs a common {tag} in its keys.
+Frameworks and queues need a pinned database, such as 1, or a cluster of `init --unsharded`.";
+
 /// What the operator does next.
 pub enum Next {
     Create,
@@ -32,6 +36,8 @@ pub enum Next {
 pub struct Report {
     name: String,
     groups: usize,
+    /// `sharded`, `unsharded` or `pinned`.
+    database_0: &'static str,
     maxmemory: u64,
     hosts: Vec<Row>,
     /// The last day of the certificates for `etcd` and for `tls`.
@@ -87,6 +93,11 @@ impl Report {
         Self {
             name: cluster.name.clone(),
             groups: layout.wanted.groups.len(),
+            database_0: match layout.wanted.groups.len() {
+                _ if layout.pins_db0() => "pinned",
+                1 => "unsharded",
+                _ => "sharded",
+            },
             maxmemory: cluster.maxmemory.bytes().unsigned_abs(),
             hosts: cluster
                 .hosts
@@ -184,8 +195,14 @@ impl fmt::Display for Report {
         let plural = if groups == 1 { "" } else { "s" };
         writeln!(
             f,
-            "{name} has {groups} group{plural}. Each server has a maxmemory of {each}.\n"
+            "{name} has {groups} group{plural}. Each server has a maxmemory of {each}."
         )?;
+        let database_0 = match self.database_0 {
+            "sharded" => SHARDED,
+            "pinned" => "Database 0 is pinned: it is like one Redis, and stays in one group.",
+            _ => "Database 0 is unsharded: it is like one Redis. `init --shard` adds groups later.",
+        };
+        writeln!(f, "{database_0}\n")?;
         let or_none = |text: String| {
             if text.is_empty() {
                 "-".to_owned()

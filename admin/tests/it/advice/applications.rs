@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use codis_bed::plain::Client;
-use codis_bed::product::until;
+use codis_bed::process::free_port;
+use codis_bed::product::{Product, until};
 use codis_bed::repeat::Load;
 use codis_core::api::Severity;
 
@@ -63,8 +64,44 @@ async fn a_client_that_needs_a_pinned_database_is_named() {
             .summary
             .contains("RENAME (127.0.0.1 login)")
     );
-    follow_finding(board, "cross-slot", &[("DATABASE", "5")]).await;
-    for words in [&["SELECT", "5"][..], &["SET", "k", "v"], rename] {
+    follow_finding(board, "cross-slot", &[]).await;
+    let url = board.finding_with("cross-slot", "redis://").await.advice;
+    let (addr, db) = url
+        .split_once("redis://")
+        .unwrap()
+        .1
+        .split_once('/')
+        .unwrap();
+    assert!(
+        client
+            .text(rename)
+            .contains(&format!("such as database {db} "))
+    );
+    let mut client = Client::connect(addr);
+    for words in [&["SELECT", db][..], &["SET", "k", "v"], rename] {
         assert_eq!(client.text(words), "OK");
     }
+    board.finding_with("cross-slot", "db pin 2").await;
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn refusals_at_the_sentinel_port_are_a_finding() {
+    let port = format!("127.0.0.1:{}", free_port());
+    let settings = format!("proxy_sentinel_addr = {port:?}\nproxy_max_clients = 2");
+    let product = Product::groups(&[0]).without_sentinels().proxies(1);
+    let product = product.proxy_settings(&settings).start().await;
+    let subscribe = || {
+        let mut client = Client::connect(&port);
+        client.run(&["SUBSCRIBE", "+switch-master"]);
+        client
+    };
+    let subscribers = [subscribe(), subscribe()];
+    assert!(Client::connect(&port).read().as_error().is_some());
+    let finding = product.board.finding_with("connections-full", "subscribed");
+    assert!(finding.await.summary.contains("refused 1 connections"));
+    drop(subscribers);
+    until("the advice has made room", async || {
+        codis_bed::redis::call(&port, &["PING"]).await.is_ok()
+    })
+    .await;
 }
