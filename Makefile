@@ -278,6 +278,7 @@ applications: build
 	@scripts/setup applications
 	@chaos-tests/tests/applications/run pinned
 	@chaos-tests/tests/applications/run sharded
+	@chaos-tests/tests/applications/run unsharded
 	@chaos-tests/tests/applications/run sentinel
 
 drills: build setup

@@ -112,7 +112,14 @@ fn hints(layout: &Layout, masters: &Masters, programs: &Path) -> String {
     let admin = display(&programs.join("codis-admin"));
     let dashboards = layout.dashboard_list();
     let mut proxies = layout.proxies().map(|proxy| &proxy.addr);
-    let mut lines = vec!["The cluster is ready. Try in another terminal:".to_owned()];
+    let mut lines = Vec::new();
+    if let Some(addr) = layout.proxies().next().map(|proxy| &proxy.addr) {
+        lines.push(format!(
+            "For frameworks and queues: redis://{addr}/1 (a pinned database)"
+        ));
+        lines.push(format!("For sharded data:          redis://{addr}/0"));
+    }
+    lines.push("The cluster is ready. Try in another terminal:".to_owned());
     if let (Some(one), Some(two)) = (proxies.next(), proxies.next()) {
         lines.push(format!(
             "  redis-cli -h {} -p {} set k v",

@@ -125,6 +125,11 @@ APPLICATIONS = [
     php_queue("symfony-messenger", "symfony_messenger.php", [set()]),
 ]
 
+# `run unsharded` runs these.
+UNSHARDED = [
+    it for it in APPLICATIONS if it.name in ("celery", "rq", "bullmq", "sidekiq", "channels-core", "django-redis")
+]
+
 # `run sentinel` runs these. A library stores the result of each item in a key.
 LIBRARIES = {
     "redis-py": python("redis_py.py"),

@@ -120,6 +120,23 @@ class Cluster:
         wait_until(f"the databases have migrated to group {group}", lambda: not elsewhere())
         self.wait_healthy()
 
+    def gather_slots(self):
+        """Migrates all slots to group 1."""
+        for group in (2, 3):
+            self.admin(f"slots move --from {group} --count 1024 --to 1 --wait")
+        self.wait_healthy()
+
+    def try_to_shard(self):
+        """Runs `init --shard` in an unsharded folder for this cluster. Returns its error."""
+        name = self.admin("status", check=False)["product"]
+        # No machine has these addresses, and nothing connects to them.
+        init = [self.programs / "codis-admin", f"--dashboard={self.dashboards}", "init", self.folder / name]
+        subprocess.run([*init, "192.0.2.1", "192.0.2.2", "192.0.2.3", "--unsharded"], check=True, capture_output=True)
+        state = self.folder / name / "state.json"
+        state.write_text(json.dumps(json.loads(state.read_text()) | {"is_created": True}))
+        done = subprocess.run([*init, "--shard"], capture_output=True, text=True)
+        return done.stderr if done.returncode else "it has succeeded"
+
     def kill_master(self, db):
         """Kills the master that has `db`, and waits for the failover. codis-drill restarts it."""
         master = self.slots()[db]["backend_addr"]

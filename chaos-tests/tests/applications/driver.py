@@ -27,7 +27,7 @@ WAIT_SECONDS = 90
 PAUSE_SECONDS = 0.05
 BATCH = 5
 # Errors that an application logs and survives must fail the test too.
-REFUSALS = ("CROSSSLOT", "db pin", "is not allowed")
+REFUSALS = ("CROSSSLOT", "codis-admin db ", "is not allowed")
 
 
 class Failure(Exception):

@@ -18,7 +18,7 @@ use std::ops::RangeInclusive;
 
 use codis_bed::condition::Condition;
 use codis_bed::plain::{Client, Server};
-use codis_bed::product::{Product, until_leased};
+use codis_bed::product::{Builder, Product, until_leased};
 use codis_bed::seeds::{seeds, seeds_or};
 
 use player::Player;
@@ -34,6 +34,8 @@ const HZ: &str = "200";
 enum Kind {
     Pinned,
     Sharded,
+    /// Database 0 of a product whose slots are all on one group.
+    Unsharded,
 }
 
 impl Kind {
@@ -41,6 +43,7 @@ impl Kind {
         match self {
             Self::Pinned => ["1", "2"],
             Self::Sharded => ["0", "3"],
+            Self::Unsharded => ["0", "1"],
         }
     }
 }
@@ -53,7 +56,11 @@ struct Sides {
 
 impl Sides {
     async fn start() -> Self {
-        let mut product = Product::interleaved(GROUPS)
+        Self::of(Product::interleaved(GROUPS)).await
+    }
+
+    async fn of(product: Builder) -> Self {
+        let mut product = product
             .proxy_settings("proxy_allow_flush = true\nha_hold = \"15s\"")
             .start()
             .await;
@@ -97,6 +104,12 @@ async fn a_pinned_database_replies_like_one_server() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sharded_database_replies_like_one_server_or_refuses() {
     run(&Sides::start().await, Kind::Sharded, None, seeds());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn database_0_on_one_group_replies_like_one_server() {
+    let product = Product::interleaved(GROUPS).slots(&[(0..=1023, 1)]);
+    run(&Sides::of(product).await, Kind::Unsharded, None, seeds());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -31,7 +31,7 @@ pub fn is_refused_transfer(command: &Command, reply: &Value) -> bool {
 pub fn is_refusal(reply: &Value) -> bool {
     let text = reply.as_error().unwrap_or_default();
     let is_documented = |part: &&str| text.contains(part) && TROUBLESHOOTING.contains(part);
-    REFUSALS.iter().any(is_documented) && text.contains("codis-admin db pin")
+    REFUSALS.iter().any(is_documented) && text.contains("codis-admin db ")
 }
 
 /// If the proxy has aborted a transaction for lack of code, returns a request whose reply shows

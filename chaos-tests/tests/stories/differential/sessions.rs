@@ -283,7 +283,7 @@ impl Draw {
             1..=5 => self.fill_one(templates::MISTAKES),
             6..=13 => self.fill_one(templates::TIMEOUTS),
             14..=17 => self.fill("SELECT $d"),
-            18..=25 if self.kind == Kind::Pinned => self.fill_one(templates::PINNED),
+            18..=25 if self.kind != Kind::Sharded => self.fill_one(templates::PINNED),
             26..=49 => Command {
                 needs_one_group: true,
                 ..self.fill_one(templates::ONE_GROUP)

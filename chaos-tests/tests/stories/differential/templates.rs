@@ -84,9 +84,9 @@ pub const ONE_GROUP: &[&str] = &[
     "FCALL push 2 $l $l $u",
 ];
 
-/// Commands that only a pinned database runs exactly.
+/// Commands that only a database on one group runs exactly.
 pub const PINNED: &[&str] = &[
-    "SWAPDB 1 2",
+    "SWAPDB $d $d",
     "EVAL return~redis.call('incr',ARGV[1]) 0 $s",
     "EVAL return~redis.call('dbsize') 0",
     "SORT $e ALPHA GET {g}s* GET #",
