@@ -130,8 +130,9 @@ fn an_unsharded_cluster_gets_groups_only_when_it_is_sharded() {
     refused(folder, "init shop --shard --groups 1", "raise --groups");
     assert_eq!(copies(), [3]);
     for _ in 0..2 {
-        let printed = done(folder, "init shop --shard --replicas 1");
+        let printed = done(folder, "init shop --shard --replicas 1 --data 12gb");
         assert!(printed.contains("Database 0 is sharded"), "{printed}");
+        assert!(text(folder, "cluster.toml").contains("maxmemory = \"4160mb\""));
         assert_eq!(copies(), [3, 2, 2, 2]);
     }
     refused(folder, "init shop --unsharded", "apply --prune");

@@ -74,12 +74,13 @@ pub fn change(
     let lost = command.replace.as_deref().map(|it| replace(it, layout));
     let lost = lost.transpose()?;
     let added = add_hosts(command, layout)?;
+    let is_sharding = command.shard && layout.wanted.groups.len() == 1;
     add_groups(command, layout, added)?;
     layout.cluster.is_cache |= command.cache;
     if !command.sentinel_masters.is_empty() {
         layout.cluster.sentinel_masters = sentinel_masters(command)?;
     }
-    if let Some(data) = data(command)?.filter(|it| state.data != Some(*it)) {
+    if let Some(data) = data(command)?.filter(|it| is_sharding || state.data != Some(*it)) {
         layout.size_for(data);
         state.data = Some(data);
     }
