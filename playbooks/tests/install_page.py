@@ -60,7 +60,7 @@ JOINED = list(FOUNDERS)
 ORIGINAL = BACKUP.parent / "original"
 CLIENTS = Clients()
 
-_, INIT, JOIN, FINISH = blocks("Create a cluster", 4)
+_, _, INIT, JOIN, FINISH = blocks("Create a cluster", 5)
 
 
 def join_by_page(host: str, block: str, example: str) -> str:

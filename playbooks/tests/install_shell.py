@@ -128,7 +128,7 @@ def install(host: str, known: Iterable[str] = ()) -> None:
     lines = ["127.0.0.1 localhost", f"127.0.1.1 {host}", *others]
     run(host, "sudo tee /etc/hosts", "".join(f"{line}\n" for line in lines).encode())
     send(host, *(PACKAGES / "1.0").glob("*.deb"))
-    run(host, blocks("Create a cluster", 4)[0], seconds=LONG_SECONDS)
+    run(host, blocks("Create a cluster", 5)[0], seconds=LONG_SECONDS)
     run(host, "systemctl is-active redis-server && systemctl is-active etcd")
 
 
