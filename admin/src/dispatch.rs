@@ -34,11 +34,7 @@ pub async fn run(
     if let Cmd::RollOut(command) = command {
         return Box::pin(kubernetes::run(client, addrs, command)).await;
     }
-    let connected = Dashboard::connect(client, addrs).await;
-    let connected = connected.map(|it| it.with_checks(!common.has_old_flags));
-    if let Some(dashboard) = connected.as_ref().ok().filter(|_| spreads_slots(command)) {
-        sharding::warn(dashboard).await;
-    }
+    let connected = connect(client, addrs, command, common).await;
     match command {
         Cmd::Apply(_) | Cmd::Backup(_) | Cmd::RollOut(_) => {
             unreachable!("they connect by themselves")
@@ -86,6 +82,21 @@ pub async fn run(
         Cmd::Reload => connected?.reload().await,
         Cmd::LogLevel(level) => connected?.put("loglevel", &[level]).await,
     }
+}
+
+/// Finds the dashboard, and warns if the command may be the first to shard a database.
+async fn connect(
+    client: VerboseClient,
+    addrs: Vec<String>,
+    command: &DashboardCommand,
+    common: &Common,
+) -> anyhow::Result<Dashboard> {
+    let dashboard = Dashboard::connect(client, addrs).await?;
+    let dashboard = dashboard.with_checks(!common.has_old_flags);
+    if spreads_slots(command) {
+        sharding::warn(&dashboard).await;
+    }
+    Ok(dashboard)
 }
 
 /// Returns true if a command may put the slots of one group on several, if only for a while.

@@ -198,7 +198,7 @@ export const FINDINGS = {
   "{count} requests have recently got CROSSSLOT: {clients}.":
     "最近有 {count} 个请求收到 CROSSSLOT：{clients}。",
   "They need their keys on one group, so they have not run.": "这些请求的 key 必须位于同一个 group，因此没有执行。",
-  "Configure the application to use database {db}, which is pinned and empty: {url}/{db}": "请让应用改用已固定的空数据库 {db}：{url}/{db}",
+  "Configure the application to use {url}/{db} instead, an empty pinned database.": "请让应用改用 {url}/{db} 这个已固定的空数据库。",
   "Configure the application to use database {db}, which is pinned and empty.": "请让应用改用已固定的空数据库 {db}。",
   "Pin database {db}, which is empty, and configure the application to use it.": "请固定空数据库 {db}，并让应用改用它。",
   "Configure the application to use a pinned database. None is empty.": "请让应用改用固定的数据库。目前没有空的数据库。",

@@ -12,7 +12,7 @@ export const SHARDING = {
   "A script may use keys that it does not declare. It would use them on the wrong group, without an error.":
     "脚本可能使用未声明的 key。分片之后，它会在错误的 group 上使用这些 key，而且不会报错。",
   "Proxy {proxy} has watched for {time}.": "proxy {proxy} 已观察 {time}。",
-  "Count anew": "重新统计",
+  "Reset counts": "重新统计",
   "The proxies forget these requests. Do that after you have corrected an application.": "各 proxy 会清除这些请求的记录。请在修正应用之后执行。",
   "One group has all slots so far, and applications may depend on that.": "目前所有 slot 都在同一个 group，应用可能依赖这一点。",
   "Expected memory": "预计内存",

@@ -18,7 +18,7 @@ const SCRIPTS: &str = "\
 Scripts and functions cannot be judged. One that uses a key which it does not declare, and which
 has no tag in common with its other keys, would use it on the wrong group, without an error.
 ";
-const RESET: &str = "After a correction, count anew: codis-admin db check --reset\n";
+const RESET: &str = "After a correction, reset the counts: codis-admin db check --reset\n";
 const CLEAN: &str = "\
 The check is clean: no request so far needs one group. Make sure that the proxies have watched for
 long enough to see your rarest jobs.
@@ -81,7 +81,8 @@ pub async fn require_clean(
     note(&text(&check));
     if !check.is_clean && !force {
         bail!(
-            "the check is not clean, so sharding may break applications: correct them, or use --force"
+            "the check is not clean, so sharding may break applications: correct them, or use \
+             --force"
         );
     }
     Ok(())

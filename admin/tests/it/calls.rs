@@ -188,7 +188,9 @@ async fn waiting_ends_when_the_slots_have_moved() {
         slot(2, json!({})),
     ];
     let stays = vec![slot(1, json!({})), slot(1, moving), slot(1, json!({}))];
-    for (looks, code) in [(moves, 0), (stays, 1)] {
+    for (mut looks, code) in [(moves, 0), (stays, 1)] {
+        // An earlier poll finds out whether one group has all slots.
+        looks.insert(0, slot(1, json!({})));
         let looks = std::sync::Mutex::new(looks.into_iter().rev().collect::<Vec<_>>());
         let dashboard = MockDashboard::start(move |asked| {
             if asked != "GET /api/topom/stats/X" {

@@ -221,6 +221,9 @@ async fn slots(operator: &mut Operator<'_>) {
     operator.open("#slots", "Throttle migration", &[]).await;
     operator.submit(|it| it.migration.interval == 0).await;
     operator.has_called("slots/action/interval/0").await;
+    operator.open("#sharding", "Reset counts", &[]).await;
+    operator.submit(|_| true).await;
+    operator.has_called("db/recheck").await;
 
     let pinned =
         |it: &Status| -> Vec<u32> { it.databases.iter().flat_map(|it| it.group).collect() };

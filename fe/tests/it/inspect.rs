@@ -169,7 +169,7 @@ async fn the_page_shows_what_sharding_would_break_before_it_migrates() {
     for text in ["SMOVE", "Expected memory"] {
         preview(&mut page, "#slots", "Rebalance", text).await;
     }
-    page.click("#sharding button", "Count anew").await;
+    page.click("#sharding button", "Reset counts").await;
     page.click("#dialog [type=submit]", "").await;
     page.shows("#sharding", "No request so far").await;
 }

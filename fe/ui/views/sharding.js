@@ -8,7 +8,7 @@ import { empty, loaded, missingProxies, mono, numeric, paged, section, table } f
 
 /** @returns {Action} */
 const resetCheck = () => ({
-  title: t("Count anew"),
+  title: t("Reset counts"),
   steps: () => [step("db/recheck", [], ["db", "check", "--reset"])],
   effect: () => [t("The proxies forget these requests. Do that after you have corrected an application.")],
 });

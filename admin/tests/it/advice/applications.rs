@@ -65,13 +65,9 @@ async fn a_client_that_needs_a_pinned_database_is_named() {
             .contains("RENAME (127.0.0.1 login)")
     );
     follow_finding(board, "cross-slot", &[]).await;
-    let url = board.finding_with("cross-slot", "redis://").await.advice;
-    let (addr, db) = url
-        .split_once("redis://")
-        .unwrap()
-        .1
-        .split_once('/')
-        .unwrap();
+    let advice = board.finding_with("cross-slot", "redis://").await.advice;
+    let url = advice.split(' ').find_map(|it| it.strip_prefix("redis://"));
+    let (addr, db) = url.unwrap().split_once('/').unwrap();
     assert!(
         client
             .text(rename)

@@ -116,7 +116,11 @@ async fn a_takeover_dates_its_loss_and_the_lost_zone_returns_as_the_standby() {
     }
     until_standby(board, "west", 0).await;
     let former = &product.groups[0][0];
-    until("it has the new writes", async || former.has("after").await).await;
+    // It does not listen while it sets its files aside.
+    until("it has the new writes", async || {
+        former.call(&["EXISTS", "after"]).await == Ok(redis::Value::Int(1))
+    })
+    .await;
     assert!(has_text(&dir.join("set-aside"), b"unreplicated"));
 }
 

@@ -56,7 +56,8 @@ async fn sharding_is_refused_while_a_client_needs_one_group() {
     assert_eq!(client.text(&["SMOVE", "a", "b", "m"]), "0");
     let is_listed = |text: &str| text.contains("SMOVE") && text.contains("127.0.0.1 worker");
     let check = attempt(board, "codis-admin db check", &[]);
-    assert!(check.status.code() == Some(1) && is_listed(&stdout(&check)));
+    assert_eq!(check.status.code(), Some(1));
+    assert!(is_listed(&String::from_utf8_lossy(&check.stdout)));
     for refused in [init(folder, board, "--shard"), apply(board, &of_init, &[])] {
         let error = refusal(&refused);
         assert!(is_listed(&error) && error.contains("--force"), "{error}");
@@ -89,7 +90,7 @@ async fn a_clean_cluster_grows_to_three_groups_and_shrinks_again_under_clients()
             .zip(&product.groups)
             .map(|(id, it)| group(id, &[&it[0], &it[1]])),
     );
-    until_members(board, 1).await;
+    until_members(board, 3).await;
     let oracle = Oracle::start(&product.data_addrs(), 1);
     let mut client = Client::connect(product.data());
     client.run(&["MSET", "a", "1", "b", "2"]);
@@ -125,7 +126,7 @@ async fn a_rebalance_by_memory_leaves_room_for_a_pinned_queue() {
     (0..1500).for_each(|_| drop(client.run(&["RPUSH", "queue", &value])));
     for master in product.masters::<2>() {
         master
-            .call(&["CONFIG", "SET", "maxmemory", "48mb"])
+            .call(&["CONFIG", "SET", "maxmemory", "40mb"])
             .await
             .unwrap();
     }
@@ -148,7 +149,8 @@ async fn a_rebalance_by_memory_leaves_room_for_a_pinned_queue() {
     let [first, first_after, second, second_after] = plan()[..] else {
         panic!("no forecast");
     };
-    assert!(first > second + 30 && first_after.abs_diff(second_after) <= 2);
+    assert!(first > second + 30, "{first} {second}");
+    assert!(first_after.abs_diff(second_after) <= 2, "{:?}", plan());
     admin(board, "slots rebalance --by memory --confirm --wait");
     for (master, expected) in product
         .masters::<2>()
@@ -157,7 +159,7 @@ async fn a_rebalance_by_memory_leaves_room_for_a_pinned_queue() {
     {
         until("the forecast is true", async || {
             let used: u64 = master.info("used_memory").await.unwrap().parse().unwrap();
-            (used * 100 / (48 << 20)).abs_diff(expected) <= 8
+            (used * 100 / (40 << 20)).abs_diff(expected) <= 8
         })
         .await;
     }

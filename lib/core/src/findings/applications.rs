@@ -123,7 +123,7 @@ fn advise_database(seen: &Observed<'_>, symptom: Symptom) -> Symptom {
         .find_map(|it| ports(seen, it)?.url.as_ref());
     match (stats.pins.iter().map(|(db, _)| db).find(is_empty), url) {
         (Some(db), Some(url)) => symptom.advice(format!(
-            "Configure the application to use database {db}, which is pinned and empty: {url}/{db}"
+            "Configure the application to use {url}/{db} instead, an empty pinned database."
         )),
         (Some(db), None) => symptom.advice(format!(
             "Configure the application to use database {db}, which is pinned and empty."

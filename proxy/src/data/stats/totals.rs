@@ -233,7 +233,8 @@ mod tests {
             let (mut polled, mut before) = (Polled(Totals::default(), Instant::now()), 0);
             polled.1 += Duration::from_secs(25);
             for (master, seconds, count) in replies {
-                let line = polled.poll("Stats", seconds, &[(master, &format!("sync_full:{count}"))]);
+                let text = format!("sync_full:{count}");
+                let line = polled.poll("Stats", seconds, &[(master, &text)]);
                 let total: u64 = line["sync_full:".len()..].parse().unwrap();
                 prop_assert!(total >= std::mem::replace(&mut before, total));
             }
