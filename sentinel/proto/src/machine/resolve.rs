@@ -43,20 +43,19 @@ impl Machine {
         self.settle();
     }
 
-    /// Returns the address to dial for a [`crate::Effect::Connect`]; `None` while its name is
-    /// unresolved.
+    /// Returns the address to dial for an `Effect::Connect`; `None` while its name is unresolved.
     pub fn reachable(&self, addr: &Addr) -> Option<Addr> {
         self.core.hosts.reachable(addr)
     }
 
-    /// Returns the IP address to dial for an [`crate::Effect::Connect`] of this link. It differs from
+    /// Returns the IP address to dial for an `Effect::Connect` of this link. It differs from
     /// [`Self::reachable`] while the link tries the other addresses of a name.
     #[doc(hidden)]
     pub fn dialed(&self, link: LinkId) -> Option<IpAddr> {
         self.core.link(link)?.dial.ip
     }
 
-    /// Returns the address of a [`crate::Effect::Connect`] as views display it.
+    /// Returns the address of an `Effect::Connect` as views display it.
     pub fn shown(&self, addr: &Addr) -> Addr {
         self.core.hosts.shown(addr)
     }
