@@ -53,7 +53,8 @@ impl Copy<'_> {
                 });
                 command.extend([Word(key), batch.value(record)]);
             } else {
-                if let (Form::Dump, Word(dump)) = (record.form, batch.value(record)) {
+                if record.form == Form::Dump {
+                    let dump = batch.start_of(record);
                     self.ledger.streams.note_dump(db, key, dump);
                 }
                 push_record(&mut self.targets[number], batch, record, date);

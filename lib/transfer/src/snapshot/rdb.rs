@@ -103,6 +103,12 @@ impl Batch {
         }
     }
 
+    /// Returns the first word of the value of a record, and what follows it.
+    pub(crate) fn start_of(&self, record: &Record) -> &[u8] {
+        let mut parts = self.bytes[record.value.clone()].splitn(2, |it| *it == b'\n');
+        parts.nth(1).unwrap_or_default()
+    }
+
     const fn is_full(&self) -> bool {
         self.bytes.len() >= BATCH_BYTES || self.words >= BATCH_WORDS
     }

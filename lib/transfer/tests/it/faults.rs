@@ -289,33 +289,6 @@ async fn a_large_queue_is_copied_while_it_is_used() {
     assert!(left(&source) == left(&target));
 }
 
-/// Redis 7.0 does not replicate how many entries a group has read.
-#[codis_bed::test]
-async fn a_consumer_group_keeps_its_lag_although_it_is_read_from_a_replica() {
-    let (source, replica, target) = (Server::start(&[]), Server::start(&[]), Server::start(&[]));
-    replica.follow(&source);
-    let mut client = source.client();
-    client.run(&["SELECT", "2"]);
-    let mut run = |line: &str| client.text(&Vec::from_iter(line.split(' ')));
-    for key in ["quiet", "busy"] {
-        (0..100).for_each(|_| drop(run(&format!("XADD {key} * f v"))));
-        run(&format!("XGROUP CREATE {key} g 0"));
-        run(&format!("XREADGROUP GROUP g c COUNT 30 STREAMS {key} >"));
-    }
-    run("WAIT 1 0");
-    let running = Running::start(&source, Some(&replica), &Names::new("test", "1")).await;
-    running.copy(&target, all()).await;
-    run("XREADGROUP GROUP g c COUNT 5 STREAMS busy >");
-    running.complete(all()).await;
-    let mut there = target.client();
-    there.run(&["SELECT", "2"]);
-    for (key, lag) in [("quiet", "lag 70"), ("busy", "lag 65")] {
-        let groups = there.text(&["XINFO", "GROUPS", key]);
-        assert!(groups.ends_with(lag), "{groups}");
-        assert_eq!(groups, run(&format!("XINFO GROUPS {key}")));
-    }
-}
-
 /// A replica hides a key by its own clock, though the command that saves the key may be on its way.
 #[codis_bed::test]
 async fn a_key_that_seems_expired_at_a_late_replica_is_kept() {

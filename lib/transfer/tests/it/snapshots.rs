@@ -50,6 +50,39 @@ async fn a_snapshot_of_a_replica_and_its_log_have_all_that_clients_write() {
     assert!(!was_scanned(&source) && !was_scanned(&replica));
 }
 
+/// Redis 7.0 does not replicate how many entries a group has read.
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_consumer_group_keeps_its_lag_although_it_is_read_from_a_replica() {
+    for limits in [limits(), Limits::default()] {
+        let [source, replica, target] = [(); 3].map(|()| Server::start(&SETTINGS));
+        let source = fill(source);
+        replica.follow(&source);
+        let mut client = source.client();
+        client.run(&["SELECT", "2"]);
+        let mut run = |line: &str| client.text(&Vec::from_iter(line.split(' ')));
+        for key in ["quiet", "busy"] {
+            (0..100).for_each(|_| drop(run(&format!("XADD {key} * f v"))));
+            run(&format!("XGROUP CREATE {key} g 0"));
+            run(&format!("XREADGROUP GROUP g c COUNT 30 STREAMS {key} >"));
+        }
+        run("WAIT 1 0");
+        let (names, pace) = (Names::new("test", "1"), Pace::new(move || limits));
+        let running = Running::paced(&source, Some(&replica), &names, pace).await;
+        running.copy(&target, all()).await;
+        run("XREADGROUP GROUP g c COUNT 5 STREAMS busy >");
+        running.complete(all()).await;
+        let scans = was_scanned(&source) || was_scanned(&replica);
+        assert_eq!(scans, limits.snapshot_memory == 0);
+        let mut there = target.client();
+        there.run(&["SELECT", "2"]);
+        for (key, lag) in [("quiet", "lag 70"), ("busy", "lag 65")] {
+            let groups = there.text(&["XINFO", "GROUPS", key]);
+            assert!(groups.ends_with(lag), "{groups}");
+            assert_eq!(groups, run(&format!("XINFO GROUPS {key}")));
+        }
+    }
+}
+
 /// Its log begins with the snapshot. No key is written twice, which would hide a missed write.
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_without_replicas_forks_once_and_no_write_is_missed() {
