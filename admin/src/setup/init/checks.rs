@@ -98,7 +98,8 @@ pub async fn sharding(
     common: &Common,
 ) -> anyhow::Result<()> {
     let client = crate::client(&folder.log_in()?, common, &Changes::default());
-    let addrs = dashboards(Some(cluster), common)?;
+    // This command ignores the variable, so an address is always that of the flag.
+    let addrs = dashboards(common.dashboard.is_none().then_some(cluster), common)?;
     match Dashboard::connect(client, addrs).await {
         Ok(dashboard) => {
             check_name(Some(cluster), &dashboard)?;

@@ -16,6 +16,7 @@ fn init(folder: &Path, board: &Dashboard, words: &str) -> Output {
     Command::new(env!("CARGO_BIN_EXE_codis-admin"))
         .args(["--dashboard", &board.addr, "init", PRODUCT])
         .args(words.split(' '))
+        .env("CODIS_DASHBOARD", &board.addr)
         .current_dir(folder)
         .output()
         .unwrap()
