@@ -12,6 +12,10 @@ fn start(servers: &[&Server]) -> (Fixture, Client) {
         pinned: vec![3],
         ..slot(0, 1, &servers[0].addr(), 0)
     };
+    slots[1] = Slot {
+        pinned: vec![4],
+        ..slot(1, 1, &servers[0].addr(), 0)
+    };
     let mut settings = settings();
     settings.proxy_allow_flush = true;
     let fixture = Fixture::serving(settings, &slots);
@@ -36,7 +40,7 @@ fn take_rows(fixture: &Fixture) -> String {
 }
 
 /// Sessions, and what the check lists for each.
-const SESSIONS: [(&str, &str); 17] = [
+const SESSIONS: [(&str, &str); 23] = [
     (
         "SET a 1; MGET a b; MSET a 1 b 2; DEL a b; SUNIONSTORE c a b",
         "",
@@ -70,6 +74,18 @@ const SESSIONS: [(&str, &str); 17] = [
         "SELECT 3; MOVE a 0; SWAPDB 0 3",
         "Fails 3 MOVE x1; Fails 3 SWAPDB x1",
     ),
+    ("MULTI; SET a 1; SELECT 5; SET a 2; EXEC", ""),
+    (
+        "WATCH a; SELECT 3; MULTI; GET a; EXEC",
+        "Fails 0 MULTI (GET) x1",
+    ),
+    ("SWAPDB 3 4", "Fails 0 SWAPDB x1"),
+    (
+        "SELECT 3; MULTI; SWAPDB 3 4; EXEC",
+        "Fails 3 MULTI (SWAPDB) x1",
+    ),
+    ("MULTI; GET a; GET b; DISCARD", "Fails 0 MULTI (GET) x1"),
+    ("MULTI; SCRIPT EXISTS a; EXEC", "Fails 0 MULTI (SCRIPT) x1"),
     ("MULTI; DBSIZE; EXEC", "Fails 0 MULTI (DBSIZE) x1"),
     (
         "EVAL return(1) 1 a; FCALL f 0; EVAL_RO return(1) 2 a b",

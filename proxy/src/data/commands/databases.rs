@@ -22,7 +22,9 @@ impl Call<'_> {
         if dbs == [db, db] && kind != Databases::SwapDb {
             return self.forward(command);
         }
-        if slots.len() > 1 && dbs.iter().any(|db| self.pins.slot(*db).is_none()) {
+        // A rebalance leaves the slots of pinned databases together, but `SWAPDB` needs all slots.
+        let is_sharded = dbs.iter().any(|db| self.pins.slot(*db).is_none());
+        if slots.len() > 1 && (is_sharded || kind == Databases::SwapDb) {
             self.note_risk(Risk::Fails, db, command);
         }
         self.barrier(|call| {

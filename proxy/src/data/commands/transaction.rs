@@ -167,6 +167,11 @@ impl Call<'_> {
             }
             (_, Err(error)) => self.abort(error, Outcome::Answered),
             (Handling::Transaction(Discard), _) => {
+                // With several groups, one of its commands would have got an error.
+                let queue = self.client.queue.as_deref();
+                if let Some(queue) = queue.filter(|it| !it.is_aborted && !self.may_split()) {
+                    self.note_transaction(queue, None);
+                }
                 self.client.end_transaction();
                 Action::answer(reply::OK)
             }
@@ -245,7 +250,10 @@ impl Call<'_> {
         let split = split.filter(|kind| kind.is_divisible(self));
         queue.slots.extend(&slots);
         if !slots.is_empty() {
-            queue.contents.add(command.name());
+            queue.contents.add(match command.handling() {
+                Handling::Special(Special::Script(_)) => "SCRIPT",
+                _ => command.name(),
+            });
         }
         let checked = self.check_group(queue, &slots, split.is_some());
         if self.may_split() && split.is_none() && slots.len() > 1 {

@@ -87,16 +87,18 @@ impl Call<'_> {
         self.settings().proxy_multi == Multi::Split && self.client.watch.is_none()
     }
 
-    /// Counts a transaction as a risk if it has keys in several slots, and a sharded database.
+    /// Counts a transaction as a risk if a rebalance could separate its slots. It leaves those of
+    /// pinned databases together.
     pub(super) fn note_transaction(&self, queue: &Queue, watch: Option<&Watch>) {
         let first = queue.slots.first().copied();
         let is_apart =
             queue.slots.len() > 1 || watch.is_some_and(|it| it.is_apart(first.as_slice()));
         let sharded = queue.pins.iter().find(|(_, pin)| pin.is_none());
-        let sharded = sharded
-            .map(|it| it.0)
-            .or(self.pin().is_none().then_some(self.client.db));
-        if let Some(db) = sharded.filter(|_| is_apart) {
+        let needs_all = queue.slots.len() == SlotId::all().len();
+        let db = (sharded.map(|it| it.0))
+            .or_else(|| watch?.sharded_database())
+            .or((needs_all || self.pin().is_none()).then_some(self.client.db));
+        if let Some(db) = db.filter(|_| is_apart) {
             let kind = Kind {
                 risk: Risk::Fails,
                 db,

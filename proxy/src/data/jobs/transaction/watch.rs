@@ -152,6 +152,15 @@ impl Watch {
         all.next().is_some_and(|first| all.any(|it| it != first))
     }
 
+    /// Returns a sharded database with a watched key.
+    pub fn sharded_database(&self) -> Option<u16> {
+        let State::Active(active) = &*self.0.borrow() else {
+            return None;
+        };
+        let sharded = active.pins.iter().find(|(_, pin)| pin.is_none());
+        sharded.map(|it| *it.0)
+    }
+
     /// Returns true if a hold of `slot` is waiting for this watch.
     pub fn delays(&self, table: &Table, slot: SlotId) -> bool {
         matches!(&*self.0.borrow(), State::Active(active) if active.grace.delays(table, slot))
