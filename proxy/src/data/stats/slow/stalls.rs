@@ -1,7 +1,7 @@
 //! Keeps the victims of a stall from pushing its cause out of the slow log.
 //!
-//! Every request that waits behind a slow one is slow too. So of the requests of one kind that are
-//! at one server at the same time, the log gets the first few, and those that stand out.
+//! Every request that waits behind a slow one is slow too. So of the requests with one command that
+//! are at one server at the same time, the log gets the first few, and those that stand out.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -15,9 +15,11 @@ const FIRST_LEN: u8 = 3;
 const REPEAT_AFTER: u64 = 5_000_000;
 /// Requests below this size do not stand out by it.
 const BYTES_MIN: usize = 16 * 1024;
+/// The different scripts of a run that get an entry. Some applications generate one for each call.
+const SCRIPTS_MAX: usize = 16;
 const RUNS_MAX: usize = 1024;
 
-/// The current runs of slow requests, by a hash of their server and kind.
+/// The current runs of slow requests, by a hash of their server and command.
 #[derive(Debug, Default)]
 pub(crate) struct Stalls {
     runs: Mutex<HashMap<u64, Run>>,
@@ -33,12 +35,16 @@ pub(crate) struct Sample {
     pub bytes: usize,
 }
 
-/// Slow requests of one kind, each of which began before an earlier one had ended.
+/// Slow requests with one command, each of which began before an earlier one had ended.
 #[derive(Debug, Default)]
 struct Run {
     ended: u64,
     logged: u8,
-    /// The latest end, the longest time and the largest size among those that were logged.
+    /// Hashes of the scripts or functions that were logged.
+    scripts: Vec<u64>,
+    /// The earliest start, the latest end, the longest time and the largest size among those that
+    /// were logged.
+    began: u64,
     logged_at: u64,
     micros: u64,
     bytes: usize,
@@ -47,22 +53,33 @@ struct Run {
 impl Stalls {
     /// Returns true if a slow request should get an entry.
     pub fn admit(&self, backend: &str, raw: &[u8], sample: Sample) -> bool {
-        let key = self.hasher.hash_one((backend, kind(raw)));
+        let (command, script) = kind(raw).unwrap_or_default();
+        let key = self.hasher.hash_one((backend, command));
+        let script = self.hasher.hash_one(script);
+        let began = sample.ended.saturating_sub(sample.micros);
         let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
         if runs.len() >= RUNS_MAX {
             runs.clear();
         }
         let run = runs.entry(key).or_default();
-        if sample.ended.saturating_sub(sample.micros) >= run.ended {
-            *run = Run::default();
+        if began >= run.ended {
+            *run = Run {
+                began,
+                ..Run::default()
+            };
         }
         run.ended = run.ended.max(sample.ended);
+        let is_new_script = run.scripts.len() < SCRIPTS_MAX && !run.scripts.contains(&script);
+        run.scripts.extend(is_new_script.then_some(script));
         let is_logged = run.logged < FIRST_LEN
+            || is_new_script
+            || began < run.began
             || sample.micros > 2 * run.micros
             || sample.bytes > 2 * run.bytes.max(BYTES_MIN)
             || sample.ended >= run.logged_at + REPEAT_AFTER;
         if is_logged {
             run.logged = run.logged.saturating_add(1);
+            run.began = run.began.min(began);
             run.logged_at = run.ended;
             run.micros = run.micros.max(sample.micros);
             run.bytes = run.bytes.max(sample.bytes);
@@ -116,6 +133,14 @@ mod tests {
         assert!(!admit(&stalls, "GET other", (700, 400, 9)));
         assert!(admit(&stalls, "GET large", (700, 400, 1 << 20)));
         assert!(admit(&stalls, "GET k", (1500, 900, 9)));
+    }
+
+    #[test]
+    fn generated_scripts_leave_room_for_the_one_that_began_first() {
+        let stalls = Stalls::default();
+        let victim = |n: &u64| admit(&stalls, &format!("EVAL return({n}) 0"), (500 + n, 400, 9));
+        assert_eq!((0..200).filter(victim).count(), SCRIPTS_MAX);
+        assert!(admit(&stalls, "EVAL slow 0", (700, 610, 9)));
     }
 
     #[test]
