@@ -97,6 +97,7 @@ fn routes(control: Arc<Control>) -> Router {
         .route("/api/proxy/clients/{xauth}", post(clients::<false>))
         .route("/api/proxy/clients/kill/{xauth}", post(clients::<true>))
         .route("/api/proxy/clients/signal/{xauth}", post(signal))
+        .route("/api/proxy/scripts/{xauth}", post(scripts))
         .route("/api/proxy/clients/pause/{xauth}", post(pause))
         .route("/api/proxy/cut/{xauth}", post(cut))
         .route("/api/proxy/monitor/{xauth}", post(monitor))
@@ -378,6 +379,15 @@ async fn signal(
 ) -> Answer {
     control.check_xauth(&xauth)?;
     Ok(json(&control.signal(&signal).await?))
+}
+
+async fn scripts(
+    State(control): Api,
+    Path(xauth): Path<String>,
+    JsonBody(names): JsonBody<Vec<String>>,
+) -> Answer {
+    control.check_xauth(&xauth)?;
+    Ok(json(&control.exchange_scripts(&names)))
 }
 
 async fn pause(

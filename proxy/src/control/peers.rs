@@ -1,5 +1,7 @@
 //! Runs commands about clients at all proxies, through their admin ports.
 
+mod scripts;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -80,6 +82,7 @@ async fn serve(control: Arc<Control>) {
         running: Arc::new(Semaphore::new(RUNNING_MAX)),
         signals: Arc::default(),
     };
+    tokio::spawn(proxies.clone().share_scripts());
     let (mut commands, mut monitors) = (JoinSet::new(), JoinSet::new());
     while let Some(inquiry) = inquiries.recv().await {
         let proxies = proxies.clone();

@@ -71,6 +71,7 @@ impl Worker {
         if Arc::ptr_eq(&self.local.port, &self.local.shared.ports[0]) {
             tokio::task::spawn_local(Hub::run(self.router.clone()));
             tokio::task::spawn_local(self.router.backends.clone().copy_scripts());
+            tokio::task::spawn_local(self.router.backends.clone().learn_offered_scripts());
         }
         tokio::task::spawn_local(self.clients.clone().answer_censuses());
         tokio::task::spawn_local(self.clients.clone().answer_drains());

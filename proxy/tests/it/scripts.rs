@@ -4,12 +4,13 @@ use std::time::Instant;
 
 use codis_bed::double::Double;
 use codis_bed::process::Signal;
-use codis_core::api::Slot;
+use codis_core::api::{Membership, Slot};
 
 use super::harness::{
     Client, Fixture, ONE_GROUP, Server, THREE_GROUPS, TWO_GROUPS, Text, key_on, patient, settings,
     spread, wait_for,
 };
+use super::http::ask;
 
 const TEXT: &str = "return redis.call('INCRBY', KEYS[1], ARGV[1])";
 
@@ -129,6 +130,36 @@ fn a_loaded_script_outlives_its_proxy_and_its_master() {
     drop((client, fixture, master));
     let next = Fixture::serving(patient(), &spread(&[&replica], 1));
     assert_eq!(next.client().text(&["EVALSHA", &name, "1", "k", "1"]), "1");
+}
+
+/// Sends `fixture` the membership with one other proxy, as a dashboard does.
+fn introduce(fixture: &Fixture, other: &Fixture) {
+    let peer = (other.proxy().control.model.token.clone(), other.admin());
+    let membership = Membership {
+        peers: [peer].into(),
+        is_drained: false,
+    };
+    let body = serde_json::to_vec(&membership).unwrap();
+    let path = format!("/api/proxy/membership/{}", fixture.xauth());
+    assert_eq!(ask(&fixture.admin(), "PUT", &path, "", &body).status, 200);
+}
+
+#[codis_bed::test]
+fn a_script_that_no_client_calls_outlives_all_processes_that_had_it() {
+    let (old, new) = (Server::start(&[]), Server::start(&[]));
+    let start = || Fixture::serving(patient(), &spread(&[&old], 0));
+    let has_text = |it: &Fixture| !it.proxy().control.shared.scripts.is_empty();
+    let (first, second) = (start(), start());
+    introduce(&first, &second);
+    let name = load(&mut first.client());
+    wait_for("a running proxy has it", || has_text(&second));
+    drop(first);
+    let third = start();
+    introduce(&third, &second);
+    wait_for("a new proxy has it", || has_text(&third));
+    drop(second);
+    third.fill(&spread(&[&new], 1)).unwrap();
+    assert_eq!(third.client().text(&["EVALSHA", &name, "1", "k", "1"]), "1");
 }
 
 /// A server can lose its scripts without the proxy's knowledge. Nothing has run then, so the proxy

@@ -3,7 +3,8 @@
 //! A server keeps scripts only in memory, and from version 7 on does not replicate them. So a
 //! server that restarts, joins, or becomes master lacks them. Each new connection to a server loads
 //! those that are kept here, and a later `SCRIPT LOAD` is sent to every server. The names of
-//! scripts come from the servers. The replicas get them too, so that they outlive this process.
+//! scripts come from the servers. The replicas and the other proxies get them too, so that they
+//! outlive this process.
 //!
 //! A script that was only *seen* in `EVAL` is kept apart, and counts as loaded once a client uses
 //! its name. Some applications generate a script for each call, and those must neither reach all
@@ -31,6 +32,9 @@ pub(crate) const SEEN_MAX: usize = 500;
 /// The longest time for which a reply waits until the replicas have a change.
 pub(crate) const COPY_WAIT_MAX: Duration = Duration::from_millis(500);
 
+/// The names that one proxy reports to another, or waits to ask for.
+const OFFERED_MAX: usize = 1000;
+
 /// The SHA-1 of a script in hexadecimal digits, in lower case.
 pub type Name = [u8; 40];
 
@@ -47,6 +51,8 @@ pub struct Scripts {
     pub(crate) wanted: watch::Sender<Changes>,
     /// What they have, as far as they answer.
     pub(crate) copied: watch::Sender<Changes>,
+    /// The scripts that other proxies have named, and that no worker has asked for yet.
+    pub(crate) offered: watch::Sender<Vec<Name>>,
 }
 
 /// Counts the changes that replicas must follow. Neither number decreases.
@@ -65,6 +71,8 @@ struct Loaded {
     turn: u64,
     /// [`Changes::added`] after it was first loaded.
     number: u64,
+    /// True if it came from another proxy, which also offers it to the rest.
+    is_fetched: bool,
 }
 
 #[derive(Debug, Default)]
@@ -123,6 +131,15 @@ impl Scripts {
 
     /// Stores a script that a server accepted under this name.
     pub fn keep(&self, name: &[u8], text: Bytes) {
+        self.store(name, text, false);
+    }
+
+    /// Stores a script that another proxy has sent.
+    pub(crate) fn keep_fetched(&self, name: &Name, text: Bytes) {
+        self.store(name, text, true);
+    }
+
+    fn store(&self, name: &[u8], text: Bytes, is_fetched: bool) {
         let Ok(name) = Name::try_from(name) else {
             return;
         };
@@ -136,7 +153,13 @@ impl Scripts {
         kept.turn += 1;
         kept.bytes += cost(&text);
         let turn = kept.turn;
-        kept.all.insert(name, Loaded { text, turn, number });
+        let loaded = Loaded {
+            text,
+            turn,
+            number,
+            is_fetched,
+        };
+        kept.all.insert(name, loaded);
         let mut forgets = false;
         while kept.bytes > SCRIPTS_BYTES_MAX {
             let oldest = kept.all.iter().min_by_key(|(_, it)| it.turn);
@@ -215,6 +238,34 @@ impl Scripts {
         let kept = self.kept();
         let newer = kept.all.values().filter(|it| it.number > added);
         newer.map(|it| it.text.clone()).collect()
+    }
+
+    /// Returns the names of the scripts that this proxy's clients have added after the first
+    /// `added` ones, oldest first, each with its number.
+    pub(crate) fn own_after(&self, added: u64) -> Vec<(u64, Name)> {
+        let kept = self.kept();
+        let is_wanted = |(_, it): &(&Name, &Loaded)| it.number > added && !it.is_fetched;
+        let own = kept.all.iter().filter(is_wanted);
+        let mut own = Vec::from_iter(own.map(|(name, it)| (it.number, *name)));
+        own.sort_unstable();
+        own
+    }
+
+    /// Returns the names of the loaded scripts that were used last.
+    pub(crate) fn names(&self) -> Vec<Name> {
+        let mut all = Vec::from_iter(self.kept().all.iter().map(|(name, it)| (it.turn, *name)));
+        all.sort_unstable();
+        Vec::from_iter(all.iter().rev().take(OFFERED_MAX).map(|it| it.1))
+    }
+
+    /// Records that another proxy has these scripts, so that a worker asks for the missing ones.
+    pub(crate) fn offer(&self, names: &[String]) {
+        let names = names.iter().filter_map(|it| parse_name(it.as_bytes()));
+        let missing = Vec::from_iter(names.filter(|it| self.find_loaded(it).is_none()));
+        self.offered.send_modify(|all| {
+            all.extend(missing);
+            all.truncate(OFFERED_MAX);
+        });
     }
 
     /// Waits briefly until the replicas have followed the changes so far.

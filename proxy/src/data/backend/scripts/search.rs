@@ -32,6 +32,17 @@ impl Backends {
         }
     }
 
+    /// Asks for the scripts that other proxies offer, until the worker ends.
+    pub(crate) async fn learn_offered_scripts(self: Rc<Self>) {
+        let offered = &self.shared.scripts.offered;
+        let mut changes = offered.subscribe();
+        while changes.wait_for(|it| !it.is_empty()).await.is_ok() {
+            for name in offered.send_replace(Vec::new()) {
+                self.search_script(name);
+            }
+        }
+    }
+
     /// Returns the text of a script if another proxy has it, and keeps it.
     pub(crate) async fn fetch_script(&self, name: Name) -> Option<Bytes> {
         let question = Question::Script(Bytes::copy_from_slice(&name));
@@ -40,7 +51,7 @@ impl Backends {
         let text = answers.received.into_iter().flatten().next();
         // An answer from before a flush must not bring the script back.
         let text = text.filter(|_| clears == self.shared.scripts.clears())?;
-        self.shared.scripts.keep(&name, text.clone());
+        self.shared.scripts.keep_fetched(&name, text.clone());
         Some(text)
     }
 
