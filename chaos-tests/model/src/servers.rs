@@ -61,6 +61,8 @@ impl Check {
             ServerStep::Park => {
                 (server.life, server.run_id) = (Life::Up, server.run_id + 1);
                 server.load_sealed(index, true);
+                // Without the fence, a leader may open it, and then keep the set as it is.
+                state.has_unnoted_start |= !self.has_fence;
                 return Some(());
             }
             ServerStep::Stop => server.stop(server.follows == Some(index))?,

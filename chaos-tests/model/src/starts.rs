@@ -13,7 +13,7 @@ use codis_server::admit::{
 };
 use codis_server::decide::{Before, Decision, Group, Role};
 
-use crate::state::{Life, Recovery, State};
+use crate::state::{Life, Recovery, Server, State};
 use crate::step::{Subset, indexes};
 use crate::{Assumption, Check, Safeguard};
 
@@ -63,6 +63,11 @@ impl Check {
         let is_known = answers.iter().flatten().any(Option::is_some);
         let is_reached =
             !self.has_fence || (!is_noted && !is_known && self.assumes(Assumption::KnownGroup));
+        // A promoted member does not connect. So `KnownGroup` also excludes a start beside one,
+        // which a late order could still turn back into a replica until the promotion is published.
+        let is_follower = |it: Server| {
+            it.is_up() && (it.follows == Some(index) || (self.has_fence && it.is_master()))
+        };
         let query = Query {
             server: index,
             servers: self.bound.servers,
@@ -71,9 +76,7 @@ impl Check {
             is_noted: is_noted && self.has(Safeguard::MasterParks),
             answers,
             others: state.servers.map(|it| it.is_up().then_some(it.has_write)),
-            followers: state
-                .servers
-                .map(|it| it.is_up() && it.follows == Some(index) && is_reached),
+            followers: state.servers.map(|it| is_follower(it) && is_reached),
         };
         let follows =
             DECIDED.with_borrow_mut(|it| *it.entry(query).or_insert_with(|| query.ask()))?;

@@ -265,7 +265,7 @@ pub struct State {
     pub(crate) in_force: u8,
     /// Two leaders have published different decisions for one epoch.
     pub(crate) is_split: bool,
-    /// A master has started without the note that parks it.
+    /// A master has started without the note that parks it, or without the fence.
     pub(crate) has_unnoted_start: bool,
     /// The number of faults so far.
     pub(crate) faults: u8,
