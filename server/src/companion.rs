@@ -34,6 +34,8 @@ use crate::{preserver, renewal};
 pub(crate) const FLAG: &str = "--keep-files-of";
 /// The variable with the size of the incomplete command at the end of the append-only files.
 const CUT_BYTES: &str = "CODIS_CUT_BYTES";
+/// The variable that is set if the operator's file had `appendonly yes` when the server started.
+const FILE_APPENDED: &str = "CODIS_FILE_APPENDED";
 /// With less free space, a disk may be too small for a sync.
 const DISK_LOW: u64 = 1024 * MIB;
 /// So many servers of this size may share the disk.
@@ -48,6 +50,7 @@ const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// It holds the locks while the server runs. If the server held them, a child that is still saving
 /// after the server has crashed would prevent the restart.
 pub(crate) fn spawn(
+    operator: &Operator,
     state_dir: &Path,
     (lock, data_lock): (File, Option<File>),
     cut_bytes: u64,
@@ -61,6 +64,10 @@ pub(crate) fn spawn(
         let variables = env::vars_os().filter(|it| it.0.to_str().is_some_and(is_needed));
         command.arg(state_dir).env_clear().envs(variables);
         command.env(CUT_BYTES, cut_bytes.to_string());
+        // The companion may first read the file after an edit, and would then miss that change.
+        if Operator::read(&operator.file, "").is_ok_and(|it| appends(&it)) {
+            command.env(FILE_APPENDED, "yes");
+        }
         let unused_output = data_lock.map_or_else(Stdio::null, Stdio::from);
         command.stdin(lock).stdout(unused_output).spawn()
     };
@@ -225,8 +232,9 @@ impl Settings {
         let saved = State::open(&self.state_dir)
             .ok()
             .and_then(|it| it.last_settings());
-        match now.is_ok_and(|it| appends(&it) != appends(&self.file)) {
-            true => appends(&self.file),
+        let appended = env::var_os(FILE_APPENDED).is_some();
+        match now.is_ok_and(|it| appends(&it) != appended) {
+            true => appended,
             false => !saved.is_some_and(|it| appends(&it)),
         }
     }

@@ -213,7 +213,7 @@ fn start_companion(
     stopper::defer_signal(operator)?;
     // Otherwise no process would record the stop.
     identity.set_running(stopper::is_deferred());
-    companion::spawn(dir, locks, cut_bytes)
+    companion::spawn(operator, dir, locks, cut_bytes)
 }
 
 fn warn_of_settings(state: &State, operator: &Operator, dir: &Path) {
