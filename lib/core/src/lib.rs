@@ -14,6 +14,8 @@ pub mod command;
 #[doc(hidden)]
 pub mod copies;
 pub mod copy;
+#[doc(hidden)]
+pub mod description;
 pub mod epoch;
 pub mod escape;
 pub mod failovers;
