@@ -237,6 +237,11 @@ export const FINDINGS = {
   "Proxy {addr} has different routes than the dashboard.": "Proxy {addr} 的路由与 dashboard 不一致。",
   "Its clients may get errors for slots that have migrated.": "它的客户端访问已迁移的 slot 时可能收到错误。",
   "Proxy {addr} cannot load its proxy_acl_file.": "Proxy {addr} 无法加载其 proxy_acl_file。",
+  "Proxy {proxies} has no proxy_acl_file, unlike proxy {others}.": "Proxy {proxies} 没有 proxy_acl_file，而 proxy {others} 有。",
+  "The users of proxy {proxies} differ from those of proxy {others}.": "Proxy {proxies} 的用户与 proxy {others} 的不同。",
+  "The rights of a client depend on the proxy that it reaches.": "客户端的权限取决于它连接到哪个 proxy。",
+  "In a cluster of `init`, put the users into users.acl in its folder, run `init`, run `join` on each host, and restart what it names. In other clusters, give all proxies the same proxy_acl_file, and restart those that had none.":
+    "对于由 `init` 创建的集群：请把用户写入其目录中的 users.acl，运行 `init`，在每台主机上运行 `join`，并重启它列出的进程。对于其他集群：请让所有 proxy 使用相同的 proxy_acl_file，并重启原先没有该文件的 proxy。",
   "The earlier users and rules stay in force, and a restart would fail.": "原有的用户和规则仍然有效，但重启将会失败。",
   "Correct the file on the host of the proxy.": "请在 proxy 所在主机上修正该文件。",
   "Proxy {addr} is connected to no sentinel.": "Proxy {addr} 未连接任何 sentinel。",

@@ -94,6 +94,8 @@ pub(crate) struct Notes {
     pub(crate) certificates: BTreeMap<String, CheckedCertificate>,
     /// Whether the reads of each proxy that reports it need a lease, by its token.
     leases_reads: BTreeMap<String, bool>,
+    /// The version of each proxy, by its token.
+    pub proxy_versions: BTreeMap<String, Option<String>>,
     /// Overloads and blocked servers.
     pub(crate) probes: codis_core::findings::Probes,
 }
@@ -122,6 +124,8 @@ impl Polls {
         let is_registered = |token: &String, _: &mut _| cluster.proxy(token).is_ok();
         self.notes().probes.overloads.retain(is_registered);
         (self.notes().probes.client_ports).retain(|token, _| cluster.proxy(token).is_ok());
+        (self.notes().probes.users_digests).retain(|token, _| cluster.proxy(token).is_ok());
+        (self.notes().proxy_versions).retain(|token, _| cluster.proxy(token).is_ok());
         (self.notes().leases_reads).retain(|token, _| cluster.proxy(token).is_ok());
         let sentinels = &cluster.sentinel().servers;
         held(&self.sentinels).retain(|addr| sentinels.iter().any(|known| known == addr));
@@ -264,6 +268,20 @@ impl Polls {
     ) {
         let all = &mut self.notes().probes.client_ports;
         all.insert(token.to_owned(), ports.unwrap_or_default());
+    }
+
+    /// Stores the digest of a proxy's users; `None` if it does not say.
+    pub(crate) fn set_users_digest(&self, token: &str, digest: Option<String>) {
+        let all = &mut self.notes().probes.users_digests;
+        match digest {
+            Some(digest) => all.insert(token.to_owned(), digest),
+            None => all.remove(token),
+        };
+    }
+
+    /// Stores the version of a proxy; `None` if it does not say.
+    pub(crate) fn set_proxy_version(&self, token: &str, version: Option<String>) {
+        (self.notes().proxy_versions).insert(token.to_owned(), version);
     }
 
     /// Stores whether the reads of a proxy need a lease; `None` if it does not say.

@@ -18,6 +18,7 @@ mod connections;
 mod copies;
 mod groups;
 mod identities;
+mod leaders;
 mod links;
 mod load;
 mod masters;
@@ -41,6 +42,7 @@ mod symptom;
 mod syncs;
 #[cfg(test)]
 mod tests;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -50,6 +52,11 @@ pub use certificates::{CheckedCertificate, NOT_RELOADED, ServerFiles};
 pub use clocks::CLOCK_SKEW_MAX;
 pub use code::Code;
 pub use identities::Unbound;
+#[doc(hidden)]
+pub use leaders::CoordinatorOutage;
+pub use leaders::{
+    full_coordinator, no_coordinator, no_dashboard, no_leader, refused_password, silent_leader,
+};
 pub use load::OVERLOAD;
 pub(crate) use observed::{Info, Poll};
 pub use operations::SettingDiffers;
@@ -152,6 +159,9 @@ pub struct Probes {
     /// How clients reach each proxy, by its token.
     #[doc(hidden)]
     pub client_ports: BTreeMap<String, crate::api::ClientPorts>,
+    /// The digest of the users of each proxy that reports one, by its token.
+    #[doc(hidden)]
+    pub users_digests: BTreeMap<String, String>,
     /// The servers that do not answer, although their kernel does.
     pub listening: BTreeSet<String>,
     /// The output buffer limit of normal clients, for each server that has one.
@@ -200,6 +210,7 @@ pub struct Judge {
     since: BTreeMap<String, i64>,
     requests: Requests,
     load: load::Load,
+    users: users::Users,
     /// When the dashboard has recovered the records without an operator, and the keys it has left.
     recovered: Option<(i64, String)>,
     /// The processes that refuse the dashboard's commands of the order fence.
@@ -264,9 +275,10 @@ impl Judge {
         let certain = symptoms.iter().filter(|it| !it.needs_new_poll);
         let certain: BTreeSet<String> = certain.map(|it| it.finding.id.clone()).collect();
         let is_early = |symptom: &Symptom| {
-            symptom.needs_new_poll
-                && !symptom.causes.iter().any(|id| certain.contains(id))
-                && self.is_early(&seen, symptom)
+            let is_doubtful =
+                symptom.needs_new_poll && !symptom.causes.iter().any(|id| certain.contains(id));
+            (is_doubtful && self.is_early(&seen, symptom))
+                || self.users.is_early(symptom, facts.now)
         };
         let (early, mut symptoms): (Vec<_>, Vec<_>) = symptoms.into_iter().partition(is_early);
         // Writes and copies must not be reported healthy too early, but a proxy's old error must
@@ -300,6 +312,7 @@ impl Judge {
         sentinels::check(seen, &mut symptoms);
         orders::check(seen, &self.unfenced, &mut symptoms);
         proxies::check(seen, &mut symptoms);
+        symptoms.extend(self.users.check(seen));
         operations::check(seen, &mut symptoms);
         applications::check(seen, &mut symptoms);
         spares::check(seen, &mut symptoms);
@@ -400,91 +413,4 @@ fn settling(seen: &Observed<'_>, early: &[Symptom]) -> Option<Symptom> {
         symptom.finding.groups.extend(groups);
         symptom
     })
-}
-
-/// Returns the finding of a standby that reaches no leader.
-pub fn no_leader(since: i64) -> Finding {
-    let symptom = Symptom::new(Severity::Warning, Code::NoLeader, "")
-        .summary("No dashboard is the leader.")
-        .effect("The state of the product is unknown, and it cannot be changed.")
-        .advice("A standby takes over within seconds. If none does, check the coordinator.");
-    Finding {
-        since,
-        ..symptom.finding
-    }
-}
-
-/// Returns the finding of a standby that does not reach the leader on record.
-pub fn silent_leader(since: i64, leader: &str) -> Finding {
-    let symptom = Symptom::new(Severity::Warning, Code::NoLeader, "")
-        .summary(format!(
-            "This dashboard does not reach the leader {leader}."
-        ))
-        .effect("The state of the product is unknown, and it cannot be changed.")
-        .advice(
-            "If the leader has failed, a standby takes over within seconds. Otherwise a link is \
-             down: ask the leader from a host that reaches it.",
-        );
-    Finding {
-        since,
-        ..symptom.finding
-    }
-}
-
-/// Returns the finding of a standby that reaches no leader, and cannot read the coordinator.
-pub fn no_coordinator(since: i64) -> Finding {
-    let symptom = Symptom::new(Severity::Critical, Code::NoLeader, "")
-        .summary("No dashboard can lead, because the coordinator does not answer.")
-        .effect("Nothing can be changed. If most sentinels are lost too, all requests fail.")
-        .advice(
-            "Start its members, or repair the network. If they are lost, follow \"A lost quorum\" \
-             in the runbook; with a standby zone, \"Take over without a witness\".",
-        );
-    Finding {
-        since,
-        ..symptom.finding
-    }
-}
-
-/// Returns the finding of a dashboard that cannot lead, because the coordinator is full.
-pub fn full_coordinator(since: i64, error: &str) -> Finding {
-    let symptom = records::failed_store(error)
-        .effect("No dashboard can lead. Slots that were changing their owner may be unavailable.");
-    Finding {
-        since,
-        includes: vec![no_leader(since)],
-        ..symptom.finding
-    }
-}
-
-/// Returns the finding for a client that reaches no dashboard.
-pub fn no_dashboard(since: i64, error: &str) -> Finding {
-    let (summary, advice) = match is_tls_failure(error) {
-        true => ("TLS to the dashboard fails.", causes::TLS_ADVICE),
-        false => (
-            "No dashboard answers.",
-            "Start codis-dashboard, or check its address and password.",
-        ),
-    };
-    unreadable(since, (summary, advice), error)
-}
-
-/// Returns the finding of a client whose password the dashboard refuses.
-pub fn refused_password(since: i64, error: &str) -> Finding {
-    let summary = "The password for the dashboard is missing or wrong.";
-    let advice = "Set CODIS_ADMIN_AUTH to the dashboard's admin_auth, or name a file that has it \
-                  in CODIS_ADMIN_AUTH_FILE.";
-    unreadable(since, (summary, advice), error)
-}
-
-fn unreadable(since: i64, (summary, advice): (&str, &str), error: &str) -> Finding {
-    let symptom = Symptom::new(Severity::Critical, Code::NoDashboard, "")
-        .summary(summary)
-        .effect("The state of the product is unknown, and it cannot be changed.")
-        .advice(advice)
-        .detail(error);
-    Finding {
-        since,
-        ..symptom.finding
-    }
 }

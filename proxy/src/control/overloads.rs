@@ -42,6 +42,9 @@ impl Control {
         let ports = full.client_ports.insert(ClientPorts::default());
         ports.url = self.discovery.url();
         ports.sentinel_refusals = self.discovery.seats.recent_refusals();
+        let digest = self.shared.users.digest.load();
+        full.users_digest = Some(digest.as_deref().cloned().unwrap_or_default());
+        full.version = Some(codis_runtime::build::version());
         full
     }
 }

@@ -142,6 +142,8 @@ async fn stats(context: &Context, kept: &Kept, proxy: &Proxy) -> Result<ProxyAns
             context.polls.set_overloads(&proxy.token, full.overloads);
             (context.polls).set_leases_reads(&proxy.token, full.leases_reads);
             (context.polls).set_client_ports(&proxy.token, full.client_ports);
+            (context.polls).set_users_digest(&proxy.token, full.users_digest);
+            (context.polls).set_proxy_version(&proxy.token, full.version);
             (context.polls).set_failed_probes(&proxy.admin_addr, full.failed_probes);
             let stats = full.stats;
             let figures = ProxyFigures {

@@ -2,7 +2,7 @@
 
 use super::Users;
 use crate::file::{self, FileErrors};
-use crate::{DEFAULT, PubsubDefault};
+use crate::{DEFAULT, Digest, PubsubDefault};
 
 /// The maximum size of an ACL file.
 pub const FILE_BYTES_MAX: usize = 4 << 20;
@@ -39,6 +39,23 @@ pub fn parse_file(name: &str, bytes: &[u8]) -> Result<Users, FileErrors> {
         ));
     }
     file::parse(name, &text, PubsubDefault::default())
+}
+
+/// Returns the digest of the users that a file defines. `key` is the `product_auth`.
+///
+/// # Errors
+/// Those of [`parse_file`], which call the file `users.acl`.
+pub fn users_digest(file: &[u8], key: &str) -> Result<String, FileErrors> {
+    parse_file("users.acl", file).map(|users| digest_of(&users, key))
+}
+
+/// Like [`users_digest`], for a parsed file. Proxies of different versions are compared by it, so
+/// it must not change.
+pub fn digest_of(users: &Users, key: &str) -> String {
+    // A default user that the file omits is off, or has only the password of the settings.
+    let text = format!("{}\n{}", users.defines_default(), file::text(users));
+    let [key, text] = [key, &text].map(|it| Digest::of(it.as_bytes()));
+    Digest::of(format!("Codis-Users-[{key}]-[{text}]").as_bytes()).to_string()
 }
 
 /// Splits at LF, CRLF and CR.

@@ -286,3 +286,25 @@ fn prefix_patterns_match_like_any_glob() {
         assert_eq!(found, expected, "{pattern} {key}");
     }
 }
+
+#[test]
+fn the_digest_of_a_file_depends_on_its_users_and_the_key_only() {
+    let digest = |text: &str| users_digest(text.as_bytes(), "key").unwrap();
+    let file = "user a on >pw ~cart:* +get\nuser b off\n";
+    assert_eq!(
+        digest(file),
+        "6af9de6ca739d4437b2f9d569ba9a07b941ed2bc864a16ee76ff8681df4675bc"
+    );
+    let reordered = "\u{feff}# note\r\nuser b  off\r\n\r\nuser a on >pw ~cart:* +get";
+    assert_eq!(digest(reordered), digest(file));
+    for other in [
+        file.replace("pw", "other"),
+        file.replace("cart:*", "*"),
+        format!("{file}user default on nopass ~* &* +@all"),
+    ] {
+        assert_ne!(digest(&other), digest(file), "{other}");
+    }
+    assert_ne!(users_digest(file.as_bytes(), "other"), Ok(digest(file)));
+    assert!(users_digest(b"# no user", "key").is_err());
+    assert!(users_digest(b"user a on pw", "key").is_err());
+}

@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::findings::Code;
 use crate::records::Acknowledgement;
 
 /// How urgent a finding is.
@@ -79,5 +80,19 @@ impl Finding {
     /// Returns the finding itself, followed by its consequences.
     pub fn with_consequences(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(&self.includes)
+    }
+
+    /// Returns its code, unless that is of a newer version.
+    #[doc(hidden)]
+    pub fn kind(&self) -> Option<Code> {
+        let mut all = Code::ALL.iter().copied();
+        all.find(|code| code.as_str() == self.code)
+    }
+
+    /// Returns true if it and all its consequences only report past events.
+    #[doc(hidden)]
+    pub fn is_past(&self) -> bool {
+        self.with_consequences()
+            .all(|it| it.kind().is_some_and(Code::is_past))
     }
 }

@@ -24,6 +24,14 @@ pub struct FullProxyStats {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_ports: Option<super::ClientPorts>,
+    /// The keyed digest of its users; empty without `proxy_acl_file`, `None` if it does not say.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users_digest: Option<String>,
+    /// The version of its program; `None` if it does not say.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 /// A server at which the backlog of one client keeps delaying others. If those clients use

@@ -120,6 +120,7 @@ codes! {
     StandbyBehind "standby-behind",
     SentinelRejoining "sentinel-rejoining",
     SentinelRemoved "sentinel-removed",
+    UsersDiffer "users-differ",
 }
 
 impl Code {
@@ -129,5 +130,48 @@ impl Code {
             "" => self.as_str().to_owned(),
             object => format!("{}:{object}", self.as_str()),
         }
+    }
+
+    /// Returns true if the finding reports a past event, and ends only by time.
+    #[doc(hidden)]
+    pub const fn is_past(self) -> bool {
+        matches!(
+            self,
+            Self::BackupGap
+                | Self::CrossSlot
+                | Self::DataLost
+                | Self::RecordsRecovered
+                | Self::WritesInDoubt
+        )
+    }
+
+    /// Returns true if waiting does not end the finding. A process that does not answer may still
+    /// be starting, so its finding is not among them.
+    #[doc(hidden)]
+    pub const fn needs_operator(self) -> bool {
+        matches!(
+            self,
+            Self::BrokenInvariant
+                | Self::CertificateExpires
+                | Self::CertificateInvalid
+                | Self::CertificateNotLoaded
+                | Self::ConnectionsUnchecked
+                | Self::GroupEmpty
+                | Self::HostDrained
+                | Self::NoGroup
+                | Self::NoSpare
+                | Self::ReplicaHidden
+                | Self::ReplicaIncompatible
+                | Self::ReplyLimit
+                | Self::SentinelClone
+                | Self::ServerReplaced
+                | Self::SettingSkipped
+                | Self::SharedHost
+                | Self::SharedZone
+                | Self::SlotsLost
+                | Self::SlotsOffline
+                | Self::UsersDiffer
+                | Self::UsersNotLoaded
+        )
     }
 }

@@ -1,7 +1,9 @@
 mod busy;
+mod kinds;
 mod sentinels;
 mod sets;
 mod sites;
+mod users;
 
 use super::*;
 use crate::api::{GroupSet, ProxyReport, ProxyStats, RemoteError, SentinelMonitored};

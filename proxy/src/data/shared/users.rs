@@ -34,6 +34,8 @@ pub(crate) struct Users {
     file: Arc<tokio::sync::Mutex<file::Seen>>,
     /// Why the file cannot be used, while older rules are in force.
     pub error: ArcSwapOption<String>,
+    /// The keyed digest of the users in force, as their file defines them.
+    pub digest: ArcSwapOption<String>,
     pub failed_logins: AtomicU64,
     /// Requests that a user was not allowed to send.
     pub denials: AtomicU64,
@@ -90,6 +92,7 @@ impl Users {
             log: Mutex::new(Log::new(log::LEN_DEFAULT)),
             file: Arc::default(),
             error: ArcSwapOption::empty(),
+            digest: ArcSwapOption::empty(),
             failed_logins: AtomicU64::new(0),
             denials: AtomicU64::new(0),
             closed_anonymous: AtomicU64::new(0),

@@ -42,7 +42,9 @@ pub(crate) fn is_open(settings: &Settings) -> Result<bool, Error> {
     if !settings.has_users() {
         return Ok(settings.session_auth.is_empty());
     }
-    Ok(parse(settings, &read(&settings.proxy_acl_file)?)?.is_open())
+    Ok(parse(settings, &read(&settings.proxy_acl_file)?)?
+        .0
+        .is_open())
 }
 
 /// Loads the file now. After an error the earlier rules stay in force.
@@ -79,7 +81,7 @@ fn reload(shared: &Shared, seen: &mut Seen, trigger: Trigger) -> Result<(), Erro
     let parsed = content.and_then(|bytes| parse(settings, &bytes));
     let error = parsed.as_ref().err().map(|it| Arc::new(it.to_string()));
     shared.users.error.store(error);
-    let users = parsed.inspect_err(|error| {
+    let (users, digest) = parsed.inspect_err(|error| {
         if is_new && shared.users.version() > 0 {
             tracing::error!(%error, "cannot load proxy_acl_file: the earlier rules stay in force");
         }
@@ -88,6 +90,7 @@ fn reload(shared: &Shared, seen: &mut Seen, trigger: Trigger) -> Result<(), Erro
         announce(&users, settings);
     }
     shared.users.replace(users, settings);
+    shared.users.digest.store(Some(Arc::new(digest)));
     shared.wake_workers();
     Ok(())
 }
@@ -124,11 +127,12 @@ fn read(path: &str) -> Result<Vec<u8>, Error> {
     })
 }
 
-/// Returns the users of a file. The default user also gets the passwords of the settings, and is
-/// disabled if neither they nor the file mention it.
-fn parse(settings: &Settings, bytes: &[u8]) -> Result<proxy::Users, Error> {
+/// Returns the users of a file, and their digest. After that digest, the default user gets the
+/// passwords of the settings, and is disabled if neither they nor the file mention it.
+fn parse(settings: &Settings, bytes: &[u8]) -> Result<(proxy::Users, String), Error> {
     let parsed = proxy::parse_file(&settings.proxy_acl_file, bytes);
     let mut users = parsed.map_err(|errors| Error(errors.to_string()))?;
+    let digest = proxy::digest_of(&users, &settings.product_auth);
     let passwords = default_passwords(settings).map(|digest| format!("#{digest}"));
     let mut rules: Vec<String> = passwords.collect();
     if rules.is_empty() && !users.defines_default() {
@@ -139,7 +143,7 @@ fn parse(settings: &Settings, bytes: &[u8]) -> Result<proxy::Users, Error> {
         let text = "the default user has too many passwords to add session_auth";
         return Err(Error(text.to_owned()));
     }
-    Ok(users)
+    Ok((users, digest))
 }
 
 fn announce(users: &proxy::Users, settings: &Settings) {
@@ -170,7 +174,7 @@ mod tests {
             session_auth_previous: "previous".to_owned(),
             ..Settings::default()
         };
-        parse(&settings, text.as_bytes()).unwrap()
+        parse(&settings, text.as_bytes()).unwrap().0
     }
 
     #[test]

@@ -1,0 +1,52 @@
+//! Proxies whose users differ.
+
+use super::*;
+
+impl Product {
+    fn set_users(&mut self, host: &str, digest: &str) {
+        let digests = &mut self.probes.users_digests;
+        digests.insert(format!("{host}:11080"), digest.to_owned());
+    }
+}
+
+#[test]
+fn different_users_are_a_warning_once_a_file_has_had_time_to_spread() {
+    let mut product = Product::healthy();
+    product.set_users("a", "new");
+    assert_eq!(product.codes(), "", "an older proxy does not say");
+    product.set_users("b", "old");
+    assert_eq!(product.codes(), "info settling");
+    product.poll_after(9);
+    product.set_users("b", "new");
+    assert_eq!(product.codes(), "");
+
+    product.set_users("b", "other");
+    assert_eq!(product.codes(), "info settling");
+    product.poll_after(9);
+    assert_eq!(product.codes(), "info settling");
+    product.poll_after(1);
+    assert_eq!(product.codes(), "warning users-differ");
+    assert_eq!(
+        product.verdict().findings[0].summary,
+        "The users of proxy b:11080 differ from those of proxy a:11080."
+    );
+    product.proxy().users_error = "a bad line".to_owned();
+    assert_eq!(product.codes(), "warning users-not-loaded+users-differ");
+}
+
+#[test]
+fn a_proxy_without_users_is_named_while_it_answers() {
+    let mut product = Product::healthy();
+    product.set_users("a", "");
+    product.set_users("b", "");
+    assert_eq!(product.codes(), "");
+    product.set_users("b", "some");
+    product.verdict();
+    product.poll_after(10);
+    assert_eq!(
+        product.verdict().findings[0].summary,
+        "Proxy a:11080 has no proxy_acl_file, unlike proxy b:11080."
+    );
+    product.kill("a:11080");
+    assert_eq!(product.codes(), "warning proxy-down");
+}
