@@ -4,6 +4,7 @@ mod actions;
 pub(crate) mod addresses;
 pub(crate) mod clients;
 pub(crate) mod databases;
+pub(crate) mod description;
 pub(crate) mod failovers;
 pub(crate) mod groups;
 pub(crate) mod hosts;

@@ -5,6 +5,7 @@ mod audit;
 mod audited;
 mod backups;
 mod call;
+mod description;
 mod groups;
 mod guard;
 mod health;
@@ -142,7 +143,8 @@ impl App {
         match &*self.role() {
             Role::Leading(context) => Ok(context.clone()),
             Role::Closed => Err(Kind::NoLeader.failure("use of closed topom")),
-            Role::Starting => Err(Kind::NoLeader.failure("topom is not online")),
+            Role::Starting => Err(Kind::NoLeader
+                .failure("topom is not online: this dashboard is waiting for its coordinator")),
             // The call arrived while this dashboard was still the leader.
             Role::Standby(_) => Err(Kind::NoLeader
                 .failure("topom is not online: this dashboard is no longer the leader; try again")),
@@ -184,6 +186,7 @@ pub fn router(app: App) -> Router {
         .merge(placement::routes())
         .merge(zones::routes())
         .merge(records::routes())
+        .merge(description::routes())
         .merge(backups::routes())
         .layer(from_fn_with_state(app.clone(), audited::audited))
         .merge(inspect::queries())

@@ -182,7 +182,7 @@ pub enum HostCommand {
     List,
     /// Prepare a host to be stopped: move its masters away, and make its proxy unready
     Drain {
-        /// The host, as `host list` shows it
+        /// The host, as `host list` shows it, or its name from `init`
         host: String,
         /// A note for the other operators
         #[arg(long)]
@@ -193,12 +193,12 @@ pub enum HostCommand {
     },
     /// End the drain of a host
     Resume {
-        /// The host
+        /// The host, as `host list` shows it, or its name from `init`
         host: String,
     },
     /// Name the zone of a host; the hosts of a zone may fail together
     Zone {
-        /// The host, as `host list` shows it
+        /// The host, as `host list` shows it, or its name from `init`
         host: String,
         /// Letters, digits, `.`, `_` and `-`
         #[arg(required_unless_present = "unset", value_parser = NonEmptyStringValueParser::new())]

@@ -34,12 +34,17 @@ struct Host<'a> {
 pub async fn run(dashboard: &Dashboard, command: &HostCommand) -> anyhow::Result<Answer> {
     match command {
         HostCommand::List => {}
-        HostCommand::Resume { host } => drop(dashboard.put("host/resume", &[host]).await?),
+        HostCommand::Resume { host } => {
+            let host = dashboard.host_address(host).await?;
+            dashboard.put("host/resume", &[&host]).await?;
+        }
         HostCommand::Zone { host, zone, .. } => {
+            let host = &dashboard.host_address(host).await?;
             let parameters = Vec::from_iter([host].into_iter().chain(zone).map(String::as_str));
             return dashboard.put("host/zone", &parameters).await;
         }
         HostCommand::Drain { host, note, force } => {
+            let host = &dashboard.host_address(host).await?;
             let (path, force) = (dashboard.path("host/drain", &[host]), flag(*force));
             let note = percent_encoded(note.as_deref().unwrap_or_default());
             let drained = dashboard

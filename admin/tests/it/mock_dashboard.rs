@@ -81,6 +81,9 @@ fn usual(asked: &str) -> String {
         };
         return String::from_utf8(json::encode(&model)).unwrap();
     }
+    if asked == "GET /api/topom/description/X" {
+        return "null".to_owned();
+    }
     "\"OK\"".to_owned()
 }
 

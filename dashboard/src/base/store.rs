@@ -5,6 +5,7 @@
 //! if its author stops before applying it, the next leader finishes it (`batch`).
 
 mod batch;
+mod description;
 mod dump;
 mod health;
 mod products;
@@ -33,6 +34,7 @@ pub struct Store {
     /// that arrives late cannot lower the version, and none changes records that have gone back.
     stamp: Arc<Mutex<Option<Vec<u8>>>>,
     health: Arc<Mutex<Health>>,
+    description: Arc<Mutex<description::Cached>>,
 }
 
 /// The condition of a leader's writes.
@@ -75,6 +77,7 @@ impl Store {
             fence,
             stamp: Arc::default(),
             health: Arc::default(),
+            description: Arc::default(),
         }
     }
 
@@ -111,6 +114,7 @@ impl Store {
             self.refuse_what_is_half_restored().await?;
             self.check_fence().await?;
             self.finish_edit().await?;
+            self.read_description().await?;
         }
         let product = &self.product;
         let any = |_: &str| true;

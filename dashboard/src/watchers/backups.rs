@@ -58,6 +58,7 @@ pub(crate) fn cuts(context: &Context, query: CutsQuery) -> Result<Cuts, Failure>
         };
         Some((group.id, sources))
     });
+    let described = context.store.description().changes;
     let now = sequence(context);
     let later = state.cuts.iter().filter(|it| match query.after {
         // The records have gone back if the caller is ahead.
@@ -75,7 +76,7 @@ pub(crate) fn cuts(context: &Context, query: CutsQuery) -> Result<Cuts, Failure>
         cuts: later.cloned().collect(),
         error: state.error.clone(),
         is_taken: !is_own,
-        revision: (now.term, context.state.view().revision),
+        revision: (now.term, context.state.view().revision + described),
     })
 }
 

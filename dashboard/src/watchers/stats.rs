@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use codis_core::api::{
-    Blocked, FullStatus, GroupSection, MissingProtection, Overview, ProxyReport, ProxySection,
-    SentinelSection, SentinelStats, ServerStats, SlotRange, Stats, Status, Usage, ZoneRole,
+    Blocked, FullStatus, GroupSection, Inventory, MissingProtection, Overview, ProxyInventory,
+    ProxyReport, ProxySection, SentinelSection, SentinelStats, ServerStats, SlotRange, Stats,
+    Status, Usage, ZoneRole,
 };
 use codis_core::findings::{Facts, Judge};
 use codis_core::model::SlotMapping;
@@ -34,7 +35,31 @@ pub(crate) fn full_status(context: &Context) -> FullStatus {
     let mut full = FullStatus::from(status);
     full.zone_roles = ZoneRole::all_of(&stats, &context.settings.product_name);
     full.missing_protections = Some(missing_protections(context, &full.status));
+    full.inventory = Some(inventory(context, &full.status));
     full
+}
+
+fn inventory(context: &Context, status: &Status) -> Inventory {
+    let described = context.store.description().record.clone();
+    // Without a key, the digest would allow guessing the users' passwords.
+    let is_keyed = !context.settings.product_auth.is_empty();
+    let proxies = status.proxies.iter().map(|proxy| {
+        let (notes, token) = (context.polls.notes(), &proxy.token);
+        let digest = notes.probes.users_digests.get(token);
+        let reported = ProxyInventory {
+            version: notes.proxy_versions.get(token).cloned().flatten(),
+            url: (notes.probes.client_ports.get(token)).and_then(|it| it.url.clone()),
+            users_digest: digest.filter(|_| is_keyed).cloned(),
+        };
+        (proxy.admin_addr.clone(), reported)
+    });
+    Inventory {
+        hosts: described.iter().flat_map(|it| it.hosts.clone()).collect(),
+        access: described.map(|it| it.access.clone()),
+        dashboards: placement::dashboards(context),
+        coordinators: Vec::from_iter(context.polls.coordinators().into_iter().map(|it| it.addr)),
+        proxies: proxies.collect(),
+    }
 }
 
 /// Returns what the product lacks of the recommended configuration.

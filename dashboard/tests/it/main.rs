@@ -13,6 +13,7 @@ mod blocked;
 mod bring_up;
 mod chosen;
 mod crash;
+mod description;
 mod doubles;
 mod epochs;
 mod files;

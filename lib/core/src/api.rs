@@ -9,6 +9,7 @@ pub(crate) mod databases;
 mod digest;
 mod finding;
 mod forecast;
+mod inventory;
 mod keys;
 mod monitor;
 mod overload;
@@ -45,6 +46,8 @@ pub use digest::slots_digest;
 pub use finding::{Finding, Severity};
 #[doc(hidden)]
 pub use forecast::MemoryForecast;
+#[doc(hidden)]
+pub use inventory::{Inventory, ProxyInventory};
 pub use keys::{BigKeys, HotKeys, HotQuery, KeyInfo, KeyLoad, KeyQuery, ScanQuery};
 pub use monitor::{
     MonitorBatch, MonitorFilter, MonitorPoll, MonitorQuery, MonitorReport, MonitoredRequest,

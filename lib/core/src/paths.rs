@@ -137,6 +137,12 @@ pub fn ha_placement(product: &str) -> String {
     format!("{ROOT}/{product}/ha/placement")
 }
 
+/// The description that `codis-admin apply` has stored.
+#[doc(hidden)]
+pub fn ha_description(product: &str) -> String {
+    format!("{ROOT}/{product}/ha/description")
+}
+
 /// The id of the product, and the version of its records.
 pub fn ha_product(product: &str) -> String {
     format!("{ROOT}/{product}/ha/product")

@@ -13,6 +13,7 @@
 //! - `identities`: the ids of the servers
 //! - `server-settings`: what `server set` has stored
 //! - `placement`: [zones and spare servers](crate::placement)
+//! - `description`: what `codis-admin apply` has stored of a folder of `init`
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -27,6 +27,9 @@ impl Store {
                 ),
             }
         }
+        if let Some(record) = self.description().record.as_deref() {
+            ha.insert("description".to_owned(), json!(record));
+        }
         json!({"slots": slots, "group": group, "proxy": proxy, "sentinel": sentinel, "ha": ha})
     }
 }

@@ -64,6 +64,7 @@ impl<'a> Calls<'a> {
         self.limit = PEER_TIMEOUT;
         self.pages().await;
         self.placement().await;
+        self.description().await;
         self.zones().await;
         self.groups().await;
         self.proxies().await;
@@ -151,6 +152,13 @@ impl<'a> Calls<'a> {
         for change in &changes {
             self.put(change, "", End::Well).await;
         }
+    }
+
+    async fn description(&mut self) {
+        let record = r#"{"revision":{"id":"a"}}"#;
+        self.put("description/X/none", record, End::Well).await;
+        let path = format!("/api/topom/description/{}", xauth::dashboard(PRODUCT));
+        self.get(&path, End::Well).await;
     }
 
     /// All processes are in one zone, so it can be no standby, and no master has to move.

@@ -24,6 +24,10 @@ pub struct FullStatus {
     /// The zones with their roles.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub zone_roles: Vec<ZoneRole>,
+    /// `None` from a standby, or from an older dashboard.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inventory: Option<super::Inventory>,
 }
 
 /// A part of the recommended configuration that a product lacks.
@@ -74,7 +78,9 @@ impl TryFrom<Value> for FullStatus {
         let missing = value.get_mut("missing_protections").map(Value::take);
         let roles = value.get_mut("zone_roles").map(Value::take);
         let roles: Option<_> = serde_json::from_value(roles.unwrap_or_default())?;
+        let inventory = value.get_mut("inventory").map(Value::take);
         Ok(Self {
+            inventory: serde_json::from_value(inventory.unwrap_or_default())?,
             zone_roles: roles.unwrap_or_default(),
             missing_protections: serde_json::from_value(missing.unwrap_or_default())?,
             status: serde_json::from_value(value)?,
