@@ -101,6 +101,7 @@ async fn stand_by(standby: Arc<Standby>, leads: watch::Receiver<bool>) {
     tokio::join!(
         standby.keep_reading(leads.clone()),
         standby.keep_asking(leads.clone()),
+        standby.keep_checking_members(leads.clone()),
         standby.keep_probing(leads),
     );
 }

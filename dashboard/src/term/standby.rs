@@ -2,6 +2,7 @@
 //! no leader answers.
 
 mod offer;
+mod outage;
 mod probes;
 mod proof;
 mod unpolled;
@@ -15,7 +16,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use axum::response::{IntoResponse as _, Response};
-use codis_core::api::{Overview, Status};
+use codis_core::api::{Finding, Overview, Status};
 use codis_core::findings;
 use codis_core::model::Topom;
 use codis_core::records::Term;
@@ -29,7 +30,7 @@ use tokio::sync::watch;
 
 use crate::base::config::Settings;
 use crate::base::counters::{Forwarded, Forwards};
-use crate::base::failure::{Failure, Kind};
+use crate::base::failure::{Failure, Kind, with_warnings};
 use crate::base::store::Store;
 use crate::term::polls::unixtime;
 use offer::Offer;
@@ -104,6 +105,7 @@ pub struct Standby {
     has_read_failed: AtomicBool,
     /// The error of the last attempt to lead, if the coordinator had no space for it.
     no_space: watch::Sender<Option<String>>,
+    outage: watch::Sender<Option<findings::CoordinatorOutage>>,
 }
 
 impl Standby {
@@ -119,6 +121,7 @@ impl Standby {
             model,
             store,
             no_space: watch::Sender::new(None),
+            outage: watch::Sender::new(None),
             forwarder: Forwarder::new(DIAL_MAX),
             forwards,
             known: watch::Sender::new(known),
@@ -252,7 +255,7 @@ impl Standby {
                 Ok(Some(response)) => (response, Forwarded::Answered),
                 Ok(None) | Err(_) => match self.own(&method, &path) {
                     Some(own) => (own, Forwarded::OwnRecords),
-                    None => (silent(&leader).into_response(), Forwarded::Unknown),
+                    None => (self.explain(&silent(&leader)), Forwarded::Unknown),
                 },
             }
         } else {
@@ -307,7 +310,7 @@ impl Standby {
                 } else {
                     Forwarded::Unknown
                 };
-                (unreached(&error, leader).into_response(), outcome)
+                (self.explain(&unreached(&error, leader)), outcome)
             }
         }
     }
@@ -333,10 +336,8 @@ impl Standby {
         let age = records.read.elapsed().as_secs();
         response.headers_mut().insert(STALE, HeaderValue::from(age));
         let text = format!("no leader answers; these records were read {age} s ago");
-        if let Ok(text) = HeaderValue::from_str(&text) {
-            response.headers_mut().insert(http::WARNING, text);
-        }
-        Some(response)
+        let warnings = [text].into_iter().chain(self.outage()).collect();
+        Some(with_warnings(response, warnings))
     }
 
     fn overview(&self, cluster: &Cluster) -> Overview {
@@ -348,9 +349,10 @@ impl Standby {
         let is_lost = |age: &Duration| self.has_read_failed.load(Relaxed) && *age >= READ_EVERY;
         let finding = match (&*self.no_space.borrow(), unread.filter(is_lost)) {
             (Some(error), _) => findings::full_coordinator(since, error),
-            (None, Some(age)) => {
-                findings::no_coordinator(unixtime().saturating_sub_unsigned(age.as_secs()))
-            }
+            (None, Some(age)) => Finding {
+                detail: self.outage().unwrap_or_default(),
+                ..findings::no_coordinator(unixtime().saturating_sub_unsigned(age.as_secs()))
+            },
             (None, None) => match &known.leader {
                 Some(leader) => findings::silent_leader(since, leader),
                 None => findings::no_leader(since),
@@ -372,7 +374,7 @@ impl Standby {
 
     fn nobody(&self) -> String {
         let since = self.known.borrow().since.elapsed().as_secs();
-        format!("topom is not online, no leader since {since} s")
+        self.with_outage(format!("topom is not online, no leader since {since} s"))
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Option<Records>> {

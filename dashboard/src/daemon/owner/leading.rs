@@ -272,6 +272,10 @@ impl Owner {
             self.stand_by(None);
             self.log_lock_error("the coordinator is full");
         } else {
+            // Only a standby names the members of the coordinator that are missing.
+            if matches!(*self.app.role(), Role::Starting) {
+                self.stand_by(None);
+            }
             self.log_lock_error(&why);
         }
         LockOutcome::Failed

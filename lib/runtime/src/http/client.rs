@@ -259,7 +259,13 @@ impl Client {
             let mut response = self.send(request, body, addr, shown).await?;
             let age = response.headers().get(STALE).filter(|_| self.fresh_only);
             if let Some(age) = age.map(|age| age.to_str().unwrap_or("?")) {
-                let text = format!("topom is not online, the records at {addr} are {age} s old");
+                let mut text =
+                    format!("topom is not online, the records at {addr} are {age} s old");
+                // The first warning repeats the age, and a second one has the cause.
+                let cause = response.headers().get_all(WARNING).iter().nth(1);
+                if let Some(cause) = cause.and_then(|it| it.to_str().ok()) {
+                    text = format!("{text}: {cause}");
+                }
                 return Err(ClientError::Remote(text));
             }
             if let Some(on_warning) = self.on_warning {
