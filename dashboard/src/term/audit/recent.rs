@@ -19,7 +19,7 @@ pub(super) const BYTES_MAX: usize = 4 * 1024 * 1024;
 pub enum Of {
     /// Calls that were not refused, with their changes, failovers and replacements.
     Acts,
-    /// All else: orders to peers, what the dashboard changes by itself, and refused calls.
+    /// All else: orders to peers, what dashboard and proxies do by themselves, and refused calls.
     Steps,
 }
 
@@ -28,12 +28,21 @@ impl Of {
         // A refused call changed nothing, and a client may repeat it often enough to displace acts.
         let is_refused = matches!(entry.outcome, Outcome::Refused(_));
         match entry.kind {
+            _ if is_known_proxy(entry) => Self::Steps,
             Kind::Call if is_refused => Self::Steps,
             Kind::Call | Kind::Change if !entry.from.is_own() => Self::Acts,
             Kind::Change if entry.what.starts_with("spare/") => Self::Acts,
             Kind::Call | Kind::Change | Kind::Order => Self::Steps,
         }
     }
+}
+
+/// Returns true for the call by which a proxy asks for its slots, as it does at each start. Only
+/// the first record of a proxy is news. Unlike an operator's tools, a proxy names no program.
+fn is_known_proxy(entry: &Entry) -> bool {
+    let is_new =
+        entry.outcome == Outcome::Done && entry.records.iter().any(|it| it.before.is_null());
+    entry.what.starts_with("proxy/online/") && entry.from.agent.is_none() && !is_new
 }
 
 #[derive(Debug, Default)]

@@ -258,3 +258,26 @@ fn a_file_that_cannot_be_made_is_named() {
     let error = AuditLog::open("/proc/nowhere/audit", 1 << 20).unwrap_err();
     assert!(error.to_string().contains("/proc/nowhere/audit"), "{error}");
 }
+
+#[test]
+fn the_restart_of_a_proxy_is_no_act() {
+    let of = |agent: Option<&str>, before: Option<Value>| {
+        let mut audit = audit("proxy/online/p:11080");
+        audit.who.agent = agent.map(str::to_owned);
+        let mut entry = ended(&audit, Duration::ZERO, Outcome::Done);
+        if let Some(before) = before {
+            entry.kind = Kind::Change;
+            entry.records.push(Changed {
+                record: "proxy-[t]".to_owned(),
+                epoch: 0,
+                before,
+                after: json!({ "pid": 2 }),
+            });
+        }
+        Of::entry(&entry)
+    };
+    assert_eq!(of(None, None), Of::Steps);
+    assert_eq!(of(None, Some(json!({ "pid": 1 }))), Of::Steps);
+    assert_eq!(of(None, Some(Value::Null)), Of::Acts);
+    assert_eq!(of(Some("codis-admin/0.6.0"), None), Of::Acts);
+}
