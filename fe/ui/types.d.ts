@@ -45,13 +45,19 @@ interface Status {
   quorum: number; slots: SlotRange[]; databases?: Database[];
   drained?: Record<string, { by: string; at: number; note: string }>;
   hosts?: { host: string; zone: string; if_lost: string[] }[]; zones?: { zone: string; if_lost: string[] }[]; spares?: Spare[];
-  backups?: Backup[]; missing_protections?: MissingProtection[]; zone_roles?: ZoneRole[];
+  backups?: Backup[]; missing_protections?: MissingProtection[]; zone_roles?: ZoneRole[]; inventory?: Inventory;
   server_settings?: { all: Record<string, string>; groups: Record<number, Record<string, string>> };
   migration: {
     interval: number; disabled: boolean; progress: { status: string };
     migrated?: number; slots?: { error?: string }[];
     copies?: { keys: number; keys_left: number; keys_per_second: number }[];
   };
+}
+
+interface Inventory {
+  hosts: { address: string; name: string; roles: string[] }[]; dashboards: string[]; coordinators: string[];
+  access?: { proxies: string[]; uses_tls: boolean; sentinels: string[]; master_names: string[] };
+  proxies: Record<string, { version?: string; url?: string }>;
 }
 
 interface Backup { target: string; oldest_ms: number; newest_ms: number; followed: boolean }

@@ -1,4 +1,4 @@
-// The Chinese for the check before sharding, and for the preview of a migration.
+// The Chinese for the check before sharding, for the preview of a migration, and for the cluster's description.
 
 /** @type {Record<string, string>} */
 export const SHARDING = {
@@ -16,4 +16,15 @@ export const SHARDING = {
   "The proxies forget these requests. Do that after you have corrected an application.": "各 proxy 会清除这些请求的记录。请在修正应用之后执行。",
   "One group has all slots so far, and applications may depend on that.": "目前所有 slot 都在同一个 group，应用可能依赖这一点。",
   "Expected memory": "预计内存",
+};
+
+/** @type {Record<string, string>} */
+export const DESCRIPTION = {
+  "Also runs": "其他程序",
+  "Stored the description of the cluster": "保存了集群的描述",
+  "How applications connect": "应用如何连接",
+  "Any proxy, as a single Redis": "任一 proxy，用法与单个 Redis 相同",
+  "Pinned databases, for frameworks and queues": "固定的数据库，供框架和队列使用",
+  "Or in Sentinel mode": "或使用 Sentinel 模式",
+  "Master names": "Master 名称",
 };

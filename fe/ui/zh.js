@@ -1,12 +1,13 @@
 // The Chinese for each English text. Terms that logs and commands use stay English.
 
 import { FINDINGS } from "./zh-findings.js";
-import { SHARDING } from "./zh-sharding.js";
+import { DESCRIPTION, SHARDING } from "./zh-sharding.js";
 
 /** @type {Record<string, string>} */
 export const ZH = {
   ...FINDINGS,
   ...SHARDING,
+  ...DESCRIPTION,
 
   // The page.
   "{label}: a value is required.": "{label}：此项必填。",

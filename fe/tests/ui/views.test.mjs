@@ -10,7 +10,8 @@ import { parseRange, progress } from "../../ui/slots.js";
 import { fromAudit, known } from "../../ui/views/failovers.js";
 import { gauges, rated } from "../../ui/views/groups.js";
 import { describe, folded, who } from "../../ui/views/history.js";
-import { behind, zoneActions } from "../../ui/views/hosts.js";
+import { behind, described, zoneActions } from "../../ui/views/hosts.js";
+import { coordinatorOf, urlsOf } from "../../ui/views/overview.js";
 
 test("any name survives an address", () => {
   const route = { product: "a/b?c#中 %", section: "history", entity: "steps", query: { q: "x&y=?" } };
@@ -74,6 +75,7 @@ test("the bars of empty and idle groups are not full", () => {
   assert.deepEqual(bars(group(0, 2, 5), group(1, 2, 5)), [[0, 0.05], [0.125, 0.05]]);
   assert.deepEqual(bars(group(0, 66, 0)), [[0, 0]], "only a replication backlog");
   assert.deepEqual(bars(group(9, 100, 4000), group(9, 400, 2000)), [[0.25, 1], [1, 0.5]]);
+  assert.deepEqual(bars({ ...group(9, 23, 0), limit: 500 * 1024 ** 2 }), [[0.046, 0]]);
 });
 
 test("an action is one row with its records", () => {
@@ -146,4 +148,24 @@ test("the history names the changes of zones", () => {
     ["zone/skip forced", "Let migrations skip the standby (forced)"],
     ["zone/skip", "Made migrations wait for the standby again", "dashboard"],
   ]) assert.equal(describe({ what, from }), text);
+});
+
+test("hosts have the names and programs of the description, and those that the dashboard knows", () => {
+  const shown = (inventory) => [...described({ inventory, coordinator: "etcd a:2379", dashboard: "a:18080" })]
+    .map(([host, { name, programs }]) => [host, name, ...programs].join(" "));
+  const seen = { hosts: [], coordinators: ["a:2379", "c:2379"], dashboards: ["a:18080"] };
+  assert.deepEqual(shown(undefined), ["a  dashboard"]);
+  assert.deepEqual(shown(seen), ["a  etcd dashboard", "c  etcd"]);
+  const hosts = [{ address: "a", name: "db1", roles: ["etcd", "proxy"] }, { address: "b", name: "db2", roles: ["dashboard"] }];
+  assert.deepEqual(shown({ ...seen, hosts }), ["a db1 etcd dashboard", "b db2 dashboard", "c  etcd"]);
+});
+
+test("the overview has the URLs for applications, and no paths of certificates", () => {
+  const proxies = [{ addr: "a:19000", admin_addr: "a:11080" }, { addr: "b:19000", admin_addr: "b:11080" }];
+  const inventory = { proxies: { "a:11080": { url: "rediss://a:19443" } } };
+  assert.deepEqual(urlsOf({ proxies, inventory }), ["rediss://a:19443", "b:19000"]);
+  const access = { proxies: ["db1:19443"], uses_tls: true };
+  assert.deepEqual(urlsOf({ proxies, inventory: { ...inventory, access } }), ["rediss://db1:19443"]);
+  assert.equal(coordinatorOf("etcd https://a:2379,https://b:2379?ca=/etc/ca.pem&key=/etc/key"), "etcd https://a:2379,https://b:2379");
+  assert.equal(coordinatorOf("filesystem /var/a?b"), "filesystem /var/a?b");
 });

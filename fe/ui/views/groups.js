@@ -25,7 +25,7 @@ const RANKS = { critical: 3, warning: 2, info: 1, good: 0 };
 export function rated(status) {
   const all = status.groups.map((group) => ({
     ...group, level: worst(symptomsOf(status, group.id)), requests: group.servers[0]?.requests ?? 0,
-    memory: group.servers[0]?.memory ?? 0, keys: group.servers[0]?.keys ?? 0,
+    memory: group.servers[0]?.memory ?? 0, limit: group.servers[0]?.memory_max ?? 0, keys: group.servers[0]?.keys ?? 0,
   }));
   /** @param {"requests" | "memory"} figure */
   function median(figure) {
@@ -84,14 +84,15 @@ const ORDERS = {
 };
 
 /**
- * Returns how full the bars of a group are, relative to the largest group. An empty server also uses memory and
- * answers polls, so the scales have a minimum.
+ * Returns how full the bars of a group are: its memory relative to its limit, and otherwise relative to the largest
+ * group. An empty server also uses memory and answers polls, so those scales have a minimum.
  * @param {Rated[]} all
  */
 export function gauges(all) {
   const memoryMax = Math.max(LARGE_MIN, ...all.map((group) => group.memory));
   const requestsMax = Math.max(HOT_MIN, ...all.map((group) => group.requests));
-  return (/** @type {Rated} */ group) => ({ memory: group.keys ? group.memory / memoryMax : 0, requests: group.requests / requestsMax });
+  const relative = (/** @type {Rated} */ group) => (group.keys ? group.memory / memoryMax : 0);
+  return (/** @type {Rated} */ group) => ({ memory: group.limit ? group.memory / group.limit : relative(group), requests: group.requests / requestsMax });
 }
 
 /** @param {View} view */
@@ -114,7 +115,7 @@ function allGroups(view) {
       some.map((group) => ({ key: group.id, cells: [
         h("a", { class: "name", href: href(product, "groups", group.id) }, sign(group.level), groupName(group.id), marks(group)),
         group.servers.slice(0, 1).map(server), h("div", {}, group.servers.slice(1).map(server)), group.slots, count(group.keys),
-        h("span", { class: "gauge" }, bytes(group.memory), bar(filled(group).memory, group.large ? "hot" : "")),
+        h("span", { class: "gauge" }, group.limit ? memory(group.servers[0]) : bytes(group.memory), bar(filled(group).memory, group.large ? "hot" : "")),
         h("span", { class: "gauge" }, count(group.requests), bar(filled(group).requests, group.hot ? "hot" : "")),
       ] }))), { size: PAGE_SIZE })), serverSettings(view)];
 }

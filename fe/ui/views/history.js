@@ -60,6 +60,7 @@ export function describe({ what, order, to, from }) {
     "proxy/create": (v) => t("Added proxy {a}", v),
     "proxy/online": (v) => t("Brought proxy {a} online", v),
     "proxy/remove": (v) => t("Removed proxy {a}", v),
+    description: () => t("Stored the description of the cluster"),
     "sentinels/add": (v) => t("Added sentinel {a}", v),
     "sentinels/del": (v) => t("Removed sentinel {a}", v),
     "sentinels/resync-all": () => t("Sent the groups to the sentinels"),

@@ -11,6 +11,24 @@ import { ownFindings } from "./findings.js";
 /** What the loss of a host or zone would break; nothing if the dashboard does not say. @param {string[] | undefined} harms */
 const ifLost = (harms) => harms && (harms.length === 0 ? badge("good", t("The cluster survives")) : harms.map((harm) => h("div", {}, harm)));
 
+/**
+ * Returns the name of each host, and its programs that have no column. The stored description also has those that are down.
+ * @param {Pick<Status, "inventory" | "coordinator" | "dashboard">} status
+ */
+export function described({ inventory, coordinator, dashboard }) {
+  /** @type {Map<string, {name: string, programs: Set<string>}>} */
+  const all = new Map();
+  for (const { address, name, roles } of inventory?.hosts ?? []) all.set(address, { name, programs: new Set(roles.filter((role) => role !== "proxy")) });
+  /** @param {string} addr @param {string} program */
+  function add(addr, program) {
+    const host = all.get(hostOf(addr)) ?? { name: "", programs: new Set() };
+    all.set(hostOf(addr), { ...host, programs: host.programs.add(program) });
+  }
+  for (const addr of inventory?.coordinators ?? []) add(addr, coordinator.split(" ")[0]);
+  for (const addr of inventory?.dashboards ?? [dashboard]) add(addr, "dashboard");
+  return all;
+}
+
 /** @param {View} view */
 export function hosts(view) {
   const { status, query, action } = view;
@@ -20,22 +38,26 @@ export function hosts(view) {
   ];
   const drained = new Map(Object.entries(status.drained ?? {}));
   const judged = new Map((status.hosts ?? []).map((it) => [it.host, it]));
+  const known = described(status);
   const zoneOf = (/** @type {string} */ host) => judged.get(host)?.zone ?? "";
-  const names = [...new Set([...kinds.flat().map(({ addr }) => hostOf(addr)), ...drained.keys(), ...judged.keys()])]
-    .filter((name) => matches(query.q, [name, zoneOf(name)])).sort().sort((a, b) => zoneOf(a).localeCompare(zoneOf(b)));
+  const names = [...new Set([...kinds.flat().map(({ addr }) => hostOf(addr)), ...drained.keys(), ...judged.keys(), ...known.keys()])]
+    .filter((name) => matches(query.q, [name, known.get(name)?.name, zoneOf(name)])).sort().sort((a, b) => zoneOf(a).localeCompare(zoneOf(b)));
   /** @param {string} host */
   function row(host) {
     const [own, drain] = [kinds.map((all) => all.filter(({ addr }) => hostOf(addr) === host)), drained.get(host)];
     const down = own.flat().filter(({ state }) => state === "down").length;
-    return { key: host, cells: [zoneOf(host), mono(host),
-      h("div", {}, down > 0 ? badge(drain ? "info" : "critical", t("Processes down: {n}", { n: down })) : badge("good", t("Up")), " ",
+    const { name = "", programs = [] } = known.get(host) ?? {};
+    // Dashboards and members of the coordinator are not polled here, so they alone give a host no state.
+    const isPolled = own.flat().length > 0;
+    return { key: host, cells: [zoneOf(host), h("div", {}, name && name !== host && h("div", {}, h("b", {}, name)), mono(host)),
+      h("div", {}, down > 0 ? badge(drain ? "info" : "critical", t("Processes down: {n}", { n: down })) : isPolled && badge("good", t("Up")), " ",
         drain && badge("info", t("Drained by {name}", { name: drain.by }), drain.note)),
-      ...own.map(({ length }) => length), h("div", {}, ifLost(judged.get(host)?.if_lost)),
+      ...own.map(({ length }) => length), [...programs].sort().join(", "), h("div", {}, ifLost(judged.get(host)?.if_lost)),
       h("div", {}, action(drain ? resumeHost(host) : drainHost(host)), " ", judged.has(host) && action(setZone(host, zoneOf(host))))] };
   }
   return [ownFindings(view), section("hosts", t("Hosts"), [filter(view, t("Filter by address")), action(balanceMasters(view.product))],
     names.length === 0 ? empty(t("None")) : paged(view, names, (some) => table(
-      [t("Zone"), t("Host"), t("State"), ...[t("Masters"), t("Replicas"), t("Proxies"), t("Sentinels")].map(numeric), t("If it is lost"), ""], some.map(row)))),
+      [t("Zone"), t("Host"), t("State"), ...[t("Masters"), t("Replicas"), t("Proxies"), t("Sentinels")].map(numeric), t("Also runs"), t("If it is lost"), ""], some.map(row)))),
   zones(view), status.spares && spares(view, status.spares)];
 }
 

@@ -16,11 +16,11 @@ export function proxies(view) {
   const isBehind = (/** @type {ProxyRow} */ proxy) => status.findings.some(({ object }) => object === proxy.admin_addr);
   return [ownFindings(view), section("proxies", t("Proxies"), [filter(view, t("Filter by address")), action(actions.addProxy())],
     shown.length === 0 ? empty(t("None")) : paged(view, shown, (some) => table(
-      [t("Proxy"), t("Admin address"), t("State"), numeric(t("Requests/s")), numeric(t("Clients")), numeric(t("Held requests")), numeric(t("Errors since start")), ""],
+      [t("Proxy"), t("Admin address"), t("Version"), t("State"), numeric(t("Requests/s")), numeric(t("Clients")), numeric(t("Held requests")), numeric(t("Errors since start")), ""],
       some.map((proxy) => ({ key: proxy.token, cells: [
         h("div", {}, mono(proxy.addr), standbyMark(status, proxy.admin_addr),
           h("div", { class: "dim" }, [`#${proxy.id}`, proxy.datacenter].filter(Boolean).join(" · "))),
-        mono(proxy.admin_addr), healthBadge(proxy, status.time),
+        mono(proxy.admin_addr), status.inventory?.proxies[proxy.admin_addr]?.version ?? "–", healthBadge(proxy, status.time),
         ...[proxy.requests, proxy.clients, proxy.held, proxy.errors].map((figure) => (proxy.state === "down" ? "–" : count(figure))),
         h("div", { class: "tools" }, isBehind(proxy) && action(actions.resyncProxy(proxy)), action(actions.removeProxy(proxy), t("Remove"))),
       ] })))))];

@@ -41,6 +41,29 @@ function protections(missing) {
       h("p", { class: "dim" }, t("docs/guarantees.md describes the recommended configuration."))));
 }
 
+/** Returns the kind and the servers of the coordinator, without the paths of its certificates. @param {string} text */
+export const coordinatorOf = (text) => (/^(etcd|zookeeper|zk) /.test(text) ? text.split("?")[0] : text);
+
+/** Returns the URLs for applications, without a login. @param {Pick<Status, "inventory" | "proxies">} status */
+export function urlsOf({ inventory, proxies }) {
+  const access = inventory?.access;
+  if (access?.proxies.length) return access.proxies.map((addr) => `${access.uses_tls ? "rediss" : "redis"}://${addr}`);
+  return proxies.map(({ addr, admin_addr: admin }) => inventory?.proxies[admin]?.url ?? addr);
+}
+
+/** @param {Status} status */
+function connecting(status) {
+  const [urls, access] = [urlsOf(status), status.inventory?.access];
+  const pinned = (status.databases ?? []).filter(({ slot }) => slot !== null).map(({ db }) => String(db));
+  /** @param {string} label @param {string[]} values */
+  const row = (label, values) => values.length > 0 && h("li", { key: label }, h("span", { class: "dim" }, label), values.map(mono));
+  return urls.length > 0 && section("connect", t("How applications connect"), "", h("ul", { class: "panel rows connect" },
+    row(t("Any proxy, as a single Redis"), urls),
+    row(t("Pinned databases, for frameworks and queues"), pinned),
+    row(t("Or in Sentinel mode"), access?.sentinels ?? []),
+    row(t("Master names"), access?.master_names ?? [])));
+}
+
 /** @param {View} view */
 export function overview(view) {
   const { status, product } = view;
@@ -61,9 +84,10 @@ export function overview(view) {
     h("div", { key: "members", class: "columns" },
       section("proxies", t("Proxies"), link("proxies", t("{up} of {all} up", up(proxies))), members(proxies, status.time)),
       section("sentinels", t("Sentinels"), link("sentinels", t("{up} of {all} up, {quorum} needed", up(sentinels))), members(sentinels, status.time))),
+    connecting(status),
     backups(status.backups ?? [], status.time),
     h("dl", { key: "about", class: "about" }, [
-      [t("Dashboard"), status.dashboard], [t("Coordinator"), status.coordinator], ["proxy_write_ack", status.write_ack], [t("Version"), status.version],
+      [t("Dashboard"), status.dashboard], [t("Coordinator"), coordinatorOf(status.coordinator)], ["proxy_write_ack", status.write_ack], [t("Version"), status.version],
     ].map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)))),
   ];
 }
