@@ -1,4 +1,4 @@
-//! What a cluster of `init` needs from the status: equal users, names of hosts, and the coordinator.
+//! Proxies with different users, names of hosts, and a coordinator that does not answer.
 
 use codis_bed::operator::{admin, attempt, refused, until_absent};
 use codis_bed::product::{Bed, Product, free_port, until};
