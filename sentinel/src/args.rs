@@ -32,6 +32,16 @@ pub struct Arguments {
     pub state_dir: Option<PathBuf>,
 }
 
+/// What the command line asks for, including the requests that [`Invocation`] lacks.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Request {
+    Invoke(Invocation),
+    /// Check the configuration, and exit.
+    Check(Arguments),
+}
+
+const CHECK: &str = "check-config";
+
 /// The text of `--help`.
 pub const HELP: &str = "\
 Usage: codis-sentinel /path/to/sentinel.conf [options]
@@ -39,6 +49,7 @@ Usage: codis-sentinel /path/to/sentinel.conf [options]
 
 Options:
   --state-dir DIR   keep the runtime state in DIR and never rewrite the config file
+  --check-config    exit with 1 if a directive is invalid, unknown or without effect, else with 0
   --sentinel        accepted for compatibility, no effect
   --NAME VALUE...   a configuration line, applied after the file, e.g. --port 26380
                     or --sentinel monitor mymaster 127.0.0.1 6379 2
@@ -51,10 +62,18 @@ and must be writable, as must its directory.
 
 /// Parses the arguments after the program name. An error is a message for the user.
 pub fn parse(words: &[String]) -> Result<Invocation, String> {
+    match request(words)? {
+        Request::Invoke(invocation) => Ok(invocation),
+        Request::Check(_) => Err(format!("--{CHECK} starts no sentinel")),
+    }
+}
+
+/// Like [`parse`], with `--check-config`.
+pub(crate) fn request(words: &[String]) -> Result<Request, String> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words.first() {
-        Some(&"-v" | &"--version") => return Ok(Invocation::Version),
-        Some(&"-h" | &"--help") => return Ok(Invocation::Help),
+        Some(&"-v" | &"--version") => return Ok(Request::Invoke(Invocation::Version)),
+        Some(&"-h" | &"--help") => return Ok(Request::Invoke(Invocation::Help)),
         _ => {}
     }
     let mut arguments = Arguments::default();
@@ -72,21 +91,26 @@ pub fn parse(words: &[String]) -> Result<Invocation, String> {
         }
         _ => {}
     }
+    let mut is_check = false;
     while let Some((word, tail)) = rest.split_first() {
         let Some(name) = word.strip_prefix("--").filter(|name| !name.is_empty()) else {
             return Err(format!("`{word}`: expected `--name value`; try --help"));
         };
         let (values, tail) = tail.split_at(values_len(name, tail));
         take(&mut arguments, name, values)?;
+        is_check |= name == CHECK;
         rest = tail;
     }
-    Ok(Invocation::Run(arguments))
+    Ok(match is_check {
+        true => Request::Check(arguments),
+        false => Request::Invoke(Invocation::Run(arguments)),
+    })
 }
 
 /// Returns how many words after `--name` are its values: all up to the next `--`. As in Redis, the
 /// first word always counts, unless the option needs no value or already has one (`"--port 1"`).
 fn values_len(name: &str, tail: &[&str]) -> usize {
-    let given = name.contains(' ') || name.eq_ignore_ascii_case("sentinel");
+    let given = name.contains(' ') || name.eq_ignore_ascii_case("sentinel") || name == CHECK;
     let sure = usize::from(!given && !tail.is_empty());
     let others = tail.iter().skip(sure);
     sure + others.take_while(|word| !word.starts_with("--")).count()
@@ -95,11 +119,12 @@ fn values_len(name: &str, tail: &[&str]) -> usize {
 /// Applies one option.
 fn take(arguments: &mut Arguments, name: &str, values: &[&str]) -> Result<(), String> {
     match (name, values) {
-        ("sentinel", []) => {}
+        ("sentinel" | CHECK, []) => {}
         // `--sentinel FILE`, although `redis-server` rejects this order.
-        ("sentinel", [file]) if arguments.file.is_none() => {
+        ("sentinel" | CHECK, [file]) if arguments.file.is_none() => {
             arguments.file = Some(absolute(file)?);
         }
+        (CHECK, _) => return Err(format!("--{CHECK} takes no value")),
         ("state-dir", [dir]) => arguments.state_dir = Some(absolute(dir)?),
         ("state-dir", _) => return Err("--state-dir needs one directory".into()),
         _ => {

@@ -31,6 +31,18 @@ mod users;
 pub use codis_core::lex;
 pub use server::Server;
 
+/// The directive for the notification script of the masters that have none of their own. No command
+/// changes it, so no state has it, and a rewrite only turns its line into an extension.
+pub(crate) const DEFAULT_SCRIPT: &str = "default-notification-script";
+
+/// A [`Config`] with the directives that come only from the operator.
+#[derive(Debug)]
+pub(crate) struct Configured {
+    pub(crate) config: Config,
+    /// [`DEFAULT_SCRIPT`].
+    pub(crate) default_script: Option<String>,
+}
+
 /// Everything that is read from files and arguments at startup.
 #[derive(Clone, Debug, Default)]
 pub struct Config {

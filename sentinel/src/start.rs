@@ -11,14 +11,14 @@ use codis_core::time::Time;
 use codis_runtime::pidfile::PidFile;
 use codis_runtime::secret::SecretError;
 use codis_runtime::signals::{SIGHUP, SIGINT, SIGTERM, Signals};
-use codis_runtime::watchdog;
+use codis_runtime::{build, watchdog};
 use codis_sentinel_proto::Machine;
 use codis_sentinel_proto::ids::SentinelId;
 use codis_sentinel_proto::settings::Settings;
 use tokio::sync::{mpsc, watch};
 
 use crate::acl::{self, DeclarationError, Users};
-use crate::args::{self, Arguments, HELP, Invocation};
+use crate::args::{self, Arguments, HELP, Invocation, Request};
 use crate::conf::load::Problems;
 use crate::conf::rewrite::{Line, Written};
 use crate::conf::{Config, Globals, Server};
@@ -46,6 +46,7 @@ use crate::state::{Store, Writer};
 use crate::supervisor::Supervisor;
 use crate::tls::{self, Tls};
 
+mod check;
 mod files;
 mod system;
 
@@ -114,10 +115,11 @@ fn system(what: &'static str) -> impl FnOnce(io::Error) -> Error {
 /// Runs the program; `words` are the arguments after its name.
 pub fn main(words: &[String]) -> ExitCode {
     scripts::keep_descriptors();
-    let arguments = match args::parse(words) {
-        Ok(Invocation::Run(arguments)) => arguments,
-        Ok(Invocation::Version) => return print(&(codis_runtime::build::text() + "\n")),
-        Ok(Invocation::Help) => return print(HELP),
+    let arguments = match args::request(words) {
+        Ok(Request::Invoke(Invocation::Run(arguments))) => arguments,
+        Ok(Request::Invoke(Invocation::Version)) => return print(&(build::text() + "\n")),
+        Ok(Request::Invoke(Invocation::Help)) => return print(HELP),
+        Ok(Request::Check(arguments)) => return check::run(&arguments),
         Err(text) => return fail(&Error::Usage(text)),
     };
     match run(&arguments, words) {
@@ -140,16 +142,12 @@ fn fail(error: &Error) -> ExitCode {
 fn run(arguments: &Arguments, words: &[String]) -> Result<ExitCode, Error> {
     let Loaded {
         mut config,
+        default_script,
         said,
         store,
     } = files::load(arguments)?;
     let place = std::env::current_dir().map_err(system("cannot read the working directory"))?;
-    if let Some(path) = &config.server.dir {
-        std::env::set_current_dir(path).map_err(|error| Error::Dir {
-            path: path.clone(),
-            error,
-        })?;
-    }
+    enter_dir(&config.server)?;
     config.server.dir = std::env::current_dir().ok();
     store.check().map_err(|error| Error::State {
         path: store.path.clone(),
@@ -186,6 +184,7 @@ fn run(arguments: &Arguments, words: &[String]) -> Result<ExitCode, Error> {
     let _pidfile = write_pidfile(&config, &log);
     let serve = serve(Start {
         config,
+        default_script,
         said,
         store,
         config_file: arguments.file.clone(),
@@ -206,6 +205,13 @@ fn run(arguments: &Arguments, words: &[String]) -> Result<ExitCode, Error> {
         End::Orderly => ExitCode::SUCCESS,
         End::Simulated => ExitCode::from(u8::try_from(simulate::EXIT_STATUS).unwrap_or(1)),
     })
+}
+
+fn enter_dir(server: &Server) -> Result<(), Error> {
+    let Some(path) = server.dir.clone() else {
+        return Ok(());
+    };
+    std::env::set_current_dir(&path).map_err(|error| Error::Dir { path, error })
 }
 
 fn open_log(server: &Server) -> io::Result<(Log, log::Guard)> {
@@ -236,6 +242,7 @@ fn write_pidfile(config: &Config, log: &Log) -> Option<PidFile> {
 /// The inputs of [`serve`].
 struct Start {
     config: Config,
+    default_script: Option<String>,
     said: Vec<Line>,
     store: Store,
     config_file: Option<PathBuf>,
@@ -284,7 +291,8 @@ async fn serve(start: Start) -> Result<End, Error> {
     let (mut resolver, mut names) = Resolver::new(Arc::new(resolver::System));
     let known = resolver.resolve_all(&config.hosts(), &mut names).await;
     let origin = codis_runtime::beat::origin();
-    let machine = machine(Time::from_origin(origin.elapsed()), &config, myid, &known)?;
+    let now = Time::from_origin(origin.elapsed());
+    let machine = machine(now, &config, start.default_script, myid, &known)?;
     let (calls, call_receiver) = mpsc::channel(REQUESTS_LEN);
     let shared = Arc::new(shared(&config, start.endpoints.users, calls, &log));
     codis_runtime::usage::probe_disk(start.store.path.with_file_name("."));
@@ -367,6 +375,7 @@ async fn serve_metrics(config: &Config, shared: &Arc<Shared>, log: &Log) -> Resu
 fn machine(
     now: Time,
     config: &Config,
+    script: Option<String>,
     myid: SentinelId,
     known: &[(String, IpAddr)],
 ) -> Result<Machine, Error> {
@@ -380,7 +389,7 @@ fn machine(
         seed: random::seed().map_err(system(NO_RANDOMNESS))?,
     };
     let (snapshot, names) = (config.snapshot(myid), config.globals.names());
-    let mut machine = Machine::with_names(now, settings, snapshot, names, known);
+    let mut machine = Machine::with_script(now, settings, snapshot, names, known, script);
     if !cfg!(debug_assertions) {
         machine.survive_breaches();
     }
@@ -388,7 +397,7 @@ fn machine(
 }
 
 fn greet(config: &Config, process: &Process, log: &Log) {
-    let version = codis_runtime::build::version();
+    let version = build::version();
     let pid = std::process::id();
     log.warning(&format!("codis-sentinel {version} starting, pid={pid}"));
     for note in &config.notes {

@@ -40,6 +40,8 @@ pub(crate) struct Core {
     pub(crate) rejoining: bool,
     /// A step that would break an invariant is only refused ([`crate::safety::invariants`]).
     pub(crate) survives_breaches: bool,
+    /// The notification script of the masters that have none of their own.
+    pub(crate) default_script: Option<String>,
     /// False only for a shell that cannot execute the requests of [`crate::fence`].
     pub(crate) has_fence: bool,
     /// The highest known config epoch of each name that was ever monitored.
@@ -77,6 +79,7 @@ impl Core {
             epoch_rose: now,
             rejoining: false,
             survives_breaches: false,
+            default_script: None,
             has_fence: true,
             floors: BTreeMap::new(),
             holders: Holders::default(),

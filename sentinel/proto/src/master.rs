@@ -310,7 +310,8 @@ impl Master {
 
     /// Emits an event with the given payload.
     pub(crate) fn emit(&self, core: &mut Core, name: &'static str, payload: String) {
-        let path = self.settings.notification_script.clone();
+        let own = self.settings.notification_script.as_ref();
+        let path = own.or(core.default_script.as_ref()).cloned();
         let script = path.map(|path| Notification {
             path,
             stdin: self.script_facts(core),

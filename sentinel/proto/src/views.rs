@@ -36,6 +36,12 @@ impl Machine {
         Some((master.config.epoch(), &master.server.node.shown))
     }
 
+    /// Returns the notification script of the masters that have none of their own.
+    #[doc(hidden)]
+    pub fn default_script(&self) -> Option<&str> {
+        self.core.default_script.as_deref()
+    }
+
     /// Returns the view for `SENTINEL MASTER`.
     pub fn master(&self, now: Time, name: &str) -> Option<MasterView> {
         let master = self.find(name)?;

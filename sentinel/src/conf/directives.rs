@@ -274,6 +274,14 @@ fn address(host: &str, port: &str, globals: &super::Globals) -> Result<Addr, Str
     ))
 }
 
+/// Parses the arguments of `default-notification-script`.
+pub(super) fn default_script(config: &Config, args: &[String]) -> Result<String, String> {
+    let [path] = args else {
+        return Err(UNRECOGNIZED.into());
+    };
+    executable(&config.server.dir.clone().unwrap_or_default(), path)
+}
+
 /// Parses a script path. A relative one is relative to `dir`, the working directory of scripts.
 fn executable(dir: &Path, path: &str) -> Result<String, String> {
     if is_executable(&dir.join(path)) {

@@ -9,7 +9,7 @@ use codis_runtime::config::{TEXT_MAX, Text, TextError};
 use super::directives::{self, Group};
 use super::redact::{has_password, redact};
 use super::server::Taken;
-use super::{Config, included, rewrite};
+use super::{Config, Configured, DEFAULT_SCRIPT, included, rewrite};
 use crate::acl::Declared;
 
 /// The maximum nesting depth of `include`.
@@ -60,6 +60,19 @@ pub struct Loader {
     /// `user` lines, which are also deferred.
     users: Vec<Queued>,
     problems: Vec<Problem>,
+    default_script: Option<String>,
+    /// The lines that are valid, but have no effect.
+    ignored: Vec<Problem>,
+}
+
+/// The result of [`Loader::check`].
+pub(crate) struct Checked {
+    /// What the valid lines configure.
+    pub(crate) config: Config,
+    /// The lines that are invalid or have no effect.
+    pub(crate) problems: Problems,
+    /// Messages about lines of included files that the config file overrides.
+    pub(crate) overridden: Vec<String>,
 }
 
 /// A line that is applied after all sources are read.
@@ -107,9 +120,37 @@ impl Loader {
     }
 
     /// Applies the queued lines, and returns the configuration or all its problems.
-    pub fn finish(mut self) -> Result<Config, Problems> {
+    pub fn finish(self) -> Result<Config, Problems> {
+        self.configure().map(|it| it.config)
+    }
+
+    /// Like [`Self::finish`], with the directives that come only from the operator.
+    pub(crate) fn configure(mut self) -> Result<Configured, Problems> {
         let passed_over = included::drop_held(&mut self.queue, &mut self.users);
         self.config.warnings.extend(passed_over);
+        self.apply_queued();
+        if !self.problems.is_empty() {
+            return Err(Problems(self.problems));
+        }
+        Ok(Configured {
+            config: self.config,
+            default_script: self.default_script,
+        })
+    }
+
+    /// Applies the queued lines. A line without effect counts as a problem.
+    pub(crate) fn check(mut self) -> Checked {
+        let overridden = included::drop_held(&mut self.queue, &mut self.users);
+        self.apply_queued();
+        self.problems.append(&mut self.ignored);
+        Checked {
+            config: self.config,
+            problems: Problems(self.problems),
+            overridden,
+        }
+    }
+
+    fn apply_queued(&mut self) {
         for mut user in std::mem::take(&mut self.users) {
             if let Err(reason) = self.config.server.apply(&user.words) {
                 user.place.reason = reason;
@@ -120,7 +161,7 @@ impl Loader {
         let mut options = self.queue.iter().filter_map(|it| it.words.first());
         self.config.has_roster = options.any(|it| it.eq_ignore_ascii_case("product-ids"));
         for mut queued in std::mem::take(&mut self.queue) {
-            if let Err(reason) = directives::apply(&mut self.config, &queued.words) {
+            if let Err(reason) = self.apply(&queued) {
                 queued.place.reason = reason;
                 self.problems.push(queued.place);
             }
@@ -132,10 +173,27 @@ impl Loader {
                 .map(|text| format!("{name}: {text}"));
             self.config.warnings.extend(doubt);
         }
-        if self.problems.is_empty() {
-            return Ok(self.config);
+    }
+
+    fn apply(&mut self, Queued { place, words, .. }: &Queued) -> Result<(), String> {
+        match words.as_slice() {
+            [keyword, args @ ..] if keyword.eq_ignore_ascii_case(DEFAULT_SCRIPT) => {
+                self.default_script = Some(directives::default_script(&self.config, args)?);
+                return Ok(());
+            }
+            [keyword, _, _, _] if keyword.eq_ignore_ascii_case("known-sentinel") => {
+                self.ignore(place, "this line has no effect without the sentinel's id");
+            }
+            _ => {}
         }
-        Err(Problems(self.problems))
+        directives::apply(&mut self.config, words)
+    }
+
+    fn ignore(&mut self, place: &Problem, reason: &str) {
+        self.ignored.push(Problem {
+            reason: format!("{reason}: remove it"),
+            ..place.clone()
+        });
     }
 
     fn file_at_depth(&mut self, path: &Path, depth: usize) {
@@ -227,12 +285,14 @@ impl Loader {
             Ok(Taken::Applied) => Ok(()),
             Ok(Taken::Ignored) => {
                 let note = format!("{keyword} has no effect in a sentinel");
+                self.ignore(&place, &note);
                 self.config.notes.push(note);
                 Ok(())
             }
             Ok(Taken::Unsupported) => {
                 let (origin, line) = (&place.origin, place.line);
                 let warning = format!("{origin}, line {line}: {keyword} is not supported, ignored");
+                self.ignore(&place, &format!("{keyword} is not supported"));
                 self.config.warnings.push(warning);
                 Ok(())
             }

@@ -11,7 +11,7 @@ use std::collections::{HashMap, VecDeque};
 
 use super::directives::PRIMARY_REBOOT;
 use super::rewrite::{Form, Line, hidden_words};
-use super::{options, server};
+use super::{DEFAULT_SCRIPT, options, server};
 use codis_core::lex::split_text;
 
 /// Marks the appended part of a file. The text matches Redis.
@@ -87,7 +87,7 @@ impl Slot {
         let text = line.trim_matches(['\r', '\t', ' ']).to_owned();
         if let Some(words) = hidden_words(&text) {
             let free = Some((sentinel_key(&words), words));
-            return Self { text, free };
+            return Self { text, free }.keep_default_script();
         }
         if text.is_empty() || text.starts_with('#') {
             return Self { text, free: None };
@@ -104,7 +104,19 @@ impl Slot {
                 return Self { text, free: None };
             }
         };
-        Self { text, free }
+        Self { text, free }.keep_default_script()
+    }
+
+    /// The state does not have that directive, so its line must not count as unused.
+    fn keep_default_script(self) -> Self {
+        match self.free.as_ref().map(|(_, words)| words.as_slice()) {
+            Some([keyword, path]) if keyword.eq_ignore_ascii_case(DEFAULT_SCRIPT) => {
+                let line = Line::new([DEFAULT_SCRIPT, path]).extension();
+                let text = line.text(Form::Operator);
+                Self { text, free: None }
+            }
+            _ => self,
+        }
     }
 
     /// Returns the final text. An unused line of a rewritten option becomes blank.

@@ -10,7 +10,7 @@ use codis_sentinel_proto::persist::{PersistedMaster, Snapshot};
 use codis_sentinel_proto::settings::MasterSettings;
 
 use super::table::{self, Setting, as_yes_no};
-use super::{Config, Globals, Server, options, users};
+use super::{Config, DEFAULT_SCRIPT, Globals, Server, options, users};
 use crate::acl::Users;
 use codis_core::lex::{quote, quote_always, quote_inside, split_text};
 
@@ -19,6 +19,7 @@ const HIDDEN: &str = "# codis-ha ";
 
 /// The directives that only this crate knows, besides [`table::EXTENSIONS`].
 const EXTENSIONS: &[&str] = &[
+    DEFAULT_SCRIPT,
     "epoch-floor",
     "forgotten-sentinel",
     "in-sync-set",
@@ -83,7 +84,7 @@ impl Line {
     }
 
     /// A line that only this crate knows: in the operator's file it is a comment.
-    fn extension(mut self) -> Self {
+    pub(super) fn extension(mut self) -> Self {
         self.kind = Kind::Extension;
         self
     }

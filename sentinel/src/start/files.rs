@@ -6,15 +6,16 @@ use codis_runtime::config::Text;
 
 use super::Error;
 use crate::args::Arguments;
-use crate::conf::load::{Loader, Problems};
+use crate::conf::load::Loader;
 use crate::conf::rewrite::Line;
-use crate::conf::{Config, layers};
+use crate::conf::{Config, Configured, layers};
 use crate::state::Store;
 use crate::state::lock::Refused;
 use crate::state::seal::{self, Stored};
 
 pub(super) struct Loaded {
     pub(super) config: Config,
+    pub(super) default_script: Option<String>,
     /// The copy of the operator's settings that a separate state file must keep.
     pub(super) said: Vec<Line>,
     pub(super) store: Store,
@@ -28,12 +29,15 @@ pub(super) fn load(arguments: &Arguments) -> Result<Loaded, Error> {
     };
     match (&arguments.state_dir, &arguments.file) {
         (Some(dir), _) => {
-            let operator = operator(arguments)?;
+            let operator = operator(arguments).configure()?;
             let store = Store::in_dir(dir).map_err(in_use(dir))?;
             with_state(operator, store)
         }
         (None, Some(path)) => {
-            let mut config = operator(arguments)?;
+            let Configured {
+                mut config,
+                default_script,
+            } = operator(arguments).configure()?;
             let store = Store::of_operator(path).map_err(in_use(path))?;
             if let Some(what) = forgotten(&config, path) {
                 config.rejoining = true;
@@ -42,6 +46,7 @@ pub(super) fn load(arguments: &Arguments) -> Result<Loaded, Error> {
             let said = Vec::new();
             Ok(Loaded {
                 config,
+                default_script,
                 said,
                 store,
             })
@@ -56,7 +61,8 @@ pub(super) fn load(arguments: &Arguments) -> Result<Loaded, Error> {
 /// The end of the warning that votes may have been lost.
 const ABSTAINS: &str = "it does not vote until enough other sentinels have answered";
 
-fn operator(arguments: &Arguments) -> Result<Config, Problems> {
+/// Reads the operator's file, standard input and the options.
+pub(super) fn operator(arguments: &Arguments) -> Loader {
     let mut loader = Loader::default();
     if let Some(file) = &arguments.file {
         loader.file(file);
@@ -65,10 +71,14 @@ fn operator(arguments: &Arguments) -> Result<Config, Problems> {
         loader.stdin();
     }
     loader.words(&arguments.lines);
-    loader.finish()
+    loader
 }
 
-fn with_state(operator: Config, store: Store) -> Result<Loaded, Error> {
+fn with_state(configured: Configured, store: Store) -> Result<Loaded, Error> {
+    let Configured {
+        config: operator,
+        default_script,
+    } = configured;
     let mut loader = Loader::over(&operator);
     let origin = store.path.display().to_string();
     let loss = match seal::read(&store.path)? {
@@ -94,6 +104,7 @@ fn with_state(operator: Config, store: Store) -> Result<Loaded, Error> {
     }
     Ok(Loaded {
         config,
+        default_script,
         said,
         store,
     })

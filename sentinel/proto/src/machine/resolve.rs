@@ -25,7 +25,21 @@ impl Machine {
         names: Names,
         known: &[(String, IpAddr)],
     ) -> Self {
+        Self::with_script(now, settings, snapshot, names, known, None)
+    }
+
+    /// Like [`Self::with_names`], with a notification script for the masters that have none.
+    #[doc(hidden)]
+    pub fn with_script(
+        now: Time,
+        settings: Settings,
+        snapshot: Snapshot,
+        names: Names,
+        known: &[(String, IpAddr)],
+        default_script: Option<String>,
+    ) -> Self {
         let mut core = Core::new(now, settings, snapshot.current_epoch);
+        core.default_script = default_script;
         core.hosts.names = names;
         for (host, ip) in known {
             core.hosts.learn(host, &[*ip]);

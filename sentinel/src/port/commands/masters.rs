@@ -32,6 +32,10 @@ fn entry(context: &Context<'_>, name: &str) -> Option<Value> {
     }
     let verdict = context.machine.restart_verdict(name)?;
     fields.text(codis_core::copies::FIELD, verdict.to_string());
+    // In `notification-script`, a dashboard would take it for a setting to remove.
+    if let Some(path) = context.machine.default_script() {
+        fields.text(crate::conf::DEFAULT_SCRIPT, path);
+    }
     Some(fields.into())
 }
 
