@@ -196,9 +196,6 @@ def send(settings, state, now):
 
 def test(settings, problems):
     """Sends a test message to every receiver and reads the sentinel; the exit code."""
-    if settings["exposed"]:
-        problems.append("every user of this host can read the passwords in the settings file; "
-                        "give it mode 0640 and the group of the sentinel")
     for problem in problems:
         print(problem)
     now = time.time()
@@ -227,6 +224,6 @@ def test(settings, problems):
     for name, group in sorted(view.groups.items()):
         if not group.runs_script:
             print(f"sentinel {where}: runs no script for {name}; "
-                  "see sentinel_notification_script in dashboard.toml")
+                  "set `sentinel default-notification-script` in its config file")
             code = max(code, 2)
     return code

@@ -10,6 +10,7 @@ from alert_local import join
 TIMEOUT = 2.0
 # A live server has answered a PING within this time; pings are a second apart at most.
 ANSWERED_MS = 3500
+SCRIPTS = ("notification-script", "default-notification-script", "client-reconfig-script")
 
 
 class Refused(Exception):
@@ -113,7 +114,7 @@ class Group:
         self.moving = shown != self.master or "failover_in_progress" in flags
         age = int(fields.get("role-reported-time", 0))
         self.master_age = 0 if self.moving else age / 1000
-        self.runs_script = "notification-script" in fields or "client-reconfig-script" in fields
+        self.runs_script = any(script in fields for script in SCRIPTS)
         self.servers = {join(r["ip"], r["port"]): status(r) for r in replicas}
         if shown != self.master:
             self.servers[shown] = status(fields)

@@ -40,7 +40,8 @@ KEYS = [
     ("state_dir", "", "The directory for its state; empty: the working directory of the sentinel."),
     ("sentinel", "", "The sentinel of this host, as HOST:PORT; empty: the one that started\n"
      "# the script."),
-    ("sentinel_user", "", "The login at the sentinels, needed if they have a password."),
+    ("sentinel_user", "", "The login at the sentinels, needed if they have a password; empty: that\n"
+     "# of the variable CODIS_SENTINEL_AUTH or CODIS_SENTINEL_AUTH_FILE."),
     ("sentinel_password", "", ""),
     ("sentinel_tls", "", "yes if the sentinels accept only TLS, mixed while they are converted, or\n"
      "# no; empty: as in the CODIS_TLS_* variables of the sentinel, which also name the files."),
@@ -84,6 +85,8 @@ def load(path):
     given, problems = parse(text)
     settings.update(given)
     problems += check(settings)
+    if not settings["sentinel_password"]:
+        problems += inherit_login(settings)
     settings["exposed"] = mode & stat.S_IROTH and any(given.get(key) for key in SECRETS)
     if not any(settings[key] for key in RECEIVERS):
         detail = "".join(f"; {problem}" for problem in problems)
@@ -198,6 +201,26 @@ def inherit_tls(settings: "dict[str, str]") -> None:
         if not settings["sentinel_cert_file"]:
             settings["sentinel_cert_file"] = os.environ.get(f"{prefix}_CERT_FILE", "")
             settings["sentinel_key_file"] = os.environ.get(f"{prefix}_KEY_FILE", "")
+
+
+def inherit_login(settings: "dict[str, str]") -> "list[str]":
+    """Takes the login at the sentinels from the environment; returns what was wrong."""
+    password = os.environ.get("CODIS_SENTINEL_AUTH", "")
+    path = os.environ.get("CODIS_SENTINEL_AUTH_FILE")
+    if path and not password.strip():
+        try:
+            with open(path, "rb") as file:
+                password = decode(file.read(1 << 20))
+        except OSError as error:
+            # The variable may have the password itself by mistake.
+            return [f"the file of CODIS_SENTINEL_AUTH_FILE cannot be read ({error.strerror})"]
+    # Blank lines around a password are ignored, but spaces on its line are part of it.
+    found = re.search(r"[^\r\n]*\S(?:.*\S)?[^\r\n]*", password, re.DOTALL)
+    if found:
+        settings["sentinel_password"] = found.group()
+        user = os.environ.get("CODIS_SENTINEL_AUTH_USER", "")
+        settings["sentinel_user"] = settings["sentinel_user"] or user
+    return []
 
 
 def is_url(text):

@@ -2,6 +2,7 @@
 //! These tests need python3.
 
 mod receivers;
+mod unit;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
