@@ -86,9 +86,28 @@ pub struct Options {
     pub base: Base,
 }
 
+/// Serves a web page with all clusters, and forwards its calls to their dashboards
+#[derive(Parser, Debug)]
+#[command(
+    name = "codis-fe",
+    mut_arg("listen", |it| it.required_unless_present("check_users")),
+    mut_group("products", |it| it.arg("check_users"))
+)]
+struct CommandLine {
+    #[command(flatten)]
+    options: Options,
+    /// Check a file for --users, and exit: with 1 if it is invalid or has no user
+    #[arg(long, value_name = "FILE", help_heading = None)]
+    check_users: Option<PathBuf>,
+}
+
 /// Runs codis-fe. Exits with 0 after a clean shutdown and 1 on any error, like Codis 3.2.
 pub fn main() -> ExitCode {
-    daemon::main_of(|options: &Options| options.base.version, start)
+    let version = |line: &CommandLine| line.options.base.version;
+    daemon::main_of(version, |line| match &line.check_users {
+        Some(file) => users::check(file),
+        None => start(&line.options),
+    })
 }
 
 impl Options {

@@ -24,6 +24,7 @@ use codis_core::audit::USER_HEADER;
 use codis_runtime::http::{Encrypted, json, percent_encoded};
 use serde::Deserialize;
 use serde_json::json;
+use subtle::ConstantTimeEq as _;
 
 use crate::users::{self, Role, Users};
 use throttle::Throttle;
@@ -80,8 +81,7 @@ impl Login {
         dashboard_password: &str,
     ) -> anyhow::Result<Self> {
         users::load(&file)?;
-        let encoded = STANDARD.encode(format!("codis:{dashboard_password}"));
-        let mut auth = HeaderValue::try_from(format!("Basic {encoded}"))?;
+        let mut auth = HeaderValue::try_from(admin_credentials(dashboard_password))?;
         auth.set_sensitive(true);
         Ok(Self {
             file,
@@ -115,6 +115,21 @@ impl Login {
         }
         let credentials = basic(&parts.headers)?;
         Some((self.check(users, credentials, parts).await?, false))
+    }
+
+    /// Returns true if the call reads the metrics of codis-fe with the admin password.
+    async fn is_scrape(&self, parts: &Parts) -> bool {
+        // With a query, the call could be forwarded to a dashboard.
+        let is_metrics = parts.uri.path() == "/metrics" && parts.uri.query().is_none();
+        let given = basic(&parts.headers).filter(|_| is_metrics);
+        let Some((Credentials { name, password }, auth)) = given.zip(self.dashboard_auth.as_ref())
+        else {
+            return false;
+        };
+        let encoded = admin_credentials(&password);
+        // The correct password waits behind wrong ones, so that parallel guesses gain nothing.
+        bool::from(encoded.as_bytes().ct_eq(auth.as_bytes()))
+            && self.throttle.check(peer(parts), &name, || true).await
     }
 
     /// Returns the user's name if the password is correct.
@@ -207,6 +222,9 @@ pub(crate) async fn authorize(
         Method::DELETE if is_session => return login.log_out(&parts),
         _ => {}
     }
+    if reads && login.is_scrape(&parts).await {
+        return next.run(Request::from_parts(parts, body)).await;
+    }
     let Some((name, has_session)) = login.identify(&users, &parts).await else {
         return (StatusCode::UNAUTHORIZED, "log in first\n").into_response();
     };
@@ -246,6 +264,10 @@ pub(crate) async fn authorize(
         Role::Viewer => redact::response(response).await,
         _ => response,
     }
+}
+
+fn admin_credentials(password: &str) -> String {
+    format!("Basic {}", STANDARD.encode(format!("codis:{password}")))
 }
 
 fn peer(parts: &Parts) -> Option<IpAddr> {

@@ -40,22 +40,39 @@ pub type Users = BTreeMap<String, User>;
 /// # Errors
 /// It cannot be read, has no user, or has an invalid line.
 pub fn load(file: &Path) -> anyhow::Result<Users> {
-    let text = read_text(file).map_err(anyhow::Error::from);
-    text.and_then(|text| parse(&text))
-        .with_context(|| format!("--users={}", file.display()))
+    read(file).with_context(|| format!("--users={}", file.display()))
 }
 
+/// Runs `--check-users`.
+///
+/// # Errors
+/// As [`load`].
+pub fn check(file: &Path) -> anyhow::Result<()> {
+    let users = read(file).with_context(|| file.display().to_string())?;
+    println!("{} is valid; users: {}", file.display(), users.len());
+    Ok(())
+}
+
+fn read(file: &Path) -> anyhow::Result<Users> {
+    parse(&read_text(file)?)
+}
+
+/// An error has one line for each invalid line of the text.
 fn parse(text: &str) -> anyhow::Result<Users> {
-    let mut users = Users::new();
+    let (mut users, mut problems) = (Users::new(), Vec::new());
     for (number, line) in (1..).zip(text.replace("\r\n", "\n").split(['\n', '\r'])) {
         let line = without_comment(line).trim();
         if line.is_empty() {
             continue;
         }
-        let (name, user) = parse_line(line).with_context(|| format!("line {number}"))?;
-        let is_new = users.insert(name.to_owned(), user).is_none();
-        ensure!(is_new, "line {number}: user `{name}` is listed twice");
+        let added = parse_line(line).and_then(|(name, user)| {
+            let is_new = users.insert(name.to_owned(), user).is_none();
+            ensure!(is_new, "user `{name}` is listed twice");
+            Ok(())
+        });
+        problems.extend(added.err().map(|error| format!("line {number}: {error}")));
     }
+    ensure!(problems.is_empty(), "{}", problems.join("\n"));
     ensure!(
         !users.is_empty(),
         "no user is listed: add a line NAME:HASH:ROLE"

@@ -103,3 +103,23 @@ async fn the_flags_of_the_original_work_and_an_orderly_end_leaves_nothing() {
         "below its level"
     );
 }
+
+#[codis_bed::test]
+fn a_check_of_users_needs_no_other_flag_and_lists_all_problems() {
+    let bed = Bed::new();
+    let file = bed.path("users");
+    let flag = format!("--check-users={}", file.display());
+    assert_eq!(run(&[&flag]).status.code(), Some(1));
+    for (text, code, causes) in [
+        ("ana:-:operator\n", 0, &[][..]),
+        ("# nothing\n", 1, &["no user is listed"]),
+        ("a:hunter2\nb:-\nb:-\n", 1, &["line 1: the", "line 3: user"]),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        let output = run(&[&flag]);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{stderr}");
+        assert!(causes.iter().all(|it| stderr.contains(it)), "{stderr}");
+        assert!(!stderr.contains("hunter2"), "{stderr}");
+    }
+}

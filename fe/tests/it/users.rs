@@ -192,3 +192,30 @@ async fn guessing_delays_neither_another_address_nor_another_name() {
     while guesses.try_join_next().is_some() {}
     assert!(guesses.len() > 10, "{} guesses still wait", guesses.len());
 }
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn the_admin_password_reads_the_metrics_and_nothing_else() {
+    /// `any:secret` and `any:` in base64.
+    const ADMIN: &str = "Authorization: Basic YW55OnNlY3JldA==\r\n";
+    const EMPTY: &str = "Authorization: Basic YW55Og==\r\n";
+    let bed = Bed::new();
+    let dashboard = bed.dashboard_with("admin_auth = \"secret\"\n").await;
+    let users = format!("ana:{}\n", hash("first"));
+    let fe = start(&bed, &dashboard, &users, &["--admin-auth=secret"]).await;
+    for (method, path, login, status) in [
+        ("GET", "/metrics", ADMIN, 200),
+        ("GET", "/metrics", ANA, 200),
+        ("GET", "/metrics", WRONG, 401),
+        ("GET", "/metrics", "", 401),
+        ("PUT", "/metrics", ADMIN, 401),
+        ("GET", "/metrics?forward=demo", ADMIN, 401),
+        ("GET", "/list", ADMIN, 401),
+    ] {
+        let answer = call_with(&fe.addr, method, path, login, "").await.unwrap();
+        assert_eq!(answer.status, status, "{method} {path} {login}");
+    }
+    drop(fe);
+    let fe = start(&bed, &dashboard, &users, &[]).await;
+    let answer = call_with(&fe.addr, "GET", "/metrics", EMPTY, "").await;
+    assert_eq!(answer.unwrap().status, 401);
+}
