@@ -41,11 +41,9 @@ impl Spool {
 
     /// Creates one for writing to a target. In a local folder, the files then need no copy.
     pub fn near(target: &Target, limit: u64) -> anyhow::Result<Self> {
-        let Some(folder) = target.folder() else {
+        let Some(folder) = target.prepare()? else {
             return Self::temporary(limit);
         };
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(folder);
-        created.with_context(|| format!("create {target}"))?;
         match REMOTE.contains(&(rustix::fs::statfs(folder)?.f_type as u32)) {
             true => Self::temporary(limit),
             false => Self::new(folder, limit),

@@ -99,6 +99,16 @@ impl Target {
         }
     }
 
+    /// Creates it, if it is a missing folder. Returns that folder if it may have this process's
+    /// temporary files: its owner could replace those of root.
+    pub fn prepare(&self) -> anyhow::Result<Option<&Path>> {
+        let Some(path) = self.folder() else {
+            return Ok(None);
+        };
+        let is_foreign = folder::prepare(path).with_context(|| format!("create {self}"))?;
+        Ok((!is_foreign).then_some(path))
+    }
+
     /// Lists a folder. One that does not exist is empty.
     pub async fn list(&self, dir: &str) -> anyhow::Result<Listing> {
         let listed = match &self.store {
@@ -176,10 +186,11 @@ impl Target {
             return self.create(name, &std::fs::read(local)?).await;
         }
         if let Store::Folder(root) = &self.store {
-            let (file, path) = (std::fs::File::open(local)?, root.join(name));
-            aside(move || folder::create(file, &path))
+            let (file, root, name) = (std::fs::File::open(local)?, root.clone(), name.to_owned());
+            let context = format!("write {self}/{name}");
+            aside(move || folder::create(file, &root, &name))
                 .await
-                .with_context(|| format!("write {self}/{name}"))?;
+                .context(context)?;
         } else if self.read_range(name, HEAD).await?.is_none() {
             self.put(name, local).await?;
         }
@@ -190,8 +201,8 @@ impl Target {
     pub async fn put(&self, name: &str, local: &Path) -> anyhow::Result<()> {
         let stored = match &self.store {
             Store::Folder(root) => {
-                let (local, path) = (local.to_owned(), root.join(name));
-                aside(move || folder::put(&local, &path)).await
+                let (local, root, name) = (local.to_owned(), root.clone(), name.to_owned());
+                aside(move || folder::put(&local, &root, &name)).await
             }
             Store::Bucket(bucket) => bucket.put(name, local).boxed_local().await,
         };
@@ -202,8 +213,8 @@ impl Target {
     pub async fn create(&self, name: &str, bytes: &[u8]) -> anyhow::Result<bool> {
         let created = match &self.store {
             Store::Folder(root) => {
-                let (bytes, path) = (bytes.to_owned(), root.join(name));
-                aside(move || folder::create(&bytes[..], &path)).await
+                let (bytes, root, name) = (bytes.to_owned(), root.clone(), name.to_owned());
+                aside(move || folder::create(&bytes[..], &root, &name)).await
             }
             Store::Bucket(bucket) => bucket.create(name, bytes).boxed_local().await,
         };
@@ -216,8 +227,8 @@ impl Target {
     pub async fn remove(&self, name: &str) -> anyhow::Result<()> {
         let removed = match &self.store {
             Store::Folder(root) => {
-                let path = root.join(name);
-                aside(move || folder::remove(&path)).await
+                let (root, name) = (root.clone(), name.to_owned());
+                aside(move || folder::remove(&root, &name)).await
             }
             Store::Bucket(bucket) => bucket.remove(name).boxed_local().await,
         };

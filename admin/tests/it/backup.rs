@@ -8,6 +8,7 @@ mod hazards;
 mod kills;
 mod newer;
 mod old;
+mod owners;
 mod restoring;
 mod s3;
 mod workload;
