@@ -17,7 +17,7 @@ KEPT = {
     *("LimitNOFILE", "OOMScoreAdjust", "NoNewPrivileges", "CapabilityBoundingSet"),
     *("ProtectSystem", "ProtectHome", "PrivateDevices", "PrivateTmp"),
     *("RestrictAddressFamilies", "SystemCallArchitectures"),
-    *("ListenStream", "Service", "Backlog", "NoDelay"),
+    *("ListenStream", "Service", "Backlog", "NoDelay", "OnCalendar", "Persistent"),
     # systemd 219 has no such limit and logs that it ignores the line. Later versions need it.
     "TriggerLimitIntervalSec",
 }
