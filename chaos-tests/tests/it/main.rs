@@ -5,6 +5,7 @@
 mod bench;
 mod cluster;
 mod combined;
+mod etcd_ca;
 mod monitoring;
 mod released;
 mod secrets;
