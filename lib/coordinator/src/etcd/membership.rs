@@ -63,13 +63,18 @@ impl Etcd {
         removed.await.map(drop)
     }
 
-    /// Returns true if no key was ever written.
+    /// Returns true if no key was ever written, with either version of the API.
     ///
     /// # Errors
     /// No server with a quorum answers.
     pub async fn is_unused(&self) -> Result<bool, Error> {
-        let get = |mut client: Client| async move { client.get("/", None).await };
-        let got = self.connection.call("read", "/", get).await?;
-        Ok(got.header().is_some_and(|header| header.revision() <= 1))
+        let get = |mut client: Client| async move {
+            Ok((client.get("/", None).await?, client.status().await?))
+        };
+        let (got, status) = self.connection.call("read", "/", get).await?;
+        // API v2 has no revisions, and may be off now. But each of its writes is an entry of the
+        // log, to which a single member by itself adds two in each term.
+        let has_writes = status.raft_index() > 2 * status.raft_term();
+        Ok(!has_writes && got.header().is_some_and(|header| header.revision() <= 1))
     }
 }
