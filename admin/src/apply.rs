@@ -5,15 +5,19 @@
 //! are planned again, so the next run completes an interrupted one.
 
 pub(crate) mod cluster;
+mod described;
 mod drain;
-mod drift;
+pub(crate) mod drift;
 mod execute;
 pub(crate) mod file;
 mod finish;
+mod hosts;
 pub(crate) mod observe;
 pub(crate) mod plan;
+pub(crate) mod settings;
 pub(crate) mod state;
 pub(crate) mod step;
+mod values;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,6 +29,7 @@ use codis_runtime::peer::Login;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
+use self::described::Described;
 pub use self::drain::drain;
 use self::file::Description;
 use self::finish::Entrance;
@@ -36,7 +41,7 @@ use crate::changes::{Failed, has_code};
 use crate::command::{Apply, Common, Format};
 use crate::dashboard::{Dashboard, sharding};
 use crate::output::{self, Answer, printable};
-use crate::setup::{Folder, Secret};
+use crate::setup::{Folder, Layout, Secret};
 use crate::verbose_client::{VerboseClient, is_locked};
 
 /// The least time for the first check: the dashboard may not have polled a new server yet.
@@ -73,6 +78,9 @@ pub(crate) struct Waiting {
 struct Report<'a> {
     dry_run: bool,
     changes: Vec<Change<'a>>,
+    /// The changes of the servers' settings.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    settings: Vec<String>,
     notes: &'a [String],
     #[serde(rename = "access", skip_serializing_if = "Option::is_none")]
     entrance: Option<&'a Entrance>,
@@ -120,40 +128,38 @@ pub async fn run(
         login,
         waiting,
     };
+    let mut described = None;
+    if let Some(layout) = Layout::unchecked(&wanted) {
+        let checked = Described::check(&mut run, layout, folder.as_ref()).await;
+        described = Some(checked.context(UNCHANGED)?);
+    }
     let plan = run.check().await.context(UNCHANGED)?;
-    let (steps, notes) = (plan.steps, plan.notes);
-    run.check_sharding(&steps).await.context(UNCHANGED)?;
+    run.check_sharding(&plan.steps).await.context(UNCHANGED)?;
+    let values = described.iter().flat_map(|it| &it.changes);
+    let settings = Vec::from_iter(values.map(ToString::to_string));
+    let steps = plan.steps.iter().map(ToString::to_string);
+    let changes = Vec::from_iter(settings.iter().cloned().chain(steps));
     if !as_json {
-        output::print(lines(&steps).as_bytes())?;
+        output::print(lines(&changes).as_bytes())?;
     }
     let mut notes = match command.dry_run {
-        true if steps.is_empty() => notes,
-        true => [notes, vec![format!("{UNCHANGED}: this is a dry run")]].concat(),
-        false => {
-            folder.as_ref().map(Folder::note_created).transpose()?;
-            run.execute_all(&steps).await?;
-            run.verify(!steps.is_empty()).await?
-        }
+        true if changes.is_empty() => plan.notes,
+        true => [plan.notes, vec![format!("{UNCHANGED}: this is a dry run")]].concat(),
+        false => run.change(&plan.steps, described.as_mut()).await?,
     };
-    // A run that changes nothing must not hide what an earlier run has left unconfirmed.
-    if let Some(mode) = wanted
-        .write_ack
-        .filter(|mode| mode.replicas() > 0 && !command.dry_run)
-    {
-        crate::dashboard::write_ack::check_proxies(&dashboard, mode).await?;
-    } else if client.changes.summary(false).is_warning() {
-        dashboard.await_proxies().await?;
-    }
     notes.extend(plan.advice);
+    notes.extend(described.iter().flat_map(|it| it.notes.clone()));
     let mut entrance = None;
-    if let Some(cluster) = wanted.cluster.as_ref().filter(|_| !command.dry_run) {
-        notes.extend(run.await_hosts(cluster).await?);
+    if let Some(described) = described.as_ref().filter(|_| !command.dry_run) {
+        let cluster = &described.layout.cluster;
+        notes.extend(run.await_hosts(described).await?);
         let access = entrance.insert(Entrance::of(&wanted, cluster, folder.as_ref()));
         notes.extend(access.try_login(cluster, client_login.as_ref()).await?);
     }
     let report = Report {
         dry_run: command.dry_run,
-        changes: steps.iter().map(Change::of).collect(),
+        changes: plan.steps.iter().map(Change::of).collect(),
+        settings,
         notes: &notes,
         entrance: entrance.as_ref(),
     };
@@ -178,6 +184,29 @@ pub(crate) async fn connect(
 }
 
 impl Run<'_> {
+    /// Makes all changes, verifies the records and the proxies' routes, and returns the notes.
+    async fn change(
+        &mut self,
+        steps: &[Step],
+        mut described: Option<&mut Described<'_>>,
+    ) -> anyhow::Result<Vec<String>> {
+        if let Some(described) = &mut described {
+            described.begin(self).await?;
+        }
+        self.execute_all(steps).await?;
+        let notes = self.verify(!steps.is_empty()).await?;
+        // A run that changes nothing must not hide what an earlier run has left unconfirmed.
+        if let Some(mode) = self.wanted.write_ack.filter(|mode| mode.replicas() > 0) {
+            crate::dashboard::write_ack::check_proxies(self.dashboard, mode).await?;
+        } else if self.dashboard.client.changes.summary(false).is_warning() {
+            self.dashboard.await_proxies().await?;
+        }
+        if let Some(described) = described {
+            described.finish(self).await?;
+        }
+        Ok(notes)
+    }
+
     /// Reads the product and its future members, and plans.
     pub(crate) async fn plan(&self) -> anyhow::Result<(Plan, State)> {
         let mut state = self.state().await?;
@@ -270,6 +299,9 @@ impl Run<'_> {
                         sleep(POLL).await;
                         continue;
                     }
+                    if let Some(cause) = plan::hopeless(self.wanted, &state, &pending) {
+                        return Err(anyhow!(cause).context(unverified));
+                    }
                     pending
                 }
                 Ok((plan, _)) => {
@@ -334,7 +366,7 @@ fn is_permanent(error: &anyhow::Error) -> bool {
     is_misdirected || has_code(error, Code::Unfit)
 }
 
-pub(crate) fn lines(steps: &[Step]) -> String {
+pub(crate) fn lines(steps: &[impl std::fmt::Display]) -> String {
     match steps {
         [] => "nothing changes\n".to_owned(),
         steps => steps.iter().map(|step| format!("{step}\n")).collect(),

@@ -11,7 +11,7 @@ use std::{env, fs};
 use anyhow::Context as _;
 
 use crate::cli::{self, DASHBOARD_VARIABLE};
-use crate::setup::{ADMIN_VARIABLES, HEADER};
+use crate::setup::{ADMIN_VARIABLES, HEADER, Secret, bucket_variables};
 
 const FILE: &str = "/etc/environment";
 
@@ -22,14 +22,20 @@ const FILE: &str = "/etc/environment";
 /// The program cannot be executed.
 pub fn adopt() -> anyhow::Result<()> {
     // A login skips a missing or unreadable file too.
-    let read = |file| String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
+    let read =
+        |file: &str| String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
     let (text, joined) = (read(FILE), read(ADMIN_VARIABLES));
     let mut variables = parse(&text);
+    let bucket = bucket_variables(&read(&Secret::Bucket.on_host())).unwrap_or_default();
     let is_named =
         variables.contains_key(DASHBOARD_VARIABLE) || env::var_os(DASHBOARD_VARIABLE).is_some();
     let words = env::args_os().map(|it| it.to_string_lossy().into_owned());
     if joined.starts_with(HEADER) && !is_named && cli::lacks_dashboard(words.collect()) {
         variables.extend(parse(&joined));
+        // The caller's keys may be those of another store.
+        if !env::vars_os().any(|it| it.0.to_string_lossy().starts_with("AWS_")) {
+            variables.extend(bucket.iter().map(|it| (it.0.as_str(), it.1.as_str())));
+        }
     }
     variables.retain(|name, value| applies(name, value, |name| env::var_os(name).is_some()));
     if variables.is_empty() {

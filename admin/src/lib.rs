@@ -134,7 +134,7 @@ async fn set_up(command: &SetupCommand, common: &Common) -> ExitCode {
     let as_json = common.output == Format::Json;
     let answer = match command {
         SetupCommand::Init(init) => setup::init(init, common).await,
-        SetupCommand::Join(join) => setup::join(join).await,
+        SetupCommand::Join(join) => setup::join(join, common).await,
     };
     let shown = answer.and_then(|it| it.show(as_json).map(|()| it.exit_code()));
     shown.unwrap_or_else(|error| {

@@ -1,16 +1,19 @@
-//! `init` and `join`, which write the files of a cluster (docs/design/0052).
+//! `init` and `join`, which write the files of a cluster (docs/design/0052 and 0057).
 //!
 //! [`layout`] places the processes, [`files`] renders the settings of a host, and `join::decide`
 //! says what may happen on a host. These three do no I/O.
 
 mod bundle;
 mod certificates;
+mod content;
 mod description;
+mod extras;
 mod files;
 mod folder;
 mod init;
 mod join;
 mod layout;
+mod prometheus;
 mod running;
 mod secrets;
 
@@ -21,11 +24,14 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
+pub use content::{Content, missed_change};
+pub use extras::bucket_variables;
 pub use files::{ADMIN_VARIABLES, HEADER};
 pub use folder::Folder;
 pub use init::run as init;
 pub use join::run as join;
-pub use running::{ANSWER_MAX, accepts_connections};
+pub use layout::Layout;
+pub use running::{ANSWER_MAX, Running, accepts_connections};
 pub use secrets::Secret;
 
 const UNCHANGED: &str = "nothing was changed";
@@ -65,6 +71,20 @@ fn write_file(path: &Path, content: &[u8], access: Access) -> anyhow::Result<()>
 fn refuse(problems: &[String]) -> anyhow::Result<()> {
     anyhow::ensure!(problems.is_empty(), crate::apply::list(problems));
     Ok(())
+}
+
+fn warn(text: &str) {
+    crate::output::note(&crate::apply::note_line(&format!("warning: {text}")));
+}
+
+/// Deletes a file, if it exists.
+fn remove_file(path: impl AsRef<Path>) -> anyhow::Result<()> {
+    match fs::remove_file(&path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(error).with_context(|| format!("cannot remove {}", path.as_ref().display()))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Quotes a word of a printed command, if a shell would change it.

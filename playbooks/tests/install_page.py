@@ -162,10 +162,12 @@ def unapplied_edits() -> None:
     printed = output(apply_copy("echo wrong >secrets/client-password"))
     expect_in("refuses the password in copy/secrets/client-password", printed)
     expect_not_in("REDISCLI_AUTH", printed)
-    expect_in("is not in effect", output(apply_copy("sed -i 's/cache = false/cache = true/' cluster.toml")))
-    done = apply_copy("""sed -i 's/masters = ../masters = ["m"]/' cluster.toml""")
+    done = apply_copy("printf '[proxy]\\nproxy_allow_monitor = true\\n' >>cluster.toml")
     expect("the exit code", 1, done.returncode)
-    expect_in("19379 does not answer", output(done))
+    expect_in("that its bundles lack", output(done))
+    run(FIRST, """sed -i 's/masters = ../masters = ["m"]/' shop/cluster.toml""")
+    refused(FIRST, "codis-admin apply shop/cluster.toml", "19379 does not answer")
+    run(FIRST, """sed -i 's/masters = .*/masters = []/' shop/cluster.toml; codis-admin apply shop/cluster.toml""")
 
 
 def start_clients() -> None:
@@ -309,8 +311,11 @@ def add_host() -> None:
     expect_records(ADDED, "sentinels", FOUNDERS)
     expect_records(ADDED, "proxies", JOINED)
     await_writes(ADDED, "added")
-    outdated = execute(FIRST, "codis-admin apply older/cluster.toml")
-    expect_in(f"hosts that the file lacks: {ADDRESS[ADDED]}", output(outdated))
+    for command in ["apply older/cluster.toml --prune", "init older"]:
+        refused(FIRST, f"codis-admin {command}", "init older --fetch")
+    expect_in("has 4 groups", run(FIRST, "codis-admin init older --fetch"))
+    run(FIRST, "codis-admin apply older/cluster.toml; rm -r older")
+    run(ADDED, "systemctl is-active etcd")
     CLIENTS.use(JOINED)
 
 

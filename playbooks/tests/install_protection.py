@@ -15,7 +15,8 @@ SSH_PORT = 22
 PROXY_PORT = 19000
 PROXY_TLS_PORT = 19443
 PROXY_SENTINEL_PORT = 19379
-PAGES = {11080: "/proxy", 18080: "/topom", 18090: "/list"}
+METRICS_PORT = 9355
+PAGES = {METRICS_PORT: "/metrics", 11080: "/proxy", 18080: "/topom", 18090: "/list"}
 ROLE_PORTS = {"etcd": [2379, 2380], "dashboard": [18080, 18090], "proxy": [11080, PROXY_PORT]}
 
 
@@ -34,8 +35,8 @@ def resp(*words: str) -> str:
     return f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
 
 
-def get(path: str, password: str = "") -> str:
-    login = base64.b64encode(f"admin:{password}".encode()).decode()
+def get(path: str, password: str = "", user: str = "admin") -> str:
+    login = base64.b64encode(f"{user}:{password}".encode()).decode()
     header = f"Authorization: Basic {login}\r\n" if password else ""
     return f"GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{header}\r\n"
 
@@ -87,7 +88,11 @@ def check_ports(names: Iterable[str], operator: str) -> None:
         roles = next(it.get("roles", []) for it in description["hosts"] if it["address"] == address)
         known = {port for role in roles for port in ROLE_PORTS[role]} | set(proxy_ports if "proxy" in roles else [])
         known |= {int(addr.split(":")[1]) for addr in passwords if addr.startswith(f"{address}:")}
-        listening = {int(line.split()[3].rsplit(":", 1)[1]) for line in run(host, "ss -ltnH").splitlines()}
+        known |= {METRICS_PORT} if f"{address}:26379" in passwords else set()
+        sockets = [line.split()[3].rsplit(":", 1) for line in run(host, "ss -ltnH").splitlines()]
+        # Debian's own etcd stays on a host without that role.
+        sockets = [it for it in sockets if "etcd" in roles or it not in (["127.0.0.1", "2379"], ["127.0.0.1", "2380"])]
+        listening = {int(port) for _, port in sockets}
         if listening - {SSH_PORT} != known:
             raise Failed(f"{host} must listen on {sorted(known)}:\n{run(host, 'sudo ss -ltnp')}")
         for port in sorted(known):

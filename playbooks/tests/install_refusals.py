@@ -49,13 +49,34 @@ def used_redis() -> None:
     eventually("Debian's Redis is empty", lambda: expect("its keys", "0\n", run(HOST, "redis-cli dbsize")))
 
 
-def used_etcd() -> None:
-    """join leaves Debian's etcd alone if it has a key"""
-    eventually("Debian's etcd takes a key", lambda: debian_etcd("put", key="mine", value="kept"))
-    harmless(HOST, JOIN, "the etcd of this host has settings or keys")
-    expect_in(base64.b64encode(b"kept").decode(), debian_etcd("range", key="mine"))
+def reset_etcd() -> None:
     run(HOST, as_root("systemctl stop etcd; rm -r /var/lib/etcd/default; systemctl start etcd"))
     eventually("Debian's etcd answers", lambda: debian_etcd("range", key="mine"))
+
+
+def used_etcd() -> None:
+    """join leaves Debian's etcd alone if it has a key of either API, is stopped, or has Red Hat's settings"""
+    in_use = "the etcd of this host has settings or keys"
+    eventually("Debian's etcd takes a key", lambda: debian_etcd("put", key="mine", value="kept"))
+    harmless(HOST, JOIN, in_use)
+    expect_in(base64.b64encode(b"kept").decode(), debian_etcd("range", key="mine"))
+    run(HOST, "sudo systemctl stop etcd")
+    harmless(HOST, JOIN, "is stopped, and may have keys in /var/lib/etcd/default")
+
+    run(HOST, "sudo systemctl set-environment ETCD_ENABLE_V2=true")
+    reset_etcd()
+    request = "Request('http://127.0.0.1:2379/v2/keys/codis3/demo/topom', b'value=kept', method='PUT')"
+    run(HOST, f"python3 -c {shlex.quote(f'from urllib.request import *; urlopen({request})')}")
+    run(HOST, "sudo systemctl unset-environment ETCD_ENABLE_V2")
+    for _ in range(2):
+        harmless(HOST, JOIN, in_use)
+        run(HOST, "sudo systemctl restart etcd")
+
+    reset_etcd()
+    run(HOST, as_root("mkdir /etc/etcd; echo ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 >/etc/etcd/etcd.conf"))
+    harmless(HOST, JOIN, in_use)
+    # A restart is no use.
+    run(HOST, "sudo rm -r /etc/etcd; sudo systemctl restart etcd")
 
 
 def used_port(address: str, port: int, unit: str) -> None:

@@ -9,11 +9,11 @@ import re
 from hosts import ADDRESS, expect
 from install_clients import Clients, await_values, await_writes
 from install_page import FINISH, FIRST, FOUNDERS, JOIN, join_by_page, packages
-from install_shell import LONG_SECONDS, back_up, blocks, expect_in, main, refused, run, substitute
-from install_state import await_well, servers, status
+from install_shell import LONG_SECONDS, back_up, blocks, expect_in, main, refused, run
+from install_state import await_well, processes, status
 
 INIT = blocks("Create a cluster", 5)[1]
-CHECK, SHARD, JOIN_AGAIN, APPLY, UNSHARD, STOP = blocks("Shard later", 6)
+CHECK, SHARD, JOIN_AGAIN, APPLY, UNSHARD = blocks("Shard later", 5)
 CLIENT = f"REDISCLI_AUTH=$(cat shop/secrets/client-password) redis-cli -h {ADDRESS[FIRST]} -p 19000"
 CLIENTS = Clients()
 
@@ -59,16 +59,13 @@ def shard() -> None:
 
 def unshard() -> None:
     """section Back to one group"""
-    before = {it["addr"] for it in servers(FIRST)}
     text = run(FIRST, "cat shop/cluster.toml")
     edited = re.sub(r"\[\[groups]]\nid = [23]\nservers = .*\n", "", text)
     run(FIRST, "cat >shop/cluster.toml", edited.encode())
     expect_in("Database 0 is unsharded", run(FIRST, UNSHARD, seconds=LONG_SECONDS))
     join_all(JOIN_AGAIN)
-    names = {ADDRESS[host]: host for host in FOUNDERS}
-    for removed in before - {it["addr"] for it in servers(FIRST)}:
-        address, port = removed.split(":")
-        run(names[address], substitute(STOP, "6380", port))
+    for host in FOUNDERS:
+        expect(f"the servers on {host}", 1, processes(host).count("Id=codis-server@"))
     expect_owners(1)
     await_values(FOUNDERS[2], "unsharded")
     expect_in("OK", run(FIRST, f"{CLIENT} rename renamed k"))

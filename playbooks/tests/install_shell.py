@@ -5,6 +5,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import textwrap
 import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
@@ -84,14 +85,14 @@ def on_each(names: Iterable[str], action: Callable[[str], object]) -> None:
         list(pool.map(action, names))
 
 
-def blocks(title: str, count: int) -> list[str]:
-    """Returns the commands of a section of docs/install.md. The test must know each of its blocks."""
-    page = (PLAYBOOKS.parent / "docs/install.md").read_text()
-    section = re.search(rf"^## {title}\n(.*?)(?=^## |\Z)", page, re.MULTILINE | re.DOTALL)
-    found = re.findall(r"^```\w*\n(.*?)^```$", section[1] if section else "", re.MULTILINE | re.DOTALL)
+def blocks(title: str, count: int, page: str = "install.md") -> list[str]:
+    """Returns the blocks of code in a section of the manual. The test must know each of them."""
+    text = (PLAYBOOKS.parent / "docs" / page).read_text()
+    section = re.search(rf"^(##+) {title}\n(.*?)(?=^(?:##|\1) |\Z)", text, re.MULTILINE | re.DOTALL)
+    found = re.findall(r"^( *)```\w*\n(.*?)^\1```$", section[2] if section else "", re.MULTILINE | re.DOTALL)
     if len(found) != count:
-        raise Failed(f"the section {title!r} of docs/install.md has {len(found)} blocks instead of {count}")
-    return found
+        raise Failed(f"the section {title!r} of docs/{page} has {len(found)} blocks instead of {count}")
+    return [textwrap.dedent(block) for _, block in found]
 
 
 def substitute(block: str, old: str, new: str) -> str:
@@ -121,13 +122,13 @@ def secret(name: str) -> str:
     return (BACKUP / "secrets" / name).read_text().strip()
 
 
-def install(host: str, known: Iterable[str] = ()) -> None:
+def install(host: str, known: Iterable[str] = (), version: str = "1.0") -> None:
     """Installs the packages as the page says, on a host that resolves only itself and the `known` names."""
     eventually(f"{host} has booted", lambda: run(host, "true"))
     others = [f"{hosts.ADDRESS[name]} {name}" for name in known if name != host]
     lines = ["127.0.0.1 localhost", f"127.0.1.1 {host}", *others]
     run(host, "sudo tee /etc/hosts", "".join(f"{line}\n" for line in lines).encode())
-    send(host, *(PACKAGES / "1.0").glob("*.deb"))
+    send(host, *(PACKAGES / version).glob("*.deb"))
     run(host, blocks("Create a cluster", 5)[0], seconds=LONG_SECONDS)
     run(host, "systemctl is-active redis-server && systemctl is-active etcd")
 

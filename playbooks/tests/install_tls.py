@@ -150,7 +150,7 @@ def renew() -> None:
     """init and join renew the certificates from the current CAs, without a restart"""
     before = {host: processes(host) for host in HOSTS}
     # The processes need a moment to reload their CAs.
-    eventually("init issues certificates", lambda: run(DASHBOARD, "sudo codis-admin init shop"))
+    eventually("init issues certificates", lambda: run(DASHBOARD, "sudo codis-admin init shop --confirm-ca"))
     back_up(DASHBOARD)
     for host in HOSTS:
         expect_not_in("systemctl restart", join(host, host))

@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use codis_core::server_settings::Values;
 use codis_core::units::ByteSize;
+use codis_topom::server_settings::{MAXMEMORY, POLICY};
+
+use super::settings::{Program, Settings, Table, rules};
 
 pub const PROXY_PORT: u16 = 19000;
 pub const PROXY_TLS_PORT: u16 = 19443;
@@ -11,10 +15,11 @@ pub const PROXY_SENTINEL_PORT: u16 = 19379;
 pub const PROXY_ADMIN_PORT: u16 = 11080;
 pub const DASHBOARD_PORT: u16 = 18080;
 pub const PAGE_PORT: u16 = 18090;
+pub const SENTINEL_METRICS_PORT: u16 = 9355;
 pub const ETCD_PORT: u16 = 2379;
 pub const ETCD_PEER_PORT: u16 = 2380;
 
-/// The tables `[cluster]` and `[[hosts]]`.
+/// The tables that `init` adds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
     pub name: String,
@@ -30,7 +35,33 @@ pub struct Cluster {
     pub sentinel_masters: Vec<String>,
     /// `None` if the hosts run etcd.
     pub coordinator: Option<Coordinator>,
+    /// Further names in the certificates of the proxies, such as that of a load balancer.
+    pub proxy_names: Vec<String>,
+    pub settings: Settings,
+    pub backup: Option<Backup>,
     pub hosts: Vec<Host>,
+    pub removed: Vec<Removed>,
+}
+
+/// The table `[backup]`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Backup {
+    pub target: String,
+    /// As for `backup prune --keep`. Without it, no backup is deleted.
+    pub keep: Option<String>,
+    /// The host of the follower, if it is not that of the last sentinel.
+    pub host: Option<Ipv4Addr>,
+    /// The follower may write to the target of another cluster.
+    pub adopts: bool,
+}
+
+/// A host that `init --remove` has taken out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Removed {
+    pub address: Ipv4Addr,
+    pub name: Option<String>,
+    /// The groups that end with it.
+    pub groups: BTreeSet<u32>,
 }
 
 /// A coordinator that exists already.
@@ -49,6 +80,8 @@ pub struct Host {
     pub roles: BTreeSet<Role>,
     /// The lost hosts in whose place it is. One may have had the same address.
     pub replaces: BTreeSet<Ipv4Addr>,
+    /// In the place of the cluster's.
+    pub settings: Settings,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,7 +114,32 @@ impl Coordinator {
     }
 }
 
+impl Backup {
+    pub fn is_in_bucket(&self) -> bool {
+        self.target.starts_with("s3://")
+    }
+}
+
+impl Removed {
+    /// Returns the host, which runs nothing.
+    pub fn host(&self) -> Host {
+        Host {
+            address: self.address,
+            name: self.name.clone(),
+            roles: BTreeSet::new(),
+            replaces: BTreeSet::new(),
+            settings: Settings::default(),
+        }
+    }
+}
+
 impl Host {
+    /// Returns true if `text` is its address or its name.
+    pub fn is_named(&self, text: &str) -> bool {
+        let mut name = self.name.iter();
+        self.address.to_string() == text || name.any(|it| it.eq_ignore_ascii_case(text))
+    }
+
     pub fn has(&self, role: Role) -> bool {
         self.roles.contains(&role)
     }
@@ -111,6 +169,41 @@ impl Cluster {
         self.hosts.iter().find(|it| it.address == address)
     }
 
+    pub fn settings_at(&self, host: &Host, program: Program) -> Table {
+        self.settings.of(program, &host.settings)
+    }
+
+    /// Returns the values of all servers that can change while they run.
+    pub fn live_values(&self) -> Values {
+        let policy = match self.is_cache {
+            true => "allkeys-lru",
+            false => "noeviction",
+        };
+        let mut values = Values::from([
+            (MAXMEMORY.to_owned(), self.maxmemory.bytes().to_string()),
+            (POLICY.to_owned(), policy.to_owned()),
+        ]);
+        values.extend(self.settings.live_values());
+        values
+    }
+
+    /// Describes each setting that removes a protection.
+    pub fn risks(&self) -> Vec<String> {
+        let of_hosts = self.hosts.iter().flat_map(|it| it.settings.all());
+        let risks = self
+            .settings
+            .all()
+            .chain(of_hosts)
+            .filter_map(|(program, key, value)| {
+                let effect = rules::risk(key, value, self.is_cache)?;
+                let (table, value) = (program.as_str(), value.toml());
+                Some(format!(
+                    "{key} = {value} in [{table}] removes a protection: {effect}"
+                ))
+            });
+        risks.collect()
+    }
+
     /// Iterates over the replaced hosts whose addresses no host has now.
     pub fn lost_hosts(&self) -> impl Iterator<Item = Ipv4Addr> + '_ {
         let replaced = self.hosts.iter().flat_map(|it| &it.replaces).copied();
@@ -138,6 +231,11 @@ pub fn is_host_name(name: &str) -> bool {
         && name.split('.').all(is_label)
         && !last.chars().all(|c| c.is_ascii_digit())
         && !(begins_like_address && name.split('.').count() == 4)
+}
+
+/// Returns true for a name or an address that a certificate can have.
+pub fn is_certificate_name(name: &str) -> bool {
+    name.parse::<std::net::IpAddr>().is_ok() || is_host_name(name.trim_start_matches("*."))
 }
 
 /// Returns true for a master name of the Sentinel port.

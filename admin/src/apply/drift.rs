@@ -1,27 +1,33 @@
-//! Compares `[cluster]` and `[[hosts]]` with the running processes. `apply` changes neither.
+//! Compares the tables that `init` adds with the running processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::host_of;
 use codis_runtime::peer::Fields;
+use codis_topom::server_settings::{MAXMEMORY, POLICY};
+use serde_json::Value;
 
 use super::cluster::Cluster;
+use super::settings::Table;
+
+pub const JOIN: &str = "run `join` there with a current bundle, and restart what it names";
 
 /// Returns a note about the servers whose limit of memory or eviction differs from the description.
 pub fn of_servers(cluster: &Cluster, servers: &BTreeMap<&String, &Fields>) -> Option<String> {
-    let limit = cluster.maxmemory.bytes().to_string();
+    let wanted = cluster.live_values();
     let differs = |info: &Fields| {
-        let policy = info.get("maxmemory_policy");
-        info.get("maxmemory").is_some_and(|it| *it != limit)
-            || policy.is_some_and(|it| it.starts_with("allkeys") != cluster.is_cache)
+        let mut fields = [(MAXMEMORY, "maxmemory"), (POLICY, "maxmemory_policy")].into_iter();
+        fields.any(|(name, field)| {
+            info.get(field)
+                .is_some_and(|it| Some(it) != wanted.get(name))
+        })
     };
     let others = servers.iter().filter(|it| differs(it.1));
     let others = Vec::from_iter(others.map(|it| it.0.as_str()));
     (!others.is_empty()).then(|| {
         format!(
-            "warning: `maxmemory` or `cache` of the file is not in effect at {}. Run `init`, and \
-             `join` on their hosts. Then restart these servers, or see \"Change a server setting\" \
-             in docs/runbook.md",
+            "warning: `maxmemory` or `cache` of the file is not in effect at {}. Write their \
+             values into the file, or see \"Change a server setting\" in docs/runbook.md",
             others.join(" ")
         )
     })
@@ -31,17 +37,53 @@ pub fn of_servers(cluster: &Cluster, servers: &BTreeMap<&String, &Fields>) -> Op
 pub fn of_hosts<'a>(cluster: &Cluster, addrs: impl Iterator<Item = &'a String>) -> Option<String> {
     let hosts = cluster.hosts.iter();
     let known = hosts.flat_map(|it| it.replaces.iter().chain([&it.address]));
+    let known = known.chain(cluster.removed.iter().map(|it| &it.address));
     let known = BTreeSet::from_iter(known.map(ToString::to_string));
     let others = addrs.map(|it| host_of(it));
     let others = BTreeSet::from_iter(others.filter(|it| !known.contains(*it)));
     (!others.is_empty()).then(|| {
         format!(
-            "warning: the cluster has hosts that the file lacks: {}. If the folder is from an \
-             older backup, do not use --prune, and see \"A lost folder\" in \
-             docs/reference/hosts.md",
+            "the cluster has hosts that the file lacks: {}. If the folder is from an older \
+             backup, see \"A lost folder\" in docs/reference/hosts.md. To remove a host, restore \
+             it in the file, and use `init --remove`",
             Vec::from_iter(others).join(" ")
         )
     })
+}
+
+/// Describes the settings of `table` that a process lacks. `shown` has those that it reports.
+pub fn of_settings(process: &str, table: &Table, shown: &Value) -> Option<String> {
+    let differing = table.iter().filter_map(|(key, value)| {
+        let shown = shown.get(key)?;
+        let shown = shown.as_str().map_or(shown.to_string(), str::to_owned);
+        (!value.is_shown_as(&shown)).then(|| format!("{key} {shown:?} instead of {}", value.toml()))
+    });
+    let differing = Vec::from_iter(differing).join(", ");
+    (!differing.is_empty()).then(|| format!("{process} has {differing}: {JOIN}"))
+}
+
+/// Compares the users of a proxy, from its `GET /proxy`, with the digest of the folder's. Returns a
+/// fault as an error, and otherwise a note.
+pub fn of_users(addr: &str, wanted: Option<&str>, proxy: &Value) -> Result<Option<String>, String> {
+    let file = proxy["config"]["proxy_acl_file"]
+        .as_str()
+        .unwrap_or_default();
+    // An older proxy reports no digest.
+    let differs = |it| {
+        proxy["stats"]["users_digest"]
+            .as_str()
+            .is_some_and(|own| own != it)
+    };
+    match wanted {
+        Some(wanted) if file.is_empty() || differs(wanted) => Err(format!(
+            "the proxy {addr} does not have the users of users.acl: {JOIN}"
+        )),
+        None if !file.is_empty() => Ok(Some(format!(
+            "warning: the proxy {addr} has users, and the folder has none. Copy {file} of that \
+             host into the folder as users.acl, and run `init`. If you have dropped them, {JOIN}"
+        ))),
+        _ => Ok(None),
+    }
 }
 
 #[cfg(test)]
@@ -71,6 +113,36 @@ mod tests {
         for settings in ["maxmemory = '2gb'", "maxmemory = '1gb'\ncache = true"] {
             assert!(note(settings).unwrap().contains(&addr), "{settings}");
         }
+    }
+
+    #[test]
+    fn a_proxy_must_have_the_users_and_the_settings_of_the_folder() {
+        let proxy = |file: &str, digest: Option<&str>| {
+            let stats = serde_json::json!({"users_digest": digest});
+            serde_json::json!({"config": {"proxy_acl_file": file}, "stats": stats})
+        };
+        for (wanted, proxy, is_noted) in [
+            (Some("a"), proxy("f", Some("a")), Some(false)),
+            (Some("a"), proxy("f", None), Some(false)),
+            (Some("a"), proxy("f", Some("b")), None),
+            (Some("a"), proxy("", None), None),
+            (None, proxy("f", Some("b")), Some(true)),
+            (None, proxy("", Some("")), Some(false)),
+        ] {
+            assert_eq!(
+                of_users("p", wanted, &proxy).ok().map(|it| it.is_some()),
+                is_noted
+            );
+        }
+        let settings = cluster("maxmemory = '1gb'\n[proxy]\ndrain_delay = '60s'").settings;
+        let table = settings.0.values().next().unwrap();
+        let differs = |shown| of_settings("p", table, &serde_json::json!({"drain_delay": shown}));
+        assert_eq!(differs("1m"), None);
+        assert!(
+            differs("0")
+                .unwrap()
+                .contains("drain_delay \"0\" instead of \"60s\"")
+        );
     }
 
     #[test]

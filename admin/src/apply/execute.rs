@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::file::Place;
 use super::state::State;
 use super::step::{self, Blocker, Step};
-use super::{POLL, Run, STEP_MIN, is_permanent, note_line};
+use super::{POLL, Run, STEP_MIN, is_permanent, note_line, plan};
 use crate::command::{
     Databases, DbCommand, GroupCommand, HostCommand, ProxyCommand, ProxyName, SentinelCommand,
     SlotsCommand, SpareCommand,
@@ -87,7 +87,11 @@ impl Run<'_> {
                 }
                 Some(Blocker::Other(reason)) => reason,
             };
-            self.waiting.pause(deadline, &[reason]).await?;
+            let reasons = [reason];
+            if let Some(cause) = plan::hopeless(&wanted, &state, &reasons) {
+                bail!(cause);
+            }
+            self.waiting.pause(deadline, &reasons).await?;
         }
     }
 

@@ -4,6 +4,7 @@
 
 mod hosts;
 mod roles;
+mod settings;
 #[cfg(test)]
 mod tests;
 
@@ -116,6 +117,12 @@ impl Description {
         let mut lost = self.cluster.iter().flat_map(Cluster::lost_hosts);
         lost.any(|it| it.to_string() == host)
     }
+
+    /// Returns true if `init --remove` has removed `host`.
+    pub fn is_removed(&self, host: &str) -> bool {
+        let mut removed = self.cluster.iter().flat_map(|it| &it.removed);
+        removed.any(|it| it.address.to_string() == host)
+    }
 }
 
 impl fmt::Display for Place {
@@ -176,7 +183,10 @@ impl Reader<'_> {
             "cluster",
             "hosts",
         ];
-        self.check_keys(table, &KEYS);
+        let of_init = hosts::TABLES
+            .iter()
+            .filter(|_| table.get("cluster").is_some());
+        self.check_keys(table, &Vec::from_iter(KEYS.iter().chain(of_init).copied()));
         let groups = table.get("groups").map(|it| self.groups(it));
         let groups = groups.unwrap_or_default();
         let write_ack = table.get("write_ack").and_then(|value| {

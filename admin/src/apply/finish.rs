@@ -1,24 +1,22 @@
-//! What `apply` adds for a description with hosts: it finds the dashboards there, waits for all
-//! processes, and prints what an application and a browser need.
+//! Finds the dashboards of a description with hosts, and prints what an application and a browser
+//! need.
 
 use std::fmt;
 
 use anyhow::{Context as _, ensure};
-use codis_core::api::Severity;
+use codis_core::description::Access;
 use codis_core::xauth;
 use codis_runtime::peer::{self, Login, Peer};
 use serde::Serialize;
 
 use super::cluster::{
-    Cluster, DASHBOARD_PORT, PAGE_PORT, PROXY_ADMIN_PORT, PROXY_PORT, PROXY_SENTINEL_PORT,
-    PROXY_TLS_PORT, Role,
+    Cluster, DASHBOARD_PORT, PAGE_PORT, PROXY_PORT, PROXY_SENTINEL_PORT, PROXY_TLS_PORT, Role,
 };
 use super::file::Description;
-use super::{Run, STEP_MIN, drift};
 use crate::cli::{DASHBOARD_VARIABLE, NO_DASHBOARD};
 use crate::command::Common;
-use crate::dashboard::{Dashboard, addresses, standard};
-use crate::setup::{ANSWER_MAX, Folder, Secret, accepts_connections, shell_word};
+use crate::dashboard::{Dashboard, addresses};
+use crate::setup::{ANSWER_MAX, Folder, Secret, shell_word};
 
 /// How applications and browsers reach a cluster. It names the files of the passwords.
 #[derive(Debug, Serialize)]
@@ -42,6 +40,9 @@ pub struct Entrance {
     master_names: Vec<String>,
     pages: Vec<String>,
     page_password_file: String,
+    /// The folder has `web-users`.
+    #[serde(skip)]
+    has_page_users: bool,
 }
 
 /// Returns the addresses of the dashboards. The variable may be left from another cluster, so the
@@ -69,7 +70,7 @@ pub fn client_login(
     folder.login(Secret::Client).map(Some)
 }
 
-const fn client_port(cluster: &Cluster) -> u16 {
+pub const fn client_port(cluster: &Cluster) -> u16 {
     match cluster.uses_tls {
         true => PROXY_TLS_PORT,
         false => PROXY_PORT,
@@ -86,72 +87,6 @@ pub fn check_name(cluster: Option<&Cluster>, dashboard: &Dashboard) -> anyhow::R
         dashboard.addrs[dashboard.current.get()]
     );
     Ok(())
-}
-
-impl Run<'_> {
-    /// Waits until all processes of the hosts run, and the status is well. Returns notes about
-    /// missing protections, and about differences that `apply` cannot remove.
-    pub(super) async fn await_hosts(&mut self, cluster: &Cluster) -> anyhow::Result<Vec<String>> {
-        const UNWELL: &str = "the records match the file, but the cluster is not well";
-        let deadline = self.waiting.deadline(STEP_MIN);
-        loop {
-            let reasons = match self.faults(cluster).await {
-                Ok((faults, notes)) if faults.is_empty() => return Ok(notes),
-                Ok((faults, _)) => faults,
-                Err(error) => vec![format!("{error:#}")],
-            };
-            let paused = self.waiting.pause(deadline, &reasons).await;
-            paused.context(UNWELL)?;
-        }
-    }
-
-    /// Returns the faults and the notes.
-    async fn faults(&self, cluster: &Cluster) -> anyhow::Result<(Vec<String>, Vec<String>)> {
-        let full = self.dashboard.full_status().await?;
-        let status = full.status;
-        let findings = status.findings.iter();
-        let findings = findings.filter(|it| it.severity > Severity::Info);
-        let mut faults: Vec<String> = findings.map(|it| it.summary.clone()).collect();
-        if faults.is_empty() && !status.ok {
-            faults.push("the dashboard has not polled all processes yet".to_owned());
-        }
-        let is_up = |addr: &String| {
-            let mut proxies = status.proxies.iter();
-            proxies.any(|it| it.admin_addr == *addr && it.health.state == "up")
-        };
-        let proxies = cluster.addrs(Role::Proxy, PROXY_ADMIN_PORT);
-        let absent = proxies.iter().filter(|it| !is_up(it));
-        faults.extend(absent.map(|it| {
-            format!("the proxy {it} is not online: run `join` there, or see `codis-admin status`")
-        }));
-        let mut ports = vec![
-            (Role::Dashboard, DASHBOARD_PORT, "dashboard"),
-            (Role::Dashboard, PAGE_PORT, "web page"),
-            (Role::Proxy, client_port(cluster), "proxy"),
-        ];
-        if !cluster.sentinel_masters.is_empty() {
-            ports.push((Role::Proxy, PROXY_SENTINEL_PORT, "Sentinel port"));
-        }
-        for (role, port, what) in ports {
-            for addr in cluster.addrs(role, port) {
-                if !accepts_connections(&addr).await {
-                    faults.push(format!(
-                        "the {what} {addr} does not answer: run `join` there with a current \
-                         bundle, restart what it names, and check the firewall"
-                    ));
-                }
-            }
-        }
-        let missing = standard::line(&full.missing_protections.unwrap_or_default());
-        let servers = self.dashboard.fresh_stats().await?.group.stats;
-        let infos = servers.iter().map(|(addr, it)| (addr, &it.stats));
-        let notes = [
-            missing.map(|it| it.trim_end().to_owned()),
-            drift::of_servers(cluster, &infos.collect()),
-            drift::of_hosts(cluster, servers.keys()),
-        ];
-        Ok((faults, notes.into_iter().flatten().collect()))
-    }
 }
 
 impl Entrance {
@@ -186,6 +121,16 @@ impl Entrance {
             master_names: cluster.sentinel_masters.clone(),
             pages: pages.map(|it| format!("{scheme}://{it}/")).collect(),
             page_password_file: file(Secret::Admin),
+            has_page_users: folder.is_some_and(|it| it.file(Secret::WebUsers).exists()),
+        }
+    }
+
+    pub fn access(self) -> Access {
+        Access {
+            proxies: self.proxies,
+            uses_tls: self.ca_file.is_some(),
+            sentinels: self.sentinels,
+            master_names: self.master_names,
         }
     }
 
@@ -206,7 +151,7 @@ impl Entrance {
                     let file = self.password_file.take().unwrap_or_default();
                     return Ok(Some(format!(
                         "warning: the proxy {addr} refuses the password in {file}: write its \
-                         `session_auth` there"
+                         `session_auth` there, unless users.acl disables the default user"
                     )));
                 }
                 Err(error) => return Err(error).context("a proxy accepts no application"),
@@ -257,6 +202,9 @@ impl fmt::Display for Entrance {
         }
         writeln!(f, "\nFor a browser:\n  pages      {}", self.pages.join(" "))?;
         let file = &self.page_password_file;
-        writeln!(f, "  login      any user name, and the password in {file}")
+        match self.has_page_users {
+            true => writeln!(f, "  login      a user of web-users"),
+            false => writeln!(f, "  login      any user name, and the password in {file}"),
+        }
     }
 }

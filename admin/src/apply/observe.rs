@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use codis_core::api::{RemoteError, Stats};
+use codis_core::applies::Abilities;
 use codis_core::model::{self, ActionState};
 use codis_core::topology::parking;
 use codis_core::write_ack::WriteAck;
@@ -130,6 +131,7 @@ fn answer(fields: &Fields) -> Answer {
         keys: fields.iter().filter_map(database).collect(),
         has_functions: !["", "0"].contains(&&*text("number_of_libraries")),
         has_priority_zero: text("slave_priority") == "0",
+        abilities: Abilities::read(|name| fields.get(name).map(String::as_str)),
     })
 }
 

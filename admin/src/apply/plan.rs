@@ -64,7 +64,7 @@ pub fn plan(wanted: &Description, state: &State, may: Permits) -> Plan {
         plan: Plan::default(),
     };
     planner.check_aliases();
-    planner.remove_lost_hosts();
+    planner.remove_former_hosts();
     let removals = planner.remove_silent_sentinels();
     planner.prepare_standby();
     planner.add_servers();
@@ -76,6 +76,7 @@ pub fn plan(wanted: &Description, state: &State, may: Permits) -> Plan {
     planner.set_roles();
     planner.remove_servers();
     planner.distribute_slots();
+    planner.remove_former_zones();
     planner.remove_roles();
     planner.change_pins();
     planner.plan.steps.extend(removals);
@@ -100,6 +101,15 @@ pub fn pending(wanted: &Description, state: &State) -> Vec<String> {
         pending.extend(state.write_ack_pending.iter().cloned());
     }
     pending
+}
+
+/// Returns why one of these `reasons` for waiting cannot end: a replica is too old for its master.
+pub fn hopeless(wanted: &Description, state: &State, reasons: &[String]) -> Option<String> {
+    wanted.groups.iter().find_map(|(group, servers)| {
+        let master = state.servers(*group).first()?;
+        let is_late = |it: &&String| reasons.contains(&step::not_in_sync(*group, it));
+        (servers.iter().filter(is_late)).find_map(|it| state.too_old(it, master))
+    })
 }
 
 /// Returns why the masters of listed groups do not answer.
@@ -247,8 +257,8 @@ impl<'a> Planner<'a> {
         let (wanted, state) = (self.wanted, self.state);
         let groups = state.groups.keys().copied();
         let unlisted = groups.filter(|id| !wanted.groups.contains_key(id));
-        let (doomed, kept): (Vec<u32>, Vec<u32>) =
-            unlisted.partition(|id| self.prunes(&format!("group {id}")));
+        let (doomed, kept): (Vec<u32>, Vec<u32>) = unlisted
+            .partition(|id| self.ends_with_host(*id) || self.prunes(&format!("group {id}")));
         let (idle, owning): (Vec<u32>, Vec<u32>) =
             doomed.iter().partition(|id| state.slot_count(**id) == 0);
         for group in idle {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::host_of;
+use codis_core::applies::{Abilities, Defect};
 use codis_core::placement::Placement;
 use codis_core::sites::Role;
 use codis_core::write_ack::WriteAck;
@@ -86,6 +87,7 @@ pub struct Info {
     pub has_functions: bool,
     /// Only a replica reports its priority.
     pub has_priority_zero: bool,
+    pub abilities: Abilities,
 }
 
 impl Info {
@@ -136,6 +138,22 @@ impl State {
         let has_stream = |master: &Info| !info.stream.is_empty() && master.stream == info.stream;
         info.master.as_deref() == Some(master)
             || (info.is_linked && self.info(master).is_some_and(has_stream))
+    }
+
+    /// Describes a server whose version cannot follow `master`.
+    pub fn too_old(&self, server: &str, master: &str) -> Option<String> {
+        let defect = (self.info(server)?.abilities).defect(self.info(master)?.abilities);
+        let Some(Defect::Version {
+            replica,
+            master: newer,
+        }) = defect
+        else {
+            return None;
+        };
+        Some(format!(
+            "{server} runs {replica}, which cannot follow {newer} at {master}: install the same \
+             version on both hosts, and restart these servers"
+        ))
     }
 
     /// Returns true if `server` is the group's master, or a replica that has its data.

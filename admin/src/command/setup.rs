@@ -2,20 +2,24 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use codis_core::units::ByteSize;
+
+use crate::setup::Secret;
 
 const INIT_HELP: &str =
     "A HOST is an IPv4 address, a name, or NAME=ADDRESS. Append @ZONE to each if \
 some can fail together.
-Repeat the command to renew the certificates; it keeps the passwords and the placement.
+Repeat the command after you edit the folder, or to renew the certificates. It keeps the passwords \
+and the placement.
 
 Examples:
   codis-admin init shop 10.0.0.1 10.0.0.2 10.0.0.3 --data 12gb --unsharded
   codis-admin init shop a@rack-1 b@rack-2 c@rack-3 --tls --sentinel-masters mymaster
   codis-admin init shop 10.0.0.4
   codis-admin init shop --shard
-  codis-admin init shop --replace 10.0.0.2=10.0.0.12";
+  codis-admin init shop --replace 10.0.0.2=10.0.0.12
+  codis-admin init shop --remove 10.0.0.4";
 
 const JOIN_HELP: &str = "Run it as root. It overwrites no edited file, and restarts nothing.
 
@@ -23,12 +27,32 @@ Examples:
   codis-admin join 10.0.0.1.tar --new
   codis-admin join 10.0.0.4.tar --dry-run";
 
+/// The arguments of `init` that change the description.
+const CHANGES: [&str; 16] = [
+    "hosts",
+    "data",
+    "groups",
+    "replicas",
+    "cache",
+    "pin_db0",
+    "sentinel_masters",
+    "tls",
+    "etcd",
+    "zookeeper",
+    "replace",
+    "unsharded",
+    "shard",
+    "remove",
+    "proxy_names",
+    "confirm_ca",
+];
+
 /// A command that [`super::Command`] lacks.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SetupCommand {
     /// Describe a new cluster or change its hosts, and write a bundle for each host
     #[command(after_help = INIT_HELP)]
-    Init(Init),
+    Init(Box<Init>),
     /// Check this host, write the files of its bundle, and start its services
     #[command(after_help = JOIN_HELP)]
     Join(Join),
@@ -36,6 +60,7 @@ pub(crate) enum SetupCommand {
 
 /// The arguments of `init`.
 #[derive(Args, Debug, Default)]
+#[command(group = ArgGroup::new("forced").args(["shard", "recover"]))]
 pub(crate) struct Init {
     /// The folder for the description, the secrets and the bundles; it names a new cluster
     pub folder: PathBuf,
@@ -51,8 +76,8 @@ pub(crate) struct Init {
     /// Add groups to a cluster that has one, if `db check` is clean
     #[arg(long, conflicts_with_all = ["unsharded", "pin_db0", "replace"])]
     pub shard: bool,
-    /// Shard it even if the check is not clean
-    #[arg(long, requires = "shard")]
+    /// Shard it even if the check is not clean, or recover it although no dashboard leads
+    #[arg(long, requires = "forced")]
     pub force: bool,
     /// The number of groups, or shards [default: one for each host with servers]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
@@ -72,6 +97,9 @@ pub(crate) struct Init {
     /// Use TLS on every port, and not only for etcd
     #[arg(long)]
     pub tls: bool,
+    /// Further names in the proxies' certificates, such as that of a load balancer
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub proxy_names: Vec<String>,
     /// Use this etcd, with the login in CODIS_ETCD_AUTH, instead of running one
     #[arg(long, value_name = "ADDR", conflicts_with = "zookeeper")]
     pub etcd: Option<String>,
@@ -84,12 +112,21 @@ pub(crate) struct Init {
     /// Replace it although a group has no running master, and give up its copy of that group
     #[arg(long, requires = "replace")]
     pub accept_loss: bool,
+    /// Take a host out. Its copies get other hosts, and the slots of its groups migrate
+    #[arg(long, value_name = "HOST", conflicts_with_all = ["hosts", "replace", "shard"])]
+    pub remove: Option<String>,
     /// Rebuild a lost folder; run it as root on a host with a dashboard
-    #[arg(long, conflicts_with_all = [
-        "hosts", "data", "groups", "replicas", "cache", "pin_db0", "sentinel_masters", "tls",
-        "etcd", "zookeeper", "replace", "unsharded", "shard",
-    ])]
+    #[arg(long, conflicts_with_all = CHANGES)]
     pub recover: bool,
+    /// Replace the description in an outdated folder by the one that the cluster has stored
+    #[arg(long, conflicts_with_all = CHANGES, conflicts_with = "recover")]
+    pub fetch: bool,
+    /// Continue without the cluster's version of a file that is missing or differs
+    #[arg(long, value_name = "FILE", value_parser = Secret::EXTRAS.map(Secret::file_name))]
+    pub drop: Vec<String>,
+    /// All applications have the CA of --recover, so it may sign the proxies' certificates
+    #[arg(long)]
+    pub confirm_ca: bool,
 }
 
 /// The arguments of `join`.
@@ -100,6 +137,9 @@ pub(crate) struct Join {
     /// The cluster does not exist yet. Never use it for a host of one that has run
     #[arg(long)]
     pub new: bool,
+    /// Take the bundle although this host has a change that its folder lacks, and undo that
+    #[arg(long)]
+    pub revert: bool,
     /// Check and print what would change, and change nothing
     #[arg(long)]
     pub dry_run: bool,

@@ -30,7 +30,6 @@ impl Dashboard {
     }
 
     /// Stores `record`, if the id of the stored revision is still `expected`.
-    #[allow(dead_code, reason = "for `apply`")]
     pub(crate) async fn store_description(
         &self,
         expected: &str,

@@ -2,25 +2,26 @@
 //!
 //! It has no settings files. `join` renders those, for the version that the host has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read;
 use std::net::Ipv4Addr;
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow, ensure};
+use codis_core::description::Revision;
 use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
 use super::secrets::{Secret, Secrets, digest};
 use crate::apply::cluster::Host;
-use crate::apply::{file, list};
 
 const MANIFEST: &str = "bundle.json";
 const DESCRIPTION: &str = "cluster.toml";
-const FORMAT: u32 = 1;
-/// A description of 1024 groups takes a tenth of this.
-const BYTES_MAX: u64 = 2 << 20;
+/// A bundle has the first one while a `join` of version 0.5 would miss nothing in it.
+const FORMATS: [u32; 2] = [1, 2];
+/// The description, and each of the operator's files at its limit.
+const BYTES_MAX: u64 = 20 << 20;
 
 #[derive(Clone, Debug)]
 pub struct Bundle {
@@ -31,7 +32,7 @@ pub struct Bundle {
 }
 
 /// What all bundles of one run of `init` share.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issue {
     /// Higher for each run.
     pub serial: i64,
@@ -39,6 +40,13 @@ pub struct Issue {
     pub is_created: bool,
     /// A replacement may give up the last copy of a group.
     pub accepts_loss: bool,
+    /// `None` from an `init` of version 0.5.
+    pub revision: Option<Revision>,
+    /// The digests of the operator's files, also of those for other hosts.
+    #[serde(default)]
+    pub files: BTreeMap<String, String>,
+    /// The servers and sentinels of the records, if a dashboard has named them.
+    pub in_use: Option<BTreeSet<String>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -52,6 +60,26 @@ struct Manifest {
 }
 
 impl Bundle {
+    /// Returns true if its host is removed. It has no secrets then.
+    pub fn is_last(&self) -> bool {
+        self.layout.cluster.host(self.host.address).is_none()
+    }
+
+    fn format(&self) -> u32 {
+        let cluster = &self.layout.cluster;
+        let mut settings = cluster
+            .hosts
+            .iter()
+            .map(|it| &it.settings)
+            .chain([&cluster.settings]);
+        let is_plain = self.issue.files.is_empty()
+            && settings.all(|it| it.0.is_empty())
+            && cluster.backup.is_none()
+            && cluster.removed.is_empty()
+            && cluster.proxy_names.is_empty();
+        FORMATS[usize::from(!is_plain)]
+    }
+
     pub fn encode(&self) -> anyhow::Result<Vec<u8>> {
         let secrets = self.secrets.0.iter();
         let mut files =
@@ -61,9 +89,9 @@ impl Bundle {
             .iter()
             .map(|(name, it)| ((*name).to_owned(), digest(it.as_bytes())));
         let manifest = Manifest {
-            format: FORMAT,
+            format: self.format(),
             host: self.host.address,
-            issue: self.issue,
+            issue: self.issue.clone(),
             digests: digests.collect(),
         };
         files.insert(MANIFEST, serde_json::to_string_pretty(&manifest)?);
@@ -94,7 +122,7 @@ impl Bundle {
         let manifest = files.get(MANIFEST).context("it has no bundle.json")?;
         let version: serde_json::Value = serde_json::from_str(manifest).context(MANIFEST)?;
         ensure!(
-            version["format"] == FORMAT,
+            FORMATS.iter().any(|it| version["format"] == *it),
             "a newer codis-admin has written it: install the same version here"
         );
         let manifest: Manifest = serde_json::from_value(version).context(MANIFEST)?;
@@ -107,13 +135,15 @@ impl Bundle {
             checked.insert(name.as_str(), text);
         }
         let description = checked.get(DESCRIPTION).context("it has no description")?;
-        let layout = Layout::of(file::parse(description).map_err(|it| anyhow!(list(&it)))?)?;
-        let host = layout.cluster.host(manifest.host).cloned();
+        let layout = Layout::parse(description)?;
+        let removed = layout.cluster.removed.iter().map(|it| it.host());
+        let mut hosts = layout.cluster.hosts.iter().cloned().chain(removed);
+        let host = hosts.find(|it| it.address == manifest.host);
         let host = host.context("its host is not in its description")?;
         let mut secrets = Secrets::default();
         for secret in Secret::ALL
             .into_iter()
-            .filter(|it| it.is_for(&host, &layout.wanted))
+            .filter(|it| it.is_for(&host, &layout))
         {
             if let Some(text) = checked.get(secret.file_name()) {
                 secrets.insert(secret, text).context(secret.file_name())?;

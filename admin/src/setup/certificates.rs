@@ -12,8 +12,8 @@ use rcgen::{
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use super::secrets::{Authority, Secrets, digest};
-use crate::apply::cluster::Host;
+use super::secrets::{Authority, Secret, Secrets, digest};
+use crate::apply::cluster::{Cluster, Host, Role};
 
 const CA_DAYS: i64 = 36500;
 
@@ -31,19 +31,25 @@ impl Authority {
     pub fn issue(
         self,
         secrets: &Secrets,
-        host: Option<&Host>,
+        host: Option<(&Host, &Cluster)>,
         today: Date,
     ) -> anyhow::Result<String> {
         let issuer = self.issuer(secrets).with_context(|| {
             let (key, certificates) = (self.key.file_name(), self.certificates.file_name());
             format!("{key} and {certificates} are unusable: restore the folder from its backup")
         })?;
-        let names = host.into_iter().flat_map(|host| {
+        let names = host.into_iter().flat_map(|(host, cluster)| {
+            let is_shown = self.identity == Secret::TlsIdentity && host.has(Role::Proxy);
+            let shared = cluster
+                .proxy_names
+                .iter()
+                .filter(move |_| is_shown)
+                .cloned();
             let addresses = [host.address, Ipv4Addr::LOCALHOST].map(|it| it.to_string());
-            addresses.into_iter().chain(host.name.clone())
+            addresses.into_iter().chain(host.name.clone()).chain(shared)
         });
         let mut params = CertificateParams::new(Vec::from_iter(names))?;
-        let subject = host.map_or("codis-admin".to_owned(), |it| it.address.to_string());
+        let subject = host.map_or("codis-admin".to_owned(), |it| it.0.address.to_string());
         params.distinguished_name.push(DnType::CommonName, subject);
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;

@@ -8,15 +8,16 @@ use codis_core::units::ByteSize;
 use serde_json::json;
 
 use crate::apply::cluster::{
-    Cluster, DASHBOARD_PORT, ETCD_PEER_PORT, ETCD_PORT, Host, PAGE_PORT, PROXY_ADMIN_PORT,
-    PROXY_PORT, PROXY_SENTINEL_PORT, PROXY_TLS_PORT, Role,
+    Backup, Cluster, DASHBOARD_PORT, ETCD_PEER_PORT, ETCD_PORT, Host, PAGE_PORT, PROXY_ADMIN_PORT,
+    PROXY_PORT, PROXY_SENTINEL_PORT, PROXY_TLS_PORT, Role, SENTINEL_METRICS_PORT,
 };
 use crate::apply::file::{Description, Place};
 use crate::apply::step::ranges;
 
 /// For the system and the other processes.
 const HOST_MEMORY: ByteSize = ByteSize::from_mib(512);
-const FIXED_PORTS: [u16; 8] = [
+const FIXED_PORTS: [u16; 9] = [
+    SENTINEL_METRICS_PORT,
     ETCD_PORT,
     ETCD_PEER_PORT,
     DASHBOARD_PORT,
@@ -74,16 +75,9 @@ impl Description {
                 problems.push(format!("{addr} has the port of another program: change it"));
             }
         }
-        let hosts = |all: &[String]| BTreeSet::from_iter(all.iter().map(|it| host_of(it))).len();
-        for (id, servers) in &self.groups {
-            if hosts(servers) < servers.len().max(2) {
-                problems.push(format!(
-                    "group {id} needs two servers or more, each on another host"
-                ));
-            }
-        }
+        problems.extend(self.group_problems());
         let sentinels = self.all_sentinels();
-        if hosts(sentinels) < sentinels.len().max(3) {
+        if host_count(sentinels) < sentinels.len().max(3) {
             problems.push("`sentinels` must list three or more, each on another host".to_owned());
         }
         let count = |role| cluster.hosts_with(role).count();
@@ -100,6 +94,14 @@ impl Description {
             problems.extend((count(role) < 2).then_some(problem));
         }
         problems
+    }
+
+    /// Describes the groups that would not survive the loss of one host.
+    pub fn group_problems(&self) -> Vec<String> {
+        let groups = self.groups.iter();
+        let weak = groups.filter(|(_, servers)| host_count(servers) < servers.len().max(2));
+        weak.map(|(id, _)| format!("group {id} needs two servers or more, each on another host"))
+            .collect()
     }
 
     /// Returns the text that parses as this description.
@@ -146,8 +148,21 @@ impl Description {
                 line(format!("\"{zone}\" = {}", list(hosts)));
             }
         }
-        text
+        let backup = cluster.backup.as_ref().map(backup_text).unwrap_or_default();
+        format!("{}{}{backup}\n", text.trim_end(), cluster.settings.text(""))
     }
+}
+
+fn host_count(addrs: &[String]) -> usize {
+    BTreeSet::from_iter(addrs.iter().map(|it| host_of(it))).len()
+}
+
+pub fn backup_text(backup: &Backup) -> String {
+    let mut lines = vec![format!("\n\n[backup]\ntarget = {}", json!(backup.target))];
+    lines.extend(backup.keep.iter().map(|it| format!("keep = {}", json!(it))));
+    lines.extend(backup.host.map(|it| format!("host = \"{it}\"")));
+    lines.extend(backup.adopts.then(|| "adopt = true".to_owned()));
+    lines.join("\n")
 }
 
 fn cluster_text(cluster: &Cluster) -> String {
@@ -166,16 +181,28 @@ fn cluster_text(cluster: &Cluster) -> String {
     if let Some(unsharded) = cluster.unsharded {
         key("unsharded", unsharded.to_string());
     }
+    if !cluster.proxy_names.is_empty() {
+        key("proxy_names", list(&cluster.proxy_names));
+    }
     if let Some(coordinator) = &cluster.coordinator {
         key(coordinator.kind, json!(coordinator.addr).to_string());
     }
     for host in &cluster.hosts {
         key("\n[[hosts]]\naddress", json!(host.address).to_string());
         (host.name.iter()).for_each(|it| key("name", json!(it).to_string()));
-        key("roles", list(host.roles.iter().map(|it| it.as_str())));
-        if !host.replaces.is_empty() {
-            key("replaces", list(&host.replaces));
+        let roles = list(host.roles.iter().map(|it| it.as_str()));
+        let settings = host.settings.text("hosts.");
+        if host.replaces.is_empty() {
+            key("roles", roles + &settings);
+        } else {
+            key("roles", roles);
+            key("replaces", list(&host.replaces) + &settings);
         }
+    }
+    for host in &cluster.removed {
+        key("\n[[removed]]\naddress", json!(host.address).to_string());
+        (host.name.iter()).for_each(|it| key("name", json!(it).to_string()));
+        key("groups", json!(host.groups).to_string());
     }
     text
 }

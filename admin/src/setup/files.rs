@@ -1,5 +1,6 @@
 //! The files and the units of one host. Nothing here does I/O.
 
+mod programs;
 #[cfg(test)]
 mod tests;
 
@@ -8,12 +9,11 @@ use codis_core::write_ack::WriteAck;
 use serde_json::json;
 use toml::de::DeTable;
 
+pub use self::programs::ALERT_SCRIPT;
 use super::layout::Layout;
 use super::secrets::{Secret, Secrets};
-use crate::apply::cluster::{
-    DASHBOARD_PORT, ETCD_PEER_PORT, ETCD_PORT, Host, PAGE_PORT, PROXY_ADMIN_PORT, PROXY_PORT,
-    PROXY_SENTINEL_PORT, PROXY_TLS_PORT, Role,
-};
+use crate::apply::cluster::{DASHBOARD_PORT, ETCD_PEER_PORT, ETCD_PORT, Host, Role};
+use crate::apply::settings::{SHIPPED_DASHBOARD, SHIPPED_PROXY};
 
 /// The first line of each settings file.
 pub const HEADER: &str = "# Written by `codis-admin join`, which keeps this file if you edit it.";
@@ -21,23 +21,30 @@ pub const ADMIN_VARIABLES: &str = "/etc/codis/admin.env";
 pub const DESCRIPTION: &str = "/etc/codis/cluster.toml";
 pub const ETCD_UNIT: &str = "etcd.service";
 pub const ETCD_DROP_IN: &str = "/etc/systemd/system/etcd.service.d/codis.conf";
+/// Keeps needrestart from restarting all members at once.
+const ETCD_NEEDRESTART: &str = "/etc/needrestart/conf.d/codis-etcd.conf";
 /// While it exists, etcd may start without data.
 pub const ETCD_FIRST_START: &str = "/run/codis-etcd-first-start";
 pub const PROXY_UNIT: &str = "codis-proxy.service";
+pub const FOLLOWER_UNIT: &str = "codis-backup-follower.service";
+pub const FOLLOWER_VARIABLES: &str = "/etc/default/codis-backup-follower";
+pub const PRUNE_TIMER: &str = "codis-backup-prune.timer";
+pub const SERVER_VARIABLES: &str = "/etc/default/codis-server";
 const ETCD_VARIABLES: &str = "/etc/codis-coordinator/etcd.env";
 const RECOMMENDED: &str = include_str!("../../../conf/recommended.toml");
-const SERVER: &str = include_str!("../../../conf/server.conf");
 
 /// The files of the packages that `join` replaces, as they are shipped.
-const PACKAGED: [(&str, &str); 7] = [
+const PACKAGED: [(&str, &str); 9] = [
     (
-        "/etc/codis/dashboard.toml",
-        include_str!("../../../conf/dashboard.toml"),
+        FOLLOWER_VARIABLES,
+        include_str!("../../../packages/root/etc/default/codis-backup-follower"),
     ),
     (
-        "/etc/codis/proxy.toml",
-        include_str!("../../../conf/proxy.toml"),
+        "/etc/default/codis-sentinel",
+        include_str!("../../../packages/root/etc/default/codis-sentinel"),
     ),
+    ("/etc/codis/dashboard.toml", SHIPPED_DASHBOARD),
+    ("/etc/codis/proxy.toml", SHIPPED_PROXY),
     (
         "/etc/codis/sentinel.conf",
         include_str!("../../../conf/sentinel.conf"),
@@ -118,11 +125,9 @@ impl Recommended {
     }
 }
 
-impl File {
-    /// Returns what the packages install at its path.
-    pub fn packaged(&self) -> Option<&'static str> {
-        PACKAGED.iter().find(|it| it.0 == self.path).map(|it| it.1)
-    }
+/// Returns what the packages install at `path`.
+pub fn packaged(path: &str) -> Option<&'static str> {
+    PACKAGED.iter().find(|it| it.0 == path).map(|it| it.1)
 }
 
 /// Returns the data directory of the cluster's etcd. Debian's own has another one.
@@ -164,6 +169,14 @@ pub fn render(layout: &Layout, host: &Host, secrets: &Secrets) -> anyhow::Result
     if host.has(Role::Proxy) {
         writer.proxy()?;
     }
+    if let Some(backup) = layout
+        .cluster
+        .backup
+        .as_ref()
+        .filter(|_| layout.follows_backup(host))
+    {
+        writer.follower(backup)?;
+    }
     Ok(writer.done)
 }
 
@@ -196,6 +209,20 @@ impl Writer<'_> {
     fn dashboards(&self) -> String {
         let cluster = &self.layout.cluster;
         cluster.addrs(Role::Dashboard, DASHBOARD_PORT).join(",")
+    }
+
+    /// Returns the variables with which `codis-admin` reaches the cluster.
+    fn logins(&self) -> Vec<String> {
+        let servers = self
+            .secrets
+            .get(Secret::Server)
+            .map(|_| Secret::Server.on_host());
+        let mut lines = vec![
+            format!("CODIS_DASHBOARD={}", self.dashboards()),
+            format!("CODIS_ADMIN_AUTH_FILE={}", Secret::Admin.on_host()),
+        ];
+        lines.extend(servers.map(|it| format!("CODIS_PRODUCT_AUTH_FILE={it}")));
+        lines
     }
 
     /// Returns the TLS settings of all programs, by their keys in the TOML files.
@@ -251,13 +278,10 @@ impl Writer<'_> {
         if self.secrets.get(Secret::Admin).is_none() {
             return;
         }
-        variables.extend([
-            format!("CODIS_DASHBOARD={}", self.dashboards()),
-            format!("CODIS_ADMIN_AUTH_FILE={}", Secret::Admin.on_host()),
-            format!("CODIS_PRODUCT_AUTH_FILE={}", Secret::Server.on_host()),
-        ]);
+        variables.extend(self.logins());
         if host.has(Role::Etcd) {
             variables.extend([
+                "ETCDCTL_API=3".to_owned(),
                 format!("ETCDCTL_ENDPOINTS=https://{}", host.addr(ETCD_PORT)),
                 format!("ETCDCTL_CACERT={}", Secret::EtcdCa.on_host()),
                 format!("ETCDCTL_CERT={}", Secret::EtcdIdentity.on_host()),
@@ -283,6 +307,8 @@ impl Writer<'_> {
             "ETCD_INITIAL_CLUSTER_STATE=existing".to_owned(),
             "ETCD_AUTO_COMPACTION_MODE=periodic".to_owned(),
             "ETCD_AUTO_COMPACTION_RETENTION=1h".to_owned(),
+            // A peer may connect from another of its addresses. It still needs a certificate.
+            "ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION=true".to_owned(),
         ];
         for prefix in ["ETCD", "ETCD_PEER"] {
             lines.extend([
@@ -307,177 +333,8 @@ impl Writer<'_> {
              Type=simple\nRestart=always\nRestartSec=3"
         );
         self.settings(ETCD_DROP_IN, Some(ETCD_UNIT), &[drop_in]);
+        let exception = "$nrconf{override_rc}{qr(^etcd\\.service$)} = 0;".to_owned();
+        self.settings(ETCD_NEEDRESTART, None, &[exception]);
         self.unit(ETCD_UNIT, "etcd-server", &[ETCD_PORT, ETCD_PEER_PORT]);
-    }
-
-    fn sentinel(&mut self, port: u16) -> anyhow::Result<()> {
-        const UNIT: &str = "codis-sentinel.service";
-        let password = self.secrets.require(Secret::Sentinel)?;
-        let mut lines = self.listener(port);
-        lines.extend((self.layout.cluster.uses_tls).then(|| "tls-verify-name yes".to_owned()));
-        lines.extend([
-            format!("requirepass \"{password}\""),
-            format!("sentinel sentinel-pass \"{password}\""),
-            format!("sentinel announce-ip {}", self.host.address),
-            "sentinel deny-scripts-reconfig yes".to_owned(),
-        ]);
-        self.settings("/etc/codis/sentinel.conf", Some(UNIT), &lines);
-        self.unit(UNIT, "codis-sentinel", &[port]);
-        Ok(())
-    }
-
-    /// A server's file is the shipped one without its comments, and with these values instead.
-    fn servers(&mut self) -> anyhow::Result<()> {
-        let Layout { wanted, cluster } = self.layout;
-        let ports = wanted.server_ports(self.host);
-        for &port in &ports {
-            let password = self.secrets.require(Secret::Server)?;
-            let mut lines = self.listener(port);
-            lines.extend([
-                format!("requirepass \"{password}\""),
-                format!("masterauth \"{password}\""),
-                format!("maxmemory {}", cluster.maxmemory.bytes()),
-            ]);
-            lines.extend((cluster.is_cache).then(|| "maxmemory-policy allkeys-lru".to_owned()));
-            let key = |line: &str| line.split(' ').next().unwrap_or_default().to_owned();
-            let own: Vec<String> = lines.iter().map(|it| key(it)).collect();
-            let shipped = SERVER
-                .lines()
-                .filter(|it| !it.is_empty() && !it.starts_with('#'));
-            lines.push("# As in /usr/share/codis/server.conf, which explains them.".to_owned());
-            lines.extend(
-                shipped
-                    .filter(|it| !own.contains(&key(it)))
-                    .map(str::to_owned),
-            );
-            let unit = format!("codis-server@{port}.service");
-            self.settings(
-                &format!("/etc/codis/server/{port}.conf"),
-                Some(&unit),
-                &lines,
-            );
-            self.unit(&unit, "codis-server", &[port]);
-        }
-        if !ports.is_empty() {
-            let lines = [
-                format!("CODIS_SENTINELS={}", wanted.all_sentinels().join(",")),
-                format!("CODIS_SENTINEL_AUTH_FILE={}", Secret::Sentinel.on_host()),
-            ];
-            // Only a start and a stop read it.
-            self.settings("/etc/default/codis-server", None, &lines);
-        }
-        Ok(())
-    }
-
-    /// Returns the lines that `dashboard.toml` and `proxy.toml` share.
-    fn product(&self) -> anyhow::Result<Vec<String>> {
-        let mut lines = vec![
-            setting("product_name", &self.layout.cluster.name),
-            setting("product_auth", self.secrets.require(Secret::Server)?),
-            setting(
-                "sentinel_auth_pass",
-                self.secrets.require(Secret::Sentinel)?,
-            ),
-            setting("admin_auth", self.secrets.require(Secret::Admin)?),
-        ];
-        lines.extend(self.tls().iter().map(|(key, value)| setting(key, value)));
-        Ok(lines)
-    }
-
-    fn dashboard(&mut self) -> anyhow::Result<()> {
-        const UNIT: &str = "codis-dashboard.service";
-        const PAGE: &str = "codis-fe.service";
-        let Layout { wanted, cluster } = self.layout;
-        let (ca, identity) = (Secret::EtcdCa.on_host(), Secret::EtcdIdentity.on_host());
-        let (kind, addr) = match &cluster.coordinator {
-            Some(it) => (it.kind, it.addr.clone()),
-            None => (
-                "etcd",
-                etcd_address(&cluster.addrs(Role::Etcd, ETCD_PORT), &ca, &identity),
-            ),
-        };
-        let login = self.secrets.get(Secret::CoordinatorLogin);
-        let mut lines = self.product()?;
-        lines.extend([
-            setting("coordinator_name", kind),
-            setting("coordinator_addr", &addr),
-        ]);
-        lines.extend(login.map(|it| setting("coordinator_auth", it)));
-        lines.push(format!(
-            "sentinel_quorum = {}",
-            wanted.all_sentinels().len() / 2 + 1
-        ));
-        lines.extend((cluster.is_cache).then(|| "migration_allow_eviction = true".to_owned()));
-        lines.extend(Recommended::read()?.dashboard);
-        self.settings("/etc/codis/dashboard.toml", Some(UNIT), &lines);
-        let options = format!(
-            "OPTIONS=\"--host-admin={}\"",
-            self.host.addr(DASHBOARD_PORT)
-        );
-        self.settings("/etc/default/codis-dashboard", Some(UNIT), &[options]);
-        self.unit(UNIT, "codis-dashboard", &[DASHBOARD_PORT]);
-
-        let mut lines = vec![
-            format!(
-                "OPTIONS=\"--listen={} --{kind}={addr}\"",
-                self.host.addr(PAGE_PORT)
-            ),
-            format!("CODIS_ADMIN_AUTH_FILE={}", Secret::Admin.on_host()),
-        ];
-        let (variable, file) = (kind.to_uppercase(), Secret::CoordinatorLogin.on_host());
-        lines.extend(login.map(|_| format!("CODIS_{variable}_AUTH_FILE={file}")));
-        self.settings("/etc/default/codis-fe", Some(PAGE), &lines);
-        self.unit(PAGE, "codis-fe", &[PAGE_PORT]);
-        Ok(())
-    }
-
-    fn proxy(&mut self) -> anyhow::Result<()> {
-        const PACKAGE: &str = "codis-proxy";
-        let cluster = &self.layout.cluster;
-        let mut lines = self.product()?;
-        lines.push(setting(
-            "session_auth",
-            self.secrets.require(Secret::Client)?,
-        ));
-        lines.push(setting("ha_cache", "/var/lib/codis/proxy.routes"));
-        self.unit(
-            "codis-proxy.socket",
-            PACKAGE,
-            &[PROXY_PORT, PROXY_ADMIN_PORT],
-        );
-        if cluster.uses_tls {
-            lines.push(setting(
-                "proxy_tls_addr",
-                &format!("0.0.0.0:{PROXY_TLS_PORT}"),
-            ));
-            lines.push("proxy_tls_only = true".to_owned());
-            self.unit("codis-proxy-tls.socket", PACKAGE, &[PROXY_TLS_PORT]);
-        }
-        if !cluster.sentinel_masters.is_empty() {
-            lines.push(setting(
-                "proxy_sentinel_addr",
-                &format!("0.0.0.0:{PROXY_SENTINEL_PORT}"),
-            ));
-            lines.push(setting(
-                "proxy_sentinel_masters",
-                &cluster.sentinel_masters.join(","),
-            ));
-            self.unit(
-                "codis-proxy-sentinel.socket",
-                PACKAGE,
-                &[PROXY_SENTINEL_PORT],
-            );
-        }
-        lines.extend(Recommended::read()?.proxy);
-        self.settings("/etc/codis/proxy.toml", Some(PROXY_UNIT), &lines);
-        let options = format!(
-            "OPTIONS=\"--host-admin={} --host-proxy={} --dashboard={}\"",
-            self.host.addr(PROXY_ADMIN_PORT),
-            self.host.addr(PROXY_PORT),
-            self.dashboards()
-        );
-        self.settings("/etc/default/codis-proxy", Some(PROXY_UNIT), &[options]);
-        self.unit(PROXY_UNIT, PACKAGE, &[]);
-        Ok(())
     }
 }

@@ -1,25 +1,30 @@
 //! The folder of `init`: the description, the secrets, and the bundles.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
+use std::net::Ipv4Addr;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use codis_core::description::Revision;
+use codis_core::server_settings::Values;
 use codis_core::units::ByteSize;
-use codis_runtime::config::read_text;
+use codis_runtime::config::{Text, read_text};
 use codis_runtime::peer::Login;
 use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
-use super::running;
 use super::secrets::{Authority, ETCD, Secret, Secrets, TLS};
-use super::{Access, write_file};
+use super::{Access, extras, running, write_file};
 use crate::apply::cluster::{Cluster, Host};
 use crate::apply::file;
 
 const DESCRIPTION: &str = "cluster.toml";
 const STATE: &str = "state.json";
 const SECRETS: &str = "secrets";
+/// As for a proxy.
+const EXTRA_MAX: ByteSize = ByteSize::from_mib(4);
 const RESTORE: &str = "restore the folder from its backup, or see \"A lost folder\" in \
                        docs/reference/hosts.md";
 
@@ -31,7 +36,7 @@ pub struct Folder {
 /// What `init` remembers besides the description.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct State {
+pub struct State {
     /// Of the last bundles.
     pub serial: i64,
     /// `apply` has begun to create the cluster.
@@ -44,6 +49,27 @@ pub(super) struct State {
     pub name: Option<String>,
     /// The groups in the last bundles.
     pub groups: Vec<u32>,
+    /// Its id is empty in a folder of version 0.5.
+    pub revision: Revision,
+    /// The digest of each of [`Secret::EXTRAS`] in that revision.
+    pub files: BTreeMap<String, String>,
+    /// Those of them that are known from the cluster, and must match their digests.
+    pub awaited: BTreeSet<String>,
+    /// The digest of the tables in the last bundles, which only `join` can put into effect.
+    pub tables: String,
+    /// What a cluster without a stored description has had in its file.
+    pub former_values: Option<Values>,
+    /// `None` unless applications may lack the CA of `--recover`.
+    pub unconfirmed_ca: Option<UnconfirmedCa>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UnconfirmedCa {
+    /// The hosts that keep their certificates of the old CA.
+    pub certified: BTreeSet<Ipv4Addr>,
+    /// The new hosts that get their proxies with the confirmation.
+    pub withheld: BTreeSet<Ipv4Addr>,
 }
 
 /// Returns the CAs that a cluster has.
@@ -73,7 +99,15 @@ impl Folder {
     }
 
     pub fn file(&self, secret: Secret) -> PathBuf {
-        self.path.join(SECRETS).join(secret.file_name())
+        match Secret::EXTRAS.contains(&secret) {
+            true => self.path.join(secret.file_name()),
+            false => self.path.join(SECRETS).join(secret.file_name()),
+        }
+    }
+
+    /// Returns its path as a word of a command.
+    pub(super) fn word(&self) -> String {
+        super::shell_word(&self.path.display().to_string())
     }
 
     pub(super) fn description(&self) -> PathBuf {
@@ -111,7 +145,7 @@ impl Folder {
 
     pub(super) fn layout(&self) -> anyhow::Result<Layout> {
         let file = self.description().display().to_string();
-        Layout::of(file::load(&file)?).context(file)
+        Layout::of(&file::load(&file)?).context(file)
     }
 
     fn read(&self, secret: Secret, to: &mut Secrets) -> anyhow::Result<()> {
@@ -150,6 +184,37 @@ impl Folder {
         Ok(secrets)
     }
 
+    pub(super) fn passwords(&self) -> anyhow::Result<Secrets> {
+        let mut secrets = Secrets::default();
+        (Secret::PASSWORDS.into_iter()).try_for_each(|it| self.read(it, &mut secrets))?;
+        Ok(secrets)
+    }
+
+    /// Checks the files that the operator has added, and puts them into `secrets`.
+    pub(super) fn read_extras(&self, secrets: &mut Secrets) -> anyhow::Result<()> {
+        let entries = fs::read_dir(&self.path)?.chain(fs::read_dir(self.path.join(SECRETS))?);
+        for path in entries.flatten().map(|it| it.path()) {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            let Some(extra) = extras::meant(&name) else {
+                continue;
+            };
+            let (shown, expected) = (path.display(), self.file(extra));
+            ensure!(
+                path == expected,
+                "{shown} would be ignored: rename it to {}, or move it out of the folder",
+                expected.display()
+            );
+            let mut read = || {
+                ensure!(path.is_file(), "it is not a regular file");
+                let text = Text::load(&path, EXTRA_MAX)?.strict()?.replace('\r', "\n");
+                extras::check(extra, &text, secrets)?;
+                secrets.insert(extra, &text)
+            };
+            read().with_context(|| format!("cannot use {shown}"))?;
+        }
+        Ok(())
+    }
+
     fn password(&self, secret: Secret) -> anyhow::Result<String> {
         let mut secrets = Secrets::default();
         self.read(secret, &mut secrets)?;
@@ -178,18 +243,6 @@ impl Folder {
     pub(super) fn store_state(&self, state: &State) -> anyhow::Result<()> {
         let text = serde_json::to_string_pretty(state)? + "\n";
         write_file(&self.path.join(STATE), text.as_bytes(), Access::PRIVATE)
-    }
-
-    /// Makes later bundles refuse `join --new`.
-    pub fn note_created(&self) -> anyhow::Result<()> {
-        let state = self.state()?;
-        match state.is_created {
-            true => Ok(()),
-            false => self.store_state(&State {
-                is_created: true,
-                ..state
-            }),
-        }
     }
 
     pub(super) fn store_secret(&self, secret: Secret, text: &str) -> anyhow::Result<()> {

@@ -2,11 +2,17 @@
 
 mod decide;
 mod distribution;
+mod edits;
+mod former;
 mod host;
 mod peers;
+mod programs;
 mod record;
+mod report;
+mod restarts;
 mod start;
 mod systemd;
+mod versions;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,51 +20,55 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use serde::Serialize;
 
-use self::decide::{Action, Admission};
+use self::decide::Admission;
+use self::distribution::Distribution;
+use self::edits::{Action, Present};
+use self::former::{Former, Leave};
 use self::host::Accounts;
 use self::peers::Peers;
-use self::record::Record;
+pub use self::record::Record;
+use self::report::Report;
+use self::restarts::Reading;
 use self::systemd::Units;
 use super::bundle::Bundle;
 use super::files::{self, Installation};
-use super::{Access, UNCHANGED, refuse, write_file};
+use super::layout::Layout;
+use super::running::Running;
+use super::secrets::Secret;
+use super::{Access, UNCHANGED, refuse, remove_file, write_file};
 use crate::apply::cluster::Role;
-use crate::apply::note_line;
-use crate::command::Join;
+use crate::command::{Common, Join};
+use crate::dashboard::Dashboard;
 use crate::output::Answer;
 
 const LOCK: &str = "/run/codis-join.lock";
+/// The ending of the newer version of an edited file.
+const OFFERED: &str = ".new";
+/// The ending of an edited file that `join` has replaced.
+const ADOPTED: &str = ".edited";
 
 /// What has passed all checks.
 struct Plan {
     bundle: Bundle,
     installation: Installation,
+    /// The contents of those files that exist, by path.
+    present: BTreeMap<String, Vec<u8>>,
     /// By path.
     actions: BTreeMap<String, Action>,
     record: Record,
     accounts: Accounts,
     units: Units,
-    /// The distribution's unused Redis and etcd.
-    to_disable: Vec<String>,
+    distribution: Distribution,
     peers: Peers,
     admission: Admission,
+    former: Former,
+    dashboard: Option<Dashboard>,
+    warnings: Vec<String>,
 }
 
-/// Also the value of `--output json`.
-#[derive(Default, Serialize)]
-struct Report {
-    dry_run: bool,
-    changes: Vec<String>,
-    /// The running units that have not read their files.
-    restart: Vec<String>,
-    /// The edited files that have a new version beside them.
-    merge: Vec<String>,
-    notes: Vec<String>,
-}
-
-pub async fn run(command: &Join) -> anyhow::Result<Answer> {
+pub async fn run(command: &Join, common: &Common) -> anyhow::Result<Answer> {
+    const REPEAT: &str = "correct this, and repeat the command";
     let bundle = Bundle::load(&command.bundle).context(UNCHANGED)?;
     host::check_address(&bundle).context(UNCHANGED)?;
     let is_root = rustix::process::geteuid().is_root();
@@ -71,85 +81,134 @@ pub async fn run(command: &Join) -> anyhow::Result<Answer> {
         lock.try_lock().is_ok(),
         "{UNCHANGED}: another `join` is running"
     );
-    let plan = Plan::check(bundle, command.new).await.context(UNCHANGED)?;
-    let mut report = Report {
-        dry_run: command.dry_run,
-        changes: plan.changes(),
-        ..Report::default()
-    };
-    if !command.dry_run {
-        let done = async {
-            plan.write()?;
-            start::run(&plan).await
-        };
-        done.await
-            .context("the host has not joined yet; correct this, and repeat the command")?;
+    if bundle.is_last() {
+        let leave = Leave::check(&bundle, common).await.context(UNCHANGED)?;
+        if !command.dry_run {
+            let left = leave.run(&bundle).await;
+            left.with_context(|| format!("the host has not left yet; {REPEAT}"))?;
+        }
+        return Report::new(leave.changes(), command.dry_run).answer(&bundle);
     }
-    plan.conclude(&mut report);
-    let notes = report.notes.iter().map(|it| note_line(it)).collect();
-    let answer = Answer::lines_and_notes(report.text(&plan.bundle), notes, &report)?;
-    Ok(answer.unwell_if(!report.merge.is_empty()))
+    let plan = Plan::check(bundle, command, common)
+        .await
+        .context(UNCHANGED)?;
+    let report = Report::of(&plan, command.dry_run)?;
+    if !command.dry_run {
+        let joined = plan.execute(report.is_done()).await;
+        joined.with_context(|| format!("the host has not joined yet; {REPEAT}"))?;
+    }
+    report.answer(&plan.bundle)
+}
+
+/// Loads the record. One of version 0.5 learns its settings from the host's last description.
+fn load_record(bundle: &Bundle) -> anyhow::Result<Record> {
+    let mut record = Record::load()?;
+    let text = host::read(files::DESCRIPTION)?.unwrap_or_default();
+    let mut secrets = bundle.secrets.clone();
+    secrets.0.retain(|it, _| !Secret::EXTRAS.contains(it));
+    if let Ok(layout) = Layout::parse(&String::from_utf8_lossy(&text))
+        && let Some(host) = layout.cluster.host(bundle.host.address)
+        && let Ok(earlier) = files::render(&layout, host, &secrets)
+        && record.settings.is_empty()
+    {
+        record.learn(&earlier);
+    }
+    Ok(record)
 }
 
 impl Plan {
-    async fn check(bundle: Bundle, is_new: bool) -> anyhow::Result<Self> {
+    async fn check(bundle: Bundle, command: &Join, common: &Common) -> anyhow::Result<Self> {
         let installation = files::render(&bundle.layout, &bundle.host, &bundle.secrets)?;
-        let record = Record::load()?;
-        let mut present = BTreeMap::new();
+        let (record, mut present) = (load_record(&bundle)?, BTreeMap::new());
         for file in &installation.files {
             present.extend(host::read(&file.path)?.map(|text| (file.path.clone(), text)));
         }
         refuse(decide::mismatch(&bundle, &installation, &record, &present).as_slice())?;
+        if !command.revert {
+            decide::check_joined(&bundle, &record)?;
+        }
         let units = Units::read(&installation)?;
         refuse(&units.missing(&installation))?;
         let accounts = Accounts::read(bundle.host.has(Role::Etcd))?;
-        let action = |it: &files::File| decide::action(it, present.get(&it.path), &record);
-        let actions = installation
-            .files
-            .iter()
-            .map(|it| (it.path.clone(), action(it)));
-        let actions: BTreeMap<_, _> = actions.collect();
-        let (to_disable, mut problems) = distribution::examine(&bundle, &record).await?;
-        problems.extend(host::foreign_data(&bundle, &record, &actions));
-        problems.extend(host::used_ports(
-            &bundle.host,
-            &installation,
-            &units,
-            &record,
-            &to_disable,
-        ));
-        problems.extend(host::unfit_for_servers(&bundle, &actions));
-        refuse(&problems)?;
+        let actions = BTreeMap::from_iter(installation.files.iter().map(|file| {
+            let is_offered = Path::new(&format!("{}{OFFERED}", file.path)).exists();
+            let present = present
+                .get(&file.path)
+                .map(|bytes| Present { bytes, is_offered });
+            (
+                file.path.clone(),
+                edits::action(file, present, &record, &bundle.secrets),
+            )
+        }));
+        let distribution = distribution::examine(&bundle, &record).await?;
+        let freed = &distribution.to_disable;
+        refuse(
+            &[
+                distribution.problems.clone(),
+                host::foreign_data(&bundle, &record, &actions),
+                host::used_ports(&bundle.host, &installation, &units, &record, freed),
+                host::unfit_for_servers(&bundle, &actions),
+            ]
+            .concat(),
+        )?;
         let peers = Peers::new(&bundle)?;
-        let admission = decide::admit(&bundle, &peers.ask(&bundle, &record, is_new).await?)?;
-        Ok(Self {
+        refuse(&programs::check(
+            &bundle,
+            &installation,
+            &actions,
+            (&accounts, record.is_complete),
+        )?)?;
+        let facts = peers.ask(&bundle, &record, command.new).await?;
+        let admission = decide::admit(&bundle, &facts)?;
+        let (refusals, warnings) = versions::check(&bundle, &facts.monitored).await;
+        refuse(&Vec::from_iter(refusals))?;
+        let mut plan = Self {
             bundle,
             installation,
+            present,
             actions,
             record,
             accounts,
             units,
-            to_disable,
+            distribution,
             peers,
             admission,
-        })
+            former: Former::default(),
+            dashboard: None,
+            warnings: Vec::from_iter(warnings),
+        };
+        plan.ask_dashboards(command.new, common).await?;
+        Ok(plan)
     }
 
-    fn changes(&self) -> Vec<String> {
-        let disabled = self.to_disable.iter();
-        let disabled =
-            disabled.map(|it| format!("stop {it}, which its package has started, unused"));
-        let written = self
-            .actions
-            .iter()
-            .filter_map(|(path, action)| match action {
-                Action::Write => Some(format!("write {path}")),
-                Action::Offer => Some(format!("write {path}.new")),
-                Action::Same | Action::Keep | Action::Foreign => None,
-            });
-        let started = self.units_to_start().map(|it| format!("start {it}"));
-        let changes = disabled.chain(written).chain(self.admission.changes());
-        changes.chain(started).collect()
+    /// Their silence prevents no join, because it may be needed to bring them back.
+    async fn ask_dashboards(&mut self, is_new: bool, common: &Common) -> anyhow::Result<()> {
+        let (bundle, mut in_use) = (&self.bundle, self.bundle.issue.in_use.clone());
+        if let Some(password) = bundle.secrets.get(Secret::Admin).filter(|_| !is_new) {
+            if !self.record.files.contains_key(former::PROXY_FILE) {
+                peers::check_users(bundle, common).await?;
+            }
+            if let Ok((running, dashboard)) =
+                Running::ask(&bundle.layout.cluster, password, common).await
+            {
+                decide::check_stored(bundle, &running.description)?;
+                (in_use, self.dashboard) = (running.in_use, Some(dashboard));
+            }
+        }
+        self.former = Former::of(
+            &self.record,
+            &self.installation,
+            &bundle.host,
+            in_use.as_ref(),
+        )
+        .narrow()?;
+        if self.former.has_proxy() && self.dashboard.is_none() {
+            self.warnings.push(format!(
+                "warning: the proxy's record remains: run `codis-admin proxy remove {} --force`",
+                bundle.host.addr(crate::apply::cluster::PROXY_ADMIN_PORT)
+            ));
+        }
+        Ok(())
     }
 
     fn units_to_start(&self) -> impl Iterator<Item = &str> {
@@ -157,30 +216,106 @@ impl Plan {
         let is_proxy_running = self.units.is_running(files::PROXY_UNIT);
         let names = self.installation.units.iter().map(|it| it.name.as_str());
         names.filter(move |name| {
-            (!self.units.is_running(name) || self.to_disable.iter().any(|it| it == name))
+            (!self.units.is_running(name)
+                || self.distribution.to_disable.iter().any(|it| it == name))
                 && !(is_proxy_running && name.ends_with(".socket"))
         })
     }
 
-    /// The record precedes the files, so a repeated run knows them as its own.
-    fn write(&self) -> anyhow::Result<()> {
+    /// Returns what the running process of a unit has read, and what it would read after this join.
+    fn readings(&self, unit: &str) -> Option<(Reading, Reading)> {
+        let is_stopped = self.distribution.to_disable.iter().any(|it| it == unit);
+        let start = self.units.start_of(unit).filter(|_| !is_stopped)?;
+        let present =
+            |file: &files::File| self.present.get(&file.path).map_or(&[][..], Vec::as_slice);
+        let after = Reading::of(&self.installation, unit, |file| {
+            match self.actions[&file.path].writes() {
+                true => file.text.as_bytes(),
+                false => present(file),
+            }
+        });
+        let recorded = self
+            .record
+            .readings
+            .get(unit)
+            .filter(|it| it.start == start);
+        let mut read = recorded.cloned().unwrap_or_else(|| {
+            let mut read = Reading::of(&self.installation, unit, present);
+            let mut files = restarts::files_of(&self.installation, unit);
+            // No join has changed these files since that start, but an operator may have.
+            if files.any(|it| self.units.is_older_than(unit, &it.path)) {
+                read.fixed.clear();
+            }
+            Reading { start, ..read }
+        });
+        read.live.extend(after.live.iter().cloned());
+        Some((read, after))
+    }
+
+    /// `is_done` means that no edited file must be merged. Such a file may name a former one.
+    async fn execute(&self, is_done: bool) -> anyhow::Result<()> {
         // Once etcd has our files, the running one would count as ours.
-        for unit in &self.to_disable {
+        for unit in &self.distribution.to_disable {
             systemd::systemctl(&["disable", "--now", unit])?;
         }
-        let files = self.installation.files.iter();
-        let with = |action| {
-            files
-                .clone()
-                .filter(move |it| self.actions[&it.path] == action)
-        };
-        for file in with(Action::Offer) {
-            self.write_one(&format!("{}.new", file.path), file)?;
+        let mut record = self.write()?;
+        for unit in &self.distribution.to_mask {
+            systemd::systemctl(&["mask", unit])?;
         }
-        self.record
-            .before_writing(&self.bundle, &self.installation)
-            .store()?;
-        with(Action::Write).try_for_each(|file| self.write_one(&file.path, file))
+        host::create_target(&self.bundle, &self.accounts)?;
+        self.former
+            .stop(&self.bundle, self.dashboard.as_ref())
+            .await?;
+        let edited = self.former.edited(&self.record)?;
+        for path in self.former.files.iter().filter(|_| is_done) {
+            if !edited.contains(path) {
+                former::delete(path)?;
+                record.files.remove(path);
+                record.settings.remove(path);
+            }
+        }
+        start::run(self).await?;
+        record.is_complete = true;
+        record.store()
+    }
+
+    /// The record precedes the files, so a repeated run knows them as its own.
+    fn write(&self) -> anyhow::Result<Record> {
+        let mut record = self.record.clone();
+        for file in &self.installation.files {
+            let path = &file.path;
+            match (self.actions[path], self.present.get(path)) {
+                (Action::Offer, _) => self.write_one(&format!("{path}{OFFERED}"), file)?,
+                (Action::Adopt, Some(bytes)) => {
+                    write_file(
+                        Path::new(&format!("{path}{ADOPTED}")),
+                        bytes,
+                        Access::PRIVATE,
+                    )?;
+                    record.note_version(path, bytes);
+                }
+                _ => {}
+            }
+        }
+        let units = self.installation.units.iter().map(|it| &it.name);
+        record.readings = units
+            .filter_map(|it| Some((it.clone(), self.readings(it)?.0)))
+            .collect();
+        record
+            .masked
+            .extend(self.distribution.to_mask.iter().cloned());
+        let record = record.before_writing(&self.bundle, &self.installation, &self.actions);
+        record.store()?;
+        for file in &self.installation.files {
+            let action = self.actions[&file.path];
+            if action.writes() {
+                self.write_one(&file.path, file)?;
+            }
+            if action.writes() || action == Action::Same {
+                remove_file(format!("{}{OFFERED}", file.path))?;
+            }
+        }
+        Ok(record)
     }
 
     fn write_one(&self, path: &str, file: &files::File) -> anyhow::Result<()> {
@@ -205,68 +340,15 @@ impl Plan {
         };
         write_file(path, file.text.as_bytes(), access)
     }
-
-    /// Adds what the operator must still do.
-    fn conclude(&self, report: &mut Report) {
-        for file in &self.installation.files {
-            let action = self.actions[&file.path];
-            let is_offered = Path::new(&format!("{}.new", file.path)).exists();
-            if action == Action::Offer || (action == Action::Keep && is_offered) {
-                report.merge.push(file.path.clone());
-            } else if action == Action::Keep {
-                report.notes.push(format!("{} has your edits", file.path));
-            }
-            let is_outdated = |unit: &&String| {
-                (action == Action::Write || self.units.is_older_than(unit, &file.path))
-                    && self.units.is_running(unit)
-                    && !self.to_disable.contains(unit)
-                    && !report.restart.contains(unit)
-            };
-            let outdated = file.unit.as_ref().filter(is_outdated).cloned();
-            report.restart.extend(outdated);
-        }
-        for port in self.record.former_servers(&self.installation) {
-            report.notes.push(format!(
-                "the description no longer has the server at port {port}. After `apply --prune`, \
-                 run: systemctl disable --now codis-server@{port} && rm \
-                 /etc/codis/server/{port}.conf"
-            ));
-        }
-        if report.dry_run {
-            report.notes.push(format!("{UNCHANGED}: this is a dry run"));
-        }
-    }
 }
 
 /// Returns true unless a package has created the folder.
 fn is_own_folder(folder: &Path) -> bool {
-    let packaged = ["/etc/codis", "/etc/codis/server", "/etc/default"];
+    let packaged = [
+        "/etc/codis",
+        "/etc/codis/server",
+        "/etc/default",
+        "/etc/needrestart/conf.d",
+    ];
     !folder.exists() || !packaged.iter().any(|it| folder == Path::new(it))
-}
-
-impl Report {
-    fn text(&self, bundle: &Bundle) -> String {
-        let mut lines = self.changes.clone();
-        let (host, name) = (bundle.host.label(), &bundle.layout.cluster.name);
-        if !self.dry_run {
-            lines.push(format!(
-                "{host} runs its part of {name}. Once all hosts do, `apply` finishes and verifies \
-                 the cluster."
-            ));
-        }
-        lines.extend(self.merge.iter().map(|path| {
-            format!(
-                "NOT DONE: you have edited {path}. Copy the changes from {path}.new into it, \
-                 delete that file, and repeat this command."
-            )
-        }));
-        if !self.restart.is_empty() {
-            lines.push(format!(
-                "These units have not read their new files. Restart them, one host at a time:\n  \
-                 sudo systemctl restart {}",
-                self.restart.join(" ")
-            ));
-        }
-        lines.iter().map(|it| format!("{it}\n")).collect()
-    }
 }

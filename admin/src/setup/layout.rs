@@ -1,19 +1,22 @@
 //! Places the processes of a cluster on its hosts. Nothing here does I/O.
 
+mod removal;
 #[cfg(test)]
 pub mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_core::addr::host_of;
 use codis_core::units::ByteSize;
 
 use super::description::port_of;
 use super::files::Recommended;
 use crate::apply::cluster::{Cluster, Host, Role};
-use crate::apply::file::{Description, Place, Roles};
+use crate::apply::file::{self, Description, Place, Roles};
+use crate::apply::list;
+use crate::apply::settings::Settings;
 
 const SERVER_PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
@@ -44,11 +47,35 @@ pub struct Layout {
 
 impl Layout {
     /// Returns an error if the description has no hosts, or is not safe.
-    pub fn of(mut wanted: Description) -> anyhow::Result<Self> {
-        let cluster = wanted.cluster.take();
-        let cluster = cluster.context("it has no [cluster], so `init` has not written it")?;
-        super::refuse(&wanted.problems(&cluster))?;
-        Ok(Self { wanted, cluster })
+    pub fn of(wanted: &Description) -> anyhow::Result<Self> {
+        let layout = Self::unchecked(wanted);
+        let layout = layout.context("it has no [cluster], so `init` has not written it")?;
+        super::refuse(&layout.wanted.problems(&layout.cluster))?;
+        Ok(layout)
+    }
+
+    /// Returns `None` if the description has no hosts.
+    pub fn unchecked(wanted: &Description) -> Option<Self> {
+        let mut wanted = wanted.clone();
+        let cluster = wanted.cluster.take()?;
+        Some(Self { wanted, cluster })
+    }
+
+    pub fn parse(text: &str) -> anyhow::Result<Self> {
+        Self::of(&file::parse(text).map_err(|it| anyhow!(list(&it)))?)
+    }
+
+    /// Returns true if `host` runs the follower of the backups. The host of a sentinel stays in
+    /// its place when others are added or removed.
+    pub fn follows_backup(&self, host: &Host) -> bool {
+        let last = self.wanted.all_sentinels().last();
+        self.cluster
+            .backup
+            .as_ref()
+            .is_some_and(|it| match it.host {
+                Some(address) => address == host.address,
+                None => last.is_some_and(|it| host.is_named(host_of(it))),
+            })
     }
 
     /// Places all but the groups. `cluster` has no hosts yet.
@@ -115,11 +142,13 @@ impl Layout {
             (None, None) => {}
             _ => bail!("name the zone of every host, as in HOST@ZONE, or of none"),
         }
+        self.forget_removed(machine);
         self.cluster.hosts.push(Host {
             address: machine.address,
             name: machine.name.clone(),
             roles,
             replaces: BTreeSet::new(),
+            settings: Settings::default(),
         });
         Ok(())
     }
@@ -163,6 +192,9 @@ impl Layout {
         let hosts = self.server_hosts();
         let first = self.wanted.groups.keys().last().map_or(1, |it| it + 1);
         let ids: Vec<u32> = (first..).take(count).collect();
+        for removed in &mut self.cluster.removed {
+            removed.groups.retain(|it| !ids.contains(it));
+        }
         let sites = self.sites();
         for copy in 0..=replicas {
             let mut hosts = hosts.clone();
@@ -179,16 +211,19 @@ impl Layout {
                         replicas + 1
                     )
                 })?;
-                let used = self.wanted.server_ports(host);
-                let first_port = self.wanted.all_servers().map(|it| port_of(it)).min();
-                let mut ports = first_port.unwrap_or(SERVER_PORT)..=u16::MAX;
-                let port = ports
-                    .find(|it| !used.contains(it))
-                    .context("no port is left")?;
-                let servers = self.wanted.groups.entry(id).or_default();
-                servers.push(host.addr(port));
+                self.add_server(id, host)?;
             }
         }
+        Ok(())
+    }
+
+    fn add_server(&mut self, group: u32, host: &Host) -> anyhow::Result<()> {
+        let used = self.wanted.server_ports(host);
+        let first_port = self.wanted.all_servers().map(|it| port_of(it)).min();
+        let mut ports = first_port.unwrap_or(SERVER_PORT)..=u16::MAX;
+        let port = ports.find(|it| !used.contains(it));
+        let addr = host.addr(port.context("no port is left")?);
+        self.wanted.groups.entry(group).or_default().push(addr);
         Ok(())
     }
 
@@ -260,6 +295,9 @@ impl Layout {
         self.check_unused(machine)?;
         (host.address, host.name) = (machine.address, machine.name.clone());
         host.replaces.insert(lost);
+        self.forget_removed(machine);
+        let follower = self.cluster.backup.iter_mut().flat_map(|it| &mut it.host);
+        (follower.filter(|it| **it == lost)).for_each(|it| *it = machine.address);
         let (wanted, old) = (&mut self.wanted, lost.to_string());
         let lists = wanted.groups.values_mut();
         let lists = lists.chain(&mut wanted.sentinels).chain(&mut wanted.spares);

@@ -1,17 +1,80 @@
 //! Questions to the processes of a cluster that may exist already.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use codis_coordinator::{Etcd, SESSION};
+use codis_core::findings::Code;
 use codis_runtime::tls::{Mode, Options, Role};
 use tokio::net::TcpStream;
 
 use super::files::etcd_address;
+use crate::apply::cluster::Cluster;
+use crate::apply::state::State;
+use crate::apply::{check_name, dashboards, observe};
+use crate::changes::Changes;
+use crate::command::Common;
+use crate::dashboard::Dashboard;
+use crate::dashboard::description::Stored;
 
 /// How long a process may take to answer.
 pub const ANSWER_MAX: Duration = Duration::from_secs(3);
+
+/// The longest wait for a dashboard that accepts connections, but hangs.
+const READ_MAX: Duration = Duration::from_secs(15);
+
+/// What a leading dashboard knows.
+pub struct Running {
+    pub description: Stored,
+    pub state: State,
+    /// The servers, spares and sentinels of the records. `None` if those may be incomplete.
+    pub in_use: Option<BTreeSet<String>>,
+}
+
+impl Running {
+    pub async fn read(dashboard: &Dashboard) -> anyhow::Result<Self> {
+        let description = dashboard.description().await?;
+        let stats = dashboard.fresh_stats().await?;
+        let (state, findings) = (observe::state(&stats), stats.findings.iter().flatten());
+        let doubts = [Code::RecordsOutdated, Code::RecordsUnconfirmed].map(Code::as_str);
+        let mut findings = findings.flat_map(|it| it.with_consequences());
+        let is_whole = !state.is_new() && !findings.any(|it| doubts.contains(&&*it.code));
+        let servers = state.groups.values().flat_map(|it| &it.servers);
+        let all = servers
+            .chain(&state.placement.spares)
+            .chain(&state.sentinels);
+        Ok(Self {
+            description,
+            in_use: is_whole.then(|| all.cloned().collect()),
+            state,
+        })
+    }
+
+    /// Finds a dashboard of `cluster`, and reads from it. The TLS policy must be set.
+    pub async fn ask(
+        cluster: &Cluster,
+        password: &str,
+        common: &Common,
+    ) -> anyhow::Result<(Self, Dashboard)> {
+        let ask = async {
+            let dashboard = connect(cluster, password, common).await?;
+            Ok((Self::read(&dashboard).await?, dashboard))
+        };
+        let answer = tokio::time::timeout(READ_MAX, ask).await;
+        answer.context("no dashboard has answered in time")?
+    }
+}
+
+async fn connect(cluster: &Cluster, password: &str, common: &Common) -> anyhow::Result<Dashboard> {
+    let client = crate::client(password, common, &Changes::default());
+    // These commands ignore the variable, so an address is always that of the flag.
+    let addrs = dashboards(common.dashboard.is_none().then_some(cluster), common)?;
+    let dashboard = Dashboard::connect(client, addrs).await?;
+    check_name(Some(cluster), &dashboard)?;
+    Ok(dashboard)
+}
 
 pub async fn accepts_connections(addr: &str) -> bool {
     let connected = tokio::time::timeout(ANSWER_MAX, TcpStream::connect(addr)).await;

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
 use anyhow::{Context as _, anyhow, ensure};
+use hmac::{KeyInit as _, Mac as _};
 
-use crate::apply::cluster::{Host, Role};
-use crate::apply::file::Description;
+use super::layout::Layout;
+use crate::apply::cluster::{Backup, Host, Role};
 
 /// The folder of a host's passwords.
 pub const PASSWORDS: &str = "/etc/codis/secrets";
@@ -29,6 +30,12 @@ pub enum Secret {
     TlsCa,
     TlsCaKey,
     TlsIdentity,
+    /// The users of the proxies.
+    Users,
+    WebUsers,
+    Alerts,
+    /// The keys of the backups' bucket.
+    Bucket,
 }
 
 /// Their contents.
@@ -62,7 +69,9 @@ pub const TLS: Authority = Authority {
 
 impl Secret {
     pub const PASSWORDS: [Self; 4] = [Self::Client, Self::Server, Self::Sentinel, Self::Admin];
-    pub const ALL: [Self; 11] = [
+    /// The files that an operator adds to the folder.
+    pub const EXTRAS: [Self; 4] = [Self::Users, Self::WebUsers, Self::Alerts, Self::Bucket];
+    pub const ALL: [Self; 15] = [
         Self::Client,
         Self::Server,
         Self::Sentinel,
@@ -74,6 +83,10 @@ impl Secret {
         Self::TlsCa,
         Self::TlsCaKey,
         Self::TlsIdentity,
+        Self::Users,
+        Self::WebUsers,
+        Self::Alerts,
+        Self::Bucket,
     ];
 
     pub const fn file_name(self) -> &'static str {
@@ -89,6 +102,10 @@ impl Secret {
             Self::TlsCa => "tls-ca.pem",
             Self::TlsCaKey => "tls-ca.key",
             Self::TlsIdentity => "tls.pem",
+            Self::Users => "users.acl",
+            Self::WebUsers => "web-users",
+            Self::Alerts => "alerts.conf",
+            Self::Bucket => "bucket.env",
         }
     }
 
@@ -99,19 +116,25 @@ impl Secret {
             Self::EtcdIdentity => "/etc/codis-coordinator/host.pem".to_owned(),
             Self::TlsCa => "/etc/codis/tls/ca.pem".to_owned(),
             Self::TlsIdentity => "/etc/codis/tls/host.pem".to_owned(),
+            Self::WebUsers => "/etc/codis/users".to_owned(),
+            Self::Users | Self::Alerts => format!("/etc/codis/{}", self.file_name()),
             _ => format!("{PASSWORDS}/{}", self.file_name()),
         }
     }
 
     /// Returns true if a process of `host` needs it.
-    pub fn is_for(self, host: &Host, wanted: &Description) -> bool {
-        let is_operated = host.has(Role::Proxy) || host.has(Role::Dashboard);
+    pub fn is_for(self, host: &Host, layout: &Layout) -> bool {
+        let (wanted, follows) = (&layout.wanted, layout.follows_backup(host));
+        let is_operated = host.has(Role::Proxy) || host.has(Role::Dashboard) || follows;
+        let has_sentinel = wanted.sentinel_port(host).is_some();
         match self {
-            Self::Client => host.has(Role::Proxy),
+            Self::Client | Self::Users => host.has(Role::Proxy),
             Self::Server => is_operated || !wanted.server_ports(host).is_empty(),
-            Self::Admin => is_operated,
+            Self::Admin => is_operated || has_sentinel,
+            Self::Alerts => has_sentinel,
+            Self::Bucket => follows && layout.cluster.backup.iter().any(Backup::is_in_bucket),
             Self::Sentinel | Self::TlsCa | Self::TlsIdentity => true,
-            Self::CoordinatorLogin => host.has(Role::Dashboard),
+            Self::CoordinatorLogin | Self::WebUsers => host.has(Role::Dashboard),
             Self::EtcdCa | Self::EtcdIdentity => host.has(Role::Etcd) || host.has(Role::Dashboard),
             Self::EtcdCaKey | Self::TlsCaKey => false,
         }
@@ -121,18 +144,14 @@ impl Secret {
 impl Secrets {
     /// Creates the passwords.
     pub fn generate() -> anyhow::Result<Self> {
-        let password = |secret| {
-            let mut bytes = [0; PASSWORD_BYTES];
-            getrandom::fill(&mut bytes).map_err(|it| anyhow!("no random numbers: {it}"))?;
-            Ok((secret, hex(&bytes)))
-        };
+        let password = |secret| Ok((secret, random(PASSWORD_BYTES)?));
         let passwords = Secret::PASSWORDS.into_iter().map(password);
         passwords.collect::<anyhow::Result<_>>().map(Self)
     }
 
     /// Adds the text of a file, without the line break that an editor may have changed.
     pub fn insert(&mut self, secret: Secret, text: &str) -> anyhow::Result<()> {
-        let text = text.replace("\r\n", "\n").trim().to_owned();
+        let text = normalized(text);
         let is_plain = |c: char| c.is_ascii_graphic() && !"\"'\\".contains(c);
         ensure!(!text.is_empty(), "the file is empty");
         ensure!(
@@ -147,6 +166,13 @@ impl Secrets {
         self.0.get(&secret).map(String::as_str)
     }
 
+    /// Returns a digest that allows no guessing of the passwords in `text`. Each host has its key.
+    pub fn digest(&self, text: &str) -> anyhow::Result<String> {
+        let key = self.require(Secret::Sentinel)?.as_bytes();
+        let mac = hmac::Hmac::<sha2::Sha256>::new_from_slice(key)?.chain_update(text);
+        Ok(hex(&mac.finalize().into_bytes()))
+    }
+
     pub fn require(&self, secret: Secret) -> anyhow::Result<&str> {
         let name = secret.file_name();
         self.get(secret)
@@ -159,6 +185,21 @@ impl fmt::Debug for Secrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.0.keys()).finish()
     }
+}
+
+/// Returns the text of a file without what an editor may have changed.
+pub fn normalized(text: &str) -> String {
+    text.replace("\r\n", "\n")
+        .replace('\r', "\n")
+        .trim()
+        .to_owned()
+}
+
+/// Returns random bytes in hexadecimal.
+pub fn random(count: usize) -> anyhow::Result<String> {
+    let mut bytes = vec![0; count];
+    getrandom::fill(&mut bytes).map_err(|it| anyhow!("no random numbers: {it}"))?;
+    Ok(hex(&bytes))
 }
 
 pub fn hex(bytes: &[u8]) -> String {

@@ -6,6 +6,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use codis_bed::process::free_port;
+
 use crate::tool::{stderr, stdout};
 
 /// No machine has these addresses, and no test connects to them.
@@ -15,6 +17,8 @@ fn run(folder: &Path, line: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_codis-admin"));
     command
         .current_dir(folder)
+        // A folder of a cluster that exists is compared with its dashboard.
+        .args(["--dashboard", &format!("127.0.0.1:{}", free_port())])
         .args(line.split(' '))
         .output()
         .unwrap()
@@ -258,4 +262,115 @@ fn a_cluster_that_exists_keeps_its_name_and_a_missing_group_is_reported() {
     edit("cluster.toml", "id = 3\n", "id = 4\n");
     let notes = stderr(&run(folder, "init shop"));
     assert!(notes.contains("group 3 is no longer in"), "{notes}");
+}
+
+#[codis_bed::test]
+fn each_host_gets_only_its_files_and_none_of_them_vanishes_unnoticed() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let write = |name: &str, text: &str| fs::write(folder.join("shop").join(name), text).unwrap();
+    done(folder, NEW);
+    write(
+        "users.acl",
+        "\u{feff}# The carts.\r\nuser carts on >of-carts ~cart:* +@all\r\n",
+    );
+    write("alerts.conf", "slack_url = https://of-slack");
+    write("web-users", "ana:of-ana:operator");
+    write(
+        "bucket.env",
+        "AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=of-bucket",
+    );
+    refused(folder, "init shop", "no [backup] names a bucket");
+    write(
+        "cluster.toml",
+        &(text(folder, "cluster.toml") + "[backup]\ntarget = 's3://a/b'"),
+    );
+    refused(folder, "apply shop/cluster.toml", "no dashboard answers");
+    done(folder, "init shop 192.0.2.4");
+    let secrets = ["of-carts", "of-slack", "of-ana", "of-bucket"];
+    for (host, expected) in [
+        (1, "carts slack ana"),
+        (3, "carts slack bucket"),
+        (4, "carts"),
+    ] {
+        let bundle = text(folder, &format!("192.0.2.{host}.tar"));
+        let found = secrets.into_iter().filter(|it| bundle.contains(it));
+        assert_eq!(Vec::from_iter(found).join(" ").replace("of-", ""), expected);
+        assert!(bundle.contains("\"format\": 2"));
+    }
+    let public = text(folder, "cluster.toml") + &text(folder, "state.json");
+    assert!(secrets.iter().all(|it| !public.contains(it)) && public.contains("s3://a/b"));
+    assert!(text(folder, "prometheus/prometheus.yml").contains("'192.0.2.4:11080'"));
+
+    write("users.acl", "user carts on >of-carts +@al");
+    refused(folder, "init shop", "users.acl:1");
+    for name in ["Users.acl.txt", "user.acl", "secrets/users.acl"] {
+        fs::remove_file(folder.join("shop/users.acl")).unwrap();
+        write(name, "user carts on");
+        refused(folder, "init shop", "would be ignored");
+        fs::rename(
+            folder.join("shop").join(name),
+            folder.join("shop/users.acl"),
+        )
+        .unwrap();
+    }
+    fs::remove_file(folder.join("shop/users.acl")).unwrap();
+    refused(
+        folder,
+        "init shop",
+        "Copy it from /etc/codis/users.acl of one of these hosts",
+    );
+    done(folder, "init shop --drop users.acl");
+    assert!(!text(folder, "192.0.2.4.tar").contains("of-carts"));
+}
+
+#[codis_bed::test]
+fn a_lost_protection_is_named_and_the_printed_commands_quote_the_folder() {
+    let folder = tempfile::tempdir().unwrap();
+    let inner = folder.path().join("$HOME");
+    fs::create_dir(&inner).unwrap();
+    done(&inner, NEW);
+    let file = inner.join("shop/cluster.toml");
+    fs::write(
+        file,
+        text(&inner, "cluster.toml") + "[server]\nappendonly = false",
+    )
+    .unwrap();
+    let output = run(folder.path(), "init $HOME/shop");
+    assert!(stderr(&output).contains("appendonly = false in [server] removes a protection"));
+    assert!(
+        stdout(&output).contains("cd '$HOME/shop'"),
+        "{}",
+        stdout(&output)
+    );
+}
+
+#[codis_bed::test]
+fn a_removed_host_has_no_bundle_until_the_cluster_has_left_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    done(folder, NEW);
+    let groups = || {
+        text(folder, "cluster.toml")
+            .split_once("[[groups]]")
+            .unwrap()
+            .1
+            .to_owned()
+    };
+    let before = groups();
+    done(folder, "init shop 192.0.2.4");
+    refused(
+        folder,
+        "init shop --remove 192.0.2.3",
+        "--replace 192.0.2.3=NEW",
+    );
+    refused(
+        folder,
+        "init shop --remove 192.0.2.9",
+        "not one of the hosts",
+    );
+    for _ in 0..2 {
+        done(folder, "init shop --remove 192.0.2.4");
+        assert!(groups() == before && !folder.join("shop/192.0.2.4.tar").exists());
+    }
 }

@@ -1,4 +1,4 @@
-//! Reads `[cluster]` and `[[hosts]]`.
+//! Reads `[cluster]`, `[[hosts]]` and `[[removed]]`.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -7,18 +7,33 @@ use codis_core::paths::check_product_name;
 use codis_core::units::ByteSize;
 use toml::de::DeTable;
 
-use super::{Reader, Value, word};
+use super::{GROUP_IDS, Reader, Value, word};
 use crate::apply::cluster::{
-    Cluster, Coordinator, Host, Role, is_host_address, is_host_name, is_master_name,
+    Cluster, Coordinator, Host, Removed, Role, is_certificate_name, is_host_address, is_host_name,
+    is_master_name,
 };
 
-const CLUSTER_KEYS: [&str; 8] = [
+/// The tables that a file can have only beside `[cluster]`.
+pub const TABLES: [&str; 7] = [
+    "server",
+    "sentinel",
+    "proxy",
+    "dashboard",
+    "page",
+    "backup",
+    "removed",
+];
+const HOST_KEYS: [&str; 6] = ["address", "name", "roles", "replaces", "server", "proxy"];
+const ADDRESS: &str =
+    "`address` must be an IPv4 address that the other hosts reach, without a port";
+const CLUSTER_KEYS: [&str; 9] = [
     "name",
     "maxmemory",
     "cache",
     "tls",
     "unsharded",
     "sentinel_masters",
+    "proxy_names",
     "etcd",
     "zookeeper",
 ];
@@ -45,6 +60,13 @@ impl Reader<'_> {
             let text = "`sentinel_masters` must be a list of names, such as [\"mymaster\"]";
             self.list(value, text, |it| is_master_name(it).then(|| it.to_owned()))
         });
+        let proxy_names = table.get("proxy_names").map(|value| {
+            let text = "`proxy_names` must be a list of DNS names and IP addresses, without ports";
+            self.list(value, text, |it| {
+                is_certificate_name(it).then(|| it.to_ascii_lowercase())
+            })
+        });
+        let removed = root.get("removed").map(|it| self.removed(it, &hosts));
         Some(Cluster {
             name: self.or_problem(valid_name, name, names).unwrap_or_default(),
             maxmemory: self.or_problem(size, maxmemory, sizes).unwrap_or_default(),
@@ -53,8 +75,36 @@ impl Reader<'_> {
             unsharded: self.flag(table, "unsharded"),
             sentinel_masters: masters.unwrap_or_default(),
             coordinator: self.coordinator(table),
+            proxy_names: proxy_names.unwrap_or_default(),
+            settings: self.settings(root, false),
+            backup: root.get("backup").and_then(|it| self.backup(it, &hosts)),
+            removed: removed.unwrap_or_default(),
             hosts,
         })
+    }
+
+    fn removed(&mut self, value: &Value<'_>, hosts: &[Host]) -> Vec<Removed> {
+        const FORM: &str = "each removed host must be a [[removed]] section with an `address`";
+        let items = self.or_problem(value.get_ref().as_array(), value, FORM);
+        let mut one = |item: &Value<'_>| {
+            let table = self.or_problem(item.get_ref().as_table(), item, FORM)?;
+            self.check_keys(table, &["address", "name", "groups"]);
+            let address = self.or_problem(table.get("address"), item, FORM)?;
+            let Host { address, name, .. } = self.host(table, address)?;
+            if hosts.iter().any(|it| it.address == address) {
+                self.problem(item, format!("{address} is also in [[hosts]]: delete one"));
+            }
+            let id = |it: &str| it.parse().ok().filter(|it| GROUP_IDS.contains(it));
+            let groups = table.get("groups");
+            let groups = groups.map(|it| self.list(it, "`groups` must be a list of ids", id));
+            Some(Removed {
+                address,
+                name,
+                groups: groups.into_iter().flatten().collect(),
+            })
+        };
+        let items = items.into_iter().flat_map(|it| it.iter());
+        items.filter_map(&mut one).collect()
     }
 
     fn coordinator(&mut self, table: &DeTable<'_>) -> Option<Coordinator> {
@@ -79,7 +129,7 @@ impl Reader<'_> {
             let Some(table) = self.or_problem(table, item, FORM) else {
                 continue;
             };
-            self.check_keys(table, &["address", "name", "roles", "replaces"]);
+            self.check_keys(table, &HOST_KEYS);
             let address = self.or_problem(table.get("address"), item, FORM);
             let Some(host) = address.and_then(|it| self.host(table, it)) else {
                 continue;
@@ -114,12 +164,12 @@ impl Reader<'_> {
         let replaces = table
             .get("replaces")
             .map(|value| self.list(value, "`replaces` must be a list of IPv4 addresses", ip));
-        let text = "`address` must be an IPv4 address that the other hosts reach, without a port";
         Some(Host {
-            address: self.or_problem(word(address).and_then(|it| ip(&it)), address, text)?,
+            address: self.or_problem(word(address).and_then(|it| ip(&it)), address, ADDRESS)?,
             name,
             roles: roles.into_iter().flatten().collect(),
             replaces: replaces.into_iter().flatten().collect(),
+            settings: self.settings(table, true),
         })
     }
 

@@ -1,8 +1,9 @@
-//! Plans the removal of the hosts that a description has replaced. It needs no flag.
+//! Plans the removal of the hosts that a description has replaced or removed. It needs no flag.
 
 use codis_core::addr::host_of;
 
 use super::Planner;
+use crate::apply::cluster::Role;
 use crate::apply::state::State;
 use crate::apply::step::Step;
 
@@ -49,8 +50,31 @@ impl Planner<'_> {
         self.wanted.is_lost(host_of(addr))
     }
 
-    /// Plans for the proxies, spares and zones. Servers and sentinels are removed in their turn.
-    pub(super) fn remove_lost_hosts(&mut self) {
+    /// Returns true if the host of `addr` was replaced or removed.
+    pub(super) fn is_former(&self, addr: &str) -> bool {
+        self.is_lost(addr) || self.wanted.is_removed(host_of(addr))
+    }
+
+    /// Returns true if an unlisted group ends with a removed host. A later group may have its id.
+    pub(super) fn ends_with_host(&self, group: u32) -> bool {
+        let (state, mut servers) = (self.state, self.state.servers(group).iter());
+        let mut removed = self.wanted.cluster.iter().flat_map(|it| &it.removed);
+        removed.any(|it| it.groups.contains(&group))
+            && (state.slot_count(group) == 0 || servers.any(|it| self.is_former(it)))
+    }
+
+    /// Returns true for a silent proxy that will not return. One that answers on a removed host
+    /// would register again, so the last `join` there removes it.
+    fn is_former_proxy(&self, addr: &str, answers: bool) -> bool {
+        let hosts = self.wanted.cluster.iter().flat_map(|it| &it.hosts);
+        let mut emptied = hosts.filter(|it| it.replaces.contains(&it.address));
+        let has_none = emptied.any(|it| it.is_named(host_of(addr)) && !it.has(Role::Proxy));
+        self.is_lost(addr) || (!answers && (has_none || self.is_former(addr)))
+    }
+
+    /// Plans for the proxies and spares, and the zones of lost hosts. Servers and sentinels are
+    /// removed in their turn.
+    pub(super) fn remove_former_hosts(&mut self) {
         let (wanted, state) = (self.wanted, self.state);
         for host in wanted.cluster.iter().flat_map(|it| it.lost_hosts()) {
             let host = host.to_string();
@@ -62,11 +86,19 @@ impl Planner<'_> {
                 self.plan.steps.push(Step::Zone { host, zone: None });
             }
         }
-        let is_lost = |addr: &&String| wanted.is_lost(host_of(addr));
-        let proxies = state.proxies.keys().filter(is_lost).cloned();
-        let spares = state.placement.idle().filter(is_lost).cloned();
-        let steps = &mut self.plan.steps;
-        steps.extend(proxies.map(|addr| Step::RemoveProxy { addr }));
-        steps.extend(spares.map(|addr| Step::RemoveSpare { addr }));
+        let proxies = state.proxies.iter();
+        let proxies = proxies.filter(|(addr, answers)| self.is_former_proxy(addr, **answers));
+        let proxies = proxies.map(|it| Step::RemoveProxy { addr: it.0.clone() });
+        let spares = state.placement.idle().filter(|it| self.is_former(it));
+        let spares = spares.map(|it| Step::RemoveSpare { addr: it.clone() });
+        let steps = Vec::from_iter(proxies.chain(spares));
+        self.plan.steps.extend(steps);
+    }
+
+    /// A removed host keeps its zone, and so its role, while it has servers.
+    pub(super) fn remove_former_zones(&mut self) {
+        let hosts = self.state.placement.zones.keys();
+        let removed = hosts.filter(|it| self.wanted.is_removed(it)).cloned();
+        (self.plan.steps).extend(removed.map(|host| Step::Zone { host, zone: None }));
     }
 }

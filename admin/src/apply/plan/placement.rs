@@ -102,7 +102,8 @@ impl Planner<'_> {
             self.set_zone(host, zone);
         }
         for (host, _) in present.host_zones().filter(|it| !wanted.contains_key(it.0)) {
-            if !self.wanted.is_lost(host) && self.prunes(&format!("the zone of {host}")) {
+            let is_former = self.wanted.is_lost(host) || self.wanted.is_removed(host);
+            if !is_former && self.prunes(&format!("the zone of {host}")) {
                 let (host, zone) = (host.to_owned(), None);
                 self.plan.steps.push(Step::Zone { host, zone });
             }
@@ -126,7 +127,7 @@ impl Planner<'_> {
         let mut servers = self.wanted.groups.values().flatten().collect::<Vec<_>>();
         servers.extend(wanted);
         for addr in present.iter().filter(|it| !servers.contains(it)).cloned() {
-            if !self.is_lost(&addr) && self.prunes(&format!("spare {addr}")) {
+            if !self.is_former(&addr) && self.prunes(&format!("spare {addr}")) {
                 self.plan.steps.push(Step::RemoveSpare { addr });
             }
         }

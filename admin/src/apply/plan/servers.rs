@@ -91,6 +91,13 @@ impl Planner<'_> {
         let Some(info) = self.require(server) else {
             return;
         };
+        if let Some(text) = self
+            .state
+            .too_old(server, master)
+            .filter(|_| !self.may.force)
+        {
+            self.refuse(text);
+        }
         let (follows, keys) = (self.state.follows(server, master), info.key_count());
         let foreign = info.master.as_ref().filter(|_| !follows);
         // Without slots and a master on record, this server may have the only data.
@@ -179,7 +186,7 @@ impl Planner<'_> {
         for (&group, listed) in &wanted.groups {
             for (index, server) in state.servers(group).iter().cloned().enumerate() {
                 let what = format!("{server} of group {group}");
-                if listed.contains(&server) || !(self.is_lost(&server) || self.prunes(&what)) {
+                if listed.contains(&server) || !(self.is_former(&server) || self.prunes(&what)) {
                     continue;
                 }
                 if index == 0 || state.info(&server).is_some() {

@@ -31,7 +31,7 @@ fn the_bundles_of_each_release_open_whole() {
             assert!(bundle.layout == layout && bundle.host == *host);
             assert_eq!(bundle.issue.serial, folder.state().unwrap().serial);
 
-            let is_needed = |secret: &Secret| secret.is_for(host, &layout.wanted);
+            let is_needed = |secret: &Secret| secret.is_for(host, &layout);
             for secret in secrets.0.keys().copied().filter(is_needed) {
                 assert_eq!(
                     bundle.secrets.get(secret),

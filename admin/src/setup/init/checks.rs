@@ -1,35 +1,76 @@
-//! Asks the running cluster whether `init` may replace a host, shard, or use the CAs of
-//! `--recover`.
+//! Asks the running cluster whether the folder is current, and whether `init` may replace a host,
+//! shard, or use the CAs of `--recover`.
 
 use anyhow::{Context as _, ensure};
 use codis_core::addr::host_of;
 use codis_runtime::peer::{Login, Peer};
 use futures_util::future::join_all;
 
-use super::Content;
-use crate::apply::cluster::{Cluster, DASHBOARD_PORT, ETCD_PORT, Host, Role};
-use crate::apply::{check_name, dashboards, note_line, observe};
+use crate::apply::cluster::{DASHBOARD_PORT, ETCD_PORT, Host, Role};
+use crate::apply::observe;
 use crate::changes::Changes;
 use crate::command::{Common, Init};
 use crate::dashboard::Dashboard;
+use crate::dashboard::description::Stored;
 use crate::dashboard::sharding::require_clean;
-use crate::output::note;
+use crate::setup::content::Content;
 use crate::setup::folder::Folder;
-use crate::setup::running::{self, ANSWER_MAX, accepts_connections};
+use crate::setup::running::{self, ANSWER_MAX, Running, accepts_connections};
 use crate::setup::secrets::Secret;
-use crate::setup::{files, refuse};
+use crate::setup::{files, refuse, warn};
+
+/// Returns what the cluster has answered. `after` then follows its revision.
+pub async fn run(
+    folder: &Folder,
+    before: &Content,
+    after: &mut Content,
+    lost: Option<&Host>,
+    command: &Init,
+    common: &Common,
+) -> anyhow::Result<Option<Running>> {
+    if !before.state.is_created && lost.is_none() {
+        return Ok(None);
+    }
+    let (cluster, password) = (&before.layout.cluster, folder.log_in()?);
+    let asked = Running::ask(cluster, &password, common).await;
+    match &asked {
+        Ok((
+            Running {
+                description: Stored::Present(stored),
+                ..
+            },
+            _,
+        )) => {
+            after.follow(folder, &stored.revision)?;
+        }
+        Ok(_) => {}
+        // `init` and `join` may be needed to repair the coordinator.
+        Err(error) => warn(&format!(
+            "cannot check that this folder is current: {error:#}"
+        )),
+    }
+    check_hosts(folder, before, lost, command, common).await?;
+    let (running, dashboard) = match asked {
+        Ok((running, dashboard)) => (Some(running), Ok(dashboard)),
+        Err(error) => (None, Err(error)),
+    };
+    if command.shard && before.state.is_created && before.layout.wanted.groups.len() == 1 {
+        match dashboard {
+            Ok(dashboard) => require_clean(Ok(&dashboard), command.force).await?,
+            Err(error) => require_clean(Err(error), command.force).await?,
+        }
+    }
+    Ok(running)
+}
 
 /// `stored` is the content before this run.
-pub async fn run(
+async fn check_hosts(
     folder: &Folder,
     stored: &Content,
     lost: Option<&Host>,
     command: &Init,
     common: &Common,
 ) -> anyhow::Result<()> {
-    if lost.is_none() && !stored.state.has_new_authorities {
-        return Ok(());
-    }
     let password = folder.log_in()?;
     let cluster = &stored.layout.cluster;
     let others = cluster.hosts.iter();
@@ -75,10 +116,9 @@ pub async fn run(
     let mut last_copies = state.last_copies_at(&host);
     if command.accept_loss {
         for group in state.groups_without_master_at(&host) {
-            note(&note_line(&format!(
-                "warning: group {group} loses its copy on {host}; it keeps what its other \
-                 servers have"
-            )));
+            warn(&format!(
+                "group {group} loses its copy on {host}; it keeps what its other servers have"
+            ));
         }
     } else if !last_copies.is_empty() {
         last_copies.push(format!(
@@ -88,25 +128,6 @@ pub async fn run(
         refuse(&last_copies)?;
     }
     Ok(())
-}
-
-/// Shows what sharding would break, and refuses it unless that is nothing, or `force` is set.
-pub async fn sharding(
-    folder: &Folder,
-    cluster: &Cluster,
-    force: bool,
-    common: &Common,
-) -> anyhow::Result<()> {
-    let client = crate::client(&folder.log_in()?, common, &Changes::default());
-    // This command ignores the variable, so an address is always that of the flag.
-    let addrs = dashboards(common.dashboard.is_none().then_some(cluster), common)?;
-    match Dashboard::connect(client, addrs).await {
-        Ok(dashboard) => {
-            check_name(Some(cluster), &dashboard)?;
-            require_clean(Ok(&dashboard), force).await
-        }
-        Err(error) => require_clean(Err(error), force).await,
-    }
 }
 
 fn etcd(folder: &Folder, servers: &[String]) -> anyhow::Result<codis_coordinator::Etcd> {
@@ -144,7 +165,7 @@ async fn check_silence(stored: &Content, lost: &Host) -> anyhow::Result<()> {
 async fn check_trust(folder: &Folder, stored: &Content, host: &Host) -> anyhow::Result<()> {
     let advice = format!(
         "{} does not accept the new CA yet: run `join` there with the bundle of --recover, and \
-         restart what it names",
+         restart what it names. If that host is lost, use --replace",
         host.label()
     );
     if host.has(Role::Etcd) {

@@ -7,7 +7,9 @@ use codis_core::paths::check_product_name;
 use codis_core::units::ByteSize;
 
 use super::hosts::{Named, resolve};
-use crate::apply::cluster::{Cluster, Coordinator, Host, is_master_name};
+use crate::apply::cluster::{
+    Cluster, Coordinator, Host, Role, is_certificate_name, is_master_name,
+};
 use crate::command::Init;
 use crate::setup::folder::State;
 use crate::setup::layout::{Layout, Machine};
@@ -18,7 +20,7 @@ const HOSTS_MAX: usize = 256;
 
 pub fn new_layout(command: &Init, folder: &Path) -> anyhow::Result<Layout> {
     ensure!(
-        command.replace.is_none() && !command.hosts.is_empty(),
+        !command.hosts.is_empty() && !command.confirm_ca,
         "there is no folder {}. For a new cluster, name its hosts too. Otherwise run this beside \
          the folder, or see \"A lost folder\" in docs/reference/hosts.md",
         folder.display()
@@ -47,6 +49,7 @@ pub fn new_layout(command: &Init, folder: &Path) -> anyhow::Result<Layout> {
         is_cache: command.cache,
         uses_tls: command.tls,
         sentinel_masters: sentinel_masters(command)?,
+        proxy_names: proxy_names(command, command.tls)?,
         coordinator: coordinator(command)?,
         ..Cluster::default()
     };
@@ -74,18 +77,95 @@ pub fn change(
     let lost = command.replace.as_deref().map(|it| replace(it, layout));
     let lost = lost.transpose()?;
     let added = add_hosts(command, layout)?;
+    let has_shrunk = command
+        .remove
+        .as_deref()
+        .map(|it| remove(it, command, layout));
+    let has_shrunk = has_shrunk.transpose()?.unwrap_or(false);
     let is_sharding = command.shard && layout.wanted.groups.len() == 1;
     add_groups(command, layout, added)?;
     layout.cluster.is_cache |= command.cache;
     if !command.sentinel_masters.is_empty() {
         layout.cluster.sentinel_masters = sentinel_masters(command)?;
     }
-    if let Some(data) = data(command)?.filter(|it| is_sharding || state.data != Some(*it)) {
+    if !command.proxy_names.is_empty() {
+        layout.cluster.proxy_names = proxy_names(command, layout.cluster.uses_tls)?;
+    }
+    let is_new = |it: &ByteSize| is_sharding || has_shrunk || state.data != Some(*it);
+    if let Some(data) = data(command)?.filter(is_new) {
         layout.size_for(data);
         state.data = Some(data);
     }
     refuse(&layout.wanted.problems(&layout.cluster))?;
+    withhold_proxies(command, layout, state, lost.as_ref())?;
     Ok(lost)
+}
+
+/// Returns false if the host is removed already.
+fn remove(text: &str, command: &Init, layout: &mut Layout) -> anyhow::Result<bool> {
+    if let Some(host) = Named::parse(text)?.find(&layout.cluster).cloned() {
+        return layout
+            .remove(&host, command.groups.map(usize::from))
+            .map(|()| true);
+    }
+    let hosts: Vec<String> = layout.cluster.hosts.iter().map(Host::label).collect();
+    ensure!(
+        layout
+            .cluster
+            .removed
+            .iter()
+            .any(|it| it.host().is_named(text)),
+        "{text} is not one of the hosts: {}",
+        hosts.join(" ")
+    );
+    Ok(false)
+}
+
+/// Until the new CA is confirmed, no proxy may have a certificate from it.
+fn withhold_proxies(
+    command: &Init,
+    layout: &mut Layout,
+    state: &mut State,
+    lost: Option<&Host>,
+) -> anyhow::Result<()> {
+    let Some(unconfirmed) = &mut state.unconfirmed_ca else {
+        return Ok(());
+    };
+    (unconfirmed.certified).retain(|it| lost.is_none_or(|lost| lost.address != *it));
+    for host in &mut layout.cluster.hosts {
+        let mut addresses = host.replaces.iter().chain([&host.address]);
+        let has_proxy =
+            host.has(Role::Proxy) || addresses.any(|it| unconfirmed.withheld.contains(it));
+        if has_proxy && command.confirm_ca {
+            host.roles.insert(Role::Proxy);
+        } else if has_proxy && !unconfirmed.certified.contains(&host.address) {
+            host.roles.remove(&Role::Proxy);
+            unconfirmed.withheld.insert(host.address);
+        }
+    }
+    state.unconfirmed_ca.take_if(|_| command.confirm_ca);
+    ensure!(
+        layout.cluster.hosts_with(Role::Proxy).count() >= 2,
+        "too few proxies have a certificate of the old CA: give secrets/tls-ca.pem to all \
+         applications, and add --confirm-ca"
+    );
+    Ok(())
+}
+
+fn proxy_names(command: &Init, uses_tls: bool) -> anyhow::Result<Vec<String>> {
+    ensure!(
+        uses_tls || command.proxy_names.is_empty(),
+        "--proxy-names is only for a cluster with --tls"
+    );
+    ensure!(
+        command.proxy_names.iter().all(|it| is_certificate_name(it)),
+        "--proxy-names takes DNS names and IP addresses without ports, separated by commas"
+    );
+    Ok(command
+        .proxy_names
+        .iter()
+        .map(|it| it.to_ascii_lowercase())
+        .collect())
 }
 
 /// Adds the groups that the options ask for, or else one for each added host.

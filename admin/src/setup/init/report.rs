@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use codis_core::write_ack::WriteAck;
 use jiff::civil::Date;
 use serde::Serialize;
 
 use crate::apply::cluster::{Host, Role};
 use crate::apply::note_line;
 use crate::output::{Answer, bytes, table};
+use crate::setup::content::Content;
 use crate::setup::folder::{Folder, authorities};
 use crate::setup::layout::Layout;
 use crate::setup::secrets::Secret;
@@ -26,6 +28,8 @@ pub enum Next {
     Replace {
         lost: Box<Host>,
         new: Box<Host>,
+        /// The other hosts get other files too.
+        concerns_others: bool,
     },
     /// All hosts get the CAs of `--recover`.
     Trust,
@@ -68,9 +72,12 @@ struct Step {
 }
 
 impl Report {
-    pub fn new(folder: &Folder, layout: &Layout, next: Next, today: Date) -> Self {
-        let cluster = &layout.cluster;
-        let issued = authorities(cluster).filter(|_| !matches!(next, Next::Trust));
+    pub fn new(folder: &Folder, content: &Content, next: Next, today: Date) -> Self {
+        let (layout, cluster) = (&content.layout, &content.layout.cluster);
+        let keeps_old = content.state.unconfirmed_ca.is_some();
+        let issued = authorities(cluster)
+            .filter(|it| !(keeps_old && it.identity == Secret::TlsIdentity))
+            .filter(|_| !matches!(next, Next::Trust));
         let certificates = issued.map(|it| {
             let is_etcd = it.identity == Secret::EtcdIdentity;
             (
@@ -78,11 +85,7 @@ impl Report {
                 it.expiry(today).to_string(),
             )
         });
-        let mut warnings = Vec::from_iter(layout.critical_zone().map(|zone| {
-            format!(
-                "zone {zone} has most sentinels, so its loss stops the cluster: use three zones"
-            )
-        }));
+        let mut warnings = warnings(folder, content);
         if let Next::Replace { lost, .. } = &next {
             warnings.push(format!(
                 "the lost machine must stay off until its disk is erased: {} still has the \
@@ -120,6 +123,44 @@ impl Report {
     }
 }
 
+fn warnings(folder: &Folder, Content { layout, state, .. }: &Content) -> Vec<String> {
+    let mut warnings = layout.cluster.risks();
+    if let Some(mode) = layout.wanted.write_ack.filter(|it| *it != WriteAck::Sync) {
+        warnings.push(format!(
+            "write_ack = {mode} removes a protection: one fault can lose or stop writes"
+        ));
+    }
+    warnings.extend(layout.critical_zone().map(|zone| {
+        format!("zone {zone} has most sentinels, so its loss stops the cluster: use three zones")
+    }));
+    let backup = layout.cluster.backup.iter().filter(|it| !it.is_in_bucket());
+    let follower = layout
+        .cluster
+        .hosts
+        .iter()
+        .filter(|it| layout.follows_backup(it));
+    warnings.extend(backup.zip(follower).map(|(backup, host)| {
+        let (target, host) = (&backup.target, host.label());
+        format!(
+            "the backups in {target} are lost with {host}, unless that folder is a network mount"
+        )
+    }));
+    if let Some(unconfirmed) = &state.unconfirmed_ca {
+        warnings.push(format!(
+            "the hosts keep their old certificates for TLS, which still expire. Give {} to all \
+             applications, browsers and Prometheus. Then run: codis-admin init {} --confirm-ca",
+            folder.file(Secret::TlsCa).display(),
+            folder.word()
+        ));
+        let withheld = unconfirmed
+            .withheld
+            .iter()
+            .filter_map(|it| layout.cluster.host(*it));
+        warnings.extend(withheld.map(|it| format!("{} runs no proxy until then", it.label())));
+    }
+    warnings
+}
+
 fn row(folder: &Folder, layout: &Layout, host: &Host) -> Row {
     let wanted = &layout.wanted;
     let server = |port: u16| {
@@ -131,6 +172,7 @@ fn row(folder: &Folder, layout: &Layout, host: &Host) -> Row {
     };
     let sentinel = wanted.sentinel_port(host).map(|_| "sentinel");
     let roles = host.roles.iter().copied().map(Role::as_str);
+    let roles = roles.chain(layout.follows_backup(host).then_some("backup"));
     Row {
         host: host.label(),
         address: host.address.to_string(),
@@ -158,7 +200,7 @@ fn steps(folder: &Folder, layout: &Layout, next: Next) -> Vec<Step> {
             word(&folder.description())
         )]
     };
-    let (all, path) = (&layout.cluster.hosts, folder.path.display());
+    let (all, path) = (&layout.cluster.hosts, folder.word());
     let copy = &format!(
         "Copy each of these bundles to its host, and run there (on this one, after `cd {path}`):"
     );
@@ -168,24 +210,36 @@ fn steps(folder: &Folder, layout: &Layout, next: Next) -> Vec<Step> {
             step(copy, joins(all, " --new")),
             step("Finish here:", apply("2m")),
         ],
+        Next::Change(hosts) if hosts.is_empty() => vec![step("Finish here:", apply("30m"))],
         Next::Change(hosts) => vec![
             step(copy, joins(&hosts, "")),
             step("Finish here:", apply("30m")),
         ],
-        Next::Replace { lost, new } => {
+        Next::Replace {
+            new,
+            concerns_others,
+            ..
+        } => {
             let first = "Copy the bundle to the new host, and run there:";
             let mut steps = vec![step(first, joins(std::slice::from_ref(&new), ""))];
-            if lost.address != new.address {
+            if concerns_others {
                 let survivors = Vec::from_iter(all.iter().filter(|it| **it != *new).cloned());
                 steps.push(step(others, joins(&survivors, "")));
             }
             steps.push(step("Finish here:", apply("30m")));
             steps
         }
-        Next::Trust => vec![step(
-            "Copy each bundle to its host. On one at a time, run this, and restart what it names:",
-            joins(all, ""),
-        )],
+        Next::Trust => vec![
+            step(
+                "Copy each bundle to its host. On one at a time, run this, and restart what it \
+                 names. Skip a host that is lost:",
+                joins(all, ""),
+            ),
+            step(
+                "Continue here, with --replace for a lost host:",
+                vec![format!("codis-admin init {path}")],
+            ),
+        ],
     }
 }
 

@@ -1,5 +1,5 @@
-//! Decides what `join` may do to the files of a host and to the members of etcd. Nothing here does
-//! I/O.
+//! Decides whether a bundle fits a host and its cluster, and how a member of etcd starts.
+//! Nothing here does I/O.
 
 #[cfg(test)]
 mod tests;
@@ -12,26 +12,16 @@ use codis_coordinator::Peer;
 use super::record::Record;
 use crate::apply::cluster::Role;
 use crate::apply::plan::lost::last_copy;
+use crate::dashboard::description::Stored;
 use crate::setup::bundle::Bundle;
-use crate::setup::files::{File, Installation, etcd_peer_url};
+use crate::setup::content::missed_change;
+use crate::setup::files::{File, Installation, etcd_peer_url, packaged};
 use crate::setup::folder::authorities;
-use crate::setup::secrets::{Secret, digest};
+use crate::setup::layout::Layout;
+use crate::setup::secrets::Secret;
 
 const CURRENT_BUNDLE: &str = "run `codis-admin init` with the cluster's current folder, and use \
                               its new bundle";
-
-/// What happens to one file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
-    Same,
-    Write,
-    /// It was edited, and there is no newer version.
-    Keep,
-    /// It was edited, and the newer version goes beside it.
-    Offer,
-    /// It is from neither the packages nor `join`.
-    Foreign,
-}
 
 /// What this host and the others show.
 #[derive(Clone, Debug, Default)]
@@ -51,6 +41,8 @@ pub struct Facts {
     pub witness: Option<String>,
     /// A sentinel that refuses the secrets, and its error.
     pub stranger: Option<String>,
+    /// The groups that the sentinels monitor.
+    pub monitored: BTreeSet<u32>,
     /// The groups of this host that, for the sentinels, have no running master on another host.
     pub masterless: BTreeSet<u32>,
 }
@@ -90,22 +82,6 @@ impl Admission {
     }
 }
 
-pub fn action(file: &File, present: Option<&Vec<u8>>, record: &Record) -> Action {
-    let Some(present) = present else {
-        return Action::Write;
-    };
-    let written = record.files.get(&file.path);
-    let is_packaged = file.packaged().is_some_and(|it| it.as_bytes() == present);
-    match written {
-        _ if present == file.text.as_bytes() => Action::Same,
-        _ if is_packaged => Action::Write,
-        None => Action::Foreign,
-        Some(all) if all.contains(&digest(present)) => Action::Write,
-        Some(all) if all.last() == Some(&digest(file.text.as_bytes())) => Action::Keep,
-        Some(_) => Action::Offer,
-    }
-}
-
 /// Returns why the bundle does not fit what this host has joined.
 pub fn mismatch(
     bundle: &Bundle,
@@ -115,8 +91,7 @@ pub fn mismatch(
 ) -> Option<String> {
     let (cluster, secrets) = (&bundle.layout.cluster, &bundle.secrets);
     let lacks_identity = authorities(cluster).any(|it| {
-        it.identity.is_for(&bundle.host, &bundle.layout.wanted)
-            && secrets.get(it.identity).is_none()
+        it.identity.is_for(&bundle.host, &bundle.layout) && secrets.get(it.identity).is_none()
     });
     if lacks_identity && !record.is_complete {
         return Some(format!(
@@ -138,7 +113,11 @@ pub fn mismatch(
             .filter_map(|it| secrets.get(it)),
     );
     let has_other_password = |file: &&File| {
-        let text = text_at(&file.path).filter(|it| Some(&**it) != file.packaged());
+        // An operator's file may have a password by chance.
+        let is_extra = Secret::EXTRAS.iter().any(|it| it.on_host() == file.path);
+        let text = text_at(&file.path)
+            .filter(|_| !is_extra)
+            .filter(|it| Some(&**it) != packaged(&file.path));
         let mut needed = passwords.iter().filter(|it| file.text.contains(**it));
         text.is_some_and(|text| needed.any(|it| !text.contains(it)))
     };
@@ -169,6 +148,43 @@ pub fn mismatch(
     }
     (bundle.issue.serial < record.serial)
         .then(|| format!("this host has used a newer bundle: {CURRENT_BUNDLE}"))
+}
+
+/// Refuses a bundle whose folder lacks a change that this host has joined.
+pub fn check_joined(bundle: &Bundle, record: &Record) -> anyhow::Result<()> {
+    let Some(joined) = &record.revision else {
+        return Ok(());
+    };
+    let revision = bundle.issue.revision.as_ref();
+    let revision =
+        revision.context("an older codis-admin has written the bundle: upgrade that one")?;
+    ensure!(
+        revision.follows(joined),
+        "this host has a change that the bundle's folder has missed, so that is an old copy. Use \
+         the current folder, or `init --fetch`. If that change was never applied, see \"A lost \
+         folder\" in docs/reference/hosts.md, or undo it with --revert"
+    );
+    Ok(())
+}
+
+/// Refuses a bundle that lacks a change of the stored description.
+pub fn check_stored(bundle: &Bundle, stored: &Stored) -> anyhow::Result<()> {
+    let Stored::Present(stored) = stored else {
+        return Ok(());
+    };
+    let follows = match &bundle.issue.revision {
+        Some(revision) => revision.follows(&stored.revision),
+        None => {
+            stored.files.is_empty()
+                && Layout::parse(&stored.text).is_ok_and(|it| it == bundle.layout)
+        }
+    };
+    ensure!(
+        follows,
+        "the bundle is outdated: {CURRENT_BUNDLE}. If it is the newest one, {}",
+        missed_change(&bundle.layout.cluster.name)
+    );
+    Ok(())
 }
 
 /// Decides whether the host may start its processes, and how its member of etcd starts.

@@ -1,6 +1,7 @@
 //! The Redis and the etcd that the distribution's packages start, without a password.
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use codis_coordinator::{Etcd, SESSION};
@@ -19,6 +20,7 @@ const REDIS_UNITS: [&str; 4] = [
     "redis.service",
     "valkey.service",
 ];
+const ETCD_DATA: &str = "/var/lib/etcd";
 const REDIS_PORT: u16 = 6379;
 /// The commands that only look at a server.
 const LOOKS: [&str; 9] = [
@@ -43,47 +45,128 @@ pub fn ports(unit: &str) -> &'static [u16] {
     }
 }
 
-/// Returns the units that are unused, and why those in use prevent the join.
-pub async fn examine(
-    bundle: &Bundle,
-    record: &Record,
-) -> anyhow::Result<(Vec<String>, Vec<String>)> {
-    let (mut unused, mut problems) = (Vec::new(), Vec::new());
-    let needs_port = bundle
-        .layout
-        .wanted
-        .server_ports(&bundle.host)
-        .contains(&REDIS_PORT);
+/// What `join` does to those units.
+#[derive(Default)]
+pub struct Distribution {
+    /// They run, unused.
+    pub to_disable: Vec<String>,
+    /// They could take the port of a server at a later boot.
+    pub to_mask: Vec<String>,
+    /// Why those in use prevent the join.
+    pub problems: Vec<String>,
+}
+
+pub async fn examine(bundle: &Bundle, record: &Record) -> anyhow::Result<Distribution> {
+    let mut found = Distribution::default();
+    let needs_port = (bundle.layout.wanted.server_ports(&bundle.host)).contains(&REDIS_PORT);
     let units = systemd::show(&REDIS_UNITS)?;
     for (name, unit) in REDIS_UNITS.iter().zip(&units).filter(|it| it.1.id == *it.0) {
-        if unit.is_running() && is_unused_redis(unit).await {
-            unused.push((*name).to_owned());
-        } else if needs_port && unit.is_enabled && !unit.is_running() {
-            problems.push(format!(
+        let is_unused = unit.is_running() && is_unused_redis(unit).await;
+        found
+            .to_disable
+            .extend(is_unused.then(|| (*name).to_owned()));
+        if !needs_port || (unit.is_running() && !is_unused) || has_other_port(name) {
+            continue;
+        } else if unit.is_enabled && !is_unused {
+            found.problems.push(format!(
                 "{name} is stopped, and could take port {REDIS_PORT} at the next boot: start it, \
                  or run `systemctl disable {name}`"
             ));
         }
+        // A unit of the operator's own cannot be masked.
+        let is_own = fs::symlink_metadata(format!("/etc/systemd/system/{name}")).is_ok();
+        found
+            .to_mask
+            .extend((!is_own && unit.load != "masked").then(|| (*name).to_owned()));
     }
-    let is_ours = record.files.contains_key(ETCD_DROP_IN) && fs::metadata(ETCD_DROP_IN).is_ok();
-    for unit in systemd::show(&[ETCD_UNIT])?.iter().filter(|_| !is_ours) {
-        if !has_settings(unit) && (!unit.is_running() || is_unused_etcd().await) {
-            unused.extend(unit.is_running().then(|| ETCD_UNIT.to_owned()));
-        } else if bundle.host.has(Role::Etcd) {
-            problems.push(
+    let was_taken = record.files.contains_key(ETCD_DROP_IN);
+    if !bundle.host.has(Role::Etcd) || (was_taken && fs::metadata(ETCD_DROP_IN).is_ok()) {
+        return Ok(found);
+    }
+    for unit in systemd::show(&[ETCD_UNIT])? {
+        if has_settings(&unit) || (unit.is_running() && !is_unused_etcd().await) {
+            found.problems.push(
                 "the etcd of this host has settings or keys, so it is in use: choose another host, \
                  or create the cluster with `init --etcd ADDR` to keep the records there"
                     .to_owned(),
             );
+        } else if unit.is_running() {
+            found.to_disable.push(ETCD_UNIT.to_owned());
+        } else if let Some(data) = etcd_data().filter(|_| !was_taken) {
+            found.problems.push(format!(
+                "the etcd of this host is stopped, and may have keys in {}: start it, so that \
+                 `join` can see that, or choose another host",
+                data.display()
+            ));
         }
     }
-    Ok((unused, problems))
+    Ok(found)
+}
+
+/// Returns true if the settings of a Redis unit name another port.
+fn has_other_port(unit: &str) -> bool {
+    let family = unit.split(['-', '.']).next().unwrap_or_default();
+    let paths = [
+        format!("/etc/{family}/{family}.conf"),
+        format!("/etc/{family}.conf"),
+    ];
+    let text = String::from_iter(paths.iter().filter_map(|it| fs::read_to_string(it).ok()));
+    let port = text
+        .lines()
+        .rev()
+        .find_map(|it| it.trim().strip_prefix("port "));
+    port.is_some_and(|it| {
+        it.trim()
+            .parse()
+            .is_ok_and(|it: u16| ![0, REDIS_PORT].contains(&it))
+    })
+}
+
+fn entries(folder: &str) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(folder)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|it| it.path())
+}
+
+fn etcd_data() -> Option<PathBuf> {
+    let mut folders = entries(ETCD_DATA).chain([ETCD_DATA.into()]);
+    folders.find(|it| it.join("member").exists())
 }
 
 fn has_settings(unit: &State) -> bool {
-    let text = fs::read_to_string("/etc/default/etcd").unwrap_or_default();
-    let mut lines = text.lines().map(str::trim);
-    unit.has_own_drop_ins || lines.any(|it| !it.is_empty() && !it.starts_with('#'))
+    let named = unit.variable_files.iter().map(PathBuf::from);
+    let usual = ["/etc/default/etcd", "/etc/sysconfig/etcd"].map(PathBuf::from);
+    let files = named
+        .chain(usual)
+        .chain(entries("/etc/etcd"))
+        .filter(|it| it.is_file());
+    let texts =
+        files.map(|it| String::from_utf8_lossy(&fs::read(it).unwrap_or_default()).into_owned());
+    let texts = Vec::from_iter(texts);
+    let lines = texts.iter().flat_map(|it| it.lines());
+    unit.has_own_drop_ins
+        || !lines
+            .chain(unit.words.iter().map(String::as_str))
+            .all(is_stock)
+}
+
+/// Returns true for a line of etcd's settings, or a flag, as Debian or Red Hat ships it.
+fn is_stock(line: &str) -> bool {
+    let (name, value) = line.trim().split_once('=').unwrap_or((line.trim(), ""));
+    let value = value.trim_matches(['"', '\'']);
+    match name {
+        _ if name.is_empty() || name.starts_with('#') => true,
+        _ if name.starts_with("--") => value.contains('$'),
+        "DAEMON_ARGS" => value.is_empty(),
+        "ETCD_NAME" => ["default", &codis_runtime::host::hostname()].contains(&value),
+        "ETCD_DATA_DIR" => ["/var/lib/etcd/default", "/var/lib/etcd/default.etcd"].contains(&value),
+        "ETCD_LISTEN_CLIENT_URLS" | "ETCD_ADVERTISE_CLIENT_URLS" => {
+            value == "http://localhost:2379"
+        }
+        _ => false,
+    }
 }
 
 async fn is_unused_etcd() -> bool {
@@ -144,6 +227,23 @@ fn is_untouched(info: &Fields, bind: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn any_own_setting_protects_an_etcd() {
+        for (line, expected) in [
+            ("#ETCD_ENABLE_V2=true", true),
+            ("ETCD_DATA_DIR=\"/var/lib/etcd/default.etcd\"", true),
+            ("ETCD_LISTEN_CLIENT_URLS=\"http://localhost:2379\"", true),
+            ("--name=\"${ETCD_NAME}\"", true),
+            ("ETCD_LISTEN_CLIENT_URLS=\"http://0.0.0.0:2379\"", false),
+            ("ETCD_DATA_DIR=/srv/etcd", false),
+            ("ETCD_ENABLE_V2=true", false),
+            ("--config-file", false),
+            ("data-dir: /srv/etcd", false),
+        ] {
+            assert_eq!(is_stock(line), expected, "{line}");
+        }
+    }
 
     #[test]
     fn any_sign_of_use_protects_a_server() {

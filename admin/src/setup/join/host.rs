@@ -9,25 +9,30 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, bail};
+use codis_core::applies::Abilities;
 use codis_runtime::tls::{self, Mode};
 use tempfile::TempDir;
 
-use super::decide::Action;
 use super::distribution;
+use super::edits::Action;
 use super::record::Record;
 use super::systemd::Units;
 use crate::apply::cluster::Host;
+use crate::apply::settings::{Program, SERVER_PROGRAM};
 use crate::output::bytes;
 use crate::setup::bundle::Bundle;
 use crate::setup::description::port_of;
-use crate::setup::files::{ETCD_UNIT, Installation, PROXY_UNIT, etcd_data};
+use crate::setup::files::{ETCD_UNIT, Installation, PROXY_UNIT, SERVER_VARIABLES, etcd_data};
 use crate::setup::layout::Layout;
 
-const STATE: &str = "/var/lib/codis";
+pub const STATE: &str = "/var/lib/codis";
+/// The data of the servers that have ended.
+pub const REMOVED: &str = "/var/lib/codis/removed";
 const REDIS_MIN: [u32; 2] = [6, 2];
 
 /// The ids of the owners of files.
 pub struct Accounts {
+    pub codis: u32,
     pub codis_group: u32,
     /// The user, if the host gets a member of etcd.
     pub etcd: Option<u32>,
@@ -40,6 +45,7 @@ impl Accounts {
             id.with_context(|| format!("the account {account} is missing: install {package}"))
         };
         Ok(Self {
+            codis: id("-u", "codis", "codis-common")?,
             codis_group: id("-g", "codis", "codis-common")?,
             etcd: has_etcd
                 .then(|| id("-u", "etcd", "etcd-server"))
@@ -148,7 +154,8 @@ pub fn foreign_data(
             .map(|it| it.path())
             .chain([etcd_data(&bundle.layout).into()]);
         let is_data = |path: &PathBuf| has_entries(path) || path.ends_with("proxy.routes");
-        let data = paths.filter(|it| !it.ends_with("lost+found") && is_data(it));
+        let data = paths
+            .filter(|it| !it.ends_with("lost+found") && it != Path::new(REMOVED) && is_data(it));
         found.extend(data.map(|it| it.display().to_string()));
     }
     let problem = format!(
@@ -202,8 +209,8 @@ pub fn used_ports(
 
 /// Checks the memory and the server program, if a server gets a new file.
 pub fn unfit_for_servers(bundle: &Bundle, actions: &BTreeMap<String, Action>) -> Vec<String> {
-    let mut written = actions.iter().filter(|it| *it.1 == Action::Write);
-    if !written.any(|it| it.0.starts_with("/etc/codis/server/")) {
+    let mut written = actions.iter().filter(|it| it.1.writes());
+    if !written.any(|it| it.0.starts_with("/etc/codis/server/") || it.0 == SERVER_VARIABLES) {
         return Vec::new();
     }
     let Layout { wanted, cluster } = &bundle.layout;
@@ -218,14 +225,15 @@ pub fn unfit_for_servers(bundle: &Bundle, actions: &BTreeMap<String, Action>) ->
             cluster.maxmemory
         )
     });
-    let programs = ["redis-server", "valkey-server"].into_iter();
-    let version = programs.filter_map(|it| printed(it, &["--version"])).next();
-    let program = match version.as_deref().and_then(version_of) {
+    let program = match server_program(bundle).map(|it| it.1.number) {
         Some(version) if version >= REDIS_MIN => None,
         Some([major, minor]) => Some(format!(
             "Redis {major}.{minor} is too old: install 6.2 or newer"
         )),
-        None => Some("neither redis-server nor valkey-server runs here: install one".to_owned()),
+        None => Some(format!(
+            "{} does not run here: install it",
+            server_programs(bundle).join(" or ")
+        )),
     };
     memory.into_iter().chain(program).collect()
 }
@@ -239,9 +247,71 @@ fn memory() -> u64 {
     limit.map_or(total, |it| it.1)
 }
 
-/// Reads `Redis server v=7.0.15 sha=...`.
-fn version_of(text: &str) -> Option<[u32; 2]> {
-    let version = text.split(' ').find_map(|it| it.strip_prefix("v="))?;
-    let mut numbers = version.split('.').map(|it| it.parse().ok());
-    Some([numbers.next()??, numbers.next()??])
+/// The version of a server's program.
+pub struct Version {
+    number: [u32; 2],
+    is_valkey: bool,
+}
+
+impl Version {
+    /// Reads `Redis server v=7.0.15 sha=...`.
+    fn parse(program: &str, text: &str) -> Option<Self> {
+        let version = text.split(' ').find_map(|it| it.strip_prefix("v="))?;
+        let mut numbers = version.split('.').map(|it| it.parse().ok());
+        Some(Self {
+            number: [numbers.next()??, numbers.next()??],
+            is_valkey: !text.starts_with("Redis") || program.contains("valkey"),
+        })
+    }
+
+    pub fn abilities(&self) -> Abilities {
+        let field = if self.is_valkey {
+            "valkey_version"
+        } else {
+            "redis_version"
+        };
+        let number = format!("{}.{}", self.number[0], self.number[1]);
+        Abilities::read(|name| (name == field).then_some(&*number))
+    }
+}
+
+/// Returns the programs that `codis-server-start` tries.
+fn server_programs(bundle: &Bundle) -> Vec<String> {
+    let table = bundle
+        .layout
+        .cluster
+        .settings_at(&bundle.host, Program::Server);
+    let named = table.get(SERVER_PROGRAM).map(|it| it.arguments());
+    named.unwrap_or_else(|| vec!["redis-server".to_owned(), "valkey-server".to_owned()])
+}
+
+pub fn server_program(bundle: &Bundle) -> Option<(String, Version)> {
+    server_programs(bundle).into_iter().find_map(|program| {
+        let version = Version::parse(&program, &printed(&program, &["--version"])?)?;
+        Some((program, version))
+    })
+}
+
+/// Creates the folder of the backups, unless it exists.
+pub fn create_target(bundle: &Bundle, accounts: &Accounts) -> anyhow::Result<()> {
+    let backup = bundle.layout.cluster.backup.iter();
+    let mut own =
+        backup.filter(|it| bundle.layout.follows_backup(&bundle.host) && !it.is_in_bucket());
+    let Some(target) = own
+        .next()
+        .map(|it| Path::new(&it.target))
+        .filter(|it| !it.exists())
+    else {
+        return Ok(());
+    };
+    let create = || {
+        let missing = Vec::from_iter(target.ancestors().take_while(|it| !it.exists()));
+        for folder in missing.into_iter().rev() {
+            fs::create_dir(folder)?;
+            let mode = if folder == target { 0o750 } else { 0o755 };
+            fs::set_permissions(folder, fs::Permissions::from_mode(mode))?;
+        }
+        std::os::unix::fs::chown(target, Some(accounts.codis), Some(accounts.codis_group))
+    };
+    create().with_context(|| format!("cannot create {}", target.display()))
 }

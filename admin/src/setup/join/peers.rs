@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
+use anyhow::ensure;
 use codis_coordinator::Etcd;
 use codis_core::addr::host_of;
 use codis_core::findings::is_tls_failure;
@@ -11,13 +12,16 @@ use codis_core::paths::monitored_group;
 use codis_runtime::peer::{self, Error, Fields, Login};
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
+use serde_json::Value;
 use tempfile::TempDir;
 
 use super::decide::Facts;
 use super::host;
 use super::record::Record;
-use crate::apply::cluster::{ETCD_PEER_PORT, ETCD_PORT, Role};
+use crate::apply::cluster::{ETCD_PEER_PORT, ETCD_PORT, PROXY_ADMIN_PORT, Role};
 use crate::apply::observe::is_login_refused;
+use crate::changes::Changes;
+use crate::command::Common;
 use crate::setup::bundle::Bundle;
 use crate::setup::files::{ETCD_FIRST_START, etcd_peer_url};
 use crate::setup::folder::authorities;
@@ -142,6 +146,33 @@ async fn ask_sentinels(bundle: &Bundle, facts: &mut Facts) -> anyhow::Result<()>
     let is_empty_here = |it: &String| here.contains(host_of(it)) && !host::has_server_data(it);
     let is_affected = |group: &u32| layout.wanted.servers(*group).iter().any(is_empty_here);
     facts.masterless = (&known - &served).into_iter().filter(is_affected).collect();
+    facts.monitored = known;
+    Ok(())
+}
+
+/// Refuses a first proxy without users beside others that have some, as their hosts' edits.
+pub async fn check_users(bundle: &Bundle, common: &Common) -> anyhow::Result<()> {
+    let (secrets, cluster) = (&bundle.secrets, &bundle.layout.cluster);
+    if !bundle.host.has(Role::Proxy) || secrets.get(Secret::Users).is_some() {
+        return Ok(());
+    }
+    let client = crate::client(secrets.require(Secret::Admin)?, common, &Changes::default());
+    let (client, addrs) = (
+        client.within(ANSWER_MAX),
+        cluster.addrs(Role::Proxy, PROXY_ADMIN_PORT),
+    );
+    let answers = join_all(addrs.iter().map(|it| client.get::<Value>(it, "/proxy"))).await;
+    for (addr, proxy) in addrs.iter().zip(answers) {
+        let proxy = proxy.unwrap_or_default();
+        let file = proxy["config"]["proxy_acl_file"]
+            .as_str()
+            .unwrap_or_default();
+        ensure!(
+            file.is_empty(),
+            "the proxy {addr} has users, and this one would have none: copy {file} of that host \
+             into the folder as users.acl, and repeat `init`"
+        );
+    }
     Ok(())
 }
 

@@ -1,19 +1,22 @@
 //! What a host remembers of its joins.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::Path;
 
 use anyhow::Context as _;
+use codis_core::description::Revision;
 use serde::{Deserialize, Serialize};
 
+use super::edits::{Action, digests};
 use super::host;
+use super::restarts::Reading;
 use crate::setup::bundle::Bundle;
-use crate::setup::files::Installation;
+use crate::setup::files::{Installation, packaged};
 use crate::setup::secrets::digest;
 use crate::setup::{Access, write_file};
 
-const FILE: &str = "/etc/codis/joined.json";
+pub const FILE: &str = "/etc/codis/joined.json";
 /// The versions of a file that count as written by `join`. Each interrupted run can add one.
 const DIGESTS_MAX: usize = 32;
 
@@ -31,6 +34,15 @@ pub struct Record {
     pub is_complete: bool,
     /// The digests of the versions of each file, the newest last.
     pub files: BTreeMap<String, Vec<String>>,
+    /// The digests of the settings in each file, when `join` last wrote it.
+    pub settings: BTreeMap<String, BTreeSet<String>>,
+    pub revision: Option<Revision>,
+    /// The digests of the operator's files in that revision.
+    pub extras: BTreeMap<String, String>,
+    /// By unit.
+    pub readings: BTreeMap<String, Reading>,
+    /// The units of the distribution that `join` has masked.
+    pub masked: BTreeSet<String>,
 }
 
 impl Record {
@@ -46,36 +58,59 @@ impl Record {
         write_file(Path::new(FILE), text.as_bytes(), Access::PRIVATE)
     }
 
+    /// Returns the digests of the settings with which an edited file has begun.
+    pub fn base(&self, path: &str) -> BTreeSet<String> {
+        let written = self.settings.get(path).cloned();
+        written.unwrap_or_else(|| digests(path, packaged(path).unwrap_or_default()))
+    }
+
+    /// Adds the settings that a `join` of version 0.5 has not recorded, from its description.
+    pub fn learn(&mut self, earlier: &Installation) {
+        for file in earlier
+            .files
+            .iter()
+            .filter(|it| self.files.contains_key(&it.path))
+        {
+            (self.settings.entry(file.path.clone()))
+                .or_insert_with(|| digests(&file.path, &file.text));
+        }
+    }
+
+    /// Adds a version of a file that `join` may overwrite.
+    pub fn note_version(&mut self, path: &str, bytes: &[u8]) {
+        let (new, digests) = (
+            digest(bytes),
+            self.files.entry(path.to_owned()).or_default(),
+        );
+        digests.retain(|it| *it != new);
+        digests.push(new);
+        digests.drain(..digests.len().saturating_sub(DIGESTS_MAX));
+    }
+
     /// Returns the record that knows the files of `installation` too.
     #[must_use]
-    pub fn before_writing(&self, bundle: &Bundle, installation: &Installation) -> Self {
-        let mut files = self.files.clone();
-        for file in &installation.files {
-            let new = digest(file.text.as_bytes());
-            let digests = files.entry(file.path.clone()).or_default();
-            digests.retain(|it| *it != new);
-            digests.push(new);
-            digests.drain(..digests.len().saturating_sub(DIGESTS_MAX));
-        }
-        Self {
+    pub fn before_writing(
+        &self,
+        bundle: &Bundle,
+        installation: &Installation,
+        actions: &BTreeMap<String, Action>,
+    ) -> Self {
+        let mut record = Self {
             name: Some(bundle.layout.cluster.name.clone()),
             address: Some(bundle.host.address),
             uses_tls: bundle.layout.cluster.uses_tls,
             serial: bundle.issue.serial,
-            is_complete: self.is_complete,
-            files,
-        }
-    }
-
-    /// Returns the ports of the servers that have files of an earlier join, and of no later one.
-    pub fn former_servers<'a>(
-        &'a self,
-        installation: &'a Installation,
-    ) -> impl Iterator<Item = &'a str> {
-        let is_former = |path: &&String| {
-            installation.files.iter().all(|it| it.path != **path) && Path::new(path).exists()
+            revision: bundle.issue.revision.clone(),
+            extras: bundle.issue.files.clone(),
+            ..self.clone()
         };
-        let former = self.files.keys().filter(is_former);
-        former.filter_map(|it| it.strip_prefix("/etc/codis/server/")?.strip_suffix(".conf"))
+        for file in &installation.files {
+            record.note_version(&file.path, file.text.as_bytes());
+            let action = actions.get(&file.path);
+            if action.is_some_and(|it| it.writes() || *it == Action::Same) {
+                (record.settings).insert(file.path.clone(), digests(&file.path, &file.text));
+            }
+        }
+        record
     }
 }

@@ -1,6 +1,5 @@
 //! Starts the units of a host, and verifies that they keep running.
 
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,13 +8,12 @@ use codis_coordinator::Etcd;
 use tokio::time::{Instant, sleep};
 
 use super::decide::Admission;
-use super::record::Record;
 use super::systemd::{self, systemctl};
 use super::{Plan, host};
 use crate::apply::cluster::Role;
-use crate::setup::files::{ETCD_FIRST_START, ETCD_UNIT, etcd_peer_url};
+use crate::setup::files::{ETCD_FIRST_START, ETCD_UNIT, FOLLOWER_UNIT, etcd_peer_url};
 use crate::setup::secrets::{Secret, digest};
-use crate::setup::{Access, write_file};
+use crate::setup::{Access, remove_file, write_file};
 
 /// How long each step may take. etcd refuses a change of its members for 5 s after another one.
 const STEP_MAX: Duration = Duration::from_secs(45);
@@ -40,12 +38,8 @@ pub async fn run(plan: &Plan) -> anyhow::Result<()> {
     let services = all
         .into_iter()
         .filter(|it| new.contains(it) || it.ends_with(".service"));
-    await_steady(&Vec::from_iter(services)).await?;
-    let record = plan.record.before_writing(&plan.bundle, &plan.installation);
-    Record::store(&Record {
-        is_complete: true,
-        ..record
-    })
+    // `apply` verifies the follower, which exits while the cluster does not exist yet.
+    await_steady(&Vec::from_iter(services.filter(|it| *it != FOLLOWER_UNIT))).await
 }
 
 /// Repeats `step` until it succeeds.
@@ -66,7 +60,7 @@ async fn start_etcd(plan: &Plan, others: &Etcd) -> anyhow::Result<()> {
     let (layout, address) = (&plan.bundle.layout, plan.bundle.host.address);
     let own = etcd_peer_url(address);
     match &plan.admission {
-        Admission::Unneeded => return forbid_first_start(),
+        Admission::Unneeded => return remove_file(ETCD_FIRST_START),
         Admission::Resume => {}
         Admission::Found => {
             let members = layout.cluster.hosts_with(Role::Etcd);
@@ -103,7 +97,7 @@ async fn start_etcd(plan: &Plan, others: &Etcd) -> anyhow::Result<()> {
         false => bail!("see `journalctl -u etcd`"),
     };
     retry("start etcd", has_data).await?;
-    forbid_first_start()?;
+    remove_file(ETCD_FIRST_START)?;
     if plan.admission == Admission::Found {
         return Ok(());
     }
@@ -137,15 +131,6 @@ fn allow_first_start(
         text.as_bytes(),
         Access::PRIVATE,
     )
-}
-
-fn forbid_first_start() -> anyhow::Result<()> {
-    match fs::remove_file(ETCD_FIRST_START) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(error).context(ETCD_FIRST_START)
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Waits until each unit has had the same process for [`STEADY_FOR`].

@@ -12,7 +12,8 @@ use rustix::time::{ClockId, clock_gettime};
 use crate::setup::files::Installation;
 
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,MainPID,\
-                          DropInPaths,ExecMainStartTimestampMonotonic";
+                          DropInPaths,ExecMainStartTimestampMonotonic,Environment,\
+                          EnvironmentFiles,ExecStart";
 
 /// What systemd shows of a unit.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +27,10 @@ pub struct State {
     pub pid: u32,
     /// An operator has changed it.
     pub has_own_drop_ins: bool,
+    /// Its variables, and the flags of its command.
+    pub words: Vec<String>,
+    /// The files of its variables.
+    pub variable_files: Vec<String>,
     /// The start of its process, on the monotonic clock.
     pub started: Duration,
 }
@@ -48,6 +53,9 @@ pub fn systemctl(arguments: &[&str]) -> anyhow::Result<String> {
 
 /// Returns the states in the order of the names.
 pub fn show(names: &[&str]) -> anyhow::Result<Vec<State>> {
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
     let text = systemctl(&[&["show", PROPERTIES], names].concat())?;
     let states: Vec<State> = text.trim().split("\n\n").map(State::parse).collect();
     ensure!(
@@ -63,7 +71,21 @@ impl State {
         let field = |name: &str| fields.get(name).copied().unwrap_or_default();
         let is_own =
             |path: &str| path.starts_with(&format!("/etc/systemd/system/{}.d/", field("Id")));
+        let flags = field("ExecStart")
+            .split(' ')
+            .filter(|it| it.starts_with("--"));
+        let files = text
+            .lines()
+            .filter_map(|it| it.strip_prefix("EnvironmentFiles="));
         Self {
+            words: field("Environment")
+                .split(' ')
+                .chain(flags)
+                .map(str::to_owned)
+                .collect(),
+            variable_files: files
+                .filter_map(|it| Some(it.rsplit_once(" (")?.0.to_owned()))
+                .collect(),
             id: field("Id").to_owned(),
             load: field("LoadState").to_owned(),
             active: field("ActiveState").to_owned(),
@@ -84,9 +106,10 @@ impl State {
         !["inactive", "failed"].contains(&&*self.active)
     }
 
-    /// Returns true if its process exists, or its socket listens.
+    /// Returns true if its process exists, its socket listens, or its timer waits.
     pub fn is_alive(&self) -> bool {
-        self.is_running() && (self.pid != 0 || ["listening", "running"].contains(&&*self.sub))
+        self.is_running()
+            && (self.pid != 0 || ["listening", "running", "waiting"].contains(&&*self.sub))
     }
 }
 
@@ -97,11 +120,7 @@ impl Units {
             "this host does not run systemd: for containers, see docs/containers.md"
         );
         let names = Vec::from_iter(installation.units.iter().map(|it| it.name.as_str()));
-        let states = if names.is_empty() {
-            Vec::new()
-        } else {
-            show(&names)?
-        };
+        let states = show(&names)?;
         Ok(Self(
             names.into_iter().map(str::to_owned).zip(states).collect(),
         ))
@@ -109,6 +128,13 @@ impl Units {
 
     pub fn is_running(&self, name: &str) -> bool {
         self.0.get(name).is_some_and(State::is_running)
+    }
+
+    /// Identifies the process of a unit, if it has one.
+    pub fn start_of(&self, name: &str) -> Option<String> {
+        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        let unit = self.0.get(name).filter(|it| it.pid != 0)?;
+        Some(format!("{} {}", boot.trim(), unit.started.as_micros()))
     }
 
     /// Returns true if the process of a unit has started before the last change of a file.

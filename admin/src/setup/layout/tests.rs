@@ -41,7 +41,7 @@ pub fn bundle(layout: &Layout, host: u8) -> Bundle {
     let host = layout.cluster.host(ip(host)).unwrap().clone();
     let files = authorities(&layout.cluster).flat_map(|it| [it.certificates, it.key, it.identity]);
     let all = crate::setup::Secret::PASSWORDS.into_iter().chain(files);
-    let own = all.filter(|it| it.is_for(&host, &layout.wanted));
+    let own = all.filter(|it| it.is_for(&host, layout));
     Bundle {
         secrets: Secrets(
             own.map(|it| (it, format!("<{}>", it.file_name())))
@@ -134,7 +134,7 @@ fn a_description_that_one_lost_host_would_stop_is_refused() {
         ("write_ack = \"sync\"", "", "`write_ack` is missing"),
     ] {
         let edited = file::parse(&text.replace(from, to)).unwrap();
-        let error = Layout::of(edited).unwrap_err().to_string();
+        let error = Layout::of(&edited).unwrap_err().to_string();
         assert!(error.contains(problem), "{to}: {error}");
     }
 }
@@ -173,7 +173,7 @@ proptest! {
         }
         prop_assert_eq!(layout.critical_zone().is_some(), zones == 2);
         let parsed = file::parse(&layout.wanted.text(&layout.cluster)).unwrap();
-        prop_assert_eq!(Layout::of(parsed).unwrap(), layout);
+        prop_assert_eq!(Layout::of(&parsed).unwrap(), layout);
     }
 
     #[test]
@@ -205,9 +205,9 @@ proptest! {
         let mut text = layout.wanted.text(&layout.cluster);
         let at = at.index(text.len() - cut);
         text.replace_range(at..at + cut, &new);
-        if let Ok(Ok(edited)) = file::parse(&text).map(Layout::of) {
+        if let Ok(Ok(edited)) = file::parse(&text).map(|it| Layout::of(&it)) {
             let again = file::parse(&edited.wanted.text(&edited.cluster)).unwrap();
-            prop_assert_eq!(Layout::of(again).unwrap(), edited);
+            prop_assert_eq!(Layout::of(&again).unwrap(), edited);
         }
     }
 }
@@ -232,5 +232,5 @@ fn a_standby_zone_outlasts_changes_and_gets_its_copy_of_a_new_group() {
     layout.add_groups(1, 2).unwrap();
     assert_eq!(layout.wanted.servers(2), [2, 3, 9].map(|it| addr(it, 6380)));
     let read = crate::apply::file::parse(&layout.wanted.text(&layout.cluster));
-    assert_eq!(Layout::of(read.unwrap()).unwrap(), layout);
+    assert_eq!(Layout::of(&read.unwrap()).unwrap(), layout);
 }

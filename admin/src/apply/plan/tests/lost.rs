@@ -78,3 +78,55 @@ fn a_new_product_without_a_mode_gets_the_line_to_add() {
     assert_eq!(advice("write_ack = 0", &running()), None);
     assert_eq!(advice("", &product("", "1=ab")), None);
 }
+
+#[test]
+fn only_the_servers_and_the_groups_of_a_removed_host_need_no_flag() {
+    let described = |more: &str, groups: &[[u8; 3]]| {
+        let groups = groups.iter().map(|[id, a, b]| {
+            format!("[[groups]]\nid = {id}\nservers = ['10.0.0.{a}:{id}', '10.0.0.{b}:{id}']\n")
+        });
+        let (groups, head) = (String::from_iter(groups), NAMES.replace("'sync'", "0"));
+        file::parse(&format!(
+            "{head}\n[[hosts]]\naddress = '10.0.0.1'\n{more}\n{groups}"
+        ))
+        .unwrap()
+    };
+    let old = described("", &[[1, 1, 4], [2, 4, 1], [3, 2, 3]]);
+    let new = described(
+        "[[removed]]\naddress = '10.0.0.4'\ngroups = [2]",
+        &[[1, 1, 2]],
+    );
+    let mut state = model::empty();
+    model::start(&mut state, &old);
+    model::start(&mut state, &new);
+    model::apply(&mut state, &old, NONE);
+    state.proxies.insert("10.0.0.4:3".to_owned(), true);
+    let expected = [
+        "add 10.0.0.2:1 to group 1",
+        "make 10.0.0.2:1 a replica in group 1",
+        "remove 10.0.0.4:1 from group 1",
+        "migrate all slots away from group 2",
+        "remove group 2 with its servers",
+    ];
+    assert_eq!(steps(&new, &state, NONE), expected);
+    state.proxies.insert("10.0.0.4:3".to_owned(), false);
+    assert_eq!(steps(&new, &state, NONE)[0], "remove proxy 10.0.0.4:3");
+}
+
+#[test]
+fn a_replica_that_is_too_old_for_its_master_is_refused_with_both_versions() {
+    let (new, mut state) = replacement();
+    lose(&mut state);
+    for (addr, version) in [("10.0.0.1:1", "8.0.2"), ("10.0.0.12:1", "7.0.15")] {
+        let field = |name: &str| (name == "redis_version").then_some(version);
+        model::info(&mut state, addr).abilities = codis_core::applies::Abilities::read(field);
+    }
+    let refusal = plan(&new, &state, NONE).refusals.concat();
+    assert!(
+        refusal.contains("Redis 7.0, which cannot follow Redis 8.0"),
+        "{refusal}"
+    );
+    let late = [step::not_in_sync(1, "10.0.0.12:1")];
+    assert_eq!(hopeless(&new, &state, &late), Some(refusal));
+    assert_eq!(hopeless(&new, &state, &[]), None);
+}

@@ -1,6 +1,5 @@
 use super::*;
 use crate::setup::files::render;
-use crate::setup::layout::Layout;
 use crate::setup::layout::tests::{bundle, ip, layout, machine};
 
 /// Returns started members at these hosts.
@@ -172,30 +171,28 @@ fn installation(bundle: &Bundle) -> Installation {
 }
 
 #[test]
-fn no_edited_file_is_overwritten() {
-    let (first, second) = (bundle(&layout(3), 1), bundle(&replaced(2, 12), 1));
-    let file = |bundle| {
-        let mut files = installation(bundle).files.into_iter();
-        files
-            .find(|it| it.path == "/etc/codis/dashboard.toml")
-            .unwrap()
+fn a_joined_host_refuses_a_folder_that_has_missed_its_change() {
+    let revised = |id: &str, earlier: &[&str]| {
+        let mut bundle = bundle(&layout(3), 1);
+        bundle.issue.revision = Some(codis_core::description::Revision {
+            id: id.to_owned(),
+            content: id.to_owned(),
+            earlier: earlier.iter().map(ToString::to_string).collect(),
+        });
+        bundle
     };
-    let (old, new, never) = (file(&first), file(&second), Record::default());
-    let joined = never.before_writing(&first, &installation(&first));
-    let interrupted = joined.before_writing(&second, &installation(&second));
-    let edited = format!("{}ha_min_sync = 1\n", old.text);
-    for (file, present, record, expected) in [
-        (&old, None, &never, Action::Write),
-        (&old, old.packaged(), &never, Action::Write),
-        (&old, Some(&*edited), &never, Action::Foreign),
-        (&old, Some(&*old.text), &joined, Action::Same),
-        (&old, Some(&*edited), &joined, Action::Keep),
-        (&new, Some(&*edited), &joined, Action::Offer),
-        (&new, Some(&*old.text), &joined, Action::Write),
-        (&new, Some(&*old.text), &interrupted, Action::Write),
+    let (joined, older) = (revised("b", &["a"]), bundle(&layout(3), 1));
+    let record =
+        Record::default().before_writing(&joined, &installation(&joined), &BTreeMap::new());
+    assert!(check_joined(&older, &Record::default()).is_ok());
+    for (bundle, is_taken) in [
+        (joined, true),
+        (revised("c", &["a", "b"]), true),
+        (revised("a", &[]), false),
+        (revised("d", &["a"]), false),
+        (older, false),
     ] {
-        let present = present.map(|it| it.as_bytes().to_vec());
-        assert_eq!(action(file, present.as_ref(), record), expected);
+        assert_eq!(check_joined(&bundle, &record).is_ok(), is_taken);
     }
 }
 
@@ -204,7 +201,7 @@ fn a_joined_host_refuses_other_secrets_and_older_bundles() {
     let mut first = bundle(&layout(3), 1);
     first.issue.serial = 5;
     let files = installation(&first);
-    let record = Record::default().before_writing(&first, &files);
+    let record = Record::default().before_writing(&first, &files, &BTreeMap::new());
     let present = BTreeMap::from_iter(
         files
             .files

@@ -1,0 +1,117 @@
+//! Finds the processes that have not read their files. Nothing here does I/O.
+
+use std::collections::BTreeSet;
+
+use codis_core::server_settings::Setting;
+use serde::{Deserialize, Serialize};
+
+use super::edits::settings;
+use crate::apply::settings::shipped_directives;
+use crate::setup::files::{File, Installation, SERVER_VARIABLES};
+use crate::setup::secrets::digest;
+
+/// What a process has read from its files, or would read now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reading {
+    /// Identifies the process.
+    pub start: String,
+    /// The digest of the settings that need a restart. Empty if they are unknown.
+    pub fixed: String,
+    /// The settings that `apply` changes in the running server, but cannot take back.
+    pub live: BTreeSet<String>,
+}
+
+/// Iterates over the files that a unit reads at its start.
+pub fn files_of<'a>(
+    installation: &'a Installation,
+    unit: &'a str,
+) -> impl Iterator<Item = &'a File> {
+    (installation.files.iter()).filter(move |it| it.unit.as_deref() == Some(unit))
+}
+
+impl Reading {
+    /// `text` returns the content of a file.
+    pub fn of<'a>(
+        installation: &'a Installation,
+        unit: &'a str,
+        text: impl Fn(&'a File) -> &'a [u8],
+    ) -> Self {
+        let is_server = unit.starts_with("codis-server@");
+        let all = files_of(installation, unit).flat_map(|it| settings(&it.path, text(it)));
+        let (live, mut fixed): (Vec<_>, Vec<_>) =
+            all.partition(|it| is_server && Setting::find(&it.key).is_ok());
+        let shared =
+            (installation.files.iter()).filter(|it| is_server && it.path == SERVER_VARIABLES);
+        let shared = shared.flat_map(|it| settings(&it.path, text(it)));
+        fixed.extend(shared.filter(|it| it.key == "CODIS_SERVER_PROGRAM"));
+        let fixed = String::from_iter(fixed.iter().map(|it| it.digest()));
+        let live = live.into_iter().map(|it| it.key);
+        Self {
+            start: String::new(),
+            fixed: digest(fixed.as_bytes()),
+            live: live
+                .filter(|key| shipped_directives().all(|it| it.0 != key))
+                .collect(),
+        }
+    }
+
+    /// Returns true if this process needs a restart for the settings of `files`.
+    pub fn is_outdated(&self, files: &Self) -> bool {
+        self.fixed != files.fixed || !self.live.is_subset(&files.live)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::setup::files::render;
+    use crate::setup::layout::Layout;
+    use crate::setup::layout::tests::{bundle, layout};
+
+    /// Returns the units that a change of the description restarts.
+    fn restarted(before: &str, after: &str) -> String {
+        let [before, after] = [before, after].map(|tables| {
+            let plain = layout(3);
+            let text = plain.wanted.text(&plain.cluster) + tables;
+            let text = text.replace("cache = false", &format!("cache = {}", tables == "#"));
+            let bundle = bundle(&Layout::parse(&text).unwrap(), 1);
+            render(&bundle.layout, &bundle.host, &bundle.secrets).unwrap()
+        });
+        let units = after
+            .units
+            .iter()
+            .map(|it| it.name.as_str())
+            .filter(|unit| {
+                let [old, new] =
+                    [&before, &after].map(|it| Reading::of(it, unit, |it| it.text.as_bytes()));
+                old.is_outdated(&new)
+            });
+        Vec::from_iter(units)
+            .join(" ")
+            .replace("codis-", "")
+            .replace(".service", "")
+    }
+
+    #[test]
+    fn only_a_setting_that_no_running_process_takes_restarts_it() {
+        const SERVERS: &str = "server@6379 server@6380";
+        for (before, after, units) in [
+            ("", "", ""),
+            ("", "#", "dashboard"),
+            ("", "[server]\nhz = 20\nappendfsync = 'always'", ""),
+            ("[server]\nappendfsync = 'always'", "", ""),
+            ("[server]\nhz = 20", "", SERVERS),
+            ("", "[server]\nio-threads = 2", SERVERS),
+            ("", "[server]\nprogram = 'valkey-server'", SERVERS),
+            ("", "[proxy]\nha_read_lease = true", ""),
+            (
+                "",
+                "[proxy]\nproxy_allow_monitor = true\n[page]\nncpu = 1",
+                "fe proxy",
+            ),
+        ] {
+            assert_eq!(restarted(before, after), units, "{after}");
+        }
+    }
+}
