@@ -37,6 +37,8 @@ pub fn open(bucket: &str) -> anyhow::Result<AmazonS3> {
     let is_plain = endpoints.any(|it| it.starts_with("http://"));
     let mut options = ClientOptions::new()
         .with_timeout_disabled()
+        // A minimal system has none, and the client would then refuse to start.
+        .with_no_system_certificates(is_plain && has(KEY))
         .with_allow_http(is_plain);
     if let Some(path) = settings.get("aws_ca_bundle") {
         let all = certificates(path).with_context(|| format!("read AWS_CA_BUNDLE {path}"))?;
