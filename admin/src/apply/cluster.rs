@@ -201,7 +201,24 @@ impl Cluster {
                     "{key} = {value} in [{table}] removes a protection: {effect}"
                 ))
             });
-        risks.collect()
+        risks.chain(self.missing_databases()).collect()
+    }
+
+    /// Describes the databases that proxies offer and servers lack.
+    fn missing_databases(&self) -> Option<String> {
+        let most = |wanted: &str| {
+            let of_hosts = self.hosts.iter().flat_map(|it| it.settings.all());
+            let all = self.settings.all().chain(of_hosts);
+            let counts = all.filter_map(|(_, key, value)| value.count().filter(|_| key == wanted));
+            counts.max().unwrap_or(rules::DATABASES)
+        };
+        let (offered, present) = (most("backend_number_databases"), most("databases"));
+        (offered > present).then(|| {
+            format!(
+                "the proxies offer {offered} databases, and the servers have {present}: set \
+                 `databases = {offered}` in [server]"
+            )
+        })
     }
 
     /// Iterates over the replaced hosts whose addresses no host has now.

@@ -91,6 +91,11 @@ impl Value {
         }
     }
 
+    /// Returns the number, also if it was written as text.
+    pub fn count(&self) -> Option<i64> {
+        self.arguments().concat().parse().ok()
+    }
+
     /// Returns true if a process that reports `shown` has this value.
     pub fn is_shown_as(&self, shown: &str) -> bool {
         let text = match self {

@@ -2,6 +2,7 @@
 
 use codis_core::lex;
 use codis_core::server_settings::{self, ALLOWED, Setting, parameter};
+use codis_topom::server_settings::warning;
 
 use super::{Program, SERVER_PROGRAM, SHIPPED_DASHBOARD, SHIPPED_PROXY, Value, shipped_directives};
 
@@ -22,6 +23,8 @@ const SECRET: [&str; 6] = [
     "user",
 ];
 const BY_INIT: &str = "`init` sets it itself";
+/// The default number of databases, at servers and proxies.
+pub const DATABASES: i64 = 16;
 
 /// The keys that `init` manages, separated by spaces, and what to do instead. `*` is any ending.
 const MANAGED: [(&str, &str); 12] = [
@@ -239,6 +242,11 @@ fn of_server(key: &str, value: &Value, is_of_host: bool) -> Option<String> {
         return of_word(key, value);
     } else if (key.contains('_') && !key.contains('.')) || known.clone().any(is_near) {
         return Some(unknown(key, known));
+    } else if key == "databases" && (is_of_host || value.count().is_none_or(|it| it < DATABASES)) {
+        return Some(format!(
+            "`{key}` must be in [server], and at least {DATABASES}: a server cannot load data \
+             that has a higher database"
+        ));
     } else if Setting::find_all(key).is_err() {
         return of_directive(key, value);
     } else if is_of_host {
@@ -284,14 +292,30 @@ fn of_toml(shipped: &str, key: &str, value: &Value) -> Option<String> {
 
 /// Returns the effect of a setting that removes a protection.
 pub fn risk(key: &str, value: &Value, is_cache: bool) -> Option<&'static str> {
-    let (name, value) = (
-        current_name(key),
-        value.arguments().join(" ").to_lowercase(),
-    );
-    if name == "maxmemory-policy" {
-        let evicts = value != "noeviction" && !is_cache;
-        return evicts.then_some("a full server deletes keys, although `cache` is false");
+    let (name, arguments) = (current_name(key), value.arguments());
+    let mut live = arguments
+        .iter()
+        .filter_map(|it| server_settings::parse(key, it).ok())
+        .flatten();
+    if live.any(|(name, limit)| warning(&name, &limit).is_some()) {
+        return Some("one large reply fails all requests on a proxy's connection");
     }
+    let is_zero = value.is_shown_as("0");
+    let value = arguments.join(" ").to_lowercase();
+    let effect = match name.as_str() {
+        "maxmemory-policy" if value != "noeviction" && !is_cache => {
+            "a full server deletes keys, although `cache` is false"
+        }
+        "session_auth_timeout" if is_zero => "clients without a password can hold all connections",
+        "trusted-proxies" if value.split(',').any(|it| it.ends_with("/0")) => {
+            "any client of the page can claim to be any user"
+        }
+        _ => return listed_risk(&name, &value),
+    };
+    Some(effect)
+}
+
+fn listed_risk(name: &str, value: &str) -> Option<&'static str> {
     let (_, rule, effect) = PROTECTIONS.iter().find(|it| it.0 == name)?;
     let is_safe = match rule.strip_prefix('!') {
         Some(unsafe_value) => value != unsafe_value,

@@ -53,6 +53,8 @@ fn a_wrong_setting_is_named_without_its_value() {
         ("[server]\nsave = '\"1'", "unbalanced"),
         ("[server]\nprogram = 'a; b'", "one word"),
         ("[server]\nwrite_ack = 0", "move `write_ack` above"),
+        ("[server]\ndatabases = 1", "at least 16"),
+        ("[hosts.server]\ndatabases = 32", "must be in [server]"),
         ("[hosts.server]\nhz = 20", "move it to [server]"),
         (
             "[hosts.dashboard]\nha_min_sync = 1",
@@ -92,12 +94,29 @@ fn only_a_value_that_removes_a_protection_is_named() {
         ("sentinel", "deny-scripts-reconfig", "'yes'", "false"),
         ("proxy", "ha_read_lease", "true", "false"),
         ("proxy", "proxy_acl_script_users", "''", "'worker'"),
+        ("proxy", "session_auth_timeout", "'5s'", "'0s'"),
+        ("server", "maxmemory-clients", "0", "'1mb'"),
+        (
+            "server",
+            "client-output-buffer-limit",
+            "['normal 0 0 0', 'pubsub 64mb 0 0']",
+            "['pubsub 64mb 0 0', 'normal 1mb 0 0']",
+        ),
+        ("page", "trusted-proxies", "'10.0.0.0/8'", "'::1,0.0.0.0/0'"),
         ("dashboard", "ha_lease", "'1s'", "'off'"),
         ("dashboard", "ha_unclean_after", "'off'", "'5m'"),
     ] {
         assert_eq!(risks(&format!("[{table}]\n{key} = {safe}")), "");
         assert!(risks(&format!("[{table}]\n{key} = {other}")).contains(key));
     }
+}
+
+#[test]
+fn databases_that_only_the_proxies_have_are_named() {
+    let proxies = "[proxy]\nbackend_number_databases = 64\n";
+    assert!(parse(proxies).unwrap().risks()[0].contains("`databases = 64`"));
+    let both = parse(&format!("{proxies}[server]\ndatabases = 64"));
+    assert_eq!(both.unwrap().risks(), [""; 0]);
 }
 
 #[test]
