@@ -62,22 +62,22 @@ pub fn of_settings(process: &str, table: &Table, shown: &Value) -> Option<String
     (!differing.is_empty()).then(|| format!("{process} has {differing}: {JOIN}"))
 }
 
-/// Compares the users of a proxy, from its `GET /proxy`, with the digest of the folder's. Returns a
-/// fault as an error, and otherwise a note.
-pub fn of_users(addr: &str, wanted: Option<&str>, proxy: &Value) -> Result<Option<String>, String> {
-    let file = proxy["config"]["proxy_acl_file"]
-        .as_str()
-        .unwrap_or_default();
-    // An older proxy reports no digest.
-    let differs = |it| {
-        proxy["stats"]["users_digest"]
-            .as_str()
-            .is_some_and(|own| own != it)
-    };
+/// Compares the digest of a proxy's users with that of the folder's. `file` is its
+/// `proxy_acl_file`. Returns a fault as an error, and otherwise a note.
+pub fn of_users(
+    addr: &str,
+    wanted: Option<&str>,
+    file: &str,
+    reported: Option<&str>,
+) -> Result<Option<String>, String> {
     match wanted {
-        Some(wanted) if file.is_empty() || differs(wanted) => Err(format!(
+        Some(wanted) if file.is_empty() || reported.is_some_and(|it| it != wanted) => Err(format!(
             "the proxy {addr} does not have the users of users.acl: {JOIN}"
         )),
+        Some(_) if reported.is_none() => Ok(Some(format!(
+            "warning: the proxy {addr} is too old to report its users, so they may differ from \
+             users.acl. Upgrade and restart it"
+        ))),
         None if !file.is_empty() => Ok(Some(format!(
             "warning: the proxy {addr} has users, and the folder has none. Copy {file} of that \
              host into the folder as users.acl, and run `init`. If you have dropped them, {JOIN}"
@@ -117,22 +117,16 @@ mod tests {
 
     #[test]
     fn a_proxy_must_have_the_users_and_the_settings_of_the_folder() {
-        let proxy = |file: &str, digest: Option<&str>| {
-            let stats = serde_json::json!({"users_digest": digest});
-            serde_json::json!({"config": {"proxy_acl_file": file}, "stats": stats})
-        };
-        for (wanted, proxy, is_noted) in [
-            (Some("a"), proxy("f", Some("a")), Some(false)),
-            (Some("a"), proxy("f", None), Some(false)),
-            (Some("a"), proxy("f", Some("b")), None),
-            (Some("a"), proxy("", None), None),
-            (None, proxy("f", Some("b")), Some(true)),
-            (None, proxy("", Some("")), Some(false)),
+        for (wanted, file, reported, is_noted) in [
+            (Some("a"), "f", Some("a"), Some(false)),
+            (Some("a"), "f", None, Some(true)),
+            (Some("a"), "f", Some("b"), None),
+            (Some("a"), "", None, None),
+            (None, "f", Some("b"), Some(true)),
+            (None, "", Some(""), Some(false)),
         ] {
-            assert_eq!(
-                of_users("p", wanted, &proxy).ok().map(|it| it.is_some()),
-                is_noted
-            );
+            let outcome = of_users("p", wanted, file, reported);
+            assert_eq!(outcome.ok().map(|it| it.is_some()), is_noted);
         }
         let settings = cluster("maxmemory = '1gb'\n[proxy]\ndrain_delay = '60s'").settings;
         let table = settings.0.values().next().unwrap();

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use codis_core::addr::host_of;
-use codis_core::api::{Finding, Severity, Status};
+use codis_core::api::{Finding, FullProxyStats, Severity, Status};
 use codis_core::findings::Code;
 use codis_core::server_settings::Setting;
+use codis_core::xauth;
 use codis_runtime::peer::{Login, Peer};
 use serde_json::{Map, Value};
 use tokio::time::Instant;
@@ -105,20 +106,21 @@ impl Run<'_> {
     }
 
     async fn add_proxies(&self, of: &Described<'_>, faults: &mut Faults) -> anyhow::Result<()> {
-        let (cluster, client) = (&of.layout.cluster, self.dashboard.client.within(ANSWER_MAX));
+        let cluster = &of.layout.cluster;
         let users = of
             .folder
             .as_ref()
             .map(|it| it.1.users_digest())
             .transpose()?;
+        let has_users = matches!(users, Some(Some(_)));
         for host in cluster.hosts_with(Role::Proxy) {
             let (addr, table) = (
                 host.addr(PROXY_ADMIN_PORT),
                 cluster.settings_at(host, Program::Proxy),
             );
-            let proxy = match client.get::<Value>(&addr, "/proxy").await {
-                Ok(proxy) => proxy,
-                Err(_) if table.is_empty() && !matches!(users, Some(Some(_))) => continue,
+            let (config, digest) = match self.ask_proxy(&cluster.name, &addr, has_users).await {
+                Ok(answer) => answer,
+                Err(_) if table.is_empty() && !has_users => continue,
                 Err(error) => {
                     let fault = format!("cannot read the settings of the proxy {addr}: {error}");
                     faults.passing.push(fault);
@@ -126,10 +128,11 @@ impl Run<'_> {
                 }
             };
             let name = format!("the proxy {addr}");
-            (faults.lasting).extend(drift::of_settings(&name, &table, &proxy["config"]));
+            (faults.lasting).extend(drift::of_settings(&name, &table, &config));
+            let file = config["proxy_acl_file"].as_str().unwrap_or_default();
             match users
                 .as_ref()
-                .map(|it| drift::of_users(&addr, it.as_deref(), &proxy))
+                .map(|it| drift::of_users(&addr, it.as_deref(), file, digest.as_deref()))
             {
                 Some(Ok(note)) => faults.notes.extend(note),
                 Some(Err(fault)) => faults.lasting.push(fault),
@@ -137,6 +140,25 @@ impl Run<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the settings of a proxy. With `has_users`, it also returns the digest of its users.
+    async fn ask_proxy(
+        &self,
+        name: &str,
+        addr: &str,
+        has_users: bool,
+    ) -> anyhow::Result<(Value, Option<String>)> {
+        let client = self.dashboard.client.within(ANSWER_MAX);
+        let mut overview: Value = client.get(addr, "/proxy").await?;
+        if !has_users {
+            return Ok((overview["config"].take(), None));
+        }
+        let token = overview["model"]["token"].as_str().unwrap_or_default();
+        let xauth = xauth::proxy(name, &self.login.password, token);
+        let path = format!("/api/proxy/stats/{xauth}");
+        let stats: FullProxyStats = client.get(addr, &path).await?;
+        Ok((overview["config"].take(), stats.users_digest))
     }
 
     async fn add_dashboard(&self, cluster: &Cluster, faults: &mut Faults) -> anyhow::Result<()> {
