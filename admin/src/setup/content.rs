@@ -254,12 +254,13 @@ impl Content {
             }
             bundles.push(bundle(host.clone(), secrets));
         }
-        for host in layout.cluster.removed.iter().map(|it| it.host()) {
-            let is_unused =
-                |all: &BTreeSet<String>| !all.iter().any(|it| host.is_named(host_of(it)));
-            if issue.in_use.as_ref().is_some_and(is_unused) {
-                bundles.push(bundle(host, Secrets::default()));
-            }
+        if let Some(leaving) = issue.in_use.as_ref().map(|it| layout.leaving(it)) {
+            let removed = layout.cluster.removed.iter().map(|it| it.host());
+            let unused = removed.filter(|it| !leaving.contains(it));
+            // The dashboard that confirms the removal may have a newer CA than the host.
+            let mut trusted = self.secrets.clone();
+            trusted.0.retain(|it, _| *it == Secret::TlsCa);
+            bundles.extend(unused.map(|host| bundle(host, trusted.clone())));
         }
         Ok(bundles)
     }

@@ -54,6 +54,17 @@ pub async fn run(
         Ok((running, dashboard)) => (Some(running), Ok(dashboard)),
         Err(error) => (None, Err(error)),
     };
+    let in_use = running.as_ref().and_then(|it| it.in_use.as_ref());
+    if let Some(in_use) = in_use.filter(|_| command.confirm_ca) {
+        let problems = after.layout.leaving(in_use).into_iter().map(|host| {
+            format!(
+                "{} still has servers of the cluster, and gets no bundle with the new CA: finish \
+                 its removal with `apply` first",
+                host.label()
+            )
+        });
+        refuse(&Vec::from_iter(problems))?;
+    }
     if command.shard && before.state.is_created && before.layout.wanted.groups.len() == 1 {
         match dashboard {
             Ok(dashboard) => require_clean(Ok(&dashboard), command.force).await?,

@@ -137,8 +137,9 @@ pub fn mismatch(
         .map(Secret::on_host))
     {
         return Some(format!(
-            "the bundle has other secrets than {path}, so it is from another folder. Use the one \
-             that has created this cluster, or see \"A lost folder\" in docs/reference/hosts.md"
+            "the bundle has other secrets than {path}, so it is from another folder. Use this \
+             cluster's folder; after `init --recover`, only the recovered one works. See \"A lost \
+             folder\" in docs/reference/hosts.md"
         ));
     }
     if record.uses_tls != cluster.uses_tls {

@@ -9,6 +9,7 @@ use codis_core::addr::host_of;
 use codis_runtime::config::read_text;
 
 use super::host::{self, REMOVED, STATE};
+use super::peers::Peers;
 use super::record::{self, Record};
 use super::systemd::{self, systemctl};
 use super::{ADOPTED, OFFERED};
@@ -21,7 +22,7 @@ use crate::setup::files::{
     FOLLOWER_UNIT, FOLLOWER_VARIABLES, Installation, PROXY_UNIT, PRUNE_TIMER, packaged,
 };
 use crate::setup::remove_file;
-use crate::setup::running::{self, Running};
+use crate::setup::running::Running;
 use crate::setup::secrets::{Secret, Secrets, digest};
 
 pub const PROXY_FILE: &str = "/etc/codis/proxy.toml";
@@ -187,12 +188,14 @@ pub struct Leave {
     former: Former,
     record: Record,
     dashboard: Option<Dashboard>,
+    /// Keeps the files that the connections to the dashboard need.
+    _peers: Option<Peers>,
 }
 
 impl Leave {
     pub async fn check(bundle: &Bundle, common: &Common) -> anyhow::Result<Self> {
         let (record, cluster) = (Record::load()?, &bundle.layout.cluster);
-        let (mut secrets, mut dashboard) = (Secrets::default(), None);
+        let (mut secrets, mut dashboard, mut peers) = (Secrets::default(), None, None);
         for secret in [Secret::Sentinel, Secret::Admin] {
             read_text(secret.on_host())
                 .ok()
@@ -221,12 +224,7 @@ impl Leave {
             );
         }
         if let Some(password) = secrets.get(Secret::Admin).filter(|_| is_whole) {
-            if cluster.uses_tls {
-                running::use_tls(
-                    Secret::TlsCa.on_host().into(),
-                    Secret::TlsIdentity.on_host().into(),
-                )?;
-            }
+            peers = Some(Peers::new(bundle)?);
             let asked = Running::ask(cluster, password, common).await;
             let (running, connected) = asked.context("a dashboard must confirm the removal")?;
             super::decide::check_stored(bundle, &running.description)?;
@@ -246,6 +244,7 @@ impl Leave {
             former,
             record,
             dashboard,
+            _peers: peers,
         })
     }
 

@@ -76,6 +76,13 @@ impl Layout {
         Ok(())
     }
 
+    /// Returns the removed hosts that still have one of the servers `in_use`.
+    pub fn leaving(&self, in_use: &BTreeSet<String>) -> Vec<Host> {
+        let removed = self.cluster.removed.iter().map(Removed::host);
+        let is_used = |host: &Host| in_use.iter().any(|it| host.is_named(host_of(it)));
+        removed.filter(is_used).collect()
+    }
+
     /// Lets a new host have the address or the name of a removed one.
     pub(super) fn forget_removed(&mut self, machine: &Machine) {
         self.cluster
@@ -121,6 +128,9 @@ mod tests {
             }
         }
         let mut again = without(&grown, 5, None).unwrap();
+        let servers = |it: &Layout| it.wanted.all_servers().cloned().collect();
+        assert_eq!(again.leaving(&servers(&grown))[0].address, ip(5));
+        assert_eq!(again.leaving(&servers(&again)), []);
         again.add_host(&machine(5)).unwrap();
         assert!(again.cluster.removed.is_empty());
     }
