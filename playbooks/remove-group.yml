@@ -11,6 +11,9 @@
   hosts: dashboards[0]
   roles: [codis]
   tasks:
+    - name: Refuse the hosts of `init`
+      ansible.builtin.import_tasks: tasks/refuse-joined.yml
+
     - name: Check the argument
       ansible.builtin.assert:
         that: group | default('') | string is match('[0-9]+$') and ansible_limit is not defined

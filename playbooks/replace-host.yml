@@ -34,6 +34,9 @@
   hosts: coordinators:!{{ host | default('') }}
   roles: [codis]
   tasks:
+    - name: Refuse the hosts of `init`
+      ansible.builtin.import_tasks: tasks/refuse-joined.yml
+
     - name: Replace the member of etcd
       codis_etcd_member:
         etcd: "{{ codis_address }}"

@@ -4,6 +4,9 @@
   hosts: servers:sentinels:proxies:dashboards:web
   roles: [codis]
   tasks:
+    - name: Refuse the hosts of `init`
+      ansible.builtin.import_tasks: tasks/refuse-joined.yml
+
     - name: Compare processes with programs and settings
       codis_stale:
       register: stale

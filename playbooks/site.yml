@@ -9,6 +9,9 @@
     - name: Check the distribution
       ansible.builtin.import_role: {name: package, tasks_from: check}
 
+    - name: Refuse the hosts of `init`
+      ansible.builtin.import_tasks: tasks/refuse-joined.yml
+
     - name: Compare the passwords
       ansible.builtin.import_tasks: tasks/compare-passwords.yml
 

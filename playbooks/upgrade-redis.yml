@@ -10,6 +10,9 @@
   any_errors_fatal: true
   roles: [codis]
   tasks:
+    - name: Refuse the hosts of `init`
+      ansible.builtin.import_tasks: tasks/refuse-joined.yml
+
     - name: Check the state of all groups
       codis_groups: {require: failover, seconds: 10, env: "{{ codis_environment }}"}
 

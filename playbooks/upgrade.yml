@@ -6,6 +6,9 @@
   hosts: servers:sentinels:proxies:dashboards:web
   roles: [codis]
   tasks:
+    - name: Refuse the hosts of `init`
+      ansible.builtin.import_tasks: tasks/refuse-joined.yml
+
     - name: Compare the passwords
       ansible.builtin.import_tasks: tasks/compare-passwords.yml
 

@@ -4,6 +4,7 @@
 `playbooks/test` starts it.
 """
 
+import contextlib
 import json
 import re
 import sys
@@ -49,6 +50,17 @@ def install():
 def again():
     """site.yml again: nothing changes"""
     expect_nothing_changed(playbook("site.yml"))
+
+
+def refuse_joined():
+    """site.yml refuses a host that has joined a cluster of init"""
+    ssh("codis02", "touch /etc/codis/joined.json")
+    printed = []
+    with contextlib.suppress(Failed):
+        playbook("site.yml", output=printed)
+    ssh("codis02", "rm /etc/codis/joined.json")
+    if "belongs to a cluster of" not in " ".join(printed[0].split()) or "PLAY [Programs]" in printed[0]:
+        raise Failed(f"site.yml has not stopped:\n{printed[0]}")
 
 
 def open_ports():
@@ -206,7 +218,7 @@ def check_modes():
         raise Failed("a check installed a package")
 
 
-SHORT = [install, write, read_leases, cut_power, restore_power, again]
+SHORT = [install, refuse_joined, write, read_leases, cut_power, restore_power, again]
 WHOLE = [
     check_bare, install, again, open_ports, write, read_leases, cut_power, again_without_hosts, restore_power,
     again, upgrade, drill, replace_host, again_after_upgrade, save_and_restore,
