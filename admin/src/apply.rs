@@ -22,7 +22,7 @@ mod values;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_runtime::http::ClientError;
 use codis_runtime::http::change::Code;
 use codis_runtime::peer::Login;
@@ -106,7 +106,25 @@ pub async fn run(
     common: &Common,
     command: &Apply,
 ) -> anyhow::Result<Answer> {
-    let as_json = common.output == Format::Json;
+    run_until(client, common, command, None).await
+}
+
+/// What a run verifies at its end.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Goal {
+    /// Only the records. A replica or a proxy may need a restart before it follows them.
+    Records,
+    Hosts,
+}
+
+/// `step` is the goal of a step of `deploy`, which is silent unless it changes something.
+pub(crate) async fn run_until(
+    client: VerboseClient,
+    common: &Common,
+    command: &Apply,
+    step: Option<Goal>,
+) -> anyhow::Result<Answer> {
+    let (as_json, goal) = (common.output == Format::Json, step.unwrap_or(Goal::Hosts));
     let wanted = file::load(&command.file)?;
     let addrs = dashboards(wanted.cluster.as_ref(), common)?;
     let folder = Folder::of_description(&command.file);
@@ -139,18 +157,21 @@ pub async fn run(
     let settings = Vec::from_iter(values.map(ToString::to_string));
     let steps = plan.steps.iter().map(ToString::to_string);
     let changes = Vec::from_iter(settings.iter().cloned().chain(steps));
-    if !as_json {
+    if !as_json && (step.is_none() || !changes.is_empty()) {
         output::print(lines(&changes).as_bytes())?;
     }
     let mut notes = match command.dry_run {
         true if changes.is_empty() => plan.notes,
         true => [plan.notes, vec![format!("{UNCHANGED}: this is a dry run")]].concat(),
-        false => run.change(&plan.steps, described.as_mut()).await?,
+        false => run.change(&plan.steps, described.as_mut(), goal).await?,
     };
     notes.extend(plan.advice);
     notes.extend(described.iter().flat_map(|it| it.notes.clone()));
     let mut entrance = None;
-    if let Some(described) = described.as_ref().filter(|_| !command.dry_run) {
+    if let Some(described) = described
+        .as_ref()
+        .filter(|_| !command.dry_run && goal == Goal::Hosts)
+    {
         let cluster = &described.layout.cluster;
         notes.extend(run.await_hosts(described).await?);
         let access = entrance.insert(Entrance::of(&wanted, cluster, folder.as_ref()));
@@ -166,6 +187,38 @@ pub async fn run(
     let notes = notes.iter().map(|it| note_line(it)).collect();
     let text = entrance.as_ref().map(Entrance::to_string);
     Answer::lines_and_notes(text.unwrap_or_default(), notes, &report)
+}
+
+/// Returns the changes of settings and the steps for a folder, or what would refuse them. A server
+/// that `join` has yet to start counts as empty.
+pub(crate) async fn preview(
+    dashboard: &Dashboard,
+    (folder, layout): (&Folder, &Layout),
+    permits: Permits,
+) -> anyhow::Result<(Vec<String>, Vec<Step>)> {
+    let wanted = file::load(&folder.description().display().to_string())?;
+    let mut run = Run {
+        dashboard,
+        wanted: &wanted,
+        permits,
+        login: folder.login(Secret::Server)?,
+        waiting: Waiting::new(None),
+    };
+    let described = Described::check(&mut run, layout.clone(), Some(folder)).await?;
+    let (_, mut state) = run.plan().await?;
+    let future = wanted.after_replacements(&state);
+    for addr in future.all_servers() {
+        let is_silent = matches!(state.answers.get(addr), Some(state::Answer::Down(_)));
+        if is_silent && state.group_of(addr).is_none() {
+            let empty = state::Answer::Up(state::Info::default());
+            state.answers.insert(addr.clone(), empty);
+        }
+    }
+    let plan = plan::plan(&future, &state, permits);
+    ensure!(plan.refusals.is_empty(), list(&plan.refusals));
+    run.check_sharding(&plan.steps).await?;
+    let settings = described.changes.iter().map(ToString::to_string);
+    Ok((settings.collect(), plan.steps))
 }
 
 pub(crate) async fn connect(
@@ -189,17 +242,21 @@ impl Run<'_> {
         &mut self,
         steps: &[Step],
         mut described: Option<&mut Described<'_>>,
+        goal: Goal,
     ) -> anyhow::Result<Vec<String>> {
         if let Some(described) = &mut described {
             described.begin(self).await?;
         }
         self.execute_all(steps).await?;
-        let notes = self.verify(!steps.is_empty()).await?;
-        // A run that changes nothing must not hide what an earlier run has left unconfirmed.
-        if let Some(mode) = self.wanted.write_ack.filter(|mode| mode.replicas() > 0) {
-            crate::dashboard::write_ack::check_proxies(self.dashboard, mode).await?;
-        } else if self.dashboard.client.changes.summary(false).is_warning() {
-            self.dashboard.await_proxies().await?;
+        let notes = self.verify(!steps.is_empty(), goal).await?;
+        match self.wanted.write_ack.filter(|mode| mode.replicas() > 0) {
+            _ if goal == Goal::Records => {}
+            // A run that changes nothing must not hide what an earlier run has left unconfirmed.
+            Some(mode) => crate::dashboard::write_ack::check_proxies(self.dashboard, mode).await?,
+            None if self.dashboard.client.changes.summary(false).is_warning() => {
+                self.dashboard.await_proxies().await?;
+            }
+            None => {}
         }
         if let Some(described) = described {
             described.finish(self).await?;
@@ -267,7 +324,11 @@ impl Run<'_> {
 
     /// Waits until nothing differs, and returns the notes. Without `--wait`, work that the product
     /// completes by itself is a note.
-    pub(crate) async fn verify(&mut self, has_changed: bool) -> anyhow::Result<Vec<String>> {
+    pub(crate) async fn verify(
+        &mut self,
+        has_changed: bool,
+        goal: Goal,
+    ) -> anyhow::Result<Vec<String>> {
         let unverified = match has_changed {
             true => "all changes were made, but the cluster does not match yet",
             false => "no change was needed, but the cluster does not match yet",
@@ -288,7 +349,7 @@ impl Run<'_> {
                     }
                     let pending = plan::pending(&self.wanted.after_replacements(&state), &state);
                     let is_over = !has_changed || Instant::now() >= deadline;
-                    if pending.is_empty() || (is_over && !is_patient) {
+                    if pending.is_empty() || goal == Goal::Records || (is_over && !is_patient) {
                         if pending.is_empty() && !migrates {
                             self.dashboard.client.changes.note_finished();
                         }

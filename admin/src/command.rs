@@ -22,7 +22,7 @@ pub use operations::{
     Big, ClientCommand, Clients, HostCommand, KeysCommand, Monitor, RecordsCommand, ServerCommand,
     SpareCommand,
 };
-pub(crate) use setup::{Init, Join, SetupCommand};
+pub(crate) use setup::{Deploy, Init, Join, Restart, SetupCommand};
 pub use values::{Databases, ProxyName, Slots};
 pub(crate) use zones::{ZoneCommand, ZoneRoot};
 

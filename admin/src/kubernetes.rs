@@ -317,7 +317,9 @@ impl Job<'_> {
             output::print(lines(&steps).as_bytes())?;
         }
         run.execute_all(&steps).await?;
-        run.verify(!steps.is_empty()).await.map(drop)
+        run.verify(!steps.is_empty(), crate::apply::Goal::Hosts)
+            .await
+            .map(drop)
     }
 
     async fn record_zones(&self) -> anyhow::Result<()> {

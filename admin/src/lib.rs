@@ -22,6 +22,7 @@ mod progress;
 mod proxy;
 mod released;
 mod setup;
+mod spare;
 mod store;
 mod verbose_client;
 
@@ -135,6 +136,8 @@ async fn set_up(command: &SetupCommand, common: &Common) -> ExitCode {
     let answer = match command {
         SetupCommand::Init(init) => setup::init(init, common).await,
         SetupCommand::Join(join) => setup::join(join, common).await,
+        SetupCommand::Restart(restart) => setup::restart(restart, common).await,
+        SetupCommand::Deploy(deploy) => Box::pin(setup::deploy(deploy, common)).await,
     };
     let shown = answer.and_then(|it| it.show(as_json).map(|()| it.exit_code()));
     shown.unwrap_or_else(|error| {

@@ -1,4 +1,5 @@
-//! `init` and `join`, which write the files of a cluster (docs/design/0052 and 0057).
+//! `init`, `join`, `restart` and `deploy`, which create and change the hosts of a cluster
+//! (docs/design/0052, 0057 and 0058).
 //!
 //! [`layout`] places the processes, [`files`] renders the settings of a host, and `join::decide`
 //! says what may happen on a host. These three do no I/O.
@@ -6,6 +7,7 @@
 mod bundle;
 mod certificates;
 mod content;
+mod deploy;
 mod description;
 mod extras;
 mod files;
@@ -13,7 +15,9 @@ mod folder;
 mod init;
 mod join;
 mod layout;
+mod lock;
 mod prometheus;
+mod restart;
 mod running;
 mod secrets;
 
@@ -25,12 +29,14 @@ use std::path::Path;
 use anyhow::Context as _;
 
 pub use content::{Content, missed_change};
+pub use deploy::run as deploy;
 pub use extras::bucket_variables;
 pub use files::{ADMIN_VARIABLES, HEADER};
 pub use folder::Folder;
 pub use init::run as init;
 pub use join::run as join;
 pub use layout::Layout;
+pub use restart::run as restart;
 pub use running::{ANSWER_MAX, Running, accepts_connections};
 pub use secrets::Secret;
 

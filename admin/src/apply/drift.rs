@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::cluster::Cluster;
 use super::settings::Table;
 
-pub const JOIN: &str = "run `join` there with a current bundle, and restart what it names";
+pub const JOIN: &str = "run `deploy`, or `join` with a current bundle and `restart` there";
 
 /// Returns a note about the servers whose limit of memory or eviction differs from the description.
 pub fn of_servers(cluster: &Cluster, servers: &BTreeMap<&String, &Fields>) -> Option<String> {

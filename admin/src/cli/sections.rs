@@ -3,7 +3,7 @@
 /// The headings with their commands. `scripts/record-release` reads all that end in "commands".
 const SECTIONS: [(&str, &str); 4] = [
     ("Common commands", "status apply group slots backup"),
-    ("Installation commands", "init join"),
+    ("Installation commands", "init deploy join restart"),
     (
         "Diagnostic commands",
         "failovers audit slowlog keys client monitor ack",

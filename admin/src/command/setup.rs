@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args, Subcommand};
 use codis_core::units::ByteSize;
 
+use super::values;
 use crate::setup::Secret;
+use crate::spare::Kind;
 
 const INIT_HELP: &str =
     "A HOST is an IPv4 address, a name, or NAME=ADDRESS. Append @ZONE to each if \
@@ -26,6 +28,22 @@ const JOIN_HELP: &str = "Run it as root. It overwrites no edited file, and resta
 Examples:
   codis-admin join 10.0.0.1.tar --new
   codis-admin join 10.0.0.4.tar --dry-run";
+
+const DEPLOY_HELP: &str =
+    "It needs ssh and sudo without a prompt on each host, and the ports of the \
+cluster. After an interruption, repeat it.
+
+Examples:
+  codis-admin deploy shop --packages target/packages
+  codis-admin deploy shop --dry-run
+  codis-admin deploy shop --ssh-user admin --skip 10.0.0.3";
+
+const RESTART_HELP: &str = "Run it as root, after `join`. A host without the admin password \
+needs it in CODIS_ADMIN_AUTH or CODIS_ADMIN_AUTH_FILE.
+
+Examples:
+  codis-admin restart
+  codis-admin restart --up-to replica";
 
 /// The arguments of `init` that change the description.
 const CHANGES: [&str; 16] = [
@@ -53,9 +71,15 @@ pub(crate) enum SetupCommand {
     /// Describe a new cluster or change its hosts, and write a bundle for each host
     #[command(after_help = INIT_HELP)]
     Init(Box<Init>),
+    /// Bring all hosts to the folder over ssh: install, join, apply, and restart what must
+    #[command(after_help = DEPLOY_HELP)]
+    Deploy(Deploy),
     /// Check this host, write the files of its bundle, and start its services
     #[command(after_help = JOIN_HELP)]
     Join(Join),
+    /// Restart this host's outdated processes, while the cluster can spare them
+    #[command(after_help = RESTART_HELP)]
+    Restart(Restart),
 }
 
 /// The arguments of `init`.
@@ -132,7 +156,7 @@ pub(crate) struct Init {
 /// The arguments of `join`.
 #[derive(Args, Debug)]
 pub(crate) struct Join {
-    /// The bundle that `init` has written for this host
+    /// The bundle that `init` has written for this host; - is standard input
     pub bundle: PathBuf,
     /// The cluster does not exist yet. Never use it for a host of one that has run
     #[arg(long)]
@@ -143,4 +167,64 @@ pub(crate) struct Join {
     /// Check and print what would change, and change nothing
     #[arg(long)]
     pub dry_run: bool,
+    /// Like --dry-run, but only for the files, on a host that lacks the packages of this version
+    #[arg(long, hide = true)]
+    pub inspect: bool,
+}
+
+/// The arguments of `restart`.
+#[derive(Args, Debug)]
+pub(crate) struct Restart {
+    /// Consider only these units
+    #[arg(value_name = "UNIT")]
+    pub units: Vec<String>,
+    /// Leave the kinds that follow this one in the order
+    #[arg(long, value_name = "KIND", hide_possible_values = false)]
+    pub up_to: Option<Kind>,
+    /// Wait this long for each process: until it can be spared, and until it is back
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds, default_value = "30m")]
+    pub wait: u64,
+    /// Ask neither the cluster nor the lock, as for a repair without a quorum. Writes can fail
+    #[arg(long)]
+    pub force: bool,
+    /// Print the outdated processes, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Treat the end of standard input like Ctrl-C
+    #[arg(long, hide = true)]
+    pub attached: bool,
+}
+
+/// The arguments of `deploy`.
+#[derive(Args, Debug)]
+pub(crate) struct Deploy {
+    /// The folder of `init`
+    pub folder: PathBuf,
+    /// Install the .deb or .rpm files of this folder on each host that lacks them
+    #[arg(long, value_name = "DIR")]
+    pub packages: Option<PathBuf>,
+    /// Check and print the plan, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask before the first change. Without a terminal, it never asks
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Leave this host as it is, because it is down
+    #[arg(long, value_name = "HOST")]
+    pub skip: Vec<String>,
+    /// Wait this long for each step, such as a migration, a sync, or a host that is down
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds, default_value = "30m")]
+    pub wait: u64,
+    /// As for `apply`: remove the servers and the groups that the description lacks
+    #[arg(long)]
+    pub prune: bool,
+    /// As for `apply`. It forces no restart
+    #[arg(long)]
+    pub force: bool,
+    /// Log in as this user, instead of the one that ssh chooses
+    #[arg(long, value_name = "USER")]
+    pub ssh_user: Option<String>,
+    /// Use this file instead of ~/.ssh/config
+    #[arg(long, value_name = "FILE")]
+    pub ssh_config: Option<PathBuf>,
 }

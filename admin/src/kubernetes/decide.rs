@@ -7,11 +7,11 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use codis_core::addr::host_of;
-use codis_core::api::{Finding, Status};
-use codis_topom::judge::{NEWER_VERSION, NEWER_VERSION_CODE};
+use codis_core::api::Status;
 use jiff::Timestamp;
 
 use super::release::{Pod, Set};
+use crate::spare::{self, Kind, Process};
 
 /// A pod that has been unready for this long is not just restarting.
 const STUCK_AFTER: Duration = Duration::from_secs(60);
@@ -66,7 +66,7 @@ fn next<'a>(set: &'a Set, product: Product<'_>, now: Timestamp) -> Next<'a> {
     if !set.pods.iter().map(|it| it.ordinal).eq(0..set.replicas) {
         return Next::Wait(format!("{name} does not have {} pods yet", set.replicas));
     }
-    let leads = |pod: &Pod| product.is_ok_and(|it| leads(it, &pod.host));
+    let leads = |pod: &Pod| product.is_ok_and(|it| process(set, pod).leads(it));
     outdated.sort_by_key(|it| (it.is_ready(), leads(it), Reverse(it.ordinal)));
     let is = |pod: &Pod, state: &str| product.is_ok_and(|it| has_state(it, &pod.host, state));
     let mut starting = set
@@ -131,13 +131,6 @@ fn unpromoted(master: &Pod, replica: &Pod) -> String {
     )
 }
 
-/// Returns true for a master, and for the leading dashboard.
-fn leads(status: &Status, host: &str) -> bool {
-    let masters = status.groups.iter().filter_map(|it| it.servers.first());
-    let mut leaders = masters.map(|it| &it.addr).chain([&status.dashboard]);
-    leaders.any(|it| host_of(it) == host)
-}
-
 /// Returns true if the last poll of the server, sentinel or proxy at a host had this result.
 fn has_state(status: &Status, host: &str, state: &str) -> bool {
     let servers = status.groups.iter().flat_map(|it| &it.servers);
@@ -148,44 +141,26 @@ fn has_state(status: &Status, host: &str, state: &str) -> bool {
     all.any(|(addr, health)| host_of(addr) == host && health.state == state)
 }
 
-/// Outdated records may lack a master, or a group that has slots.
-pub fn check_records(status: &Status) -> Result<(), String> {
-    let mut findings = status.findings.iter().flat_map(Finding::with_consequences);
-    match findings.any(|it| it.code == "records-outdated") {
-        true => Err("the records are outdated: see codis-admin status".to_owned()),
-        false => Ok(()),
+fn process<'a>(set: &Set, pod: &'a Pod) -> Process<'a> {
+    let kind = match set.component.as_str() {
+        "sentinel" => Kind::Sentinel,
+        "etcd" => Kind::Etcd,
+        "dashboard" => Kind::Dashboard,
+        "proxy" => Kind::Proxy,
+        _ => Kind::Replica,
+    };
+    Process {
+        host: &pod.host,
+        kind,
+        group: set.group(),
+        is_alone: true,
     }
 }
 
 /// Returns why the product needs a pod. Readiness lags, by a minute if a node is lost.
 fn check_spare(set: &Set, pod: &Pod, product: Product<'_>) -> Result<(), String> {
-    let status = product.and_then(|it| match it.hosts.is_empty() {
-        true => Err("no dashboard of this version leads"),
-        false => Ok(it),
-    });
-    let status = match status {
-        _ if set.replicas == 1 => return Ok(()),
-        Err(_) if set.component == "dashboard" => return Ok(()),
-        status => status?,
-    };
-    check_records(status)?;
-    let Some(host) = status.hosts.iter().find(|it| it.host == pod.host) else {
-        return Ok(());
-    };
-    // The update of this master follows.
-    let is_expected = |(place, text): &(usize, &String)| match host.if_lost_codes.get(*place) {
-        Some(code) => code == NEWER_VERSION_CODE,
-        None => text.contains(NEWER_VERSION),
-    };
-    if let Some((_, harm)) = host.if_lost.iter().enumerate().find(|it| !is_expected(it)) {
-        return Err(harm.clone());
-    }
-    let votes = status.sentinels.iter().filter(|it| it.health.state == "up");
-    let (votes, quorum) = (votes.count(), status.quorum);
-    match set.group().is_some() && !status.sentinels.is_empty() && votes < quorum {
-        true => Err(format!(
-            "{votes} sentinels answer, and its group needs {quorum}"
-        )),
-        false => Ok(()),
+    match set.replicas {
+        1 => Ok(()),
+        _ => spare::check_spare(process(set, pod), product),
     }
 }

@@ -143,7 +143,7 @@ impl Job<'_> {
         if doomed.is_empty() {
             return Ok(());
         }
-        decide::check_records(&self.status().await?).map_err(anyhow::Error::msg)?;
+        crate::spare::check_records(&self.status().await?).map_err(anyhow::Error::msg)?;
         let (dashboard, state) = self.judged_product().await?;
         let recorded = doomed.iter().filter(|it| state.groups.contains_key(it));
         let drains = recorded.clone().map(|&group| Step::Drain { group });

@@ -108,6 +108,10 @@ impl Bundle {
 
     pub fn load(path: &Path) -> anyhow::Result<Self> {
         let shown = path.display();
+        if path == Path::new("-") {
+            let bundle = Self::decode(std::io::stdin().lock());
+            return bundle.context("the standard input is no usable bundle");
+        }
         let file = File::open(path).with_context(|| format!("cannot open {shown}"))?;
         Self::decode(file).with_context(|| {
             format!(

@@ -156,6 +156,8 @@ impl Content {
     pub(super) fn revise(&mut self) -> anyhow::Result<()> {
         (self.state.files, self.state.tables) = (self.file_digests()?, self.tables());
         self.state.awaited.clear();
+        let removed = &self.layout.cluster.removed;
+        (self.state.departed).retain(|host| removed.iter().any(|it| it.address == *host));
         let content = content_digest(&self.layout, &self.state.files, &self.secrets)?;
         if self.state.revision.content != content {
             let mut next = Revision {
@@ -293,17 +295,26 @@ impl Content {
             )
         }));
         if !notes.is_empty() {
-            let (_lock, mut now) = (folder.lock()?, Self::load(folder)?);
-            now.revise()?;
-            ensure!(
-                now.state.revision.id == self.state.revision.id,
-                "the folder has changed meanwhile: run `init`"
-            );
-            let bundles = now.bundles(Some(in_use.clone()), false)?;
-            folder.store_state(&now.state)?;
-            store_bundles(folder, &bundles, &[]).context("run `init`")?;
+            self.write_bundles(folder, in_use)?;
         }
         Ok(notes)
+    }
+
+    /// Writes the bundles of this revision again, with the servers that the records have now.
+    pub(super) fn write_bundles(
+        &self,
+        folder: &Folder,
+        in_use: &BTreeSet<String>,
+    ) -> anyhow::Result<()> {
+        let (_lock, mut now) = (folder.lock()?, Self::load(folder)?);
+        now.revise()?;
+        ensure!(
+            now.state.revision.id == self.state.revision.id,
+            "the folder has changed meanwhile: run `init`"
+        );
+        let bundles = now.bundles(Some(in_use.clone()), false)?;
+        folder.store_state(&now.state)?;
+        store_bundles(folder, &bundles, &[]).context("run `init`")
     }
 }
 

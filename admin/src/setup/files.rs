@@ -26,6 +26,7 @@ const ETCD_NEEDRESTART: &str = "/etc/needrestart/conf.d/codis-etcd.conf";
 /// While it exists, etcd may start without data.
 pub const ETCD_FIRST_START: &str = "/run/codis-etcd-first-start";
 pub const PROXY_UNIT: &str = "codis-proxy.service";
+pub const PAGE_UNIT: &str = "codis-fe.service";
 pub const FOLLOWER_UNIT: &str = "codis-backup-follower.service";
 pub const FOLLOWER_VARIABLES: &str = "/etc/default/codis-backup-follower";
 pub const PRUNE_TIMER: &str = "codis-backup-prune.timer";

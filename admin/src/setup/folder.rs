@@ -59,6 +59,10 @@ pub struct State {
     pub tables: String,
     /// What a cluster without a stored description has had in its file.
     pub former_values: Option<Values>,
+    /// `deploy` has begun to restart servers, and has not spread the masters again.
+    pub is_unbalanced: bool,
+    /// The removed hosts on which `deploy` has run the last `join`.
+    pub departed: Vec<std::net::Ipv4Addr>,
     /// `None` unless applications may lack the CA of `--recover`.
     pub unconfirmed_ca: Option<UnconfirmedCa>,
 }
@@ -110,7 +114,7 @@ impl Folder {
         super::shell_word(&self.path.display().to_string())
     }
 
-    pub(super) fn description(&self) -> PathBuf {
+    pub fn description(&self) -> PathBuf {
         self.path.join(DESCRIPTION)
     }
 

@@ -3,18 +3,19 @@
 mod decide;
 mod distribution;
 mod edits;
+mod executables;
 mod former;
-mod host;
+pub mod host;
 mod peers;
 mod programs;
 mod record;
 mod report;
 mod restarts;
 mod start;
-mod systemd;
+mod survey;
+pub mod systemd;
 mod versions;
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -23,17 +24,15 @@ use anyhow::{Context as _, ensure};
 
 use self::decide::Admission;
 use self::distribution::Distribution;
-use self::edits::{Action, Present};
+use self::edits::Action;
 use self::former::{Former, Leave};
 use self::host::Accounts;
 use self::peers::Peers;
-pub use self::record::Record;
-use self::report::Report;
-use self::restarts::Reading;
-use self::systemd::Units;
+pub use self::record::{FILE as JOINED, Record};
+pub use self::report::Report;
+pub use self::survey::Survey;
 use super::bundle::Bundle;
-use super::files::{self, Installation};
-use super::layout::Layout;
+use super::files;
 use super::running::Running;
 use super::secrets::Secret;
 use super::{Access, UNCHANGED, refuse, remove_file, write_file};
@@ -42,6 +41,8 @@ use crate::command::{Common, Join};
 use crate::dashboard::Dashboard;
 use crate::output::Answer;
 
+pub const BUSY: &str = "another `join` or `restart` is running on this host";
+pub const REPEAT: &str = "correct this, and repeat the command";
 const LOCK: &str = "/run/codis-join.lock";
 /// The ending of the newer version of an edited file.
 const OFFERED: &str = ".new";
@@ -50,15 +51,8 @@ const ADOPTED: &str = ".edited";
 
 /// What has passed all checks.
 struct Plan {
-    bundle: Bundle,
-    installation: Installation,
-    /// The contents of those files that exist, by path.
-    present: BTreeMap<String, Vec<u8>>,
-    /// By path.
-    actions: BTreeMap<String, Action>,
-    record: Record,
+    survey: Survey,
     accounts: Accounts,
-    units: Units,
     distribution: Distribution,
     peers: Peers,
     admission: Admission,
@@ -68,19 +62,9 @@ struct Plan {
 }
 
 pub async fn run(command: &Join, common: &Common) -> anyhow::Result<Answer> {
-    const REPEAT: &str = "correct this, and repeat the command";
     let bundle = Bundle::load(&command.bundle).context(UNCHANGED)?;
     host::check_address(&bundle).context(UNCHANGED)?;
-    let is_root = rustix::process::geteuid().is_root();
-    ensure!(
-        is_root,
-        "{UNCHANGED}: run `join` as root, for example with sudo"
-    );
-    let lock = File::create(LOCK).context(LOCK)?;
-    ensure!(
-        lock.try_lock().is_ok(),
-        "{UNCHANGED}: another `join` is running"
-    );
+    let _lock = lock("join")?;
     if bundle.is_last() {
         let leave = Leave::check(&bundle, common).await.context(UNCHANGED)?;
         if !command.dry_run {
@@ -89,87 +73,78 @@ pub async fn run(command: &Join, common: &Common) -> anyhow::Result<Answer> {
         }
         return Report::new(leave.changes(), command.dry_run).answer(&bundle);
     }
+    if command.inspect {
+        let survey = Survey::of(bundle, command.revert).context(UNCHANGED)?;
+        let Survey {
+            bundle,
+            record,
+            actions,
+            ..
+        } = &survey;
+        refuse(&host::foreign_data(bundle, record, actions)).context(UNCHANGED)?;
+        return Report::of_files(&survey, true)?.answer(bundle);
+    }
     let plan = Plan::check(bundle, command, common)
         .await
         .context(UNCHANGED)?;
     let report = Report::of(&plan, command.dry_run)?;
     if !command.dry_run {
         let joined = plan.execute(report.is_done()).await;
-        joined.with_context(|| format!("the host has not joined yet; {REPEAT}"))?;
+        joined.with_context(|| format!("the host does not run its part yet; {REPEAT}"))?;
     }
-    report.answer(&plan.bundle)
+    report.answer(&plan.survey.bundle)
 }
 
-/// Loads the record. One of version 0.5 learns its settings from the host's last description.
-fn load_record(bundle: &Bundle) -> anyhow::Result<Record> {
-    let mut record = Record::load()?;
-    let text = host::read(files::DESCRIPTION)?.unwrap_or_default();
-    let mut secrets = bundle.secrets.clone();
-    secrets.0.retain(|it, _| !Secret::EXTRAS.contains(it));
-    if let Ok(layout) = Layout::parse(&String::from_utf8_lossy(&text))
-        && let Some(host) = layout.cluster.host(bundle.host.address)
-        && let Ok(earlier) = files::render(&layout, host, &secrets)
-        && record.settings.is_empty()
-    {
-        record.learn(&earlier);
-    }
-    Ok(record)
+/// Keeps other runs from this host's files and units, until the result is dropped.
+pub fn lock(command: &str) -> anyhow::Result<File> {
+    let is_root = rustix::process::geteuid().is_root();
+    ensure!(
+        is_root,
+        "{UNCHANGED}: run `{command}` as root, for example with sudo"
+    );
+    let lock = File::create(LOCK).context(LOCK)?;
+    ensure!(lock.try_lock().is_ok(), "{UNCHANGED}: {BUSY}");
+    Ok(lock)
 }
 
 impl Plan {
     async fn check(bundle: Bundle, command: &Join, common: &Common) -> anyhow::Result<Self> {
-        let installation = files::render(&bundle.layout, &bundle.host, &bundle.secrets)?;
-        let (record, mut present) = (load_record(&bundle)?, BTreeMap::new());
-        for file in &installation.files {
-            present.extend(host::read(&file.path)?.map(|text| (file.path.clone(), text)));
-        }
-        refuse(decide::mismatch(&bundle, &installation, &record, &present).as_slice())?;
-        if !command.revert {
-            decide::check_joined(&bundle, &record)?;
-        }
-        let units = Units::read(&installation)?;
-        refuse(&units.missing(&installation))?;
+        let survey = Survey::of(bundle, command.revert)?;
+        let Survey {
+            bundle,
+            installation,
+            actions,
+            record,
+            units,
+            ..
+        } = &survey;
+        refuse(&units.missing(installation))?;
         let accounts = Accounts::read(bundle.host.has(Role::Etcd))?;
-        let actions = BTreeMap::from_iter(installation.files.iter().map(|file| {
-            let is_offered = Path::new(&format!("{}{OFFERED}", file.path)).exists();
-            let present = present
-                .get(&file.path)
-                .map(|bytes| Present { bytes, is_offered });
-            (
-                file.path.clone(),
-                edits::action(file, present, &record, &bundle.secrets),
-            )
-        }));
-        let distribution = distribution::examine(&bundle, &record).await?;
+        let distribution = distribution::examine(bundle, record).await?;
         let freed = &distribution.to_disable;
         refuse(
             &[
                 distribution.problems.clone(),
-                host::foreign_data(&bundle, &record, &actions),
-                host::used_ports(&bundle.host, &installation, &units, &record, freed),
-                host::unfit_for_servers(&bundle, &actions),
+                host::foreign_data(bundle, record, actions),
+                host::used_ports(&bundle.host, installation, units, record, freed),
+                host::unfit_for_servers(bundle, actions),
             ]
             .concat(),
         )?;
-        let peers = Peers::new(&bundle)?;
+        let peers = Peers::new(bundle)?;
         refuse(&programs::check(
-            &bundle,
-            &installation,
-            &actions,
-            (&accounts, record.is_complete),
-        )?)?;
-        let facts = peers.ask(&bundle, &record, command.new).await?;
-        let admission = decide::admit(&bundle, &facts)?;
-        let (refusals, warnings) = versions::check(&bundle, &facts.monitored).await;
-        refuse(&Vec::from_iter(refusals))?;
-        let mut plan = Self {
             bundle,
             installation,
-            present,
             actions,
-            record,
+            (&accounts, record.is_complete),
+        )?)?;
+        let facts = peers.ask(bundle, record, command.new).await?;
+        let admission = decide::admit(bundle, &facts)?;
+        let (refusals, warnings) = versions::check(bundle, &facts.monitored).await;
+        refuse(&Vec::from_iter(refusals))?;
+        let mut plan = Self {
+            survey,
             accounts,
-            units,
             distribution,
             peers,
             admission,
@@ -183,9 +158,9 @@ impl Plan {
 
     /// Their silence prevents no join, because it may be needed to bring them back.
     async fn ask_dashboards(&mut self, is_new: bool, common: &Common) -> anyhow::Result<()> {
-        let (bundle, mut in_use) = (&self.bundle, self.bundle.issue.in_use.clone());
+        let (bundle, mut in_use) = (&self.survey.bundle, self.survey.bundle.issue.in_use.clone());
         if let Some(password) = bundle.secrets.get(Secret::Admin).filter(|_| !is_new) {
-            if !self.record.files.contains_key(former::PROXY_FILE) {
+            if !self.survey.record.files.contains_key(former::PROXY_FILE) {
                 peers::check_users(bundle, common).await?;
             }
             if let Ok((running, dashboard)) =
@@ -196,8 +171,8 @@ impl Plan {
             }
         }
         self.former = Former::of(
-            &self.record,
-            &self.installation,
+            &self.survey.record,
+            &self.survey.installation,
             &bundle.host,
             in_use.as_ref(),
         )
@@ -213,43 +188,18 @@ impl Plan {
 
     fn units_to_start(&self) -> impl Iterator<Item = &str> {
         // systemd refuses to start the socket of a running service. Its restart does that.
-        let is_proxy_running = self.units.is_running(files::PROXY_UNIT);
-        let names = self.installation.units.iter().map(|it| it.name.as_str());
+        let is_proxy_running = self.survey.units.is_running(files::PROXY_UNIT);
+        let names = self
+            .survey
+            .installation
+            .units
+            .iter()
+            .map(|it| it.name.as_str());
         names.filter(move |name| {
-            (!self.units.is_running(name)
+            (!self.survey.units.is_running(name)
                 || self.distribution.to_disable.iter().any(|it| it == name))
                 && !(is_proxy_running && name.ends_with(".socket"))
         })
-    }
-
-    /// Returns what the running process of a unit has read, and what it would read after this join.
-    fn readings(&self, unit: &str) -> Option<(Reading, Reading)> {
-        let is_stopped = self.distribution.to_disable.iter().any(|it| it == unit);
-        let start = self.units.start_of(unit).filter(|_| !is_stopped)?;
-        let present =
-            |file: &files::File| self.present.get(&file.path).map_or(&[][..], Vec::as_slice);
-        let after = Reading::of(&self.installation, unit, |file| {
-            match self.actions[&file.path].writes() {
-                true => file.text.as_bytes(),
-                false => present(file),
-            }
-        });
-        let recorded = self
-            .record
-            .readings
-            .get(unit)
-            .filter(|it| it.start == start);
-        let mut read = recorded.cloned().unwrap_or_else(|| {
-            let mut read = Reading::of(&self.installation, unit, present);
-            let mut files = restarts::files_of(&self.installation, unit);
-            // No join has changed these files since that start, but an operator may have.
-            if files.any(|it| self.units.is_older_than(unit, &it.path)) {
-                read.fixed.clear();
-            }
-            Reading { start, ..read }
-        });
-        read.live.extend(after.live.iter().cloned());
-        Some((read, after))
     }
 
     /// `is_done` means that no edited file must be merged. Such a file may name a former one.
@@ -262,11 +212,11 @@ impl Plan {
         for unit in &self.distribution.to_mask {
             systemd::systemctl(&["mask", unit])?;
         }
-        host::create_target(&self.bundle, &self.accounts)?;
+        host::create_target(&self.survey.bundle, &self.accounts)?;
         self.former
-            .stop(&self.bundle, self.dashboard.as_ref())
+            .stop(&self.survey.bundle, self.dashboard.as_ref())
             .await?;
-        let edited = self.former.edited(&self.record)?;
+        let edited = self.former.edited(&self.survey.record)?;
         for path in self.former.files.iter().filter(|_| is_done) {
             if !edited.contains(path) {
                 former::delete(path)?;
@@ -281,10 +231,10 @@ impl Plan {
 
     /// The record precedes the files, so a repeated run knows them as its own.
     fn write(&self) -> anyhow::Result<Record> {
-        let mut record = self.record.clone();
-        for file in &self.installation.files {
+        let mut record = self.survey.record.clone();
+        for file in &self.survey.installation.files {
             let path = &file.path;
-            match (self.actions[path], self.present.get(path)) {
+            match (self.survey.actions[path], self.survey.present.get(path)) {
                 (Action::Offer, _) => self.write_one(&format!("{path}{OFFERED}"), file)?,
                 (Action::Adopt, Some(bytes)) => {
                     write_file(
@@ -297,17 +247,22 @@ impl Plan {
                 _ => {}
             }
         }
-        let units = self.installation.units.iter().map(|it| &it.name);
+        let units = self.survey.installation.units.iter().map(|it| &it.name);
+        let units = units.filter(|it| !self.distribution.to_disable.contains(it));
         record.readings = units
-            .filter_map(|it| Some((it.clone(), self.readings(it)?.0)))
+            .filter_map(|it| Some((it.clone(), self.survey.readings(it)?.0)))
             .collect();
         record
             .masked
             .extend(self.distribution.to_mask.iter().cloned());
-        let record = record.before_writing(&self.bundle, &self.installation, &self.actions);
+        let record = record.before_writing(
+            &self.survey.bundle,
+            &self.survey.installation,
+            &self.survey.actions,
+        );
         record.store()?;
-        for file in &self.installation.files {
-            let action = self.actions[&file.path];
+        for file in &self.survey.installation.files {
+            let action = self.survey.actions[&file.path];
             if action.writes() {
                 self.write_one(&file.path, file)?;
             }

@@ -67,7 +67,11 @@ impl Running {
     }
 }
 
-async fn connect(cluster: &Cluster, password: &str, common: &Common) -> anyhow::Result<Dashboard> {
+pub async fn connect(
+    cluster: &Cluster,
+    password: &str,
+    common: &Common,
+) -> anyhow::Result<Dashboard> {
     let client = crate::client(password, common, &Changes::default());
     // These commands ignore the variable, so an address is always that of the flag.
     let addrs = dashboards(common.dashboard.is_none().then_some(cluster), common)?;

@@ -374,3 +374,24 @@ fn a_removed_host_has_no_bundle_until_the_cluster_has_left_it() {
         assert!(groups() == before && !folder.join("shop/192.0.2.4.tar").exists());
     }
 }
+
+#[codis_bed::test]
+fn deploy_refuses_an_edit_that_init_has_not_seen_before_it_calls_a_host() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    refused(folder, "deploy shop", "`init` creates it");
+    done(folder, NEW);
+    refused(
+        folder,
+        "deploy shop --skip other",
+        "is not one of the hosts",
+    );
+    refused(
+        folder,
+        "deploy shop --packages shop",
+        "has no .deb or .rpm file",
+    );
+    let edited = text(folder, "cluster.toml") + "[proxy]\nproxy_allow_monitor = true\n";
+    fs::write(folder.join("shop/cluster.toml"), edited).unwrap();
+    refused(folder, "deploy shop", "init");
+}

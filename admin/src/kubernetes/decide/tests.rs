@@ -1,4 +1,5 @@
-use codis_core::api::{GroupStatus, HostStatus, SentinelStatus, ServerStatus};
+use codis_core::api::{Finding, GroupStatus, HostStatus, SentinelStatus, ServerStatus};
+use codis_topom::judge::{NEWER_VERSION, NEWER_VERSION_CODE};
 
 use super::super::api::Id;
 use super::*;

@@ -1,8 +1,8 @@
 //! The files and the units of our own programs on one host.
 
 use super::{
-    FOLLOWER_UNIT, FOLLOWER_VARIABLES, PROXY_UNIT, PRUNE_TIMER, Recommended, SERVER_VARIABLES,
-    Writer, etcd_address, setting,
+    FOLLOWER_UNIT, FOLLOWER_VARIABLES, PAGE_UNIT, PROXY_UNIT, PRUNE_TIMER, Recommended,
+    SERVER_VARIABLES, Writer, etcd_address, setting,
 };
 use crate::apply::cluster::{
     Backup, DASHBOARD_PORT, ETCD_PORT, PAGE_PORT, PROXY_ADMIN_PORT, PROXY_PORT,
@@ -170,7 +170,6 @@ impl Writer<'_> {
 
     pub(super) fn dashboard(&mut self) -> anyhow::Result<()> {
         const UNIT: &str = "codis-dashboard.service";
-        const PAGE: &str = "codis-fe.service";
         let Layout { wanted, cluster } = self.layout;
         let (ca, identity) = (Secret::EtcdCa.on_host(), Secret::EtcdIdentity.on_host());
         let (kind, addr) = match &cluster.coordinator {
@@ -229,8 +228,8 @@ impl Writer<'_> {
         ];
         let (variable, file) = (kind.to_uppercase(), Secret::CoordinatorLogin.on_host());
         lines.extend(login.map(|_| format!("CODIS_{variable}_AUTH_FILE={file}")));
-        self.settings("/etc/default/codis-fe", Some(PAGE), &lines);
-        self.unit(PAGE, "codis-fe", &[PAGE_PORT]);
+        self.settings("/etc/default/codis-fe", Some(PAGE_UNIT), &lines);
+        self.unit(PAGE_UNIT, "codis-fe", &[PAGE_PORT]);
         Ok(())
     }
 

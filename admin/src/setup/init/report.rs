@@ -291,6 +291,12 @@ impl fmt::Display for Report {
                 "The certificates for {kind} expire on {day}. `init` and `join` renew them."
             )?;
         }
+        let folder = shell_word(&self.folder);
+        writeln!(
+            f,
+            "\nBring the hosts to it over ssh, with --packages DIR if they lack those:"
+        )?;
+        writeln!(f, "     codis-admin deploy {folder}\n\nWithout ssh:")?;
         for (number, step) in (1..).zip(&self.steps) {
             writeln!(f, "\n{number}. {}", step.text)?;
             step.commands

@@ -79,7 +79,7 @@ pub fn private_folder() -> anyhow::Result<TempDir> {
 
 /// A socket that is connected to an address of this machine sends from that address. Binding to it
 /// would prove nothing under `ip_nonlocal_bind`. No packet is sent.
-fn has_address(host: &Host) -> bool {
+pub fn has_address(host: &Host) -> bool {
     let source = || {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
         socket.connect((host.address, 9))?;

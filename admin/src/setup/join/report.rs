@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::edits::{self, Action};
 use super::host::{self, REMOVED};
-use super::{ADOPTED, OFFERED, Plan};
+use super::{ADOPTED, OFFERED, Plan, Survey};
 use crate::apply::note_line;
 use crate::output::Answer;
 use crate::setup::UNCHANGED;
@@ -14,19 +14,25 @@ use crate::setup::bundle::Bundle;
 use crate::setup::files::{FOLLOWER_VARIABLES, File, packaged};
 use crate::setup::secrets::Secret;
 
+const FORMER_SERVER: &str = "the description no longer has the server at port";
+
 /// Also the value of `--output json`.
-#[derive(Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Report {
     dry_run: bool,
-    changes: Vec<String>,
-    /// The running units that have not read their files.
-    restart: Vec<String>,
+    /// A join had completed here before this one.
+    pub has_joined: bool,
+    pub changes: Vec<String>,
+    /// The running units that have older files or programs.
+    pub restart: Vec<String>,
     /// The edited files that have a new version beside them.
     merge: Vec<String>,
-    notes: Vec<String>,
-    /// What to do about each of `merge`.
-    #[serde(skip)]
-    undone: Vec<String>,
+    /// What to do about each of them.
+    pub undone: Vec<String>,
+    /// The ports of the servers that a later join ends.
+    pub former_servers: Vec<u16>,
+    pub notes: Vec<String>,
 }
 
 impl Report {
@@ -38,45 +44,64 @@ impl Report {
         }
     }
 
-    pub fn of(plan: &Plan, dry_run: bool) -> anyhow::Result<Self> {
-        let mut report = Self::new(changes(plan), dry_run);
-        (plan.installation.files.iter()).for_each(|it| report.add_edits(plan, it));
-        let units = plan.installation.units.iter().map(|it| &it.name);
-        let is_outdated = |unit: &&String| {
-            plan.readings(unit)
-                .is_some_and(|it| it.0.is_outdated(&it.1))
+    /// Returns a report that considers only the files.
+    pub(super) fn of_files(survey: &Survey, dry_run: bool) -> anyhow::Result<Self> {
+        let mut report = Self::new(written(survey).collect(), dry_run);
+        (survey.installation.files.iter()).for_each(|it| report.add_edits(survey, it));
+        (report.has_joined, report.restart) = (survey.record.is_complete, survey.outdated());
+        report.add_own_files(survey)?;
+        Ok(report)
+    }
+
+    pub(super) fn of(plan: &Plan, dry_run: bool) -> anyhow::Result<Self> {
+        let mut report = Self {
+            changes: changes(plan),
+            former_servers: plan.former.waiting.clone(),
+            ..Self::of_files(&plan.survey, dry_run)?
         };
-        report.restart = units.filter(is_outdated).cloned().collect();
         report.notes.extend(plan.warnings.iter().cloned());
         report.notes.extend(plan.former.waiting.iter().map(|port| {
             format!(
-                "the description no longer has the server at port {port}. It runs until `apply` \
-                 has removed it, and you have repeated `join` with a current bundle"
+                "{FORMER_SERVER} {port}. It runs until `apply` has removed it, and you have \
+                 repeated `join` with a current bundle"
             )
         }));
-        for path in plan.former.edited(&plan.record)? {
+        for path in plan.former.edited(&plan.survey.record)? {
             report.changes.retain(|it| *it != format!("delete {path}"));
             (report.notes).push(format!(
                 "{path} is no longer needed, and stays for its edits"
             ));
         }
-        report.add_own_files(plan)?;
         Ok(report)
+    }
+
+    /// Iterates over the notes that are not about the steps which `deploy` takes itself.
+    pub fn warnings(&self) -> impl Iterator<Item = &String> {
+        let is_step = |it: &&String| it.starts_with(UNCHANGED) || it.starts_with(FORMER_SERVER);
+        self.notes.iter().filter(move |it| !is_step(it))
     }
 
     pub const fn is_done(&self) -> bool {
         self.merge.is_empty()
     }
 
-    fn add_edits(&mut self, plan: &Plan, file: &File) {
-        let (path, action) = (&file.path, plan.actions[&file.path]);
+    fn add_edits(&mut self, survey: &Survey, file: &File) {
+        let (path, action) = (&file.path, survey.actions[&file.path]);
         let is_edited = matches!(action, Action::Keep | Action::Offer);
-        let Some(present) = plan.present.get(path).filter(|_| is_edited) else {
+        let Some(present) = survey.present.get(path).filter(|_| is_edited) else {
             return;
         };
-        let keys = edits::edited_keys(file, present, &plan.record, &plan.bundle.secrets);
+        let keys = edits::edited_keys(file, present, &survey.record, &survey.bundle.secrets);
         let advice = Some(edits::advice(path, &keys)).filter(|it| !it.is_empty());
-        if action == Action::Offer || Path::new(&format!("{path}{OFFERED}")).exists() {
+        let is_offered = Path::new(&format!("{path}{OFFERED}")).exists();
+        if action == Action::Offer && self.dry_run && !is_offered {
+            let adoption = advice.map(|it| format!(" Or {it}, and then run `init`."));
+            self.merge.push(path.clone());
+            self.undone.push(format!(
+                "you have edited {path}, so it cannot get its changes. Undo your edits there.{}",
+                adoption.unwrap_or_default()
+            ));
+        } else if action == Action::Offer || is_offered {
             let adoption = advice.map(|it| {
                 format!(" Or {it}, and then run `init`, and `join` with the new bundle.")
             });
@@ -96,11 +121,11 @@ impl Report {
     }
 
     /// Names the files that an operator has added to the host, and the folder lacks.
-    fn add_own_files(&mut self, plan: &Plan) -> anyhow::Result<()> {
+    fn add_own_files(&mut self, survey: &Survey) -> anyhow::Result<()> {
         let paths = Secret::EXTRAS.map(Secret::on_host).into_iter();
         for path in paths.chain([FOLLOWER_VARIABLES.to_owned()]) {
             let is_known =
-                plan.actions.contains_key(&path) || plan.record.files.contains_key(&path);
+                survey.actions.contains_key(&path) || survey.record.files.contains_key(&path);
             let own = host::read(&path)?
                 .filter(|it| packaged(&path).is_none_or(|text| text.as_bytes() != it));
             if let Some(bytes) = own.filter(|_| !is_known) {
@@ -137,8 +162,8 @@ impl Report {
         lines.extend(self.undone.iter().cloned());
         if !self.restart.is_empty() {
             lines.push(format!(
-                "These units have not read their new files. Restart them, one host at a time:\n  \
-                 sudo systemctl restart {}",
+                "These units have older files or programs: {}\nRestart them with:\n  \
+                 sudo codis-admin restart",
                 self.restart.join(" ")
             ));
         }
@@ -153,7 +178,19 @@ fn changes(plan: &Plan) -> Vec<String> {
     let disabled = disabled.map(|it| format!("stop {it}, which its package has started, unused"));
     let masked = plan.distribution.to_mask.iter();
     let masked = masked.map(|it| format!("mask {it}, so that it cannot take port 6379"));
-    let written = plan
+    let changes = disabled
+        .chain(written(&plan.survey))
+        .chain(masked)
+        .chain(plan.former.changes());
+    let started = plan.units_to_start().map(|it| format!("start {it}"));
+    changes
+        .chain(plan.admission.changes())
+        .chain(started)
+        .collect()
+}
+
+fn written(survey: &Survey) -> impl Iterator<Item = String> {
+    survey
         .actions
         .iter()
         .filter_map(|(path, action)| match action {
@@ -163,14 +200,5 @@ fn changes(plan: &Plan) -> Vec<String> {
             )),
             Action::Offer => Some(format!("write {path}{OFFERED}")),
             Action::Same | Action::Keep | Action::Foreign => None,
-        });
-    let changes = disabled
-        .chain(written)
-        .chain(masked)
-        .chain(plan.former.changes());
-    let started = plan.units_to_start().map(|it| format!("start {it}"));
-    changes
-        .chain(plan.admission.changes())
-        .chain(started)
-        .collect()
+        })
 }

@@ -26,7 +26,13 @@ pub async fn run(plan: &Plan) -> anyhow::Result<()> {
     if let Some(etcd) = &plan.peers.etcd {
         start_etcd(plan, etcd).await?;
     }
-    let all = Vec::from_iter(plan.installation.units.iter().map(|it| it.name.as_str()));
+    let all = Vec::from_iter(
+        plan.survey
+            .installation
+            .units
+            .iter()
+            .map(|it| it.name.as_str()),
+    );
     let new = Vec::from_iter(plan.units_to_start());
     if !all.is_empty() {
         systemctl(&[&["enable"], &all[..]].concat())?;
@@ -57,7 +63,7 @@ async fn retry(
 }
 
 async fn start_etcd(plan: &Plan, others: &Etcd) -> anyhow::Result<()> {
-    let (layout, address) = (&plan.bundle.layout, plan.bundle.host.address);
+    let (layout, address) = (&plan.survey.bundle.layout, plan.survey.bundle.host.address);
     let own = etcd_peer_url(address);
     match &plan.admission {
         Admission::Unneeded => return remove_file(ETCD_FIRST_START),
@@ -121,7 +127,13 @@ fn allow_first_start(
 ) -> anyhow::Result<()> {
     let members = Vec::from_iter(members.map(|(name, url)| format!("{name}={url}"))).join(",");
     // The ids of the members follow from it, so those of another cluster differ.
-    let token = digest(plan.bundle.secrets.require(Secret::EtcdCa)?.as_bytes());
+    let token = digest(
+        plan.survey
+            .bundle
+            .secrets
+            .require(Secret::EtcdCa)?
+            .as_bytes(),
+    );
     let text = format!(
         "ETCD_INITIAL_CLUSTER_STATE={state}\nETCD_INITIAL_CLUSTER={members}\n\
          ETCD_INITIAL_CLUSTER_TOKEN={token}\n"

@@ -106,6 +106,11 @@ impl State {
         !["inactive", "failed"].contains(&&*self.active)
     }
 
+    /// Returns true once it has started. A server has loaded its data then.
+    pub fn is_active(&self) -> bool {
+        self.active == "active"
+    }
+
     /// Returns true if its process exists, its socket listens, or its timer waits.
     pub fn is_alive(&self) -> bool {
         self.is_running()
@@ -128,6 +133,10 @@ impl Units {
 
     pub fn is_running(&self, name: &str) -> bool {
         self.0.get(name).is_some_and(State::is_running)
+    }
+
+    pub fn pid(&self, name: &str) -> u32 {
+        self.0.get(name).map_or(0, |it| it.pid)
     }
 
     /// Identifies the process of a unit, if it has one.
