@@ -16,6 +16,7 @@ from install_shell import (
     LONG_SECONDS,
     as_root,
     back_up,
+    before_deploy,
     blocks,
     eventually,
     expect_in,
@@ -29,7 +30,7 @@ from install_shell import (
     secret,
     send,
 )
-from install_state import await_well, expect_groups, masters, status
+from install_state import await_well, expect_groups, masters, processes, status
 
 FOUNDERS = ["codis01", "codis02", "codis03"]
 FIRST, SECOND, THIRD = FOUNDERS
@@ -57,7 +58,7 @@ def create() -> None:
         join(host, ADDRESS[host], "--new")
     run(FIRST, APPLY, seconds=LONG_SECONDS)
     run(FIRST, "cp -a shop older")
-    join_named(FIRST, run(FIRST, blocks("Add a host", 3)[0]), FIRST)
+    join_named(FIRST, run(FIRST, before_deploy(*blocks("Add a host", 1))))
     run(FIRST, APPLY, seconds=LONG_SECONDS)
     CLIENTS.start(OLD)
 
@@ -93,7 +94,11 @@ def upgrade() -> None:
     for host in OLD:
         run(host, "rm codis-*.deb")
         send(host, *(PACKAGES / "1.0").glob("*.deb"))
-    on_each(OLD, lambda host: run(host, as_root(blocks("Upgrade", 1)[0]), seconds=LONG_SECONDS))
+    before = processes(FIRST)
+    run(FIRST, f"mkdir -p target/packages; cp codis-*.deb target/packages; {blocks('Upgrade', 3)[0]}", seconds=LONG_SECONDS)
+    run(FIRST, "codis-admin deploy --help")
+    expect("the processes", before, processes(FIRST))
+    on_each(OLD, lambda host: run(host, as_root(blocks("Other clusters", 1)[0]), seconds=LONG_SECONDS))
     refused(SECOND, "sudo codis-admin init lost --recover", "groups or hosts that /etc/codis/cluster.toml lacks")
     printed = join(FIRST, ADDRESS[FIRST])
     expect_in("copy its proxy_acl_file into the folder as users.acl", printed)
@@ -146,7 +151,7 @@ def sentinel_password() -> None:
     await_well(FIRST)
     run(FIRST, INIT + APPLY, seconds=LONG_SECONDS)
     back_up(FIRST)
-    expect_not_in("NOT DONE", join_one(SECOND, FIRST))
+    expect_not_in("NOT DONE", join_one(SECOND))
     lost = next(host for host in reversed(OLD) if ADDRESS[host] in masters(FIRST))
     count = len(outside.ALERTS)
     power("off", lost)

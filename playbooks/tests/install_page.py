@@ -20,6 +20,7 @@ from install_shell import (
     LONG_SECONDS,
     as_root,
     back_up,
+    before_deploy,
     blocks,
     eventually,
     execute,
@@ -60,7 +61,10 @@ JOINED = list(FOUNDERS)
 ORIGINAL = BACKUP.parent / "original"
 CLIENTS = Clients()
 
-_, _, INIT, JOIN, FINISH = blocks("Create a cluster", 5)
+_, _, INIT, CREATE = blocks("Create a cluster", 4)
+_, JOIN_AGAIN, _, APPLY = blocks("Without ssh", 4)
+JOIN = f"{JOIN_AGAIN.strip()} --new"
+FINISH = APPLY + CREATE.split("\n", 1)[1]
 
 
 def join_by_page(host: str, block: str, example: str) -> str:
@@ -131,7 +135,7 @@ def renew() -> None:
         if host == FIRST:
             expect_in(f"{file} has your edits", printed)
         else:
-            expect_not_in("systemctl restart", printed)
+            expect_not_in("codis-admin restart", printed)
         await_certificate(host, ADDRESS[host], 2379, "etcd")
         expect(f"{host} has its old certificate", False, served_certificate(host, 2379, "etcd") == before[host][1])
     await_well(FIRST)
@@ -246,18 +250,20 @@ def lose_disk(host: str, address: str) -> None:
 
 def replace(host: str, lost_address: str) -> None:
     """Follows the section Replace a lost host."""
-    name_hosts, join_new, apply = blocks("Replace a lost host", 3)
+    name_hosts = before_deploy(*blocks("Replace a lost host", 1))
     has_moved = ADDRESS[host] != lost_address
     if not has_moved:
         name_hosts = substitute(name_hosts, f"10.0.10.21={NEW_ADDRESS}", lost_address)
     # It is refused until another dashboard leads.
     eventually("init accepts the replacement", lambda: run(FIRST, name_hosts))
     back_up(FIRST)
-    join_by_page(host, join_new, f"{NEW_ADDRESS}.tar")
-    for other in [it for it in FOUNDERS if has_moved and it != host]:
-        restart_as_told(other, join_by_page(other, join_new, f"{NEW_ADDRESS}.tar"))
+    join_by_page(host, JOIN_AGAIN, "10.0.10.21.tar")
+    others = [it for it in FOUNDERS if has_moved and it != host]
+    printed = {other: join_by_page(other, JOIN_AGAIN, "10.0.10.21.tar") for other in others}
+    for other in others:
+        restart_as_told(other, printed[other])
         await_values(other, f"without the disk of {host}")
-    run(FIRST, apply, seconds=LONG_SECONDS)
+    run(FIRST, APPLY, seconds=LONG_SECONDS)
     # Until the new sentinel votes, the cluster would not survive the loss of another host.
     login = "REDISCLI_AUTH=$(cat shop/secrets/sentinel-password)"
     info = run(FIRST, f"{login} redis-cli -h {ADDRESS[host]} -p 26379 info sentinel")
@@ -294,7 +300,7 @@ def replace_elsewhere() -> None:
 
 def add_host() -> None:
     """section Add a host"""
-    name_host, join_new, apply = blocks("Add a host", 3)
+    name_host = before_deploy(*blocks("Add a host", 1))
     install(ADDED)
     JOINED.append(ADDED)
     run(FIRST, "cp -a shop older")
@@ -303,8 +309,8 @@ def add_host() -> None:
     expect_in(f"join {ADDRESS[ADDED]}.tar", printed)
     names = {ADDRESS[host]: host for host in JOINED}
     for address in re.findall(r"codis-admin join (\S+)\.tar", printed):
-        join_by_page(names[address], join_new, "10.0.10.23.tar")
-    run(FIRST, apply, seconds=LONG_SECONDS)
+        join_by_page(names[address], JOIN_AGAIN, "10.0.10.21.tar")
+    run(FIRST, APPLY, seconds=LONG_SECONDS)
     await_well(ADDED)
     expect_groups(ADDED, 4)
     expect_members(FOUNDERS)
@@ -326,7 +332,7 @@ def read_back() -> str:
 
 def upgrade() -> None:
     """section Upgrade: the packages; all processes go on"""
-    (block,) = blocks("Upgrade", 1)
+    (block,) = blocks("Other clusters", 1)
     before = {host: processes(host) for host in JOINED}
     on_each(JOINED, lambda host: run(host, as_root(block), seconds=LONG_SECONDS))
     for host in JOINED:

@@ -8,12 +8,13 @@ import re
 
 from hosts import ADDRESS, expect
 from install_clients import Clients, await_values, await_writes
-from install_page import FINISH, FIRST, FOUNDERS, JOIN, join_by_page, packages
-from install_shell import LONG_SECONDS, back_up, blocks, expect_in, main, refused, run
+from install_page import APPLY, FINISH, FIRST, FOUNDERS, JOIN, JOIN_AGAIN, join_by_page, packages
+from install_shell import LONG_SECONDS, back_up, before_deploy, blocks, expect_in, main, refused, run
 from install_state import await_well, processes, status
 
-INIT = blocks("Create a cluster", 5)[1]
-CHECK, SHARD, JOIN_AGAIN, APPLY, UNSHARD = blocks("Shard later", 5)
+INIT = blocks("Create a cluster", 4)[1]
+CHECK, SHARD, UNSHARD = blocks("Shard later", 3)
+SHARD, UNSHARD = before_deploy(SHARD), before_deploy(UNSHARD)
 CLIENT = f"REDISCLI_AUTH=$(cat shop/secrets/client-password) redis-cli -h {ADDRESS[FIRST]} -p 19000"
 CLIENTS = Clients()
 
@@ -62,7 +63,8 @@ def unshard() -> None:
     text = run(FIRST, "cat shop/cluster.toml")
     edited = re.sub(r"\[\[groups]]\nid = [23]\nservers = .*\n", "", text)
     run(FIRST, "cat >shop/cluster.toml", edited.encode())
-    expect_in("Database 0 is unsharded", run(FIRST, UNSHARD, seconds=LONG_SECONDS))
+    expect_in("Database 0 is unsharded", run(FIRST, UNSHARD))
+    run(FIRST, f"{APPLY.strip()} --prune", seconds=LONG_SECONDS)
     join_all(JOIN_AGAIN)
     for host in FOUNDERS:
         expect(f"the servers on {host}", 1, processes(host).count("Id=codis-server@"))

@@ -95,6 +95,11 @@ def blocks(title: str, count: int, page: str = "install.md") -> list[str]:
     return [textwrap.dedent(block) for _, block in found]
 
 
+def before_deploy(block: str) -> str:
+    """Returns the commands of a block that precede `deploy`, whose steps these tests take by hand."""
+    return block[: block.index("codis-admin deploy")]
+
+
 def substitute(block: str, old: str, new: str) -> str:
     expect_in(old, block)
     return block.replace(old, new, 1)
@@ -129,7 +134,7 @@ def install(host: str, known: Iterable[str] = (), version: str = "1.0") -> None:
     lines = ["127.0.0.1 localhost", f"127.0.1.1 {host}", *others]
     run(host, "sudo tee /etc/hosts", "".join(f"{line}\n" for line in lines).encode())
     send(host, *(PACKAGES / version).glob("*.deb"))
-    run(host, blocks("Create a cluster", 5)[0], seconds=LONG_SECONDS)
+    run(host, blocks("Without ssh", 4)[0], seconds=LONG_SECONDS)
     run(host, "systemctl is-active redis-server && systemctl is-active etcd")
 
 
@@ -139,17 +144,18 @@ def join(host: str, label: str, options: str = "") -> str:
     return run(host, f"sudo codis-admin join {label}.tar {options}")
 
 
-def restart_as_told(host: str, printed: str) -> None:
-    """Runs the `systemctl restart` that `join` has printed."""
-    command = re.search(r"^ *(sudo systemctl restart .+)$", printed, re.MULTILINE)
+def restart_as_told(host: str, printed: str, options: str = "") -> None:
+    """Runs the restart that `join` has printed: its own command, or `systemctl` in version 0.5."""
+    command = re.search(r"^ *(sudo (codis-admin|systemctl) restart.*)$", printed, re.MULTILINE)
     if not command:
         raise Failed(f"{host}: join names no restart:\n{printed}")
-    run(host, command[1])
+    limit = "--wait 2m" if command[2] == "codis-admin" else ""
+    run(host, f"{command[1]} {limit} {options}", seconds=LONG_SECONDS)
 
 
-def main(steps: list[Callable[[], str | None]]) -> None:
-    """Runs the steps that the arguments name, or all."""
-    named = {step.__name__: step for step in steps}
+def main(steps: list[Callable[[], str | None]], others: Iterable[Callable[[], None]] = ()) -> None:
+    """Runs the steps that the arguments name, or all but the `others`."""
+    named = {step.__name__: step for step in [*steps, *others]}
     if unknown := [name for name in sys.argv[1:] if name not in named]:
         sys.exit(f"unknown steps: {' '.join(unknown)}. The steps are: {' '.join(named)}")
     hosts.run([named[name] for name in sys.argv[1:]] or steps)

@@ -153,7 +153,7 @@ def renew() -> None:
     eventually("init issues certificates", lambda: run(DASHBOARD, "sudo codis-admin init shop --confirm-ca"))
     back_up(DASHBOARD)
     for host in HOSTS:
-        expect_not_in("systemctl restart", join(host, host))
+        expect_not_in("codis-admin restart", join(host, host))
     for host in SERVERS:
         await_certificate(host, host, 6379, "tls")
     for host in PROXIES:

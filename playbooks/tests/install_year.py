@@ -29,6 +29,7 @@ from install_shell import (
     LONG_SECONDS,
     as_root,
     back_up,
+    before_deploy,
     blocks,
     eventually,
     execute,
@@ -72,7 +73,7 @@ def create() -> None:
     """a cluster with TLS behind a load balancer; one host sends from another address; a join is missing at first"""
     on_each(ALL, install)
     run(THIRD, as_root("ip address add 10.0.10.122/24 dev host0; ip route replace 10.0.10.0/24 dev host0 src 10.0.10.122"))
-    run(FIRST, f"{blocks('Create a cluster', 5)[2].strip()} --tls --proxy-names {BALANCER}")
+    run(FIRST, f"{blocks('Create a cluster', 4)[2].strip()} --tls --proxy-names {BALANCER}")
     back_up(FIRST)
     shutil.copy(BACKUP / "secrets/tls-ca.pem", ORIGINAL_CA)
     join(FIRST, ADDRESS[FIRST], "--new")
@@ -80,7 +81,7 @@ def create() -> None:
         eventually(command, partial(refused, FIRST, command, f"{ADDRESS[SECOND]}:2379"))
     for host in [SECOND, THIRD]:
         join(host, ADDRESS[host], "--new")
-    finish = blocks("Create a cluster", 5)[4]
+    finish = APPLY + blocks("Create a cluster", 4)[3].split("\n", 1)[1]
     finish = substitute(finish, "-p 19000", "-p 19443 --tls --cacert shop/secrets/tls-ca.pem")
     expect_in("\nOK\n", run(FIRST, finish, seconds=LONG_SECONDS))
     back_up(FIRST)
@@ -124,12 +125,12 @@ def equip() -> None:
     run(FIRST, substitute(WEB_USER, "systemd-ask-password", "echo of-ana"))
     run(FIRST, INIT)
     refused(FIRST, APPLY, "does not have the users of users.acl")
-    expect_not_in("codis-server@", "".join(re.findall("systemctl restart.*", change(FIRST))))
+    expect_not_in("codis-server@", "".join(re.findall("older files or programs.*", change(FIRST))))
     expect_users(FOUNDERS)
     append("users.acl", "user reports on >read-only ~* +@read\n")
     run(FIRST, INIT)
     refused(FIRST, APPLY, "does not have the users of users.acl")
-    expect_not_in("systemctl restart", change(FIRST))
+    expect_not_in("codis-admin restart", change(FIRST))
     expect_in("slowlog-max-len", run(FIRST, "sudo codis-admin server settings"))
     context = tls_context("tls", has_identity=False)
     expect_answer(SECOND, 18090, get("/list", secret("admin-password")), " 401", context)
@@ -147,7 +148,7 @@ def ask_prometheus(path: str) -> Any:
     return json.loads(run(THIRD, f'python3 -c "{script}"'))["data"]
 
 
-def prometheus() -> None:
+def prometheus(allowed: str = "") -> None:
     """Prometheus scrapes every target with the generated files, and no alert fires"""
     run(THIRD, "rm -rf prometheus; mkdir prometheus")
     for path in (BACKUP / "prometheus").iterdir():
@@ -166,8 +167,18 @@ def prometheus() -> None:
         return all(datetime.fromisoformat(it["lastEvaluation"]) > scraped for it in ask_prometheus("rules")["groups"])
 
     eventually("the rules have seen all targets", are_evaluated)
-    # That includes those that only wait for their time.
-    eventually("no alert", lambda: expect("the alerts", [], ask_prometheus("alerts")["alerts"]))
+
+    def has_no_alert() -> None:
+        # That includes those that only wait for their time.
+        alerts = ask_prometheus("alerts")["alerts"]
+        expect("the alerts", [], [it for it in alerts if it["labels"]["alertname"] != allowed])
+
+    eventually("no alert", has_no_alert)
+
+
+def prometheus_again() -> None:
+    """Prometheus scrapes the present hosts, and reports only the recent failovers"""
+    prometheus("CodisFailover")
 
 
 def memory() -> None:
@@ -175,7 +186,7 @@ def memory() -> None:
     before = {host: processes(host) for host in FOUNDERS}
     run(FIRST, "sudo codis-admin server set maxmemory 1500mb")
     expect_in("`server set` has changed maxmemory to 1500mb", run(FIRST, APPLY))
-    join_named(FIRST, run(FIRST, blocks("Settings", 2)[1]), FIRST)
+    join_named(FIRST, run(FIRST, before_deploy(blocks("Settings", 2)[1])))
     done = execute(FIRST, APPLY)
     expect("the exit code", 1, done.returncode)
     advice = re.search(r"Otherwise run: (codis-admin server set .*)", output(done))
@@ -192,7 +203,7 @@ def add_host() -> None:
     archive = subprocess.run(["tar", "-C", os.environ["PEERS"], "-c", "redis-8"], capture_output=True, check=True)
     newer = "tar -C /opt -x; chmod -R a+rX /opt; ln -s /opt/redis-8/server /usr/local/bin/redis-server"
     run(ADDED, as_root(newer), archive.stdout)
-    add = blocks("Add a host", 3)[0]
+    add = before_deploy(*blocks("Add a host", 1))
     run(FIRST, add)
     back_up(FIRST)
     send(ADDED, BACKUP / f"{ADDRESS[ADDED]}.tar")
@@ -200,7 +211,7 @@ def add_host() -> None:
     run(ADDED, "sudo rm /usr/local/bin/redis-server")
     # The other hosts keep their older copies of the description.
     for host in [ADDED, FIRST]:
-        join_one(host, FIRST)
+        join_one(host)
     run(FIRST, APPLY, seconds=LONG_SECONDS)
     back_up(FIRST)
     expect_groups(ADDED, 4)
@@ -220,11 +231,11 @@ def lose(host: str, watcher: str) -> None:
 
 
 def replace(host: str, folder_host: str, sudo: str = "") -> str:
-    command = sudo + substitute(blocks("Replace a lost host", 3)[0], "10.0.10.21=10.0.10.31", ADDRESS[host])
+    command = sudo + substitute(before_deploy(*blocks("Replace a lost host", 1)), "10.0.10.21=10.0.10.31", ADDRESS[host])
     printed: list[str] = []
     # It is refused until another dashboard leads.
     eventually("init accepts the replacement", lambda: printed.append(run(folder_host, command)))
-    join_named(folder_host, printed[0], folder_host)
+    join_named(folder_host, printed[0])
     run(folder_host, sudo + APPLY, seconds=LONG_SECONDS)
     back_up(folder_host)
     await_well(folder_host)
@@ -250,7 +261,8 @@ def lose_folder() -> None:
     expect_in("has 4 groups", run(SECOND, recover))
     back_up(SECOND)
     for host in [SECOND, THIRD, ADDED]:
-        join_one(host, SECOND)
+        join_one(host, "--force")
+        eventually("a dashboard leads", lambda: expect_not_in("no-leader", str(status(SECOND))))
     expect_in(f"{ADDRESS[FIRST]} runs no proxy until then", replace(FIRST, SECOND, "sudo "))
     expect_in("--confirm-ca", change(SECOND, f"sudo {INIT}", "sudo "))
     expect_records(SECOND, "proxies", [SECOND, THIRD, ADDED])
@@ -275,17 +287,16 @@ def lose_folder() -> None:
 
 def remove_host() -> None:
     """a host is removed, and keeps no service and no secret"""
-    remove, apply, last = blocks("Remove a host", 3)
+    remove = before_deploy(*blocks("Remove a host", 1))
     refused(SECOND, f"sudo codis-admin init shop --remove {ADDRESS[THIRD]}", "--replace")
     await_writes(ADDED, "before the removal")
     CLIENTS.use(FOUNDERS)
-    join_named(SECOND, run(SECOND, f"sudo {remove}"), SECOND)
+    join_named(SECOND, run(SECOND, f"sudo {remove}"))
     expect("a bundle before apply", False, (BACKUP / f"{ADDRESS[ADDED]}.tar").exists())
-    printed = run(SECOND, f"sudo {apply}", seconds=LONG_SECONDS)
-    expect_in(last.strip(), printed)
+    printed = run(SECOND, f"sudo {APPLY}", seconds=LONG_SECONDS)
     # As if the host had missed the new CA.
     run(ADDED, "sudo tee /etc/codis/tls/ca.pem", ORIGINAL_CA.read_bytes())
-    expect_in("has left shop", join_named(SECOND, printed, SECOND))
+    expect_in("has left shop", join_named(SECOND, printed))
     expect_not_in("codis", processes(ADDED))
     passwords = "\n".join(secret(f"{it}-password") for it in ["client", "server", "sentinel", "admin"])
     search = "sudo grep -rlF -f - /etc /var/lib/codis || true"
@@ -323,5 +334,5 @@ def read_back() -> str:
 if __name__ == "__main__":
     main([
         create, mistakes, equip, prometheus, memory, add_host, replace_host, lose_folder, remove_host, restore,
-        prometheus, read_back,
+        prometheus_again, read_back,
     ])
