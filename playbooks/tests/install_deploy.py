@@ -14,6 +14,7 @@ import time
 from functools import partial
 
 import hosts
+import install_outside as outside
 from hosts import ADDRESS, PACKAGES, Failed, expect, power
 from install_changes import APPLY, LIMITED_DEFAULT, USERS, expect_users
 from install_clients import Clients
@@ -128,6 +129,23 @@ def create() -> None:
     deploy = substitute(deploy, "-p 19000", "-p 19443 --tls --cacert shop/secrets/tls-ca.pem")
     expect_in("\nOK\n", do(f"{init.strip()} --tls\n{deploy}"))
     CLIENTS.start(FOUNDERS)
+
+
+def external_etcd() -> str:
+    """alone: one group with a standby copy and another etcd is created, and restarted"""
+    prepare()
+    zones = " ".join(f"{host}={ADDRESS[host]}@{zone}" for host, zone in zip(FOUNDERS, "abc", strict=True))
+    do(f"codis-admin init shop {zones} --unsharded --etcd {outside.start_etcd()}")
+    description = BACKUP / "cluster.toml"
+    description.write_text(f'standby = ["c"]\n{description.read_text()}')
+    do(f"codis-admin init shop; {DEPLOY} --packages target/packages")
+    CLIENTS.start(FOUNDERS)
+    edit("[server]\ntimeout = 3600\n[dashboard]\nadmin_hosts = 'a.example.com'")
+    printed = do(DEPLOY)
+    expect("the restarts and hand-overs", (5, 1), (printed.count(": restart "), printed.count(": promote ")))
+    expect_no_errors()
+    expect_in("all is well", run(FIRST, "sudo codis-admin status"))
+    return CLIENTS.stop()
 
 
 def refusals() -> None:
@@ -257,4 +275,7 @@ def read_back() -> str:
 
 
 if __name__ == "__main__":
-    main([create_old, refusals, upgrade, no_restarts, new_redis, power_cut, host_down, add_and_remove, read_back], [create])
+    main(
+        [create_old, refusals, upgrade, no_restarts, new_redis, power_cut, host_down, add_and_remove, read_back],
+        [create, external_etcd],
+    )

@@ -1,4 +1,4 @@
-"""Services beside the hosts: a store for backups, and a receiver of alerts."""
+"""Services beside the hosts: an etcd, a store for backups, and a receiver of alerts."""
 
 import atexit
 import http.server
@@ -17,6 +17,15 @@ ADDRESS = "10.0.10.1"
 KEYS = f"AWS_ACCESS_KEY_ID=key\nAWS_SECRET_ACCESS_KEY='secret#of$s3'\nAWS_ENDPOINT=http://{ADDRESS}:8333\n"
 WEBHOOK = f"http://{ADDRESS}:8099/codis"
 ALERTS: list[str] = []
+
+
+def start_etcd() -> str:
+    """Returns its address."""
+    url, folder = f"http://{ADDRESS}:2379", POWER.parent
+    words = ["etcd", f"--data-dir={folder}/etcd", f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
+    with (folder / "etcd.log").open("w") as log:
+        atexit.register(subprocess.Popen(words, stdout=log, stderr=log).kill)
+    return f"{ADDRESS}:2379"
 
 
 def start_store() -> None:

@@ -10,6 +10,7 @@ import shutil
 import subprocess
 from contextlib import closing
 
+import install_deploy
 from hosts import ADDRESS, Failed, expect, power
 from install_clients import Clients, await_values, await_writes, proxy
 from install_protection import PROXY_SENTINEL_PORT, PROXY_TLS_PORT, check_ports, check_secrets
@@ -172,5 +173,14 @@ def renew() -> None:
         expect(f"the processes of {host}", before[host], processes(host))
 
 
+def deploy() -> None:
+    """deploy restarts the servers on hosts that lack the admin password"""
+    back_up(DASHBOARD)
+    install_deploy.prepare()
+    install_deploy.edit("[server]\ntimeout = 3600")
+    expect("the restarts", 6, install_deploy.do(install_deploy.DEPLOY).count(": restart "))
+    await_values(DASHBOARD, "renewed")
+
+
 if __name__ == "__main__":
-    main([packages, create, sentinel_clients, protection, power_cut, recover, renew, protection])
+    main([packages, create, sentinel_clients, protection, power_cut, recover, renew, protection, deploy])
