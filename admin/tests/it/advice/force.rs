@@ -154,7 +154,8 @@ async fn force_promotes_an_empty_replica_and_ends_the_wait_for_a_master() {
 
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_promotion_succeeds_if_a_proxy_confirms_it_late() {
-    let mut bed = Bed::with_settings("sentinel_auth_pass = \"secret\"\n");
+    // With leases, nothing waits for this proxy once a poll has shown that the fence covers it.
+    let mut bed = Bed::with_settings("sentinel_auth_pass = \"secret\"\nha_lease = \"off\"\n");
     let board = bed.dashboard().await;
     let groups = [bed.replicated(1).await, bed.replicated(1).await];
     for (id, servers) in (1..).zip(&groups) {
