@@ -156,9 +156,9 @@ def refusals() -> None:
     strict.write_text(f"StrictHostKeyChecking yes\nInclude {hosts.SSH}\n")
     with unchanged(SECOND):
         expect_in(f"the host key of {ADDRESS[FIRST]} is unknown", finish(start(command, str(strict)), 1))
-        hosts.ssh(THIRD, "mv /usr/bin/sudo /root")
+        hosts.ssh(THIRD, "mv /usr/bin/sudo /usr/bin/sudo.off")
         expect_in(f"{ADDRESS[THIRD]} allows no root shell", finish(start(command), 1))
-        hosts.ssh(THIRD, "mv /root/sudo /usr/bin")
+        hosts.ssh(THIRD, "mv /usr/bin/sudo.off /usr/bin/sudo")
         hosts.ssh(THIRD, "mkdir /mnt/lib; mount --rbind /var/lib /mnt/lib; mount -t tmpfs -o size=1m full /var/lib")
         printed = finish(start(command), 1)
         hosts.ssh(THIRD, "umount /var/lib; umount -Rl /mnt/lib")
@@ -241,7 +241,7 @@ def host_down() -> None:
     expect_in(f"--skip {ADDRESS[SECOND]}", finish(start(DEPLOY), 1))
     eventually(f"{SECOND} has no master", lambda: ADDRESS[SECOND] not in masters(FIRST))
     edit("[proxy]\nproxy_allow_monitor = true")
-    expect_in("is unchanged", do(f"{DEPLOY} --skip {ADDRESS[SECOND]}"))
+    expect_in("is unchanged", finish(start(f"{DEPLOY} --skip {ADDRESS[SECOND]}"), 1))
     ADDRESS[SECOND] = "10.0.10.31"
     subprocess.run([hosts.POWER, "new", SECOND, ADDRESS[SECOND]], check=True)
     archive = subprocess.run(["tar", "-C", os.environ["PEERS"], "-c", "redis-8"], capture_output=True, check=True)

@@ -16,6 +16,10 @@ use crate::dashboard::description::Stored;
 use crate::output::bytes;
 use crate::setup::{Content, Folder, Layout, Running, missed_change};
 
+const UNVERIFIED: &str = "tables or files have changed, and `apply` cannot verify [sentinel], \
+                          [page], web-users, alerts.conf or a deleted key: run `join` and \
+                          `restart` on each host, unless you have done so";
+
 /// The part of one run that needs `[cluster]`.
 pub struct Described<'a> {
     pub layout: Layout,
@@ -64,6 +68,11 @@ impl<'a> Described<'a> {
         match (stored, &mut self.folder) {
             (Stored::Present(stored), Some((folder, content))) => {
                 content.follow(folder, &stored.revision)?;
+                let settings = &self.layout.cluster.settings;
+                let is_same = Layout::parse(&stored.text)
+                    .is_ok_and(|it| it.cluster.settings == *settings)
+                    && stored.files == content.state.files;
+                self.notes.extend((!is_same).then(|| UNVERIFIED.to_owned()));
                 (self.expected, self.applied) = (Some(stored.revision.id), stored.server_values);
             }
             (Stored::Present(stored), None) => {

@@ -181,8 +181,8 @@ impl Dir {
         Ok(FileType::from_raw_mode(status.st_mode))
     }
 
-    /// Gives a new file or directory to the heir. A backup that only root can read is better than
-    /// none, so a file system that refuses this causes only a warning.
+    /// Changes the owner of a new file or directory. A backup that only root can read is better
+    /// than none, so a file system that refuses this causes only a warning.
     fn give(&self, file: &File) -> io::Result<()> {
         static WARNING: Once = Once::new();
         if let Some((user, group)) = self.heir
@@ -208,7 +208,7 @@ impl Dir {
         file.sync_all()
     }
 
-    /// Gives a file its final name. Returns false if that exists.
+    /// Moves a file to its final name. Returns false if that name exists.
     fn publish(&self, old: &OsStr, new: &OsStr) -> io::Result<bool> {
         let dir = &self.file;
         let published = match renameat_with(dir, old, dir, new, RenameFlags::NOREPLACE) {

@@ -58,7 +58,7 @@ impl Run<'_> {
                  repeat this without --skip when it is back\n",
                 self.command.skip.join(", ")
             );
-            return Answer::lines(text, plan);
+            return Ok(Answer::lines(text, plan)?.unwell_if(true));
         } else if self.folder.state()?.is_unbalanced {
             self.check_lock().await?;
             note("spread the masters over the hosts\n");
