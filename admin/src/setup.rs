@@ -1,5 +1,5 @@
 //! `init`, `join`, `restart` and `deploy`, which create and change the hosts of a cluster
-//! (docs/design/0052, 0057 and 0058).
+//! (docs/design/0052, and 0057 to 0059).
 //!
 //! [`layout`] places the processes, [`files`] renders the settings of a host, and `join::decide`
 //! says what may happen on a host. These three do no I/O.
@@ -18,6 +18,7 @@ mod layout;
 mod lock;
 mod prometheus;
 mod restart;
+mod rotation;
 mod running;
 mod secrets;
 
@@ -37,6 +38,7 @@ pub use init::run as init;
 pub use join::run as join;
 pub use layout::Layout;
 pub use restart::run as restart;
+pub use rotation::Password;
 pub use running::{ANSWER_MAX, Running, accepts_connections};
 pub use secrets::Secret;
 

@@ -240,8 +240,15 @@ export const FINDINGS = {
   "Proxy {proxies} has no proxy_acl_file, unlike proxy {others}.": "Proxy {proxies} 没有 proxy_acl_file，而 proxy {others} 有。",
   "The users of proxy {proxies} differ from those of proxy {others}.": "Proxy {proxies} 的用户与 proxy {others} 的不同。",
   "The rights of a client depend on the proxy that it reaches.": "客户端的权限取决于它连接到哪个 proxy。",
-  "In a cluster of `init`, put the users into users.acl in its folder, run `init`, run `join` on each host, and restart what it names. In other clusters, give all proxies the same proxy_acl_file, and restart those that had none.":
-    "对于由 `init` 创建的集群：请把用户写入其目录中的 users.acl，运行 `init`，在每台主机上运行 `join`，并重启它列出的进程。对于其他集群：请让所有 proxy 使用相同的 proxy_acl_file，并重启原先没有该文件的 proxy。",
+  "In a cluster of `init`, put the users into users.acl in its folder, and run `init` and `deploy`. In other clusters, give all proxies the same proxy_acl_file, and restart those that had none.":
+    "对于由 `init` 创建的集群：请把用户写入其目录中的 users.acl，然后运行 `init` 和 `deploy`。对于其他集群：请让所有 proxy 使用相同的 proxy_acl_file，并重启原先没有该文件的 proxy。",
+  "These passwords are being changed: {names}.": "以下密码正在更换：{names}。",
+  "Host {hosts} has missed a change of the passwords.": "主机 {hosts} 错过了一次密码更换。",
+  "These old passwords are still valid: {names}.": "以下旧密码仍然有效：{names}。",
+  "Whoever has an old password may still log in.": "持有旧密码的人可能仍然可以登录。",
+  "Run `codis-admin deploy` with the cluster's folder, while all hosts run.": "请在所有主机都运行时，对集群的目录运行 `codis-admin deploy`。",
+  "Once applications and Prometheus have the new ones, run `codis-admin init --finish` and `codis-admin deploy` with the cluster's folder.":
+    "应用和 Prometheus 都换用新密码后，请对集群的目录运行 `codis-admin init --finish` 和 `codis-admin deploy`。",
   "The earlier users and rules stay in force, and a restart would fail.": "原有的用户和规则仍然有效，但重启将会失败。",
   "Correct the file on the host of the proxy.": "请在 proxy 所在主机上修正该文件。",
   "Proxy {addr} is connected to no sentinel.": "Proxy {addr} 未连接任何 sentinel。",

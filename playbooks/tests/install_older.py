@@ -7,6 +7,7 @@
 from functools import partial
 
 import install_outside as outside
+import install_rounds as rounds
 from hosts import ADDRESS, PACKAGES, expect, power
 from install_changes import APPLY, INIT, LIMITED_DEFAULT, USERS, change, expect_users, join_named, join_one
 from install_clients import Clients, await_writes
@@ -141,17 +142,16 @@ def adopt() -> None:
 
 
 def sentinel_password() -> None:
-    """the sentinels' password is changed as the manual says; a master is then replaced, with an alert"""
-    (search,) = blocks("Changing passwords", 1, "reference/hosts.md")
-    old, new = secret("sentinel-password"), "a-new-password"
-    for host in [*OLD, ADDED]:
-        run(host, f"files=$({search}); sudo sed -i s/{old}/{new}/ $files")
-    on_each([*OLD, ADDED], lambda host: run(host, "sudo systemctl restart 'codis-sentinel*' 'codis-dashboard*' codis-proxy"))
-    run(FIRST, f"echo {new} >shop/secrets/sentinel-password")
-    await_well(FIRST)
-    run(FIRST, INIT + APPLY, seconds=LONG_SECONDS)
-    back_up(FIRST)
-    expect_not_in("NOT DONE", join_one(SECOND))
+    """the sentinels' password is rotated by hand; a master is then replaced, with an alert"""
+
+    def operate(commands: str) -> str:
+        printed = run(FIRST, commands, seconds=LONG_SECONDS)
+        back_up(FIRST)
+        return printed
+
+    old = secret("sentinel-password")
+    rounds.rotate("sentinel", [*OLD, ADDED], operate)
+    expect("the password is new", True, secret("sentinel-password") != old)
     lost = next(host for host in reversed(OLD) if ADDRESS[host] in masters(FIRST))
     count = len(outside.ALERTS)
     power("off", lost)

@@ -126,7 +126,8 @@ pub struct Control {
     pub metrics: Metrics,
     /// The record by which clients find this proxy.
     pub jodis: jodis::Registration,
-    xauth: String,
+    /// The secrets of the API: one, or two during a rotation.
+    xauths: Vec<String>,
     /// The highest term of a dashboard that called.
     term: AtomicU64,
     /// Calls of the admin route that starts the proxy.
@@ -167,7 +168,10 @@ impl Control {
         jodis: jodis::Registration,
     ) -> Arc<Self> {
         let settings = &shared.settings;
-        let xauth = xauth::proxy(&settings.product_name, &settings.product_auth, &model.token);
+        let previous = Some(&shared.config.product_auth_previous).filter(|it| !it.is_empty());
+        let passwords = previous.into_iter().chain([&settings.product_auth]);
+        let xauths = passwords.map(|it| xauth::proxy(&settings.product_name, it, &model.token));
+        let xauths = xauths.collect();
         shared.token.get_or_init(|| model.token.clone());
         let routes = RouteState::new(settings.reads_replicas());
         let control = Arc::new(Self {
@@ -179,7 +183,7 @@ impl Control {
             model,
             shutdown,
             log,
-            xauth,
+            xauths,
             term: AtomicU64::new(0),
             start_calls: AtomicU64::new(0),
             stale_calls: AtomicU64::new(0),
@@ -226,11 +230,15 @@ impl Control {
     /// # Errors
     /// The secret is wrong.
     pub fn check_xauth(&self, given: &str) -> Result<(), Error> {
-        if given == self.xauth {
+        if self.xauths.iter().any(|it| it == given) {
             Ok(())
         } else {
             Err(Error::Xauth)
         }
+    }
+
+    fn has_xauth(&self, path: &str) -> bool {
+        path.split('/').any(|part| self.check_xauth(part).is_ok())
     }
 
     /// Returns how many calls from former leaders were refused.
@@ -244,7 +252,7 @@ impl Control {
     /// # Errors
     /// A dashboard with a higher term has called before.
     pub fn check_term(&self, path: &str, claimed: Term) -> Result<(), Error> {
-        if !path.split('/').any(|part| part == self.xauth) {
+        if !self.has_xauth(path) {
             return Ok(());
         }
         let held = Term(self.term.fetch_max(claimed.0, Ordering::AcqRel));

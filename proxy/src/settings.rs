@@ -256,6 +256,10 @@ codis_runtime::settings! {
         /// The keys that have no field here.
         #[serde(flatten)]
         settings: Settings,
+        /// A second input to the secret of the admin API, while `product_auth` is rotated.
+        #[doc(hidden)]
+        #[serde(skip)]
+        product_auth_previous: String => any_text(),
         /// Send a server only as much as keeps it busy, and let the waiting clients take turns.
         backend_window: bool = true => boolean(),
         /// The host, or `host:port`, that the replies to `CLUSTER` name; empty for the address to

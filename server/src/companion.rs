@@ -96,7 +96,7 @@ pub(crate) fn run(server: &str, state_dir: &Path) -> anyhow::Result<Infallible> 
             let Some(settings) = &settings else {
                 return Ok(());
             };
-            let preserve = || preserver::run(&settings.in_force, &settings.file, state_dir);
+            let preserve = || preserver::run(&settings.in_force, state_dir, &|| settings.local());
             thread::Builder::new().spawn_scoped(scope, preserve)?;
             thread::Builder::new()
                 .spawn_scoped(scope, || block_on(settings.report_resources(pid)))?;

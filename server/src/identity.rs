@@ -235,9 +235,15 @@ pub(crate) fn binding_lines(
         "" => Binding::password_rule(NO_PASSWORD),
         password => Binding::password_rule(password),
     };
+    // During a rotation, a replica may send the other password of the default user.
+    let is_default = operator.default_passwords().any(|it| it == password);
+    let others = operator
+        .default_passwords()
+        .filter(|it| is_default && *it != password);
+    let others = String::from_iter(others.map(|it| format!(" \"{}\"", Binding::password_rule(it))));
     lines
         + &format!(
-            "user {user} on \"{rule}\" {}\n",
+            "user {user} on \"{rule}\"{others} {}\n",
             REPLICATION_RIGHTS.join(" ")
         )
 }

@@ -265,6 +265,13 @@ impl Operator {
         self.lines.iter().filter(is_named).map(Line::values)
     }
 
+    /// Iterates over the passwords in the `user` line of the default user.
+    pub(crate) fn default_passwords(&self) -> impl Iterator<Item = &str> {
+        let lines = self.all_values("user");
+        let own = lines.filter(|it| it.first().is_some_and(|name| name == "default"));
+        own.flatten().filter_map(|rule| rule.strip_prefix('>'))
+    }
+
     /// The settings for a start in `role`. Redis must not read the `replicaof` of a server that has
     /// since become a master: a later `slaveof no one` clears only the host, and the server would
     /// copy whatever listens on that port of its own host.

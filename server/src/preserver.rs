@@ -22,29 +22,30 @@ const PERIOD: Duration = Duration::from_secs(1);
 struct Preserver<'a> {
     operator: &'a Operator,
     state_dir: &'a Path,
-    local: Local,
+    /// Returns the server with its present passwords.
+    local: &'a dyn Fn() -> anyhow::Result<Local>,
     /// The replication id of the held files, if the server had them as a replica.
     stream: Option<String>,
 }
 
-/// Runs until the server exits. `file` is the operator's, and `operator` has the settings in force.
-pub(crate) fn run(operator: &Operator, file: &Operator, state_dir: &Path) {
+/// Runs until the server exits. `operator` has the settings in force.
+pub(crate) fn run(
+    operator: &Operator,
+    state_dir: &Path,
+    local: &dyn Fn() -> anyhow::Result<Local>,
+) {
     let begin = || {
         DataFiles::find(operator, state_dir)?.release()?;
-        Local::new(state_dir, operator, file)
+        local()
     };
-    let mut preserver = match begin() {
-        Ok(local) => Preserver {
-            operator,
-            state_dir,
-            local,
-            stream: None,
-        },
-        Err(error) => {
-            return tracing::warn!(
-                "the data files cannot be set aside after a failover: {error:#}"
-            );
-        }
+    if let Err(error) = begin() {
+        return tracing::warn!("the data files cannot be set aside after a failover: {error:#}");
+    }
+    let mut preserver = Preserver {
+        operator,
+        state_dir,
+        local,
+        stream: None,
     };
     let mut failures = 0_u32;
     loop {
@@ -105,7 +106,7 @@ impl Preserver<'_> {
 
     /// Returns the replication id of a replica whose link is up, and the one that it continues.
     fn synced_ids(&self) -> Option<[String; 2]> {
-        let (_, mut info) = block_on(self.local.connect(None)).ok()?;
+        let (_, mut info) = block_on((self.local)().ok()?.connect(None)).ok()?;
         let ids = ["master_replid", "master_replid2"].map(|it| info.remove(it).unwrap_or_default());
         (info.get("master_link_status")? == "up").then_some(ids)
     }

@@ -188,11 +188,15 @@ impl State {
         })
     }
 
-    /// Returns true if the operator has changed `masterauth` since the last start.
+    /// Returns true if the operator has changed `masterauth`, and the other servers may not accept
+    /// it yet. They do if the last run has used it already, or if a rotation has two passwords.
     pub(crate) fn has_new_password(&self, operator: &Operator) -> bool {
         let [_, auth, _] = &KEPT;
         let now = auth.of_operator(operator).unwrap_or_default();
-        self.noted(auth).is_some_and(|then| then != now)
+        let last = self.last_values(auth.names).and_then(<[String]>::first);
+        let is_rotated =
+            |it: &String| *it == now || operator.default_passwords().any(|own| own == it);
+        self.noted(auth).is_some_and(|then| then != now) && !last.is_some_and(is_rotated)
     }
 
     /// Returns the value of a carried-over setting: that of the last run, unless the operator has

@@ -206,6 +206,7 @@ impl<'a> Described<'a> {
             server_values: self.applied.clone(),
             hosts: hosts.collect(),
             access: Entrance::of(wanted, cluster, None).access(),
+            rotation: content.rotation(),
         };
         let stored = run.dashboard.store_description(expected, &record).await;
         stored?;

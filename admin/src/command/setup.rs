@@ -1,12 +1,13 @@
 //! The commands that create a cluster. They need no dashboard.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
 use codis_core::units::ByteSize;
 
 use super::values;
-use crate::setup::Secret;
+use crate::setup::{Password, Secret};
 use crate::spare::Kind;
 
 const INIT_HELP: &str =
@@ -21,7 +22,8 @@ Examples:
   codis-admin init shop 10.0.0.4
   codis-admin init shop --shard
   codis-admin init shop --replace 10.0.0.2=10.0.0.12
-  codis-admin init shop --remove 10.0.0.4";
+  codis-admin init shop --remove 10.0.0.4
+  codis-admin init shop --rotate all";
 
 const JOIN_HELP: &str = "Run it as root. It overwrites no edited file, and restarts nothing.
 
@@ -84,7 +86,13 @@ pub(crate) enum SetupCommand {
 
 /// The arguments of `init`.
 #[derive(Args, Debug, Default)]
-#[command(group = ArgGroup::new("forced").args(["shard", "recover"]))]
+#[command(
+    group = ArgGroup::new("forced").args(["shard", "recover"]),
+    group = ArgGroup::new("rotation")
+        .args(["rotate", "finish", "advance"])
+        .conflicts_with_all(CHANGES)
+        .conflicts_with_all(["recover", "fetch"])
+)]
 pub(crate) struct Init {
     /// The folder for the description, the secrets and the bundles; it names a new cluster
     pub folder: PathBuf,
@@ -151,6 +159,40 @@ pub(crate) struct Init {
     /// All applications have the CA of --recover, so it may sign the proxies' certificates
     #[arg(long)]
     pub confirm_ca: bool,
+    /// Change these passwords, separated by commas: client, server, sentinel, admin, or all
+    #[arg(long, value_name = "WHICH", value_parser = passwords)]
+    pub rotate: Option<BTreeSet<Password>>,
+    /// End the old password of the clients, of the HTTP ports, or of both: client, admin
+    #[arg(long, value_name = "WHICH", value_parser = shared_passwords, num_args = 0..=1)]
+    #[arg(default_missing_value = "client,admin")]
+    pub finish: Option<BTreeSet<Password>>,
+    /// Without `deploy`: go on to the next round, with the receipt that each host has printed
+    #[arg(long, value_name = "RECEIPT", num_args = 1.., value_delimiter = ',')]
+    pub advance: Vec<String>,
+    /// Go on without the receipt of this host, because it is off
+    #[arg(long, value_name = "HOST", requires = "advance")]
+    pub skip: Vec<String>,
+}
+
+fn passwords(text: &str) -> Result<BTreeSet<Password>, &'static str> {
+    let mut named = BTreeSet::new();
+    for name in text.split(',').map(str::trim) {
+        let is_named = |it: &Password| [it.as_str(), "all"].contains(&name);
+        if !Password::ALL.iter().any(is_named) {
+            return Err("expected client, server, sentinel, admin or all, separated by commas");
+        }
+        named.extend(Password::ALL.into_iter().filter(is_named));
+    }
+    Ok(named)
+}
+
+fn shared_passwords(text: &str) -> Result<BTreeSet<Password>, &'static str> {
+    let mut named = passwords(text).unwrap_or_default();
+    named.retain(|it| it.is_shared());
+    match named.is_empty() {
+        true => Err("expected client or admin: the other old passwords end without --finish"),
+        false => Ok(named),
+    }
 }
 
 /// The arguments of `join`.

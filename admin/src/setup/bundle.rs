@@ -18,8 +18,9 @@ use crate::apply::cluster::Host;
 
 const MANIFEST: &str = "bundle.json";
 const DESCRIPTION: &str = "cluster.toml";
-/// A bundle has the first one while a `join` of version 0.5 would miss nothing in it.
-const FORMATS: [u32; 2] = [1, 2];
+/// A bundle has the first one while a `join` of version 0.5 would miss nothing in it, and the last
+/// one once a password has been rotated.
+const FORMATS: [u32; 3] = [1, 2, 3];
 /// The description, and each of the operator's files at its limit.
 const BYTES_MAX: u64 = 20 << 20;
 
@@ -47,6 +48,15 @@ pub struct Issue {
     pub files: BTreeMap<String, String>,
     /// The servers and sentinels of the records, if a dashboard has named them.
     pub in_use: Option<BTreeSet<String>>,
+    /// A rotation waits for the hosts' receipts.
+    #[serde(default)]
+    pub needs_receipt: bool,
+}
+
+impl Issue {
+    pub fn has_rotated(&self) -> bool {
+        self.files.contains_key(Secret::Sentinel.file_name())
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -77,7 +87,7 @@ impl Bundle {
             && cluster.backup.is_none()
             && cluster.removed.is_empty()
             && cluster.proxy_names.is_empty();
-        FORMATS[usize::from(!is_plain)]
+        FORMATS[usize::from(!is_plain) + usize::from(self.issue.has_rotated())]
     }
 
     pub fn encode(&self) -> anyhow::Result<Vec<u8>> {
@@ -145,10 +155,7 @@ impl Bundle {
         let host = hosts.find(|it| it.address == manifest.host);
         let host = host.context("its host is not in its description")?;
         let mut secrets = Secrets::default();
-        for secret in Secret::ALL
-            .into_iter()
-            .filter(|it| it.is_for(&host, &layout))
-        {
+        for secret in Secret::all().filter(|it| it.is_for(&host, &layout)) {
             if let Some(text) = checked.get(secret.file_name()) {
                 secrets.insert(secret, text).context(secret.file_name())?;
             }

@@ -11,8 +11,8 @@ use super::bundle::{Bundle, Issue};
 use super::folder::{Folder, State, UnconfirmedCa, authorities};
 use super::layout::Layout;
 use super::running::Running;
-use super::secrets::{Secret, Secrets, digest, random};
-use super::{Access, extras, refuse, remove_file, write_file};
+use super::secrets::{PASSWORDS, Secret, Secrets, digest, random};
+use super::{Access, extras, prometheus, refuse, remove_file, write_file};
 use crate::apply::cluster::Host;
 use crate::apply::settings::Settings;
 
@@ -71,11 +71,13 @@ impl Content {
                 ..UnconfirmedCa::default()
             });
         }
-        Ok(Self {
+        let mut content = Self {
             layout,
             secrets,
             state,
-        })
+        };
+        content.note_rounds();
+        Ok(content)
     }
 
     /// Reads what `apply` needs, which is no key of a CA. Refuses what no bundle has had yet.
@@ -98,8 +100,8 @@ impl Content {
     }
 
     fn file_digests(&self) -> anyhow::Result<BTreeMap<String, String>> {
-        let present = Secret::EXTRAS
-            .into_iter()
+        let passwords = Secret::of_passwords().filter(|_| self.secrets.has_rotated());
+        let present = (Secret::EXTRAS.into_iter().chain(passwords))
             .filter_map(|it| Some((it, self.secrets.get(it)?)));
         let digests =
             present.map(|it| Ok((it.0.file_name().to_owned(), self.secrets.digest(it.1)?)));
@@ -123,6 +125,15 @@ impl Content {
     /// Refuses a file of the last revision that is missing, or is not the cluster's.
     pub(super) fn check_files(&self, folder: &Folder) -> anyhow::Result<()> {
         let (present, layout) = (self.file_digests()?, &self.layout);
+        let (awaited, expected) = (&self.state.awaited, &self.state.files);
+        let differs = |it: Secret| present.get(it.file_name()) != expected.get(it.file_name());
+        ensure!(
+            !(awaited.contains(Secret::Sentinel.file_name())
+                && Secret::of_passwords().any(differs)),
+            "the cluster's passwords differ from the folder's. Delete {0}/secrets/*-password*, copy \
+             {PASSWORDS}/*-password* there from a current host with a dashboard, and repeat this",
+            folder.word()
+        );
         let problems = Secret::EXTRAS.into_iter().filter_map(|extra| {
             let (name, expected) = (extra.file_name(), self.state.files.get(extra.file_name())?);
             let (what, without) = match present.get(name) {
@@ -234,6 +245,7 @@ impl Content {
             revision: Some(state.revision.clone()),
             files: state.files.clone(),
             in_use,
+            needs_receipt: state.rotation.needs_receipts(),
         };
         let bundle = |host: Host, secrets| Bundle {
             layout: layout.clone(),
@@ -298,6 +310,22 @@ impl Content {
             self.write_bundles(folder, in_use)?;
         }
         Ok(notes)
+    }
+
+    /// Stores the state and the bundles that follow from changed passwords.
+    pub(super) fn publish(
+        &mut self,
+        folder: &Folder,
+        in_use: Option<BTreeSet<String>>,
+    ) -> anyhow::Result<()> {
+        self.revise()?;
+        let bundles = self.bundles(in_use, false)?;
+        self.state.rotation.is_interrupted = true;
+        folder.store_state(&self.state)?;
+        store_bundles(folder, &bundles, &[])?;
+        prometheus::store(folder, self)?;
+        self.state.rotation.is_interrupted = false;
+        folder.store_state(&self.state)
     }
 
     /// Writes the bundles of this revision again, with the servers that the records have now.

@@ -4,6 +4,7 @@ mod change;
 mod packages;
 mod plan;
 mod remote;
+mod rounds;
 mod ssh;
 
 use std::fs;
@@ -111,6 +112,9 @@ impl<'a> Run<'a> {
             "there is no folder {}: `init` creates it",
             folder.word()
         );
+        if !command.dry_run {
+            rounds::repair(&folder)?;
+        }
         let content = Content::for_apply(&folder, &folder.layout()?)?;
         let cluster = &content.layout.cluster;
         for host in &cluster.hosts {
@@ -274,6 +278,7 @@ impl<'a> Run<'a> {
             bail!("the description lacks group {id}: add it there, or add --prune to remove it");
         }
         plan.records = settings;
+        plan.records.extend(self.rounds());
         plan.add_records(layout, &running.state, &steps);
         let view = View::read(&dashboard).await.ok();
         plan.add_restarts(layout, view.as_ref());

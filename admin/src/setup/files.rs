@@ -11,6 +11,7 @@ use toml::de::DeTable;
 
 pub use self::programs::ALERT_SCRIPT;
 use super::layout::Layout;
+use super::rotation::Password;
 use super::secrets::{Secret, Secrets};
 use crate::apply::cluster::{DASHBOARD_PORT, ETCD_PEER_PORT, ETCD_PORT, Host, Role};
 use crate::apply::settings::{SHIPPED_DASHBOARD, SHIPPED_PROXY};
@@ -18,6 +19,10 @@ use crate::apply::settings::{SHIPPED_DASHBOARD, SHIPPED_PROXY};
 /// The first line of each settings file.
 pub const HEADER: &str = "# Written by `codis-admin join`, which keeps this file if you edit it.";
 pub const ADMIN_VARIABLES: &str = "/etc/codis/admin.env";
+/// What the HTTP ports accept. The units name it, and their processes read it again.
+const HTTP_PASSWORDS: &str = "/etc/codis/secrets/admin-accepted";
+pub const SENTINEL_UNIT: &str = "codis-sentinel.service";
+pub const DASHBOARD_UNIT: &str = "codis-dashboard.service";
 pub const DESCRIPTION: &str = "/etc/codis/cluster.toml";
 pub const ETCD_UNIT: &str = "etcd.service";
 pub const ETCD_DROP_IN: &str = "/etc/systemd/system/etcd.service.d/codis.conf";
@@ -106,6 +111,18 @@ struct Writer<'a> {
     host: &'a Host,
     secrets: &'a Secrets,
     done: Installation,
+}
+
+impl File {
+    /// Returns true if a unit reads it only at its start.
+    pub fn is_read_by(&self, unit: &str) -> bool {
+        let passwords: &[Secret] = match unit {
+            PAGE_UNIT => &[Secret::Admin],
+            FOLLOWER_UNIT => &[Secret::Admin, Secret::Server],
+            _ => &[],
+        };
+        self.unit.as_deref() == Some(unit) || passwords.iter().any(|it| it.on_host() == self.path)
+    }
 }
 
 impl Recommended {
@@ -279,6 +296,8 @@ impl Writer<'_> {
         if self.secrets.get(Secret::Admin).is_none() {
             return;
         }
+        let accepted = Vec::from_iter(self.secrets.accepted(Password::Admin));
+        self.file(HTTP_PASSWORDS, None, accepted.join("\n"));
         variables.extend(self.logins());
         if host.has(Role::Etcd) {
             variables.extend([

@@ -15,8 +15,9 @@ use codis_runtime::peer::Login;
 use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
+use super::rotation::Progress;
 use super::secrets::{Authority, ETCD, Secret, Secrets, TLS};
-use super::{Access, extras, running, write_file};
+use super::{Access, extras, remove_file, running, write_file};
 use crate::apply::cluster::{Cluster, Host};
 use crate::apply::file;
 
@@ -51,7 +52,8 @@ pub struct State {
     pub groups: Vec<u32>,
     /// Its id is empty in a folder of version 0.5.
     pub revision: Revision,
-    /// The digest of each of [`Secret::EXTRAS`] in that revision.
+    /// The digest of each of [`Secret::EXTRAS`] in that revision, and of each password once one
+    /// has been rotated.
     pub files: BTreeMap<String, String>,
     /// Those of them that are known from the cluster, and must match their digests.
     pub awaited: BTreeSet<String>,
@@ -65,6 +67,7 @@ pub struct State {
     pub departed: Vec<std::net::Ipv4Addr>,
     /// `None` unless applications may lack the CA of `--recover`.
     pub unconfirmed_ca: Option<UnconfirmedCa>,
+    pub rotation: Progress,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,14 +178,10 @@ impl Folder {
     /// Reads all that `cluster` needs. No missing secret is ever created again.
     pub(super) fn secrets(&self, cluster: &Cluster) -> anyhow::Result<Secrets> {
         self.check_authorities(cluster)?;
-        let mut secrets = Secrets::default();
+        let mut secrets = self.passwords()?;
         let login = Some(Secret::CoordinatorLogin).filter(|it| self.file(*it).exists());
         let authorities = authorities(cluster).flat_map(|it| [it.certificates, it.key]);
-        for secret in Secret::PASSWORDS
-            .into_iter()
-            .chain(login)
-            .chain(authorities)
-        {
+        for secret in login.into_iter().chain(authorities) {
             self.read(secret, &mut secrets)?;
         }
         Ok(secrets)
@@ -190,8 +189,23 @@ impl Folder {
 
     pub(super) fn passwords(&self) -> anyhow::Result<Secrets> {
         let mut secrets = Secrets::default();
-        (Secret::PASSWORDS.into_iter()).try_for_each(|it| self.read(it, &mut secrets))?;
+        let rotated = Secret::rotated().filter(|it| self.file(*it).exists());
+        let mut all = Secret::PASSWORDS.into_iter().chain(rotated);
+        all.try_for_each(|it| self.read(it, &mut secrets))?;
+        let place = self.path.join(SECRETS);
+        (secrets.tidy()).with_context(|| place.display().to_string())?;
         Ok(secrets)
+    }
+
+    /// Stores the passwords of another round. The bundles and the state must follow.
+    pub(super) fn store_passwords(&self, secrets: &Secrets) -> anyhow::Result<()> {
+        let mut state = self.state()?;
+        state.rotation.is_interrupted = true;
+        self.store_state(&state)?;
+        secrets.writes().try_for_each(|(secret, text)| match text {
+            Some(text) => self.store_secret(secret, text),
+            None => remove_file(self.file(secret)),
+        })
     }
 
     /// Checks the files that the operator has added, and puts them into `secrets`.

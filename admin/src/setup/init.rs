@@ -5,6 +5,7 @@ mod hosts;
 mod options;
 mod recover;
 mod report;
+mod rotate;
 
 use anyhow::{Context as _, ensure};
 use jiff::civil::Date;
@@ -27,6 +28,11 @@ pub async fn run(command: &Init, common: &Common) -> anyhow::Result<Answer> {
     let today = jiff::Timestamp::now().to_zoned(TimeZone::UTC).date();
     let exists = folder.exists().context(UNCHANGED)?;
     if !exists {
+        ensure!(
+            !rotate::is_asked(command),
+            "{UNCHANGED}: there is no folder {}",
+            folder.word()
+        );
         let content = match command.recover {
             true => recover::content(command, common, today).await,
             false => created(command, &folder, today),
@@ -59,7 +65,10 @@ pub async fn run(command: &Init, common: &Common) -> anyhow::Result<Answer> {
         let checked = checks::run(&folder, &before, &mut after, lost.as_ref(), command, common);
         running = checked.await.context(outcome)?;
         after.state.has_new_authorities = false;
+        (rotate::run(&folder, &mut after, command, common).await).context(outcome)?;
     }
+    after.note_rounds();
+    after.state.rotation.is_interrupted = false;
     after.revise()?;
     after.state.name = Some(after.layout.cluster.name.clone());
     after.state.groups = after.layout.wanted.groups.keys().copied().collect();
@@ -142,6 +151,9 @@ fn store(
     after: &Content,
     bundles: &[Bundle],
 ) -> anyhow::Result<()> {
+    if after.secrets != before.secrets {
+        folder.store_passwords(&after.secrets)?;
+    }
     // A repetition after an interruption must make the same changes to the description.
     folder.store_state(&State {
         data: before.state.data,
@@ -196,6 +208,19 @@ fn next(
         }
     } else if !after.state.is_created {
         Next::Create
+    } else if after.state.rotation.needs_receipts() {
+        let is_due = |it: &&Host| {
+            is_edited
+                || after.layout != before.layout
+                || renews
+                || after.state.rotation.needs_receipt_of(it)
+        };
+        Next::Round(
+            hosts.iter().filter(is_due).cloned().collect(),
+            after.round(),
+        )
+    } else if !command.advance.is_empty() {
+        Next::Change(Vec::new())
     } else if after.layout == before.layout || is_edited || renews {
         Next::Change(hosts.clone())
     } else {

@@ -6,6 +6,7 @@ mod edits;
 mod executables;
 mod former;
 pub mod host;
+mod passwords;
 mod peers;
 mod programs;
 mod record;
@@ -30,12 +31,13 @@ use self::host::Accounts;
 use self::peers::Peers;
 pub use self::record::{FILE as JOINED, Record};
 pub use self::report::Report;
+pub use self::start::retry;
 pub use self::survey::Survey;
 use super::bundle::Bundle;
-use super::files;
 use super::running::Running;
 use super::secrets::Secret;
 use super::{Access, UNCHANGED, refuse, remove_file, write_file};
+use super::{files, rotation};
 use crate::apply::cluster::Role;
 use crate::command::{Common, Join};
 use crate::dashboard::Dashboard;
@@ -119,6 +121,7 @@ impl Plan {
             ..
         } = &survey;
         refuse(&units.missing(installation))?;
+        refuse(&passwords::unmerged(&survey))?;
         let accounts = Accounts::read(bundle.host.has(Role::Etcd))?;
         let distribution = distribution::examine(bundle, record).await?;
         let freed = &distribution.to_disable;
@@ -225,6 +228,16 @@ impl Plan {
             }
         }
         start::run(self).await?;
+        let Survey { bundle, .. } = &self.survey;
+        if is_done && bundle.issue.has_rotated() {
+            passwords::set(&self.survey).await?;
+            let revision = bundle
+                .issue
+                .revision
+                .as_ref()
+                .filter(|_| bundle.issue.needs_receipt);
+            record.receipt = revision.map(|it| rotation::receipt(it, bundle.host.address));
+        }
         record.is_complete = true;
         record.store()
     }

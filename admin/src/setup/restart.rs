@@ -3,6 +3,7 @@
 mod back;
 mod copies;
 pub mod decide;
+mod receipt;
 
 use std::time::Duration;
 
@@ -44,6 +45,9 @@ pub struct Report {
     pub restarted: Vec<String>,
     /// The units that are still outdated.
     pub outdated: Vec<String>,
+    /// This host has completed a round of a rotation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub receipt: Option<String>,
 }
 
 struct Step<'a> {
@@ -77,16 +81,23 @@ pub async fn run(command: &Restart, common: &Common) -> anyhow::Result<Answer> {
     }
     if !command.dry_run {
         step.release().await?;
+        report.receipt = receipt::earned(common).await?;
     }
     report.outdated = due;
     let lines = report
         .outdated
         .iter()
         .map(|it| format!("{it} is outdated\n"));
-    let text = match report.restarted.is_empty() && report.outdated.is_empty() {
+    let mut text = match report.restarted.is_empty() && report.outdated.is_empty() {
         true => "nothing is outdated\n".to_owned(),
         false => lines.collect(),
     };
+    text.extend(
+        report
+            .receipt
+            .iter()
+            .map(|it| format!("the receipt of this round is {it}\n")),
+    );
     Answer::lines(text, &report)
 }
 
@@ -153,11 +164,10 @@ impl<'a> Step<'a> {
         })
     }
 
-    /// Returns the services that are outdated or stopped.
+    /// Returns those of the named services that are outdated or stopped.
     fn due(&self) -> anyhow::Result<Vec<String>> {
         let (survey, named) = (&self.survey, &self.command.units);
-        let all = survey.installation.units.iter().map(|it| it.name.clone());
-        let mut all = Vec::from_iter(all.filter(|it| it.ends_with(".service")));
+        let all = Vec::from_iter(survey.services().cloned());
         let means =
             |name: &String, unit: &String| [name.clone(), format!("{name}.service")].contains(unit);
         if let Some(name) = named
@@ -166,10 +176,9 @@ impl<'a> Step<'a> {
         {
             bail!("{name} is not one of this host's units: {}", all.join(" "));
         }
-        let outdated = survey.outdated();
-        all.retain(|it| outdated.contains(it) || !survey.units.is_running(it));
-        all.retain(|it| named.is_empty() || named.iter().any(|name| means(name, it)));
-        Ok(all)
+        let mut due = survey.due();
+        due.retain(|it| named.is_empty() || named.iter().any(|name| means(name, it)));
+        Ok(due)
     }
 
     async fn dashboard(&self) -> anyhow::Result<Dashboard> {

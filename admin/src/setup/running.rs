@@ -8,10 +8,12 @@ use anyhow::Context as _;
 use codis_coordinator::{Etcd, SESSION};
 use codis_core::findings::Code;
 use codis_runtime::tls::{Mode, Options, Role};
+use futures_util::future::join_all;
 use tokio::net::TcpStream;
 
-use super::files::etcd_address;
-use crate::apply::cluster::Cluster;
+use super::content::Content;
+use super::files::{self, etcd_address};
+use crate::apply::cluster::{Cluster, Host};
 use crate::apply::state::State;
 use crate::apply::{check_name, dashboards, observe};
 use crate::changes::Changes;
@@ -31,6 +33,8 @@ pub struct Running {
     pub state: State,
     /// The servers, spares and sentinels of the records. `None` if those may be incomplete.
     pub in_use: Option<BTreeSet<String>>,
+    /// Their admin addresses.
+    pub answering_proxies: Vec<String>,
 }
 
 impl Running {
@@ -45,8 +49,13 @@ impl Running {
         let all = servers
             .chain(&state.placement.spares)
             .chain(&state.sentinels);
+        let proxies = stats.proxy.models.iter().filter(|proxy| {
+            let poll = stats.proxy.stats.get(&proxy.token);
+            poll.is_some_and(|it| it.stats.is_some())
+        });
         Ok(Self {
             description,
+            answering_proxies: proxies.map(|it| it.admin_addr.clone()).collect(),
             in_use: is_whole.then(|| all.cloned().collect()),
             state,
         })
@@ -83,6 +92,19 @@ pub async fn connect(
 pub async fn accepts_connections(addr: &str) -> bool {
     let connected = tokio::time::timeout(ANSWER_MAX, TcpStream::connect(addr)).await;
     connected.is_ok_and(|it| it.is_ok())
+}
+
+/// Returns the address of one of a host's processes that accepts connections.
+pub async fn answering_port(content: &Content, host: &Host) -> anyhow::Result<Option<String>> {
+    let units = files::render(&content.layout, host, &content.secrets)?.units;
+    let ports = units.iter().flat_map(|it| &it.ports);
+    let addrs = Vec::from_iter(ports.map(|it| host.addr(*it)));
+    let answers = join_all(addrs.iter().map(|it| accepts_connections(it))).await;
+    Ok(addrs
+        .into_iter()
+        .zip(answers)
+        .find(|it| it.1)
+        .map(|it| it.0))
 }
 
 /// Makes this process use TLS, with a file that has its key and its certificate.

@@ -7,11 +7,12 @@ use anyhow::{Context as _, anyhow, ensure};
 use hmac::{KeyInit as _, Mac as _};
 
 use super::layout::Layout;
+use super::rotation::{Password, Stage};
 use crate::apply::cluster::{Backup, Host, Role};
 
 /// The folder of a host's passwords.
 pub const PASSWORDS: &str = "/etc/codis/secrets";
-const PASSWORD_BYTES: usize = 24;
+pub const PASSWORD_BYTES: usize = 24;
 
 /// One file of a folder or a bundle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +37,8 @@ pub enum Secret {
     Alerts,
     /// The keys of the backups' bucket.
     Bucket,
+    /// Another value of one of the four passwords.
+    Rotated(Password, Stage),
 }
 
 /// Their contents.
@@ -71,7 +74,7 @@ impl Secret {
     pub const PASSWORDS: [Self; 4] = [Self::Client, Self::Server, Self::Sentinel, Self::Admin];
     /// The files that an operator adds to the folder.
     pub const EXTRAS: [Self; 4] = [Self::Users, Self::WebUsers, Self::Alerts, Self::Bucket];
-    pub const ALL: [Self; 15] = [
+    const UNROTATED: [Self; 15] = [
         Self::Client,
         Self::Server,
         Self::Sentinel,
@@ -88,6 +91,20 @@ impl Secret {
         Self::Alerts,
         Self::Bucket,
     ];
+
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::UNROTATED.into_iter().chain(Self::rotated())
+    }
+
+    pub fn rotated() -> impl Iterator<Item = Self> {
+        let stages = |password| Stage::ALL.map(|stage| Self::Rotated(password, stage));
+        Password::ALL.into_iter().flat_map(stages)
+    }
+
+    /// Iterates over all files with values of the four passwords.
+    pub fn of_passwords() -> impl Iterator<Item = Self> {
+        Self::PASSWORDS.into_iter().chain(Self::rotated())
+    }
 
     pub const fn file_name(self) -> &'static str {
         match self {
@@ -106,6 +123,7 @@ impl Secret {
             Self::WebUsers => "web-users",
             Self::Alerts => "alerts.conf",
             Self::Bucket => "bucket.env",
+            Self::Rotated(password, stage) => stage.file_name(password),
         }
     }
 
@@ -137,6 +155,7 @@ impl Secret {
             Self::CoordinatorLogin | Self::WebUsers => host.has(Role::Dashboard),
             Self::EtcdCa | Self::EtcdIdentity => host.has(Role::Etcd) || host.has(Role::Dashboard),
             Self::EtcdCaKey | Self::TlsCaKey => false,
+            Self::Rotated(password, _) => password.secret().is_for(host, layout),
         }
     }
 }
@@ -154,8 +173,10 @@ impl Secrets {
         let text = normalized(text);
         let is_plain = |c: char| c.is_ascii_graphic() && !"\"'\\".contains(c);
         ensure!(!text.is_empty(), "the file is empty");
+        let is_list = matches!(secret, Secret::Rotated(_, Stage::Former));
         ensure!(
-            !Secret::PASSWORDS.contains(&secret) || text.chars().all(is_plain),
+            Secret::of_passwords().all(|it| it != secret)
+                || text.chars().all(|c| is_plain(c) || (is_list && c == '\n')),
             "a password must be one line of ASCII, without spaces, quotes and backslashes"
         );
         self.0.insert(secret, text);

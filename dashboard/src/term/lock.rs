@@ -10,12 +10,14 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use codis_coordinator::{Lock, LockError, Shared, Takeover};
+use codis_core::description::StoredDescription;
 use codis_core::json;
 use codis_core::model::Topom;
 use codis_core::paths;
 use codis_core::records::LeaderRecord;
 use codis_runtime::http::{Client, ClientError};
 
+use crate::base::config::Settings;
 use crate::term::standby::{LEADER_PATH, Who};
 
 /// How long the dashboard in the record may take to answer.
@@ -43,6 +45,29 @@ pub enum Attempt {
         /// The store's error.
         why: String,
     },
+}
+
+/// Refuses a dashboard that was off during a rotation. As the leader, it would reach no proxy, and
+/// would send the old password of the servers to the sentinels, which would end all failovers.
+pub(crate) async fn check_passwords(coordinator: &Shared, own: &Settings) -> Result<(), Attempt> {
+    let passwords = [&own.product_auth, &own.sentinel_auth_pass, &own.admin_auth];
+    // A cluster of `init` has all of them.
+    if passwords.iter().any(|it| it.is_empty()) {
+        return Ok(());
+    }
+    let (product, path) = (&own.product_name, paths::ha_description(&own.product_name));
+    let bytes = coordinator.read(&path).await.map_err(failed)?;
+    let stored = bytes.and_then(|it| serde_json::from_slice::<StoredDescription>(&it).ok());
+    let rotation = stored.unwrap_or_default().rotation;
+    match passwords.iter().any(|it| rotation.has_ended(product, it)) {
+        false => Ok(()),
+        true => Err(Attempt::Held {
+            by: None,
+            why: "this dashboard has missed a change of the passwords, so it does not lead: run \
+                  `codis-admin deploy`, or `join` and `restart` on this host"
+                .to_owned(),
+        }),
+    }
 }
 
 /// Tries to take the lock for `model`; `password` is that of the dashboards.

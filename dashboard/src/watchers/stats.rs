@@ -179,6 +179,9 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
         certificates: &context.polls.certificates(),
     };
     let mut probes = notes.probes;
+    if let Some(described) = &context.store.description().record {
+        probes.rotation.clone_from(&described.rotation);
+    }
     (context.polls).add_failed_probes(stats, facts.dashboards, &mut probes);
     replication::add_reply_limits(context, &mut probes);
     let verdict = judge.judge_with(stats, &facts, &probes);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 use crate::server_settings::Values;
 
@@ -25,6 +26,35 @@ pub struct StoredDescription {
     pub hosts: Vec<DescribedHost>,
     /// How an application connects.
     pub access: Access,
+    /// The changes of the passwords.
+    pub rotation: Rotation,
+}
+
+/// How far the passwords have changed (docs/design/0059).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rotation {
+    /// The passwords whose round has not reached all hosts: `client`, `server`, `sentinel`, `admin`.
+    pub changing: Vec<String>,
+    /// Those that have changed, and whose old value is still valid.
+    pub unfinished: Vec<String>,
+    /// The hosts that were off, and have old passwords.
+    pub missed_by: Vec<String>,
+    /// The digests of the passwords that no process may send any more.
+    pub ended: Vec<String>,
+}
+
+impl Rotation {
+    /// Returns the entry of [`Self::ended`] for a password.
+    pub fn digest(product: &str, password: &str) -> String {
+        let digest = Sha256::digest(format!("ended password of {product}\n{password}"));
+        String::from_iter(digest[..16].iter().map(|it| format!("{it:02x}")))
+    }
+
+    /// Returns true if a process that sends this password has missed a rotation.
+    pub fn has_ended(&self, product: &str, password: &str) -> bool {
+        self.ended.contains(&Self::digest(product, password))
+    }
 }
 
 /// One state of a folder.

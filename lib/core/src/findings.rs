@@ -33,6 +33,7 @@ mod replicas;
 mod requests;
 mod resources;
 mod restarts;
+mod rotation;
 mod sentinels;
 mod sickness;
 mod sites;
@@ -162,6 +163,9 @@ pub struct Probes {
     /// The digest of the users of each proxy that reports one, by its token.
     #[doc(hidden)]
     pub users_digests: BTreeMap<String, String>,
+    /// That of the stored description.
+    #[doc(hidden)]
+    pub rotation: crate::description::Rotation,
     /// The servers that do not answer, although their kernel does.
     pub listening: BTreeSet<String>,
     /// The output buffer limit of normal clients, for each server that has one.
@@ -313,6 +317,7 @@ impl Judge {
         orders::check(seen, &self.unfenced, &mut symptoms);
         proxies::check(seen, &mut symptoms);
         symptoms.extend(self.users.check(seen));
+        symptoms.extend(rotation::check(&seen.probes.rotation));
         operations::check(seen, &mut symptoms);
         applications::check(seen, &mut symptoms);
         spares::check(seen, &mut symptoms);

@@ -50,7 +50,7 @@ impl Control {
     pub(super) fn note_caller(&self, path: &str, dashboard: &str) {
         let mut witness = self.witness();
         let callers = witness.recent_callers();
-        if callers.len() < CALLERS_MAX && path.split('/').any(|part| part == self.xauth) {
+        if callers.len() < CALLERS_MAX && self.has_xauth(path) {
             callers.insert(dashboard.to_owned(), Instant::now());
         }
     }

@@ -47,6 +47,7 @@ fn a_wrong_value_of_any_key_is_reported() {
     let secret = [
         "product_auth",
         "product_auth_pass",
+        "product_auth_previous",
         "session_auth",
         "session_auth_previous",
         "sentinel_auth_pass",

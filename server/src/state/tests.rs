@@ -108,3 +108,23 @@ fn the_file_is_for_its_owner_alone() {
     let refused = State::open(missing).unwrap_err();
     assert!(refused.to_string().contains("/proc/none/server"));
 }
+
+#[test]
+fn a_start_during_or_after_a_rotation_keeps_the_binding_with_both_passwords() {
+    const BOTH: &str = "masterauth new\nuser default on >new >old ~* &* +@all";
+    let place = Place(tempfile::tempdir().unwrap());
+    let is_new = |text: &str| {
+        let state = State::open(place.0.path()).unwrap();
+        state.has_new_password(&place.operator(text))
+    };
+    place.start("masterauth old");
+    assert!(is_new("masterauth new") && !is_new(BOTH));
+    place.rewrite("\nmasterauth old", "\nmasterauth new");
+    assert!(!is_new("masterauth new") && is_new("masterauth newer"));
+
+    let binding = Binding::parse("codis-group:p:1:0000000000000001").unwrap();
+    let lines =
+        crate::identity::binding_lines(&binding, &place.operator(BOTH), place.0.path(), "new");
+    let has = |password| lines.contains(&Binding::password_rule(password));
+    assert!(has("old") && has("new"), "{lines}");
+}

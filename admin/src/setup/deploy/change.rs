@@ -49,9 +49,10 @@ impl Run<'_> {
             self.take_lock().await?;
         }
         self.apply(Goal::Records).await?;
-        self.restart_all(remotes).await?;
+        let receipts = self.restart_all(remotes).await?;
         self.end_former_servers(shrinking).await?;
         self.end_removed_hosts().await?;
+        self.rotate(remotes, receipts).await?;
         if !self.command.skip.is_empty() {
             let text = format!(
                 "the other hosts are changed. {} is unchanged, and the cluster is not verified: \
@@ -69,7 +70,7 @@ impl Run<'_> {
     }
 
     /// A new cluster has no lock until its sentinels run.
-    async fn check_lock(&self) -> anyhow::Result<()> {
+    pub(super) async fn check_lock(&self) -> anyhow::Result<()> {
         match &self.lock {
             Some(lock) => lock.check().await,
             None => Ok(()),
@@ -82,7 +83,7 @@ impl Run<'_> {
         self.folder.store_state(&state)
     }
 
-    async fn join(&self, remote: &Remote<'_>, flags: &[&str]) -> anyhow::Result<Report> {
+    pub(super) async fn join(&self, remote: &Remote<'_>, flags: &[&str]) -> anyhow::Result<Report> {
         self.check_lock().await?;
         let bundle = self.bundle(&remote.shell.host)?;
         let report = self
@@ -93,7 +94,7 @@ impl Run<'_> {
         Ok(report)
     }
 
-    async fn apply(&self, goal: Goal) -> anyhow::Result<Answer> {
+    pub(super) async fn apply(&self, goal: Goal) -> anyhow::Result<Answer> {
         self.check_lock().await?;
         let command = Apply {
             file: self.folder.description().display().to_string(),
@@ -106,7 +107,8 @@ impl Run<'_> {
         Box::pin(apply::run_until(client, self.common, &command, Some(goal))).await
     }
 
-    async fn restart_all(&self, remotes: &[Remote<'_>]) -> anyhow::Result<()> {
+    /// Returns the receipts of the hosts, during a rotation.
+    pub(super) async fn restart_all(&self, remotes: &[Remote<'_>]) -> anyhow::Result<Vec<String>> {
         let (mut due, wait) = (Vec::new(), format!("--wait={}s", self.command.wait));
         let restart = async |remote: &Remote<'_>, words: &[&str]| {
             let step = async || remote.restart(words, &self.password).await;
@@ -133,17 +135,21 @@ impl Run<'_> {
                 &remote.label(),
                 &format!("{unit} is next ({} of {all})", all - due.len()),
             );
-            restart(remote, &[&unit, &wait]).await?;
+            match self.is_last_dashboard(remote, &unit) {
+                true => restart(remote, &[&unit, &wait, "--force"]).await?,
+                false => restart(remote, &[&unit, &wait]).await?,
+            };
         }
         // This verifies each host, and undoes what an interrupted restart has left.
+        let mut receipts = Vec::new();
         for remote in remotes {
-            restart(remote, &[&wait]).await?;
+            receipts.extend(restart(remote, &[&wait]).await?.receipt);
         }
-        Ok(())
+        Ok(receipts)
     }
 
     /// Waits until a dashboard leads, and no host is down that the operator has not skipped.
-    async fn await_hosts(&self) -> anyhow::Result<View> {
+    pub(super) async fn await_hosts(&self) -> anyhow::Result<View> {
         let (mut waiting, hosts) = (self.waiting(), &self.content.layout.cluster.hosts);
         let deadline = waiting.deadline(Duration::ZERO);
         let is_needed = |name: &str| {

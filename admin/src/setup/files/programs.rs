@@ -1,8 +1,8 @@
 //! The files and the units of our own programs on one host.
 
 use super::{
-    FOLLOWER_UNIT, FOLLOWER_VARIABLES, PAGE_UNIT, PROXY_UNIT, PRUNE_TIMER, Recommended,
-    SERVER_VARIABLES, Writer, etcd_address, setting,
+    DASHBOARD_UNIT, FOLLOWER_UNIT, FOLLOWER_VARIABLES, PAGE_UNIT, PROXY_UNIT, PRUNE_TIMER,
+    Recommended, SENTINEL_UNIT, SERVER_VARIABLES, Writer, etcd_address, setting,
 };
 use crate::apply::cluster::{
     Backup, DASHBOARD_PORT, ETCD_PORT, PAGE_PORT, PROXY_ADMIN_PORT, PROXY_PORT,
@@ -11,6 +11,7 @@ use crate::apply::cluster::{
 use crate::apply::settings::{Program, SERVER_PROGRAM, Table, Value, shipped_directives};
 use crate::setup::extras::bucket_variables;
 use crate::setup::layout::Layout;
+use crate::setup::rotation::Password;
 use crate::setup::secrets::Secret;
 
 pub const ALERT_SCRIPT: &str = "/usr/lib/codis/scripts/codis-alert";
@@ -50,6 +51,15 @@ impl Writer<'_> {
         overridden(lines, program, &self.table(program))
     }
 
+    /// Returns the line with which a server or a sentinel accepts a second password.
+    fn default_user(&self, password: Password) -> Option<String> {
+        let (first, second) = (
+            self.secrets.get(password.secret())?,
+            self.secrets.second(password)?,
+        );
+        Some(format!("user default on >{first} >{second} ~* &* +@all"))
+    }
+
     pub(super) fn follower(&mut self, backup: &Backup) -> anyhow::Result<()> {
         let mut lines = vec![
             format!("TARGET=\"{}\"", backup.target),
@@ -76,7 +86,7 @@ impl Writer<'_> {
     }
 
     pub(super) fn sentinel(&mut self, port: u16) -> anyhow::Result<()> {
-        const UNIT: &str = "codis-sentinel.service";
+        const UNIT: &str = SENTINEL_UNIT;
         let password = self.secrets.require(Secret::Sentinel)?;
         let mut lines = self.listener(port);
         lines.extend((self.layout.cluster.uses_tls).then(|| "tls-verify-name yes".to_owned()));
@@ -85,6 +95,7 @@ impl Writer<'_> {
             format!("sentinel announce-ip {}", self.host.address),
             "sentinel deny-scripts-reconfig yes".to_owned(),
         ]);
+        lines.extend(self.default_user(Password::Sentinel));
         let (mut variables, mut ports) = (Vec::new(), vec![port]);
         // A bundle of version 0.5 may lack this password.
         if self.secrets.get(Secret::Admin).is_some() {
@@ -125,6 +136,7 @@ impl Writer<'_> {
                 format!("replica-announce-ip {}", self.host.address),
                 format!("maxmemory {}", cluster.maxmemory.bytes()),
             ]);
+            lines.extend(self.default_user(Password::Server));
             lines.extend((cluster.is_cache).then(|| "maxmemory-policy allkeys-lru".to_owned()));
             let key = |line: &str| line.split(' ').next().unwrap_or_default().to_owned();
             let own: Vec<String> = lines.iter().map(|it| key(it)).collect();
@@ -169,7 +181,7 @@ impl Writer<'_> {
     }
 
     pub(super) fn dashboard(&mut self) -> anyhow::Result<()> {
-        const UNIT: &str = "codis-dashboard.service";
+        const UNIT: &str = DASHBOARD_UNIT;
         let Layout { wanted, cluster } = self.layout;
         let (ca, identity) = (Secret::EtcdCa.on_host(), Secret::EtcdIdentity.on_host());
         let (kind, addr) = match &cluster.coordinator {
@@ -241,6 +253,12 @@ impl Writer<'_> {
             "session_auth",
             self.secrets.require(Secret::Client)?,
         ));
+        for (key, password) in [
+            ("session_auth_previous", Password::Client),
+            ("product_auth_previous", Password::Server),
+        ] {
+            lines.extend(self.secrets.second(password).map(|it| setting(key, it)));
+        }
         lines.push(setting("ha_cache", "/var/lib/codis/proxy.routes"));
         self.unit(
             "codis-proxy.socket",

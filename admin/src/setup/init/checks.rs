@@ -1,7 +1,7 @@
 //! Asks the running cluster whether the folder is current, and whether `init` may replace a host,
 //! shard, or use the CAs of `--recover`.
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail};
 use codis_core::addr::host_of;
 use codis_runtime::peer::{Login, Peer};
 use futures_util::future::join_all;
@@ -15,9 +15,9 @@ use crate::dashboard::description::Stored;
 use crate::dashboard::sharding::require_clean;
 use crate::setup::content::Content;
 use crate::setup::folder::Folder;
-use crate::setup::running::{self, ANSWER_MAX, Running, accepts_connections};
+use crate::setup::running::{self, ANSWER_MAX, Running};
 use crate::setup::secrets::Secret;
-use crate::setup::{files, refuse, warn};
+use crate::setup::{refuse, warn};
 
 /// Returns what the cluster has answered. `after` then follows its revision.
 pub async fn run(
@@ -154,21 +154,12 @@ async fn check_silence(stored: &Content, lost: &Host) -> anyhow::Result<()> {
     let Some(host) = layout.cluster.host(lost.address) else {
         return Ok(());
     };
-    let units = files::render(layout, host, &stored.secrets)?.units;
-    let addrs = Vec::from_iter(
-        units
-            .iter()
-            .flat_map(|it| &it.ports)
-            .map(|it| host.addr(*it)),
-    );
-    let answers = join_all(addrs.iter().map(|it| accepts_connections(it))).await;
-    let answering = addrs.iter().zip(answers).find(|it| it.1).map(|it| it.0);
-    ensure!(
-        answering.is_none(),
-        "{} answers, so {} is not lost: check the address, or turn that host off",
-        answering.map_or("", |it| it),
-        host.label()
-    );
+    if let Some(addr) = running::answering_port(stored, host).await? {
+        bail!(
+            "{addr} answers, so {} is not lost: check the address, or turn that host off",
+            host.label()
+        );
+    }
     Ok(())
 }
 

@@ -16,6 +16,7 @@ use crate::setup::files::DESCRIPTION;
 use crate::setup::folder::{Folder, State, authorities};
 use crate::setup::join::Record;
 use crate::setup::layout::Layout;
+use crate::setup::rotation::{Password, Progress};
 use crate::setup::running::{self, Running};
 use crate::setup::secrets::{Secret, Secrets, normalized};
 use crate::setup::{UNCHANGED, warn};
@@ -34,6 +35,13 @@ pub async fn content(command: &Init, common: &Common, today: Date) -> anyhow::Re
             Secret::TlsIdentity.on_host().into(),
         )?;
     }
+    // Without the record, this host may be the only one that has completed a round.
+    let mut progress = Progress::default();
+    progress.changing.extend(
+        Password::ALL
+            .into_iter()
+            .filter(|it| secrets.second(*it).is_some()),
+    );
     match Running::ask(&layout.cluster, secrets.require(Secret::Admin)?, common).await {
         Ok((
             Running {
@@ -42,6 +50,10 @@ pub async fn content(command: &Init, common: &Common, today: Date) -> anyhow::Re
             },
             _,
         )) => {
+            if revision.content == stored.revision.content {
+                progress = Progress::default();
+            }
+            progress.adopt(&stored.rotation, &layout.cluster);
             // This host may have joined a revision that was never applied.
             if revision.id.is_empty() || !revision.follows(&stored.revision) {
                 layout = Layout::parse(&stored.text).context("the stored description")?;
@@ -61,6 +73,7 @@ pub async fn content(command: &Init, common: &Common, today: Date) -> anyhow::Re
     let mut state = State {
         is_created: true,
         has_new_authorities: true,
+        rotation: progress,
         ..State::default()
     };
     await_files(&mut state, revision, files);
@@ -81,11 +94,14 @@ fn of_host(layout: &Layout) -> anyhow::Result<Secrets> {
     let mut secrets = Secrets::default();
     let login = Some(Secret::CoordinatorLogin).filter(|it| fs::metadata(it.on_host()).is_ok());
     let trusted = authorities(&layout.cluster).map(|it| it.certificates);
-    for secret in Secret::PASSWORDS.into_iter().chain(login).chain(trusted) {
+    let rotated = Secret::rotated().filter(|it| fs::metadata(it.on_host()).is_ok());
+    let passwords = Secret::PASSWORDS.into_iter().chain(rotated);
+    for secret in passwords.chain(login).chain(trusted) {
         let path = secret.on_host();
         let text = read_text(&path).with_context(|| format!("{WHERE}: {path}"))?;
         secrets.insert(secret, &text).context(path)?;
     }
+    secrets.tidy()?;
     Ok(secrets)
 }
 
@@ -123,11 +139,11 @@ fn local_files(state: &State, secrets: &Secrets) -> Vec<(Secret, String)> {
 pub async fn fetch(folder: &Folder, common: &Common) -> anyhow::Result<()> {
     let ask = async {
         let (cluster, password) = (folder.layout()?.cluster, folder.log_in()?);
-        let Stored::Present(stored) = Running::ask(&cluster, &password, common)
-            .await?
-            .0
-            .description
-        else {
+        let asked = Running::ask(&cluster, &password, common).await.context(
+            "cannot ask the cluster. If the admin password has changed since this copy, see \"A \
+             lost folder\" in docs/reference/hosts.md",
+        )?;
+        let Stored::Present(stored) = asked.0.description else {
             bail!(
                 "the cluster has stored no description: see \"A lost folder\" in \
                  docs/reference/hosts.md"
@@ -160,6 +176,8 @@ pub async fn fetch(folder: &Folder, common: &Common) -> anyhow::Result<()> {
             crate::setup::remove_file(path)?;
         }
     }
+    state.rotation = Progress::default();
+    state.rotation.adopt(&stored.rotation, &layout.cluster);
     let (own, mut revision) = (std::mem::take(&mut state.revision), stored.revision);
     absorb(&mut revision, &own);
     await_files(&mut state, revision, stored.files);

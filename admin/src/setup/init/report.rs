@@ -13,6 +13,7 @@ use crate::output::{Answer, bytes, table};
 use crate::setup::content::Content;
 use crate::setup::folder::{Folder, authorities};
 use crate::setup::layout::Layout;
+use crate::setup::rotation::cluster::reminders;
 use crate::setup::secrets::Secret;
 use crate::setup::shell_word;
 
@@ -31,6 +32,8 @@ pub enum Next {
         /// The other hosts get other files too.
         concerns_others: bool,
     },
+    /// These hosts must confirm a round of a rotation. The text says what it does.
+    Round(Vec<Host>, Option<String>),
     /// All hosts get the CAs of `--recover`.
     Trust,
 }
@@ -123,8 +126,10 @@ impl Report {
     }
 }
 
-fn warnings(folder: &Folder, Content { layout, state, .. }: &Content) -> Vec<String> {
+fn warnings(folder: &Folder, content: &Content) -> Vec<String> {
+    let Content { layout, state, .. } = content;
     let mut warnings = layout.cluster.risks();
+    warnings.extend(reminders(folder, content));
     if let Some(mode) = layout.wanted.write_ack.filter(|it| *it != WriteAck::Sync) {
         warnings.push(format!(
             "write_ack = {mode} removes a protection: one fault can lose or stop writes"
@@ -229,6 +234,7 @@ fn steps(folder: &Folder, layout: &Layout, next: Next) -> Vec<Step> {
             steps.push(step("Finish here:", apply("30m")));
             steps
         }
+        Next::Round(hosts, round) => round_steps(folder, &hosts, round, apply("2m")),
         Next::Trust => vec![
             step(
                 "Copy each bundle to its host. On one at a time, run this, and restart what it \
@@ -241,6 +247,37 @@ fn steps(folder: &Folder, layout: &Layout, next: Next) -> Vec<Step> {
             ),
         ],
     }
+}
+
+fn round_steps(
+    folder: &Folder,
+    hosts: &[Host],
+    round: Option<String>,
+    mut commands: Vec<String>,
+) -> Vec<Step> {
+    let round = round.map(|it| format!("In this round, the hosts {it}.\n   "));
+    let join = |it: &Host| {
+        format!(
+            "sudo codis-admin join {}.tar && sudo codis-admin restart",
+            it.label()
+        )
+    };
+    let receipts = " RECEIPT".repeat(hosts.len());
+    commands.push(format!(
+        "codis-admin init {} --advance{receipts}",
+        folder.word()
+    ));
+    vec![
+        Step {
+            text: round.unwrap_or_default()
+                + "Copy each bundle to its host, run this there, and note the receipt:",
+            commands: hosts.iter().map(join).collect(),
+        },
+        Step {
+            text: "Continue here, with those receipts:".to_owned(),
+            commands,
+        },
+    ]
 }
 
 impl fmt::Display for Report {

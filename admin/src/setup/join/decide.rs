@@ -18,7 +18,8 @@ use crate::setup::content::missed_change;
 use crate::setup::files::{File, Installation, etcd_peer_url, packaged};
 use crate::setup::folder::authorities;
 use crate::setup::layout::Layout;
-use crate::setup::secrets::Secret;
+use crate::setup::rotation::Password;
+use crate::setup::secrets::{Secret, Secrets};
 
 const CURRENT_BUNDLE: &str = "run `codis-admin init` with the cluster's current folder, and use \
                               its new bundle";
@@ -107,19 +108,18 @@ pub fn mismatch(
         ));
     }
     let text_at = |path: &String| present.get(path).map(|it| String::from_utf8_lossy(it));
-    let passwords = Vec::from_iter(
-        Secret::PASSWORDS
-            .into_iter()
-            .filter_map(|it| secrets.get(it)),
-    );
     let has_other_password = |file: &&File| {
         // An operator's file may have a password by chance.
         let is_extra = Secret::EXTRAS.iter().any(|it| it.on_host() == file.path);
         let text = text_at(&file.path)
             .filter(|_| !is_extra)
             .filter(|it| Some(&**it) != packaged(&file.path));
-        let mut needed = passwords.iter().filter(|it| file.text.contains(**it));
-        text.is_some_and(|text| needed.any(|it| !text.contains(it)))
+        let is_needed = |it: &Password| {
+            (secrets.get(it.secret())).is_some_and(|value| file.text.contains(value))
+        };
+        let mut needed = Password::ALL.into_iter().filter(is_needed);
+        // A bundle may bring a new password only if it proves the host's present one.
+        text.is_some_and(|text| needed.any(|it| secrets.known(it).all(|it| !text.contains(it))))
     };
     let has_other_authority = |secret: &Secret| {
         let both = text_at(&secret.on_host()).zip(secrets.get(*secret));
@@ -149,6 +149,14 @@ pub fn mismatch(
     }
     (bundle.issue.serial < record.serial)
         .then(|| format!("this host has used a newer bundle: {CURRENT_BUNDLE}"))
+}
+
+/// Returns true if an edited file lacks a password that `file` has, or still has an ended one.
+pub fn lacks_passwords(file: &File, edited: &[u8], secrets: &Secrets) -> bool {
+    let edited = String::from_utf8_lossy(edited);
+    let mut all = Password::ALL.into_iter().flat_map(|it| secrets.known(it));
+    let is_extra = Secret::EXTRAS.iter().any(|it| it.on_host() == file.path);
+    !is_extra && all.any(|it| file.text.contains(it) != edited.contains(it))
 }
 
 /// Refuses a bundle whose folder lacks a change that this host has joined.

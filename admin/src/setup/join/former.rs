@@ -64,6 +64,7 @@ impl Former {
         let mut former = Self::default();
         let has = |path: &str| installation.files.iter().any(|it| it.path == path);
         let secrets = Secret::EXTRAS.into_iter().chain([Secret::Client]);
+        let secrets = Vec::from_iter(secrets.chain(Secret::rotated()));
         for path in record.files.keys().filter(|it| !has(it)) {
             let port = path
                 .strip_prefix("/etc/codis/server/")
@@ -77,7 +78,7 @@ impl Former {
                 former.units.push(format!("codis-server@{port}.service"));
             } else if let Some((_, units)) = PROGRAMS.iter().find(|it| it.0 == path) {
                 former.units.extend(units.iter().map(|it| (*it).to_owned()));
-            } else if secrets.clone().all(|it| it.on_host() != *path) {
+            } else if secrets.iter().all(|it| it.on_host() != *path) {
                 continue;
             }
             former.files.push(path.clone());

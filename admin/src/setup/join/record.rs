@@ -43,6 +43,8 @@ pub struct Record {
     pub readings: BTreeMap<String, Reading>,
     /// The units of the distribution that `join` has masked.
     pub masked: BTreeSet<String>,
+    /// Confirms a round of a rotation, once no process is outdated. Only a complete join sets it.
+    pub receipt: Option<String>,
 }
 
 impl Record {
@@ -102,6 +104,7 @@ impl Record {
             serial: bundle.issue.serial,
             revision: bundle.issue.revision.clone(),
             extras: bundle.issue.files.clone(),
+            receipt: None,
             ..self.clone()
         };
         for file in &installation.files {

@@ -160,7 +160,10 @@ impl Report {
             )),
         }
         lines.extend(self.undone.iter().cloned());
-        if !self.restart.is_empty() {
+        if self.restart.is_empty() && bundle.issue.needs_receipt && !self.dry_run {
+            lines
+                .push("For the receipt of this round, run:\n  sudo codis-admin restart".to_owned());
+        } else if !self.restart.is_empty() {
             lines.push(format!(
                 "These units have older files or programs: {}\nRestart them with:\n  \
                  sudo codis-admin restart",

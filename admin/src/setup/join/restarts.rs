@@ -7,8 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::edits::settings;
 use crate::apply::settings::shipped_directives;
-use crate::setup::files::{File, Installation, SERVER_VARIABLES};
+use crate::setup::files::{File, Installation, SENTINEL_UNIT, SERVER_VARIABLES};
 use crate::setup::secrets::digest;
+
+/// The settings that `join` changes in a running server or sentinel.
+const PASSWORDS: [&str; 3] = ["masterauth", "requirepass", "user"];
 
 /// What a process has read from its files, or would read now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +30,7 @@ pub fn files_of<'a>(
     installation: &'a Installation,
     unit: &'a str,
 ) -> impl Iterator<Item = &'a File> {
-    (installation.files.iter()).filter(move |it| it.unit.as_deref() == Some(unit))
+    (installation.files.iter()).filter(move |it| it.is_read_by(unit))
 }
 
 impl Reading {
@@ -39,6 +42,11 @@ impl Reading {
     ) -> Self {
         let is_server = unit.starts_with("codis-server@");
         let all = files_of(installation, unit).flat_map(|it| settings(&it.path, text(it)));
+        let takes_passwords = is_server || unit == SENTINEL_UNIT;
+        let is_password = |it: &super::edits::Setting| {
+            PASSWORDS.contains(&&*it.key) && (it.key != "user" || it.value.starts_with("default "))
+        };
+        let all = all.filter(|it| !(takes_passwords && is_password(it)));
         let (live, mut fixed): (Vec<_>, Vec<_>) =
             all.partition(|it| is_server && Setting::find(&it.key).is_ok());
         let shared =
@@ -65,19 +73,25 @@ impl Reading {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::setup::bundle::Bundle;
     use crate::setup::files::render;
+    use crate::setup::rotation::{Password, Stage};
+    use crate::setup::secrets::Secret;
     use crate::setup::layout::Layout;
     use crate::setup::layout::tests::{bundle, layout};
 
     /// Returns the units that a change of the description restarts.
     fn restarted(before: &str, after: &str) -> String {
-        let [before, after] = [before, after].map(|tables| {
+        outdated([before, after].map(|tables| {
             let plain = layout(3);
             let text = plain.wanted.text(&plain.cluster) + tables;
             let text = text.replace("cache = false", &format!("cache = {}", tables == "#"));
-            let bundle = bundle(&Layout::parse(&text).unwrap(), 1);
-            render(&bundle.layout, &bundle.host, &bundle.secrets).unwrap()
-        });
+            bundle(&Layout::parse(&text).unwrap(), 1)
+        }))
+    }
+
+    fn outdated(bundles: [Bundle; 2]) -> String {
+        let [before, after] = bundles.map(|it| render(&it.layout, &it.host, &it.secrets).unwrap());
         let units = after
             .units
             .iter()
@@ -91,6 +105,27 @@ mod tests {
             .join(" ")
             .replace("codis-", "")
             .replace(".service", "")
+    }
+
+    #[test]
+    fn a_new_password_restarts_no_server_and_no_sentinel() {
+        let plain = layout(3);
+        let backup = "[backup]\ntarget = '/b'\nhost = '10.0.0.1'";
+        let layout = Layout::parse(&(plain.wanted.text(&plain.cluster) + backup)).unwrap();
+        let second = |it| Secret::Rotated(it, Stage::Next);
+        for (secret, units) in [
+            (second(Password::Server), "proxy"),
+            (second(Password::Client), "proxy"),
+            (second(Password::Sentinel), ""),
+            (second(Password::Admin), ""),
+            (Secret::Server, "dashboard proxy backup-follower"),
+            (Secret::Sentinel, "dashboard proxy"),
+            (Secret::Admin, "dashboard fe proxy backup-follower"),
+        ] {
+            let (before, mut after) = (bundle(&layout, 1), bundle(&layout, 1));
+            after.secrets.insert(secret, "new").unwrap();
+            assert_eq!(outdated([before, after]), units, "{secret:?}");
+        }
     }
 
     #[test]

@@ -49,7 +49,7 @@ pub async fn run(plan: &Plan) -> anyhow::Result<()> {
 }
 
 /// Repeats `step` until it succeeds.
-async fn retry(
+pub async fn retry(
     what: &str,
     mut step: impl AsyncFnMut() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {

@@ -81,10 +81,7 @@ impl Survey {
         let layout = Layout::parse(&read_text(files::DESCRIPTION).context(NEVER)?)?;
         let host = layout.cluster.host(address).context(NEVER)?.clone();
         let mut secrets = Secrets::default();
-        for secret in Secret::ALL
-            .into_iter()
-            .filter(|it| record.files.contains_key(&it.on_host()))
-        {
+        for secret in Secret::all().filter(|it| record.files.contains_key(&it.on_host())) {
             let path = secret.on_host();
             secrets.insert(secret, &read_text(&path).context(path)?)?;
         }
@@ -151,6 +148,18 @@ impl Survey {
         });
         read.live.extend(after.live.iter().cloned());
         Some((read, after))
+    }
+
+    pub fn services(&self) -> impl Iterator<Item = &String> {
+        let names = self.installation.units.iter().map(|it| &it.name);
+        names.filter(|it| it.ends_with(".service"))
+    }
+
+    /// Returns the services that are outdated or stopped.
+    pub fn due(&self) -> Vec<String> {
+        let outdated = self.outdated();
+        let is_due = |it: &&String| outdated.contains(it) || !self.units.is_running(it);
+        self.services().filter(is_due).cloned().collect()
     }
 
     /// Returns the running units that have other settings or programs than the host.

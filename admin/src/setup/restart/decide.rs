@@ -13,7 +13,7 @@ use codis_topom::judge;
 
 use crate::apply::cluster::Host;
 use crate::dashboard::Dashboard;
-use crate::setup::files::{ETCD_UNIT, PROXY_UNIT};
+use crate::setup::files::{DASHBOARD_UNIT, ETCD_UNIT, PROXY_UNIT, SENTINEL_UNIT};
 use crate::spare::{self, Kind, Process};
 
 /// What a leading dashboard shows.
@@ -108,8 +108,8 @@ impl Member {
         let kind = match unit {
             _ if group.is_some_and(|it| it.servers.first().is_some_and(is_own)) => Kind::Master,
             _ if addr.is_some() => Kind::Replica,
-            "codis-sentinel.service" => Kind::Sentinel,
-            "codis-dashboard.service" => Kind::Dashboard,
+            SENTINEL_UNIT => Kind::Sentinel,
+            DASHBOARD_UNIT => Kind::Dashboard,
             ETCD_UNIT => Kind::Etcd,
             PROXY_UNIT => Kind::Proxy,
             _ => Kind::Other,

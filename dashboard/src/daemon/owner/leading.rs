@@ -71,8 +71,13 @@ impl Owner {
 
     fn try_lock(&self) -> Work {
         let (coordinator, model) = (self.parts.coordinator.clone(), self.parts.model.clone());
-        let password = self.parts.settings.admin_auth.clone();
-        Box::pin(async move { Done::Lock(lock::attempt(&coordinator, &model, &password).await) })
+        let settings = self.parts.settings.clone();
+        Box::pin(async move {
+            Done::Lock(match lock::check_passwords(&coordinator, &settings).await {
+                Ok(()) => lock::attempt(&coordinator, &model, &settings.admin_auth).await,
+                Err(refusal) => refusal,
+            })
+        })
     }
 
     fn raise_term(&mut self, to: Term) -> Work {

@@ -121,6 +121,7 @@ codes! {
     SentinelRejoining "sentinel-rejoining",
     SentinelRemoved "sentinel-removed",
     UsersDiffer "users-differ",
+    RotationUnfinished "rotation-unfinished",
 }
 
 impl Code {

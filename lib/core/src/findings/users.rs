@@ -39,7 +39,9 @@ fn difference(seen: &Observed<'_>) -> Option<Symptom> {
             by_digest.entry(digest).or_default().push(&proxy.admin_addr);
         }
     }
-    if by_digest.len() < 2 {
+    // The servers' password is the key of the digests.
+    let has_two_keys = (seen.probes.rotation.changing.iter()).any(|it| it == "server");
+    if by_digest.len() < 2 || has_two_keys {
         return None;
     }
     let all = by_digest.values().flatten();
@@ -64,9 +66,9 @@ fn difference(seen: &Observed<'_>) -> Option<Symptom> {
         .summary(summary)
         .effect("The rights of a client depend on the proxy that it reaches.")
         .advice(
-            "In a cluster of `init`, put the users into users.acl in its folder, run `init`, run \
-             `join` on each host, and restart what it names. In other clusters, give all proxies \
-             the same proxy_acl_file, and restart those that had none.",
+            "In a cluster of `init`, put the users into users.acl in its folder, and run `init` \
+             and `deploy`. In other clusters, give all proxies the same proxy_acl_file, and \
+             restart those that had none.",
         );
     Some(symptom)
 }

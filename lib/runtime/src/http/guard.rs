@@ -5,6 +5,7 @@
 //! `docs/design/0010-who-may-call.md` has the reasons.
 
 mod names;
+mod passwords;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -18,9 +19,9 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use subtle::ConstantTimeEq as _;
 
 use names::Names;
+use passwords::Passwords;
 
 /// Marks a request from a Codis HA program. A web page cannot set a header that starts with `sec-`.
 pub(super) const PROGRAM: HeaderName = HeaderName::from_static("sec-codis");
@@ -40,7 +41,7 @@ const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 /// Decides which requests are allowed.
 #[derive(Clone)]
 pub struct Guard {
-    password: String,
+    passwords: Passwords,
     names: Names,
     /// Whether the guarded routes can change a product.
     guards_changes: bool,
@@ -56,12 +57,12 @@ pub struct Guarded {
 impl Guard {
     /// Creates a guard that requires `password`, if it is not empty. Otherwise browsers must use a
     /// name of this host or one in `hosts`: a comma-separated list, where `.domain` matches all
-    /// subdomains.
+    /// subdomains. The file that `CODIS_ADMIN_PASSWORDS_FILE` names replaces `password`.
     pub fn new(password: &str, hosts: &str) -> Self {
         let mut names = Names::of_host();
         hosts.split(',').for_each(|name| names.add(name));
         Self {
-            password: password.to_owned(),
+            passwords: Passwords::new(password),
             names,
             guards_changes: true,
         }
@@ -123,7 +124,7 @@ impl Guard {
             return Ok(());
         }
         let by_program = is_program(headers);
-        if !self.password.is_empty() {
+        if !self.passwords.is_empty() {
             if !self.is_known(headers) {
                 return Err(Refusal::Password);
             }
@@ -138,7 +139,7 @@ impl Guard {
 
     fn is_known(&self, headers: &HeaderMap) -> bool {
         let given = headers.get(header::AUTHORIZATION).and_then(password_of);
-        given.is_some_and(|given| given.ct_eq(self.password.as_bytes()).into())
+        given.is_some_and(|given| self.passwords.contains(&given))
     }
 
     /// Checks the `Host` header. A browser always sends the name of the site that it addresses, so
@@ -205,7 +206,7 @@ impl From<Router> for Guarded {
 impl Guarded {
     /// Warns once, at startup, if the port is unprotected.
     pub(super) fn warn_if_open(&self, addr: SocketAddr) {
-        if self.guard.guards_changes && self.guard.password.is_empty() {
+        if self.guard.guards_changes && self.guard.passwords.is_empty() {
             tracing::warn!(
                 %addr,
                 "no admin_auth is set: anyone who can connect to this port can change the cluster"

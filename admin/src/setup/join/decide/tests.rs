@@ -1,6 +1,7 @@
 use super::*;
 use crate::setup::files::render;
 use crate::setup::layout::tests::{bundle, ip, layout, machine};
+use crate::setup::rotation::Stage;
 
 /// Returns started members at these hosts.
 fn members(hosts: &[u8]) -> Vec<Peer> {
@@ -222,6 +223,13 @@ fn a_joined_host_refuses_other_secrets_and_older_bundles() {
             with(secret, "unknown").contains("other secrets"),
             "{secret:?}"
         );
+    }
+    for (password, stage) in Password::ALL.into_iter().zip(Stage::ALL.into_iter().cycle()) {
+        let rotate = |it: &mut Bundle| {
+            let old = it.secrets.0.insert(password.secret(), "new".to_owned());
+            (it.secrets.0).insert(Secret::Rotated(password, stage), old.unwrap());
+        };
+        assert_eq!(mismatch(&rotate), "", "{password:?}");
     }
     assert!(mismatch(&|it| it.issue.serial = 4).contains("a newer bundle"));
     assert!(mismatch(&|it| it.layout.cluster.name = "blog".into()).contains("cluster shop"));

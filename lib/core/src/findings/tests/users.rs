@@ -50,3 +50,14 @@ fn a_proxy_without_users_is_named_while_it_answers() {
     product.kill("a:11080");
     assert_eq!(product.codes(), "warning proxy-down");
 }
+
+#[test]
+fn digests_with_two_keys_are_not_compared() {
+    let mut product = Product::healthy();
+    product.probes.rotation.changing = vec!["server".to_owned()];
+    product.set_users("a", "by the old key");
+    product.set_users("b", "by the new key");
+    product.verdict();
+    product.poll_after(10);
+    assert_eq!(product.codes(), "info rotation-unfinished");
+}
