@@ -75,7 +75,7 @@ impl Dashboard {
     /// Connects to the first dashboard that answers and accepts our `xauth`, which is derived from
     /// the product name that the dashboard reports.
     pub(crate) async fn connect(client: VerboseClient, addrs: Vec<String>) -> anyhow::Result<Self> {
-        let mut failures = Vec::new();
+        let (mut failures, mut refusal) = (Vec::new(), None);
         for (index, addr) in addrs.iter().enumerate() {
             match handshake(&client, addr).await {
                 Ok(xauth) => {
@@ -88,13 +88,14 @@ impl Dashboard {
                         is_checked: false,
                     });
                 }
-                // All dashboards have the same password, so the others would refuse it too.
+                // This one may have missed a rotation.
                 Err(error) if is_locked(&error) => {
-                    return Err(anyhow!(error).context(format!("dashboard {addr}")));
+                    refusal.get_or_insert(anyhow!(error).context(format!("dashboard {addr}")));
                 }
                 Err(error) => failures.push(format!("{addr}: {error}")),
             }
         }
+        refusal.map_or(Ok(()), Err)?;
         let (failures, addrs) = (failures.join("; "), addrs.join(", "));
         let context = match is_tls_failure(&failures) {
             true => format!("cannot connect to a dashboard at {addrs}"),
@@ -122,8 +123,8 @@ impl Dashboard {
             }
             index = (index + 1) % self.addrs.len();
             let next = call(&self.addrs[index]).await;
-            // The first error is more useful than "connection refused" from a dead dashboard.
-            if !next.as_ref().is_err_and(ClientError::is_unsent) {
+            // The first error is more useful than that of a dead or an outdated dashboard.
+            if !(next.as_ref()).is_err_and(|it| it.is_unsent() || is_locked(it)) {
                 self.current.set(index);
                 outcome = next;
             }

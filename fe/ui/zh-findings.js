@@ -244,6 +244,8 @@ export const FINDINGS = {
     "对于由 `init` 创建的集群：请把用户写入其目录中的 users.acl，然后运行 `init` 和 `deploy`。对于其他集群：请让所有 proxy 使用相同的 proxy_acl_file，并重启原先没有该文件的 proxy。",
   "These passwords are being changed: {names}.": "以下密码正在更换：{names}。",
   "Host {hosts} has missed a change of the passwords.": "主机 {hosts} 错过了一次密码更换。",
+  "Its host has missed a change of the passwords. Once that host runs, run `codis-admin deploy` with the cluster's folder.":
+    "它所在的主机错过了一次密码更换。该主机运行后，请对集群的目录运行 `codis-admin deploy`。",
   "These old passwords are still valid: {names}.": "以下旧密码仍然有效：{names}。",
   "Whoever has an old password may still log in.": "持有旧密码的人可能仍然可以登录。",
   "Run `codis-admin deploy` with the cluster's folder, while all hosts run.": "请在所有主机都运行时，对集群的目录运行 `codis-admin deploy`。",

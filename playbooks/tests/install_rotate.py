@@ -19,7 +19,20 @@ from install_deploy import finish as await_exit
 from install_deploy import start as start_commands
 from install_protection import PAGES, PASSWORDS, PROXY_TLS_PORT, answer, check_ports, check_secrets, files_with, get, resp
 from install_refusals import ADDRESSES
-from install_shell import BACKUP, as_root, blocks, eventually, execute, expect_in, expect_not_in, main, run, secret
+from install_shell import (
+    BACKUP,
+    as_root,
+    back_up,
+    blocks,
+    eventually,
+    execute,
+    expect_in,
+    expect_not_in,
+    main,
+    run,
+    secret,
+    substitute,
+)
 from install_state import await_well, masters, status, tls_context
 
 ROTATE, FINISH = blocks("Change passwords", 2)
@@ -111,9 +124,9 @@ def migration() -> None:
 def rotate_all() -> str:
     """all four passwords change, interrupted in each round and repeated; no request fails"""
     old, before, began = passwords(), data_processes(), time.monotonic()
-    for step in [": joined", "restart codis-proxy", "next round: use", "restart codis-dashboard", "end the old"]:
+    for step in [": joined", "restart codis-proxy", "next round: use", "restart codis-dashboard", "next round: end"]:
         process = start_commands(ROTATE)
-        read_until(process, f"{step} password (server, sentinel)\n" if step == "end the old" else step)
+        read_until(process, step)
         os.killpg(process.pid, signal.SIGINT)
         PRINTED.append(process.communicate()[0])
         expect_not_in("shop is ready", PRINTED[-1])
@@ -164,7 +177,7 @@ def by_hand() -> None:
     """without ssh; in each round, a master is killed while the hosts differ, is replaced, and rejoins"""
 
     def kill_master() -> None:
-        expect_in("has no receipt", do("codis-admin init shop --advance 00000000", 1))
+        expect_in("no receipt of this round", do("codis-admin init shop --advance 00000000", 1))
         await_well(SECOND)
         signal_master("KILL")
         await_well(SECOND)
@@ -193,7 +206,7 @@ def host_off() -> None:
 
     run(SECOND, "sudo systemctl stop codis-dashboard")
     power("on", FIRST)
-    eventually("it refuses to lead", lambda: run(FIRST, "sudo grep 'so it does not lead' /var/log/codis/codis-dashboard.log*"))
+    eventually("it refuses to lead", lambda: run(FIRST, "sudo grep -r 'so it does not lead' /var/log/codis"))
     run(SECOND, "sudo systemctl start codis-dashboard")
     expect_in("shop is ready", do(DEPLOY))
     CLIENTS.use(FOUNDERS)
@@ -204,6 +217,22 @@ def host_off() -> None:
     await_well(FIRST)
     expect_in(ADDRESS[FIRST], " ".join(masters(FIRST)))
     await_new_backup()
+
+
+def lost_folder() -> None:
+    """the folder is lost in round 2, and recovered on a host; deploy completes the rotation"""
+    old = {"server-password": secret("server-password")}
+    process = start_commands(substitute(ROTATE, "--rotate all", "--rotate server"))
+    read_until(process, "restart codis-dashboard")
+    os.killpg(process.pid, signal.SIGKILL)
+    process.communicate()
+    eventually("a leader", lambda: status(SECOND)["hosts"] != [])
+    run(SECOND, blocks("A lost folder", 2, "reference/hosts.md")[0])
+    back_up(SECOND)
+    run(SECOND, "sudo rm -r shop")
+    expect_in("shop is ready", do(DEPLOY))
+    expect("the old passwords that open a port", set(), opened(old))
+    do("codis-admin init shop")
 
 
 def read_back() -> str:
@@ -218,4 +247,4 @@ def read_back() -> str:
 
 
 if __name__ == "__main__":
-    main([create, migration, rotate_all, old_folder, deposed, by_hand, host_off, read_back])
+    main([create, migration, rotate_all, old_folder, deposed, by_hand, host_off, lost_folder, read_back])

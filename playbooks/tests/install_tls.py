@@ -182,5 +182,15 @@ def deploy() -> None:
     await_values(DASHBOARD, "renewed")
 
 
+def rotate() -> None:
+    """deploy changes the passwords of Valkey and the sentinels, on hosts that have only some of them"""
+    install_deploy.do(f"codis-admin init shop --rotate server,sentinel; {install_deploy.DEPLOY}")
+    check_ports(HOSTS, DASHBOARD)
+    host = next(host for host in SERVERS if ADDRESS[host] in masters(DASHBOARD))
+    run(host, "sudo systemctl kill --kill-whom=main -s KILL 'codis-server@*'")
+    await_values(DASHBOARD, "renewed")
+    await_well(DASHBOARD)
+
+
 if __name__ == "__main__":
-    main([packages, create, sentinel_clients, protection, power_cut, recover, renew, protection, deploy])
+    main([packages, create, sentinel_clients, protection, power_cut, recover, renew, protection, deploy, rotate])

@@ -72,7 +72,10 @@ impl<'a> Described<'a> {
                 let is_same = Layout::parse(&stored.text)
                     .is_ok_and(|it| it.cluster.settings == *settings)
                     && stored.files == content.state.files;
-                self.notes.extend((!is_same).then(|| UNVERIFIED.to_owned()));
+                // In a rotation, the hosts' receipts verify all files.
+                let is_verified = is_same || content.state.rotation.needs_receipts();
+                self.notes
+                    .extend((!is_verified).then(|| UNVERIFIED.to_owned()));
                 (self.expected, self.applied) = (Some(stored.revision.id), stored.server_values);
             }
             (Stored::Present(stored), None) => {

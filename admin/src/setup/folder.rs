@@ -15,7 +15,7 @@ use codis_runtime::peer::Login;
 use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
-use super::rotation::Progress;
+use super::rotation::{Progress, Stage};
 use super::secrets::{Authority, ETCD, Secret, Secrets, TLS};
 use super::{Access, extras, remove_file, running, write_file};
 use crate::apply::cluster::{Cluster, Host};
@@ -159,7 +159,11 @@ impl Folder {
         let file = self.file(secret);
         let text = read_text(&file).map_err(anyhow::Error::from);
         let read = text.and_then(|text| to.insert(secret, &text));
-        read.with_context(|| format!("cannot use {}: {RESTORE}", file.display()))
+        let advice = match secret {
+            Secret::Rotated(_, Stage::Next) => "correct it, or delete it if no host has it yet",
+            _ => RESTORE,
+        };
+        read.with_context(|| format!("cannot use {}: {advice}", file.display()))
     }
 
     /// Refuses a description that needs other CAs than the folder has.
@@ -193,8 +197,31 @@ impl Folder {
         let mut all = Secret::PASSWORDS.into_iter().chain(rotated);
         all.try_for_each(|it| self.read(it, &mut secrets))?;
         let place = self.path.join(SECRETS);
-        (secrets.tidy()).with_context(|| place.display().to_string())?;
+        let checked = secrets.tidy().and_then(|()| secrets.check_chosen());
+        checked.with_context(|| place.display().to_string())?;
         Ok(secrets)
+    }
+
+    /// Returns the files that look like a new password, and begin no rotation.
+    pub(super) fn ignored_passwords(&self, secrets: &Secrets) -> Vec<PathBuf> {
+        let entries = [self.path.clone(), self.path.join(SECRETS)].map(fs::read_dir);
+        let paths = entries
+            .into_iter()
+            .flatten()
+            .flatten()
+            .flatten()
+            .map(|it| it.path());
+        let is_ignored = |path: &PathBuf| {
+            let name = path
+                .file_name()
+                .unwrap_or_default()
+                .to_string_lossy()
+                .to_lowercase();
+            name.contains("password")
+                && name.contains("next")
+                && secrets.0.keys().all(|it| self.file(*it) != *path)
+        };
+        paths.filter(is_ignored).collect()
     }
 
     /// Stores the passwords of another round. The bundles and the state must follow.
@@ -245,8 +272,21 @@ impl Folder {
 
     /// Sets the TLS policy of this process, and returns the password of the dashboards.
     pub fn log_in(&self) -> anyhow::Result<String> {
+        match self.borrowed_identity() {
+            file if file.exists() => self.log_in_with(file),
+            _ => self.log_in_with(self.file(Secret::TlsIdentity)),
+        }
+    }
+
+    /// Returns the file with the certificate of the host of `--recover`. It serves until the hosts
+    /// trust the new CA.
+    pub(super) fn borrowed_identity(&self) -> PathBuf {
+        self.path.join(SECRETS).join("tls-of-host.pem")
+    }
+
+    pub(super) fn log_in_with(&self, identity: PathBuf) -> anyhow::Result<String> {
         if self.file(Secret::TlsCa).exists() {
-            running::use_tls(self.file(Secret::TlsCa), self.file(Secret::TlsIdentity))?;
+            running::use_tls(self.file(Secret::TlsCa), identity)?;
         }
         self.password(Secret::Admin)
     }

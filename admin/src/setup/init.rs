@@ -18,7 +18,7 @@ use super::files::{self, DESCRIPTION};
 use super::folder::{Folder, State, authorities};
 use super::running::Running;
 use super::secrets::{Secret, Secrets};
-use super::{UNCHANGED, extras, prometheus, warn};
+use super::{UNCHANGED, extras, prometheus, remove_file, warn};
 use crate::apply::cluster::Host;
 use crate::command::{Common, Init};
 use crate::output::Answer;
@@ -61,7 +61,9 @@ pub async fn run(command: &Init, common: &Common) -> anyhow::Result<Answer> {
         folder.store_secret(authority.identity, &identity.context(outcome)?)?;
     }
     let mut running = None;
-    if !command.recover {
+    if command.recover {
+        recover::borrow_identity(&folder, &after.layout)?;
+    } else {
         let checked = checks::run(&folder, &before, &mut after, lost.as_ref(), command, common);
         running = checked.await.context(outcome)?;
         after.state.has_new_authorities = false;
@@ -94,6 +96,13 @@ fn load(folder: &Folder, command: &Init) -> anyhow::Result<Content> {
     }
     content.check_files(folder)?;
     check_edits(folder, &content)?;
+    for path in folder.ignored_passwords(&content.secrets) {
+        warn(&format!(
+            "{} begins no rotation: it has the present password, or is not named like \
+             secrets/client-password.next",
+            path.display()
+        ));
+    }
     content.revise()?;
     Ok(content)
 }
@@ -169,6 +178,9 @@ fn store(
     }
     folder.store_state(&after.state)?;
     store_bundles(folder, bundles, &before.layout.cluster.hosts)?;
+    if !after.state.has_new_authorities {
+        remove_file(folder.borrowed_identity())?;
+    }
     prometheus::store(folder, after)
 }
 

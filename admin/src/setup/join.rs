@@ -228,8 +228,10 @@ impl Plan {
             }
         }
         start::run(self).await?;
-        let Survey { bundle, .. } = &self.survey;
-        if is_done && bundle.issue.has_rotated() {
+        let bundle = &self.survey.bundle;
+        // `--revert` can take a host back to before its first rotation.
+        let had_rotated = (self.survey.record.extras).contains_key(Secret::Sentinel.file_name());
+        if is_done && (bundle.issue.has_rotated() || had_rotated) {
             passwords::set(&self.survey).await?;
             let revision = bundle
                 .issue

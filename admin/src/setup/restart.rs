@@ -151,7 +151,7 @@ impl<'a> Step<'a> {
             None => secret::Secret::of("CODIS_ADMIN_AUTH").read(common.admin_auth.as_deref())?,
         };
         ensure!(
-            password.is_some() || command.dry_run || command.force,
+            password.is_some() || command.dry_run || command.force || survey.due().is_empty(),
             "this host lacks the password of the dashboards: put it into CODIS_ADMIN_AUTH, or name \
              its file in CODIS_ADMIN_AUTH_FILE"
         );

@@ -18,6 +18,7 @@ use crate::apply::cluster::{Cluster, Host};
 
 /// So many rotations a host may miss.
 const FORMER_MAX: usize = 32;
+const CHOSEN_MIN: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -172,6 +173,24 @@ impl Secrets {
         Ok(())
     }
 
+    /// Refuses a new password of the operator's choice that is easy to guess, or opens other ports.
+    pub fn check_chosen(&self) -> anyhow::Result<()> {
+        for password in Password::ALL {
+            let Some(next) = self.stage(password, Stage::Next) else {
+                continue;
+            };
+            let others = Password::ALL.into_iter().filter(|it| *it != password);
+            ensure!(
+                next.len() >= CHOSEN_MIN
+                    && others.flat_map(|it| self.known(it)).all(|it| it != next),
+                "{} must have {CHOSEN_MIN} characters or more, and differ from the other \
+                 passwords: correct that file, or delete it",
+                Stage::Next.file_name(password)
+            );
+        }
+        Ok(())
+    }
+
     /// Begins round 2.
     fn switch(&mut self, password: Password) {
         if let Some(new) = self.0.remove(&Secret::Rotated(password, Stage::Next))
@@ -308,11 +327,19 @@ impl Content {
             let has = |stage| self.secrets.stage(it, stage).is_some();
             usize::from(!has(Stage::Next)) + usize::from(self.secrets.second(it).is_none())
         };
-        let steps = ["accept a new", "use the new", "end the old"].into_iter();
-        let lines = steps.enumerate().filter_map(|(place, text)| {
+        let line = |(place, text): (usize, &str)| {
             let own = Vec::from_iter(changing.iter().copied().filter(|it| step(*it) == place));
             (!own.is_empty()).then(|| format!("{text} password ({})", names(&own).join(", ")))
-        });
+        };
+        // A shared password stays in round 2 while the others end.
+        let is_ending = changing.iter().any(|it| step(*it) == 2);
+        let is_switching = changing.iter().any(|it| step(*it) == 1 && !it.is_shared());
+        let steps = ["accept a new", "use the new", "end the old"]
+            .into_iter()
+            .enumerate();
+        let lines = steps
+            .filter(|it| it.0 != 1 || is_switching || !is_ending)
+            .filter_map(line);
         Some(Vec::from_iter(lines).join(", and ")).filter(|it| !it.is_empty())
     }
 
@@ -327,10 +354,9 @@ impl Content {
             let previous = self.secrets.second(it).filter(|_| unfinished.contains(&it));
             self.secrets.former(it).chain(previous)
         });
-        let missed_by = progress.missed_by.iter().filter_map(|it| cluster.host(*it));
         Rotation {
             changing: names(&Vec::from_iter(progress.changing.iter().copied())),
-            missed_by: missed_by.map(Host::label).collect(),
+            missed_by: progress.missed_by.iter().map(Ipv4Addr::to_string).collect(),
             ended: ended
                 .map(|it| Rotation::digest(&cluster.name, it))
                 .collect(),

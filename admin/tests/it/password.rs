@@ -43,10 +43,17 @@ async fn accepts(board: &Dashboard, password: &str) -> bool {
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_running_port_accepts_the_passwords_of_its_file() {
     let bed = Bed::new();
-    let (spec, file) = (bed.dashboard_spec("127.0.0.1", free_port()), bed.path("accepted"));
+    let (spec, file) = (
+        bed.dashboard_spec("127.0.0.1", free_port()),
+        bed.path("accepted"),
+    );
     let spec = spec.env("CODIS_ADMIN_PASSWORDS_FILE", file.display());
     let board = Dashboard::launch(&spec.set("admin_auth", "old"), PRODUCT);
-    for (text, expected) in [("", [true, false]), ("old\nnew", [true, true]), ("new", [false, true])] {
+    for (text, expected) in [
+        ("", [true, false]),
+        ("old\nnew", [true, true]),
+        ("new", [false, true]),
+    ] {
         std::fs::write(&file, text).unwrap();
         let are_accepted = async || [accepts(&board, "old").await, accepts(&board, "new").await];
         until(text, async || are_accepted().await == expected).await;
@@ -81,13 +88,23 @@ async fn the_status_reminds_of_a_rotation_and_a_dashboard_that_has_missed_it_doe
 
     let launch = |password: &str| {
         let spec = bed.dashboard_spec("127.0.0.1", free_port());
-        let spec = spec.set("admin_auth", "a").set("sentinel_auth_pass", "s");
-        Dashboard::launch(&spec.set("product_auth", password), PRODUCT)
+        let spec = spec.set("product_auth", "p").set("sentinel_auth_pass", "s");
+        Dashboard::launch(&spec.set("admin_auth", password), PRODUCT)
     };
     let stale = launch("old");
     let refuses = async || stale.process.log().contains("so it does not lead");
     until("the refusal is logged", refuses).await;
     let current = launch("new");
-    let leads = async || bed.record("/codis3/demo/ha/leader").is_some_and(|it| it.contains(&current.addr));
+    let leads = async || {
+        bed.record("/codis3/demo/ha/leader")
+            .is_some_and(|it| it.contains(&current.addr))
+    };
     until("the current dashboard leads", leads).await;
+
+    let option = format!("--dashboard={},{}", stale.addr, current.addr);
+    until("codis-admin passes the stale dashboard", async || {
+        let output = admin_in(("CODIS_ADMIN_AUTH", "new"), &[&option, "group", "list"]);
+        output.status.success()
+    })
+    .await;
 }

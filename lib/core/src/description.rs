@@ -38,7 +38,7 @@ pub struct Rotation {
     pub changing: Vec<String>,
     /// Those that have changed, and whose old value is still valid.
     pub unfinished: Vec<String>,
-    /// The hosts that were off, and have old passwords.
+    /// The addresses of the hosts that were off, and have old passwords.
     pub missed_by: Vec<String>,
     /// The digests of the passwords that no process may send any more.
     pub ended: Vec<String>,

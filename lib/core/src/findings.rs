@@ -317,7 +317,6 @@ impl Judge {
         orders::check(seen, &self.unfenced, &mut symptoms);
         proxies::check(seen, &mut symptoms);
         symptoms.extend(self.users.check(seen));
-        symptoms.extend(rotation::check(&seen.probes.rotation));
         operations::check(seen, &mut symptoms);
         applications::check(seen, &mut symptoms);
         spares::check(seen, &mut symptoms);
@@ -343,6 +342,7 @@ impl Judge {
         sites::check(seen, &mut symptoms);
         links::check(seen, &mut symptoms);
         symptoms.extend(causes::tls_failures(seen));
+        rotation::check(seen, &mut symptoms);
         records::check_store(seen, &mut symptoms);
         symptoms.extend(
             seen.facts

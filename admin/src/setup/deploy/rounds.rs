@@ -28,10 +28,15 @@ impl Run<'_> {
     /// Returns the line of the plan, during a rotation.
     pub(super) fn rounds(&self) -> Option<String> {
         let round = self.content.round()?;
-        Some(format!(
-            "{round}. Any further round follows, and restarts proxies, dashboards, web pages and \
-             the follower as needed"
-        ))
+        let mut next = self.content.clone();
+        next.advance(std::collections::BTreeSet::new());
+        Some(match next.round() {
+            None => round,
+            Some(_) => format!(
+                "{round}. The next rounds follow, and restart proxies, dashboards, web pages and \
+                 the follower as needed"
+            ),
+        })
     }
 
     /// Clients need no dashboard, and a leaked password cannot wait for the host of the other one.

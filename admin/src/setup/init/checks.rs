@@ -18,6 +18,7 @@ use crate::setup::folder::Folder;
 use crate::setup::running::{self, ANSWER_MAX, Running};
 use crate::setup::secrets::Secret;
 use crate::setup::{refuse, warn};
+use crate::verbose_client::is_locked;
 
 /// Returns what the cluster has answered. `after` then follows its revision.
 pub async fn run(
@@ -31,7 +32,9 @@ pub async fn run(
     if !before.state.is_created && lost.is_none() {
         return Ok(None);
     }
-    let (cluster, password) = (&before.layout.cluster, folder.log_in()?);
+    // `check_trust` needs the folder's own certificate.
+    let password = folder.log_in_with(folder.file(Secret::TlsIdentity))?;
+    let cluster = &before.layout.cluster;
     let asked = Running::ask(cluster, &password, common).await;
     match &asked {
         Ok((
@@ -44,6 +47,10 @@ pub async fn run(
             after.follow(folder, &stored.revision)?;
         }
         Ok(_) => {}
+        Err(error) if error.downcast_ref().is_some_and(is_locked) => warn(
+            "the dashboards refuse this folder's admin password, so it is probably a copy from \
+             before a rotation: see \"A lost folder\" in docs/reference/hosts.md",
+        ),
         // `init` and `join` may be needed to repair the coordinator.
         Err(error) => warn(&format!(
             "cannot check that this folder is current: {error:#}"
@@ -82,7 +89,7 @@ async fn check_hosts(
     command: &Init,
     common: &Common,
 ) -> anyhow::Result<()> {
-    let password = folder.log_in()?;
+    let password = stored.secrets.require(Secret::Admin)?;
     let cluster = &stored.layout.cluster;
     let others = cluster.hosts.iter();
     let others: Vec<&Host> = others
@@ -115,7 +122,7 @@ async fn check_hosts(
              its quorum\" in docs/runbook.md",
         )?;
     }
-    let client = crate::client(&password, common, &Changes::default());
+    let client = crate::client(password, common, &Changes::default());
     let dashboard = Dashboard::connect(client, addrs(Role::Dashboard, DASHBOARD_PORT)).await;
     let stats = async { dashboard?.fresh_stats().await }.await;
     let stats = stats.context(

@@ -19,7 +19,7 @@ use crate::setup::layout::Layout;
 use crate::setup::rotation::{Password, Progress};
 use crate::setup::running::{self, Running};
 use crate::setup::secrets::{Secret, Secrets, normalized};
-use crate::setup::{UNCHANGED, warn};
+use crate::setup::{Access, UNCHANGED, warn, write_file};
 
 const WHERE: &str = "run --recover as root, on a host that has a dashboard and a proxy";
 
@@ -88,6 +88,16 @@ pub async fn content(command: &Init, common: &Common, today: Date) -> anyhow::Re
         secrets,
         state,
     })
+}
+
+/// Lets `deploy` reach the hosts before they trust the new CA.
+pub fn borrow_identity(folder: &Folder, layout: &Layout) -> anyhow::Result<()> {
+    let file = folder.borrowed_identity();
+    if !layout.cluster.uses_tls || file.exists() {
+        return Ok(());
+    }
+    let identity = fs::read(Secret::TlsIdentity.on_host()).context(WHERE)?;
+    write_file(&file, &identity, Access::PRIVATE)
 }
 
 fn of_host(layout: &Layout) -> anyhow::Result<Secrets> {

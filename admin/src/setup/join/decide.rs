@@ -137,8 +137,9 @@ pub fn mismatch(
         .map(Secret::on_host))
     {
         return Some(format!(
-            "the bundle has other secrets than {path}, so it is from another folder. Use this \
-             cluster's folder; after `init --recover`, only the recovered one works. See \"A lost \
+            "the bundle has other secrets than {path}, so it is from another folder, or from \
+             before a rotation. Use this cluster's current folder, and change a password only with \
+             `init --rotate`. After `init --recover`, only the recovered folder works. See \"A lost \
              folder\" in docs/reference/hosts.md"
         ));
     }

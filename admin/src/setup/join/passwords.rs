@@ -3,7 +3,7 @@
 use anyhow::{Context as _, bail};
 use codis_core::identity::Binding;
 use codis_runtime::peer::{Error, Login, Peer};
-use redis::cmd;
+use redis::{Cmd, cmd};
 
 use super::edits::Action;
 use super::start::retry;
@@ -65,31 +65,40 @@ fn is_active(unit: &str) -> anyhow::Result<bool> {
         .all(systemd::State::is_active))
 }
 
-/// A host that has missed rounds accepts only an older value.
-async fn log_in(addr: &str, password: Password, secrets: &Secrets) -> anyhow::Result<Peer> {
-    for value in secrets.known(password) {
-        match Peer::connect_unchecked(addr, &Login::with_password(value), ANSWER_MAX).await {
-            Err(Error::WrongPassword { .. }) => {}
-            outcome => return Ok(outcome?),
+/// Returns the command that replaces all passwords of a user. It has hashes, because an error would
+/// quote it.
+fn set_user(user: &str, password: Password, secrets: &Secrets) -> Cmd {
+    let rules = Vec::from_iter(secrets.accepted(password).map(Binding::password_rule));
+    let mut command = cmd("ACL");
+    command.arg(&["SETUSER", user, "resetpass"]).arg(rules);
+    command
+}
+
+/// Logs in, and sets the passwords of the default user. A host that has missed rounds accepts only
+/// an older value.
+async fn set_default(addr: &str, password: Password, secrets: &Secrets) -> anyhow::Result<Peer> {
+    for (refusals, value) in secrets.known(password).enumerate() {
+        let login = Login::with_password(value);
+        let mut peer = match Peer::connect_unchecked(addr, &login, ANSWER_MAX).await {
+            Err(Error::WrongPassword { .. }) => continue,
+            outcome => outcome?,
+        };
+        let mut commands = redis::pipe();
+        commands.add_command(set_user("default", password, secrets));
+        // A sentinel keeps a connection whose login was refused, and never logs in again there.
+        for kind in ["normal", "pubsub"].into_iter().filter(|_| refusals > 0) {
+            commands.cmd("CLIENT").arg(&["KILL", "TYPE", kind]);
         }
+        for reply in peer.call_all(&commands).await? {
+            reply.extract_error()?;
+        }
+        return Ok(peer);
     }
     bail!("it accepts no password of the bundle: restart it with `systemctl`")
 }
 
-/// One command replaces all passwords of a user. It has hashes, because an error would quote it.
-async fn set_user<'a>(
-    peer: &mut Peer,
-    user: &str,
-    values: impl Iterator<Item = &'a str>,
-) -> anyhow::Result<()> {
-    let rules = Vec::from_iter(values.map(Binding::password_rule));
-    let words = ["SETUSER", user, "resetpass"];
-    Ok(peer.call(cmd("ACL").arg(&words).arg(rules)).await?)
-}
-
 async fn set_sentinel(addr: &str, secrets: &Secrets) -> anyhow::Result<()> {
-    let mut peer = log_in(addr, Password::Sentinel, secrets).await?;
-    set_user(&mut peer, "default", secrets.accepted(Password::Sentinel)).await?;
+    let mut peer = set_default(addr, Password::Sentinel, secrets).await?;
     let words = [
         "CONFIG",
         "SET",
@@ -102,11 +111,10 @@ async fn set_sentinel(addr: &str, secrets: &Secrets) -> anyhow::Result<()> {
 
 /// No transaction is used, because a full server refuses one.
 async fn set_server(addr: &str, secrets: &Secrets) -> anyhow::Result<()> {
-    let mut peer = log_in(addr, Password::Server, secrets).await?;
+    let mut peer = set_default(addr, Password::Server, secrets).await?;
     let users: Vec<String> = peer.call(cmd("ACL").arg("USERS")).await?;
-    let is_ours = |it: &&String| *it == "default" || Binding::parse(it).is_some();
-    for user in users.iter().filter(is_ours) {
-        set_user(&mut peer, user, secrets.accepted(Password::Server)).await?;
+    for user in users.iter().filter(|it| Binding::parse(it).is_some()) {
+        (peer.call::<()>(&set_user(user, Password::Server, secrets))).await?;
     }
     // `requirepass` would drop a second password.
     let is_single = secrets.second(Password::Server).is_none();

@@ -75,10 +75,10 @@ mod tests {
     use super::*;
     use crate::setup::bundle::Bundle;
     use crate::setup::files::render;
-    use crate::setup::rotation::{Password, Stage};
-    use crate::setup::secrets::Secret;
     use crate::setup::layout::Layout;
     use crate::setup::layout::tests::{bundle, layout};
+    use crate::setup::rotation::{Password, Stage};
+    use crate::setup::secrets::Secret;
 
     /// Returns the units that a change of the description restarts.
     fn restarted(before: &str, after: &str) -> String {

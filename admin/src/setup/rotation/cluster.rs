@@ -105,7 +105,7 @@ async fn absent_hosts(
     let missing = Vec::from_iter(missing.map(|it| it.label())).join(", ");
     ensure!(
         missing.is_empty(),
-        "{missing} has no receipt of this round. There, `restart` prints it after a `join` with \
+        "there is no receipt of this round from {missing}. There, `restart` prints it after a `join` with \
          the current bundle of `codis-admin init {}`. Name a host that is off with --skip",
         folder.word()
     );

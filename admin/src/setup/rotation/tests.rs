@@ -43,7 +43,7 @@ fn hosts_of_consecutive_rounds_accept_each_other_and_the_old_passwords_end() {
     let expected = [
         "accept a new password (client, server, sentinel, admin)",
         "use the new password (client, server, sentinel, admin)",
-        "use the new password (client, admin), and end the old password (server, sentinel)",
+        "end the old password (server, sentinel)",
         "end the old password (client, admin)",
     ];
     assert_eq!(texts, expected);
@@ -158,5 +158,21 @@ fn the_last_round_leaves_the_old_passwords_in_no_settings_file() {
             Password::ALL.into_iter().any(is_old),
             file.path.ends_with(".former")
         );
+    }
+}
+
+#[test]
+fn a_chosen_password_must_be_long_and_unused() {
+    for (text, is_accepted) in [
+        ("a", false),
+        ("<admin-password>", false),
+        ("long-enough-and-unused", true),
+    ] {
+        let (mut secrets, next) = (
+            content().secrets,
+            Secret::Rotated(Password::Client, Stage::Next),
+        );
+        secrets.insert(next, text).unwrap();
+        assert_eq!(secrets.check_chosen().is_ok(), is_accepted, "{text}");
     }
 }

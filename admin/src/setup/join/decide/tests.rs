@@ -224,7 +224,10 @@ fn a_joined_host_refuses_other_secrets_and_older_bundles() {
             "{secret:?}"
         );
     }
-    for (password, stage) in Password::ALL.into_iter().zip(Stage::ALL.into_iter().cycle()) {
+    for (password, stage) in Password::ALL
+        .into_iter()
+        .zip(Stage::ALL.into_iter().cycle())
+    {
         let rotate = |it: &mut Bundle| {
             let old = it.secrets.0.insert(password.secret(), "new".to_owned());
             (it.secrets.0).insert(Secret::Rotated(password, stage), old.unwrap());

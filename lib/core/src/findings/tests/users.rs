@@ -1,4 +1,4 @@
-//! Proxies whose users differ.
+//! Proxies whose users differ, and rotations of passwords.
 
 use super::*;
 
@@ -60,4 +60,15 @@ fn digests_with_two_keys_are_not_compared() {
     product.verdict();
     product.poll_after(10);
     assert_eq!(product.codes(), "info rotation-unfinished");
+}
+
+#[test]
+fn the_advice_for_a_host_that_has_missed_a_rotation_is_deploy() {
+    let mut product = Product::healthy();
+    product.probes.rotation.missed_by = vec!["b".to_owned()];
+    assert_eq!(product.codes(), "warning rotation-unfinished");
+    product.kill("b:");
+    for finding in product.verdict().findings {
+        assert!(finding.advice.contains("codis-admin deploy"), "{finding:?}");
+    }
 }
