@@ -214,7 +214,8 @@ def host_off() -> None:
     expect("the reminder", "", reminder(FIRST))
     expect("the disks", before, run(FIRST, disks))
     run(FIRST, "sudo codis-admin group balance")
-    await_well(FIRST)
+    # No restore point is made while no dashboard leads, as after the power cut.
+    eventually("no other finding", lambda: {it["code"] for it in status(FIRST)["findings"]} <= {"backup-gap"})
     expect_in(ADDRESS[FIRST], " ".join(masters(FIRST)))
     await_new_backup()
 
