@@ -247,7 +247,7 @@ export const FINDINGS = {
   "Its host has missed a change of the passwords. Once that host runs, run `codis-admin deploy` with the cluster's folder.":
     "它所在的主机错过了一次密码更换。该主机运行后，请对集群的目录运行 `codis-admin deploy`。",
   "These old passwords are still valid: {names}.": "以下旧密码仍然有效：{names}。",
-  "Whoever has an old password may still log in.": "持有旧密码的人可能仍然可以登录。",
+  "An old password may still open a port.": "旧密码可能仍然可以登录某个端口。",
   "Run `codis-admin deploy` with the cluster's folder, while all hosts run.": "请在所有主机都运行时，对集群的目录运行 `codis-admin deploy`。",
   "Once applications and Prometheus have the new ones, run `codis-admin init --finish` and `codis-admin deploy` with the cluster's folder.":
     "应用和 Prometheus 都换用新密码后，请对集群的目录运行 `codis-admin init --finish` 和 `codis-admin deploy`。",

@@ -57,6 +57,8 @@ def do(commands: str, code: int = 0) -> str:
 def opened(old: dict[str, str], names: list[str] = FOUNDERS) -> set[str]:
     """Returns the names of those passwords that open a port."""
     context, found = tls_context("tls", has_identity=True), set()
+    # After `--recover`, the hosts still have certificates of the old CA.
+    context.load_verify_locations(BACKUP / "secrets/tls-ca.pem")
     for host in names:
         for name, value in old.items():
             pages = [port for port in PAGES if host != THIRD or port < 18000]

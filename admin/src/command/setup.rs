@@ -166,10 +166,10 @@ pub(crate) struct Init {
     #[arg(long, value_name = "WHICH", value_parser = shared_passwords, num_args = 0..=1)]
     #[arg(default_missing_value = "client,admin")]
     pub finish: Option<BTreeSet<Password>>,
-    /// Without `deploy`: go on to the next round, with the receipt that each host has printed
+    /// Without `deploy`: begin the next round, with the receipt that each host has printed
     #[arg(long, value_name = "RECEIPT", num_args = 1.., value_delimiter = ',')]
     pub advance: Vec<String>,
-    /// Go on without the receipt of this host, because it is off
+    /// Continue without the receipt of this host, because it is off
     #[arg(long, value_name = "HOST", requires = "advance")]
     pub skip: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! Asks the running cluster whether a rotation may begin, or may go on to its next round.
+//! Asks the running cluster whether a rotation or its next round may begin.
 
 use std::collections::BTreeSet;
 

@@ -39,7 +39,7 @@ fn reminder(seen: &Observed<'_>) -> Option<Symptom> {
     let (rotation, stats) = (&seen.probes.rotation, seen.stats);
     let new = |severity| {
         Symptom::new(severity, Code::RotationUnfinished, "")
-            .effect("Whoever has an old password may still log in.")
+            .effect("An old password may still open a port.")
     };
     Some(if !rotation.changing.is_empty() {
         let names = rotation.changing.join(", ");
