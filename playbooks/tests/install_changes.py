@@ -1,4 +1,4 @@
-"""The steps "Without ssh" of docs/install.md, and the users that each proxy must then have."""
+"""The steps of docs/without-ssh.md, and the users that each proxy must then have."""
 
 import re
 from contextlib import closing

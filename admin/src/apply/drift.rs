@@ -27,7 +27,7 @@ pub fn of_servers(cluster: &Cluster, servers: &BTreeMap<&String, &Fields>) -> Op
     (!others.is_empty()).then(|| {
         format!(
             "warning: `maxmemory` or `cache` of the file is not in effect at {}. Write their \
-             values into the file, or see \"Change a server setting\" in docs/runbook.md",
+             values into the file, or see \"Change a server setting\" in docs/changes.md",
             others.join(" ")
         )
     })
@@ -44,7 +44,7 @@ pub fn of_hosts<'a>(cluster: &Cluster, addrs: impl Iterator<Item = &'a String>) 
     (!others.is_empty()).then(|| {
         format!(
             "the cluster has hosts that the file lacks: {}. If the folder is from an older \
-             backup, see \"A lost folder\" in docs/reference/hosts.md. To remove a host, restore \
+             backup, see \"A lost folder\" in docs/lost-folder.md. To remove a host, restore \
              it in the file, and use `init --remove`",
             Vec::from_iter(others).join(" ")
         )

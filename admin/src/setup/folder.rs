@@ -27,7 +27,7 @@ const SECRETS: &str = "secrets";
 /// As for a proxy.
 const EXTRA_MAX: ByteSize = ByteSize::from_mib(4);
 const RESTORE: &str = "restore the folder from its backup, or see \"A lost folder\" in \
-                       docs/reference/hosts.md";
+                       docs/lost-folder.md";
 
 #[derive(Clone, Debug)]
 pub struct Folder {

@@ -265,7 +265,7 @@ fn run_python(name: &str) {
 }
 
 /// Returns the sentences received so far, except two that are optional:
-/// - A sentinel that returns may report the end of an incident again (docs/monitoring.md).
+/// - A sentinel that returns may report the end of an incident again (docs/reference/alerts.md).
 /// - Stock sentinels that all voted for themselves replace a master half a minute later, and until
 ///   then it is reported as down.
 fn sentences(http: &Receiver, kind: Kind) -> Vec<String> {

@@ -49,7 +49,7 @@ pub async fn run(
         Ok(_) => {}
         Err(error) if error.downcast_ref().is_some_and(is_locked) => warn(
             "the dashboards refuse this folder's admin password, so it is probably a copy from \
-             before a rotation: see \"A lost folder\" in docs/reference/hosts.md",
+             before a rotation: see \"A lost folder\" in docs/lost-folder.md",
         ),
         // `init` and `join` may be needed to repair the coordinator.
         Err(error) => warn(&format!(
@@ -141,7 +141,7 @@ async fn check_hosts(
     } else if !last_copies.is_empty() {
         last_copies.push(format!(
             "if {host} will never return, --accept-loss abandons its copies. With a second lost \
-             host, follow \"Two lost hosts\" in docs/reference/hosts.md"
+             host, follow \"Two lost hosts\" in docs/runbook.md"
         ));
         refuse(&last_copies)?;
     }

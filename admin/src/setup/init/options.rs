@@ -22,7 +22,7 @@ pub fn new_layout(command: &Init, folder: &Path) -> anyhow::Result<Layout> {
     ensure!(
         !command.hosts.is_empty() && !command.confirm_ca,
         "there is no folder {}. For a new cluster, name its hosts too. Otherwise run this beside \
-         the folder, or see \"A lost folder\" in docs/reference/hosts.md",
+         the folder, or see \"A lost folder\" in docs/lost-folder.md",
         folder.display()
     );
     let name = folder.file_name().unwrap_or_default().to_string_lossy();

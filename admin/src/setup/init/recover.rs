@@ -151,12 +151,12 @@ pub async fn fetch(folder: &Folder, common: &Common) -> anyhow::Result<()> {
         let (cluster, password) = (folder.layout()?.cluster, folder.log_in()?);
         let asked = Running::ask(&cluster, &password, common).await.context(
             "cannot ask the cluster. If the admin password has changed since this copy, see \"A \
-             lost folder\" in docs/reference/hosts.md",
+             lost folder\" in docs/lost-folder.md",
         )?;
         let Stored::Present(stored) = asked.0.description else {
             bail!(
                 "the cluster has stored no description: see \"A lost folder\" in \
-                 docs/reference/hosts.md"
+                 docs/lost-folder.md"
             );
         };
         let layout = Layout::parse(&stored.text).context("the stored description")?;

@@ -140,7 +140,7 @@ pub fn mismatch(
             "the bundle has other secrets than {path}, so it is from another folder, or from \
              before a rotation. Use this cluster's current folder, and change a password only with \
              `init --rotate`. After `init --recover`, only the recovered folder works. See \"A lost \
-             folder\" in docs/reference/hosts.md"
+             folder\" in docs/lost-folder.md"
         ));
     }
     if record.uses_tls != cluster.uses_tls {
@@ -172,7 +172,7 @@ pub fn check_joined(bundle: &Bundle, record: &Record) -> anyhow::Result<()> {
         revision.follows(joined),
         "this host has a change that the bundle's folder has missed, so that is an old copy. Use \
          the current folder, or `init --fetch`. If that change was never applied, see \"A lost \
-         folder\" in docs/reference/hosts.md, or undo it with --revert"
+         folder\" in docs/lost-folder.md, or undo it with --revert"
     );
     Ok(())
 }

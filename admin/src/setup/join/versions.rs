@@ -63,7 +63,7 @@ fn judge<'a>(own: Abilities, mates: impl Iterator<Item = (&'a str, Abilities, bo
             ));
         } else if let Some(Defect::Version { replica, master }) = other.defect(own) {
             let text = format!("this host has {master}, which {replica} on {host} cannot follow");
-            let advice = "see \"Upgrade Redis\" in docs/runbook.md";
+            let advice = "see \"Upgrade Redis\" in docs/upgrade.md";
             match exists {
                 true => warnings.insert(format!("warning: {text} after a failover: {advice}")),
                 false => refusals.insert(format!("{text}: install that version here, or {advice}")),

@@ -259,7 +259,7 @@ async fn what_breaks_new_connections_is_a_finding_before_a_failover() {
     cluster.check_writes().await;
 }
 
-/// Follows "Passwords" in docs/security.md.
+/// Follows "Passwords" in docs/by-hand.md.
 #[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make test-slow"]
 async fn setting_and_changing_the_password_of_the_servers_leaves_no_finding() {

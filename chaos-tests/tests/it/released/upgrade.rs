@@ -1,4 +1,4 @@
-//! A rolling upgrade from the last release, in the order of `docs/install.md`, under checked
+//! A rolling upgrade from the last release, in the order of `docs/by-hand.md`, under checked
 //! clients. `CODIS_RELEASED_BIN` is the directory with the release's programs.
 
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 //! A web page can make its own name resolve to the address of a port. The browser then treats both
 //! as one site, and lets the page send any request there and read the response (DNS rebinding).
 //! `Host` carries that name. So a request is served only under a name that no third party can
-//! control: `docs/security.md` lists them.
+//! control: `docs/reference/access.md` lists them.
 
 use std::collections::BTreeSet;
 use std::fmt;
