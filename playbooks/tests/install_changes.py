@@ -9,7 +9,7 @@ from install_shell import BACKUP, LONG_SECONDS, back_up, before_deploy, blocks, 
 from load import Connection, Refused
 
 INIT = before_deploy(*blocks("Change the cluster", 1))
-_, JOIN, _, APPLY = blocks("Without ssh", 4)
+_, JOIN, _, APPLY = blocks("The steps of deploy", 4)
 USERS, WEB_USER = blocks("Users", 2)
 # The keys of the checked clients and of the tests.
 LIMITED_DEFAULT = "user default on ~codis-drill:* ~probe:* ~user:* ~k +@all\n"

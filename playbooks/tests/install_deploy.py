@@ -171,7 +171,7 @@ def refusals() -> None:
 
 def upgrade() -> str:
     """the manual's upgrade, interrupted at each kind of step and repeated; no request fails"""
-    commands = blocks("Upgrade", 3)[1]
+    commands = blocks("Upgrade", 2)[1]
     began = time.monotonic()
     for step in [
         f"{ADDRESS[SECOND]}: install the packages", ": joined", "restart codis-sentinel", "restart codis-server@",

@@ -62,7 +62,7 @@ ORIGINAL = BACKUP.parent / "original"
 CLIENTS = Clients()
 
 _, _, INIT, CREATE = blocks("Create a cluster", 4)
-_, JOIN_AGAIN, _, APPLY = blocks("Without ssh", 4)
+_, JOIN_AGAIN, _, APPLY = blocks("The steps of deploy", 4)
 JOIN = f"{JOIN_AGAIN.strip()} --new"
 FINISH = APPLY + CREATE.split("\n", 1)[1]
 
@@ -332,7 +332,7 @@ def read_back() -> str:
 
 def upgrade() -> None:
     """section Upgrade: the packages; all processes go on"""
-    (block,) = blocks("Other clusters", 1)
+    (block,) = blocks("Upgrade by hand", 1)
     before = {host: processes(host) for host in JOINED}
     on_each(JOINED, lambda host: run(host, as_root(block), seconds=LONG_SECONDS))
     for host in JOINED:

@@ -230,7 +230,7 @@ def lost_folder() -> None:
     os.killpg(process.pid, signal.SIGKILL)
     process.communicate()
     eventually("a leader", lambda: status(SECOND)["hosts"] != [])
-    run(SECOND, blocks("A lost folder", 2, "reference/hosts.md")[0])
+    run(SECOND, blocks("A lost folder", 2)[0])
     back_up(SECOND)
     run(SECOND, "sudo rm -r shop")
     expect_in("shop is ready", do(DEPLOY))

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from hosts import ADDRESS, Failed
 from install_shell import BACKUP, LONG_SECONDS, blocks, run, send, substitute
 
-ON_HOST, BESIDE_FOLDER = blocks("Changing passwords", 2, "reference/hosts.md")
+ON_HOST, BESIDE_FOLDER = blocks("Changing passwords", 2)
 
 
 def confirm(host: str) -> str:

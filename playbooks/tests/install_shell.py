@@ -20,6 +20,21 @@ SECONDS = 120
 LONG_SECONDS = 900
 # The copy of the folder of `init`, outside the hosts.
 BACKUP = hosts.POWER.parent / "backup/shop"
+# The sections of the manual whose commands the tests run.
+SECTIONS = {
+    "install.md": ["Create a cluster", "Remove"],
+    "security.md": ["Change passwords", "Users"],
+    "changes.md": ["Change the cluster", "Settings"],
+    "monitoring.md": ["Prometheus", "Alerts"],
+    "growing.md": ["Shard later", "Add a host", "Remove a host"],
+    "upgrade.md": ["Upgrade"],
+    "backups.md": ["Turn backups on"],
+    "runbook.md": ["Replace a lost host"],
+    "lost-folder.md": ["A lost folder"],
+    "without-ssh.md": ["The steps of deploy"],
+    "by-hand.md": ["Upgrade by hand"],
+    "reference/hosts.md": ["Changing passwords"],
+}
 
 
 def execute(host: str, command: str, stdin: bytes = b"", seconds: int = SECONDS) -> subprocess.CompletedProcess[bytes]:
@@ -85,8 +100,9 @@ def on_each(names: Iterable[str], action: Callable[[str], object]) -> None:
         list(pool.map(action, names))
 
 
-def blocks(title: str, count: int, page: str = "install.md") -> list[str]:
+def blocks(title: str, count: int) -> list[str]:
     """Returns the blocks of code in a section of the manual. The test must know each of them."""
+    page = next(page for page, titles in SECTIONS.items() if title in titles)
     text = (PLAYBOOKS.parent / "docs" / page).read_text()
     section = re.search(rf"^(##+) {title}\n(.*?)(?=^(?:##|\1) |\Z)", text, re.MULTILINE | re.DOTALL)
     found = re.findall(r"^( *)```\w*\n(.*?)^\1```$", section[2] if section else "", re.MULTILINE | re.DOTALL)
@@ -134,7 +150,7 @@ def install(host: str, known: Iterable[str] = (), version: str = "1.0") -> None:
     lines = ["127.0.0.1 localhost", f"127.0.1.1 {host}", *others]
     run(host, "sudo tee /etc/hosts", "".join(f"{line}\n" for line in lines).encode())
     send(host, *(PACKAGES / version).glob("*.deb"))
-    run(host, blocks("Without ssh", 4)[0], seconds=LONG_SECONDS)
+    run(host, blocks("The steps of deploy", 4)[0], seconds=LONG_SECONDS)
     run(host, "systemctl is-active redis-server && systemctl is-active etcd")
 
 

@@ -108,7 +108,7 @@ def mistakes() -> None:
         run(FIRST, "codis-admin init copy")
         harmless(FIRST, f"sudo codis-admin join copy/{ADDRESS[FIRST]}.tar", cause)
     run(FIRST, "rm -r copy; cp -a shop copy; cat >copy/bucket.env", wrong_key.encode())
-    backup = f"{blocks('Backups', 3)[0]}host = '{ADDRESS[FIRST]}'\n"
+    backup = f"{blocks('Turn backups on', 3)[0]}host = '{ADDRESS[FIRST]}'\n"
     run(FIRST, "cat >>copy/cluster.toml; codis-admin init copy", backup.encode())
     harmless(FIRST, f"sudo codis-admin join copy/{ADDRESS[FIRST]}.tar", "bucket.env")
     run(FIRST, "rm -r copy")
@@ -118,7 +118,7 @@ def equip() -> None:
     """settings, a limited user, a user of the page, alerts and a backup target"""
     outside.start_receiver()
     receiver, test_message = blocks("Alerts", 2)
-    append("cluster.toml", blocks("Settings", 2)[0] + "\n" + blocks("Backups", 3)[0])
+    append("cluster.toml", blocks("Settings", 2)[0] + "\n" + blocks("Turn backups on", 3)[0])
     append("users.acl", USERS + LIMITED_DEFAULT)
     append("alerts.conf", substitute(receiver, "https://alerts.example.com/codis", outside.WEBHOOK))
     append("bucket.env", outside.KEYS)
@@ -253,7 +253,7 @@ def replace_host() -> None:
 
 def lose_folder() -> None:
     """the folder is lost with the first host, and recovered; the original CA works until the new one is confirmed"""
-    recover, confirm = blocks("A lost folder", 2, "reference/hosts.md")
+    recover, confirm = blocks("A lost folder", 2)
     lose(FIRST, SECOND)
     eventually("a dashboard leads", partial(refused, SECOND, recover, f"one of these hosts: {ADDRESS[THIRD]}"))
     expect("the bundles", "", run(SECOND, "sudo find shop -name '*.tar'"))
@@ -316,7 +316,7 @@ def restore() -> None:
     eventually("the backup has that time", lambda: status(THIRD)["backups"][0]["newest_ms"] > 1000 * instant.timestamp())
     with closing(Connection(proxy(FIRST))) as connection:
         expect("the deletion", "1", connection.call("DEL", "user:42"))
-    command = substitute(blocks("Backups", 3)[2], "14:04:55", f"{instant:%Y-%m-%dT%H:%M:%SZ}")
+    command = substitute(blocks("Turn backups on", 3)[2], "14:04:55", f"{instant:%Y-%m-%dT%H:%M:%SZ}")
     expect_in("restored 1 key", run(THIRD, command))
     await_values(FIRST, "kept", ["user:42"])
 

@@ -68,7 +68,7 @@ def at_once() -> str:
 
 def planned() -> str:
     """the commands of the runbook, and then one host after the other, with the replica first"""
-    page = (hosts.PLAYBOOKS.parent / "docs/runbook.md").read_text()
+    page = (hosts.PLAYBOOKS.parent / "docs/changes.md").read_text()
     section = page.partition("\n## Stop the whole cluster\n")[2].partition("\n## ")[0]
     commands = re.findall(r"(?m)^ +(systemctl .+)$", section)
     expect("the commands of the runbook", 2, len(commands))

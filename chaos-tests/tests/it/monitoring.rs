@@ -82,7 +82,7 @@ fn each_alert_is_tested_and_its_text_uses_labels_that_it_has() {
 /// Every alert is on the page, with its severity.
 #[codis_bed::test]
 fn each_alert_is_explained() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/monitoring.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/alerts.md");
     let page = std::fs::read_to_string(page).unwrap();
     let rules = shipped(RULES);
     let wanted = rules.split("- alert: ").skip(1).map(|alert| {

@@ -10,7 +10,7 @@ use codis_bed::product::{Bed, until};
 use codis_core::resp::Value;
 
 pub const SHIPPED: &str = include_str!("../../../../conf/server-users.acl");
-const PAGE: &str = include_str!("../../../../docs/security.md");
+const PAGE: &str = include_str!("../../../../docs/reference/users.md");
 /// Debian's server. The others are those of `scripts/peers`.
 pub const DEBIAN: &str = "redis-7.0";
 
