@@ -19,9 +19,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from faults import KILL, KILL_REPLICA, trial
-from main import isolate, spent
+from main import isolate, spent, spent_on_load
 from resp import until
-from systems import BIN, Product, RedisCluster, System, output
+from systems import BIN, Product, RedisCluster, System
 
 CLUSTER = "cluster"
 IDLE_SECONDS = 2
@@ -50,13 +50,14 @@ def measure(system: System, part: str) -> dict[str, float]:
         return {row: result.pause_ms}
     if part == "idle":
         kinds, scale, unit = spent(system, lambda: time.sleep(IDLE_SECONDS)), 100 / IDLE_SECONDS, "% of a core"
+        shown = kinds
     else:
         command, pipeline, connections, count = LOADS[part]
         flags = f"-t {command} -d 64 -r 100000 -c {connections} -P {pipeline} -n {count} -q".split()
-        kinds = spent(system, lambda: output("redis-benchmark", *system.benchmark_flags(), *flags))
+        kinds, masters = spent_on_load(system, flags)
         scale, unit = 1e6 / count, "µs of CPU"
-    shown = [it for it in kinds if part == "idle" or it in ("server", "proxy")]
-    return {f"{part}, {unit}": sum(kinds.values()) * scale} | {f"{part}: {it}": kinds[it] * scale for it in shown}
+        shown = {"masters": masters} | {it: kinds[it] for it in kinds if it in ("server", "proxy")}
+    return {f"{part}, {unit}": sum(kinds.values()) * scale} | {f"{part}: {it}": shown[it] * scale for it in shown}
 
 
 def serve(name: str, groups: int) -> None:

@@ -14,6 +14,7 @@ import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
+from typing import NamedTuple
 
 import plot
 from faults import CUT_OFF, KILL, LOST_HOST, trial
@@ -30,11 +31,27 @@ AT_ONCE = 10
 Rows = dict[str, list[float]]
 
 
+class Cost(NamedTuple):
+    """The CPU microseconds for one SET."""
+
+    total: float
+    masters: float
+
+
 def spent(system: System, work: Callable[[], object]) -> dict[str, float]:
     """Returns the CPU seconds that each kind of program spends during `work`."""
     before = system.cpu_seconds()
     work()
     return {kind: seconds - before[kind] for kind, seconds in system.cpu_seconds().items()}
+
+
+def spent_on_load(system: System, flags: list[str]) -> tuple[dict[str, float], float]:
+    """Runs redis-benchmark. Returns the CPU seconds of each kind of program, and the masters' part of them."""
+    # Kills between two measurements change the roles.
+    masters = [system.master(group) for group in range(len(system.pairs))]
+    before = system.cpu_seconds_of(masters)
+    kinds = spent(system, lambda: output("redis-benchmark", *system.benchmark_flags(), *flags))
+    return kinds, system.cpu_seconds_of(masters) - before
 
 
 def idle(system: System, rows: Rows) -> None:
@@ -44,11 +61,11 @@ def idle(system: System, rows: Rows) -> None:
         rows[f"of which: {kind}"].append(seconds / IDLE_SECONDS * 100)
 
 
-def cost(system: System, pipeline: int) -> float:
-    """Returns the CPU microseconds of all processes for one SET."""
+def cost(system: System, pipeline: int) -> Cost:
     flags = f"-t set -d 64 -r 100000 -c 60 -P {pipeline} -n {REQUESTS[pipeline]} -q".split()
-    kinds = spent(system, lambda: output("redis-benchmark", *system.benchmark_flags(), *flags))
-    return sum(kinds.values()) * 1e6 / REQUESTS[pipeline]
+    kinds, masters = spent_on_load(system, flags)
+    scale = 1e6 / REQUESTS[pipeline]
+    return Cost(sum(kinds.values()) * scale, masters * scale)
 
 
 def requests(system: System, rows: Rows) -> None:
@@ -61,15 +78,17 @@ def requests(system: System, rows: Rows) -> None:
     rows["the same, 99th percentile"].append(statistics.quantiles(times, n=100)[-1])
     for pipeline in REQUESTS:
         row = f"CPU per SET at pipeline {pipeline}, µs"
-        rows[row].append(cost(system, pipeline))
+        total, masters = cost(system, pipeline)
+        rows[row].append(total)
+        rows[f"{row}: masters only"].append(masters)
         if isinstance(system, Product):
             system.proxy = system.proxies[1]
-            rows[f"{row}: two workers"].append(cost(system, pipeline))
+            rows[f"{row}: two workers"].append(cost(system, pipeline).total)
             system.proxy = system.proxies[0]
     if isinstance(system, Product):
         system.admin("write-ack", "0")
         for pipeline in REQUESTS:
-            rows[f"CPU per SET at pipeline {pipeline}, µs: mode 0"].append(cost(system, pipeline))
+            rows[f"CPU per SET at pipeline {pipeline}, µs: mode 0"].append(cost(system, pipeline).total)
         system.admin("write-ack", "sync")
         until("the sets are back", system.is_redundant)
 

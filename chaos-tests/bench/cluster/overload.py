@@ -159,6 +159,9 @@ def judge(target: Target | None, values: dict[str, list[float]]) -> list[str]:
     if target.of:
         pairs = list(zip(judged, values[target.of], strict=True))
         ratio = spread([own / other if other else math.inf for own, other in pairs], "{:.2f}".format)
+        # The page omits the target, so the ratio itself must say which of several systems it refers to.
+        if len(values) > 2:
+            ratio += f" of {IN_A_SENTENCE[target.of]}"
         judged = [(own - target.plus) / other if other else math.inf for own, other in pairs]
         limit += f" of {IN_A_SENTENCE[target.of]}" + (f", plus {target.plus:g}" if target.plus else "")
     return [ratio, f"{limit}: {'met' if statistics.median(judged) <= target.limit else '**missed**'}"]

@@ -103,10 +103,14 @@ class System(abc.ABC):
     def cpu_seconds(self) -> dict[str, float]:
         """Returns the CPU time of each kind of program."""
         sums: dict[str, float] = {}
-        for name, process in self.processes.items():
+        for name in self.processes:
             kind = name.partition("-")[0] if name[0].isalpha() else "server"
-            sums[kind] = sums.get(kind, 0) + time.clock_gettime(cpu_clock(process.pid))
+            sums[kind] = sums.get(kind, 0) + self.cpu_seconds_of([name])
         return sums
+
+    def cpu_seconds_of(self, names: list[str]) -> float:
+        """Returns the CPU time of some processes. The name of a server is its address."""
+        return sum(time.clock_gettime(cpu_clock(self.processes[it].pid)) for it in names)
 
     def master(self, group: int) -> str:
         return next(it for it in self.pairs[group] if call(it, "ROLE")[0] == "master")

@@ -5,23 +5,31 @@ from collections.abc import Sequence
 
 Table = Sequence[Sequence[str]]
 
+# The columns in which a benchmark judges its figures. They stay in its output, and never reach the page.
+VERDICTS = ("targets", "Target", "At most", "Result")
 COMPARED = {
     "idle, % of a core": "idle, % of a core",
     "set-1, µs of CPU": "SET, pipeline 1, µs",
+    "set-1: masters": "SET, pipeline 1, µs: masters only",
     "set-16, µs of CPU": "SET, pipeline 16, µs",
+    "set-16: masters": "SET, pipeline 16, µs: masters only",
     "get-16, µs of CPU": "GET, pipeline 16, µs",
+    "get-16: masters": "GET, pipeline 16, µs: masters only",
     "set-one-client, µs of CPU": "SET of one client, µs",
+    "set-one-client: masters": "SET of one client, µs: masters only",
     "get-one-client, µs of CPU": "GET of one client, µs",
+    "get-one-client: masters": "GET of one client, µs: masters only",
     "pause after kill -9, ms": "pause after `kill -9` of a master, ms",
 }
 
 
-def find(text: str, title: str = "", without: Sequence[str] = ("targets",)) -> Table:
-    """Returns the first Markdown table whose first cell starts with `title`, without some columns."""
+def find(text: str, title: str = "", without: Sequence[str] = ()) -> Table:
+    """Returns the first Markdown table whose first cell starts with `title`, without verdicts and some columns."""
+    omitted = {*VERDICTS, *without}
     for block in re.findall(r"(?m)(?:^\|.*\n?)+", text):
         head, _, *rows = ([it.strip() for it in line.split("|")[1:-1]] for line in block.splitlines())
         if head[0].startswith(title):
-            return [[it for name, it in zip(head, row, strict=True) if name not in without] for row in [head, *rows]]
+            return [[it for name, it in zip(head, row, strict=True) if name not in omitted] for row in [head, *rows]]
     raise SystemExit(f"bench-page: the table {title!r} is missing in this output:\n{text}")
 
 
@@ -79,7 +87,7 @@ def imported(text: str) -> str:
 
 
 def large(text: str) -> str:
-    return render(find(text, without=("Server", "Target", "Writes a second", "Result")))
+    return render(find(text, without=("Server", "Writes a second")))
 
 
 def moves(text: str) -> str:

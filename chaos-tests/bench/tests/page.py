@@ -11,6 +11,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "page"))
 import main
 import plot
 import runs
+import tables
 
 
 class Page(unittest.TestCase):
@@ -49,6 +50,12 @@ class Page(unittest.TestCase):
         for run in runs.of_page(Path(), Path()):
             with self.subTest(run.name), self.assertRaises(SystemExit):
                 run.to_markdown("something else\n")
+
+    def test_verdicts_stay_off_the_page(self):
+        titles = ("Overload", "Mixed requests", "For one request")
+        printed = "\n| {} | Ratio | At most |\n|---|---|---|\n| GET | 0.99 | 1.05 of one Redis: met |\n"
+        shown = "| {} | Ratio |\n|---|---|\n| GET | 0.99 |"
+        self.assertEqual(tables.overload("".join(map(printed.format, titles))), "\n\n".join(map(shown.format, titles)))
 
     def test_the_plot_shows_a_pause_as_zero(self):
         rates = {round(at, 1): rate for at, rate in plot.rates([-0.05, -0.01, 0.25])}
