@@ -149,15 +149,14 @@ fn no_path_belongs_to_one_machine() {
 
 #[test]
 fn the_map_of_the_code_names_files_that_exist() {
-    const MAP: &str = "ARCHITECTURE.md";
     let tree = Tree::read();
-    let map = std::fs::read_to_string(tree.root.join(MAP)).unwrap();
-    let named = texts::named_files(&map).into_iter();
-    let gone = named.filter(|path| !tree.root.join(path).exists());
-    fail_if_any(
-        "files in ARCHITECTURE.md that do not exist",
-        gone.map(str::to_owned),
-    );
+    for page in ["ARCHITECTURE.md", "docs/internals/code-map.md"] {
+        let map = std::fs::read_to_string(tree.root.join(page)).unwrap();
+        let named = texts::named_files(&map).into_iter();
+        let gone = named.filter(|path| !tree.root.join(path).exists());
+        let what = format!("files in {page} that do not exist");
+        fail_if_any(&what, gone.map(str::to_owned));
+    }
 }
 
 #[test]
