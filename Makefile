@@ -19,7 +19,7 @@ UPGRADED ?= $(RELEASED) bb76ac30 17f3b154 8b7686d1 949c9f39 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api audit backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills sites soak linearizable crashes kills fmt
+.PHONY: help help-all docs setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api audit backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills sites soak linearizable crashes kills fmt
 
 define HELP
 Common targets:
@@ -28,19 +28,24 @@ Common targets:
   make test             run the short suite, which shares the packages and the build of `make up`
   make check            quick checks while you edit: format, lints, unit tests, tests of the pure crates
   make build            build the optimised programs in target/release
+  make packages         build .deb files, RPMs and a tarball in target/packages, for glibc 2.17 and newer
+  make docs             build the manual as a site with a search, in target/docs
 
-Development:
-  make test-all         run `make test`, rustfmt, clippy and all other tests that a change must pass; some need root
-  make test-rest        the same without `make test`
-  make lint             check the documentation, scripts, workflows, playbooks and packages; a change must pass this too
+Before you submit a change:
   make fmt              format the code
+  make test-all         run `make test`, rustfmt, clippy and all other tests that a change must pass; some need root
+  make lint             check the documentation, the site, scripts, workflows, playbooks and packages
+endef
+
+define HELP_REST
+Development:
+  make test-rest        run `make test-all` without `make test`
   make sim              simulate failovers and slot migrations under random faults
   make chart            check the templates and the roles of the Helm chart at an API server; needs root
   make build-dev        build the unoptimised programs of `make up` in target/debug
   make setup            install what `make test-all` needs; each target also installs what it needs
 
 Packaging:
-  make packages         build .deb files, RPMs and a tarball in target/packages, for glibc 2.17 and newer
   make image            build the container image in target/containers; needs root
   make install          install what `make build` built below DESTDIR, for PREFIX (/usr/local)
   make release          with TAG=v1.2.3: check the tag and the changelog, and build the files of that release
@@ -87,6 +92,10 @@ endef
 
 help:
 	@:$(info $(HELP))
+	@printf '\n%s\n' '`make help-all` also lists the benchmarks, the long tests and the other targets.'
+
+help-all:
+	@:$(info $(HELP))$(info )$(info $(HELP_REST))
 
 setup:
 	@scripts/setup
@@ -99,6 +108,10 @@ packages:
 	@scripts/setup packages
 	@$(HUGE_PAGES) scripts/build-portable
 	@BIN="$${CARGO_TARGET_DIR:-target}/portable/release" scripts/package all
+
+docs:
+	@scripts/setup docs
+	@scripts/docs
 
 image: build
 	@scripts/setup image
