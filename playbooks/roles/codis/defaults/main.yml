@@ -84,7 +84,7 @@ codis_down_after: 5s
 # 10 GB needs about ten minutes for each attempt. If none of these is in progress, a wait fails early.
 codis_sync_seconds: 1800
 
-# The receivers of failover messages: the settings of docs/monitoring.md, such as `mail_to` or
+# The receivers of failover messages: the settings of docs/reference/alerts.md, such as `mail_to` or
 # `slack_url`. Empty: no messages. If set, sentinels accept paths of scripts from the dashboard, so
 # protect port 26379.
 codis_alerts: {}
