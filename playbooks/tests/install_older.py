@@ -9,7 +9,7 @@ from functools import partial
 import install_outside as outside
 import install_rounds as rounds
 from hosts import ADDRESS, PACKAGES, expect, power
-from install_changes import APPLY, INIT, LIMITED_DEFAULT, USERS, change, expect_users, join_named, join_one
+from install_changes import APPLY, LIMITED_DEFAULT, USERS, change, expect_users, join_named
 from install_clients import Clients, await_writes
 from install_refusals import ADDRESSES, harmless
 from install_shell import (
