@@ -130,8 +130,9 @@ impl Content {
         ensure!(
             !(awaited.contains(Secret::Sentinel.file_name())
                 && Secret::of_passwords().any(differs)),
-            "the cluster's passwords differ from the folder's. Delete {0}/secrets/*-password*, copy \
-             {PASSWORDS}/*-password* there from a current host with a dashboard, and repeat this",
+            "the cluster's passwords differ from the folder's. Delete {0}/secrets/*-password*, \
+             copy {PASSWORDS}/*-password* there from a current host with a dashboard, and repeat \
+             this",
             folder.word()
         );
         let problems = Secret::EXTRAS.into_iter().filter_map(|extra| {

@@ -250,7 +250,9 @@ impl Content {
     fn refuse_copies(&self, password: Password) -> anyhow::Result<()> {
         for value in self.secrets.accepted(password) {
             let hash = Binding::password_rule(value);
-            let is_copy = |word: &str| word == hash || word.trim_matches(['>', '"', '\'']) == value;
+            let is_copy = |word: &str| {
+                word == hash || word.trim_start_matches('>').trim_matches(['"', '\'']) == value
+            };
             for extra in [Secret::Users, Secret::Alerts] {
                 let text = self.secrets.get(extra).unwrap_or_default();
                 if text

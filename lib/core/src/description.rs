@@ -34,7 +34,7 @@ pub struct StoredDescription {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rotation {
-    /// The passwords whose round has not reached all hosts: `client`, `server`, `sentinel`, `admin`.
+    /// The names of the passwords whose last round has not reached all hosts.
     pub changing: Vec<String>,
     /// Those that have changed, and whose old value is still valid.
     pub unfinished: Vec<String>,

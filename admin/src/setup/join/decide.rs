@@ -139,8 +139,8 @@ pub fn mismatch(
         return Some(format!(
             "the bundle has other secrets than {path}, so it is from another folder, or from \
              before a rotation. Use this cluster's current folder, and change a password only with \
-             `init --rotate`. After `init --recover`, only the recovered folder works. See \"A lost \
-             folder\" in docs/lost-folder.md"
+             `init --rotate`. After `init --recover`, only the recovered folder works. See \
+             \"A lost folder\" in docs/lost-folder.md"
         ));
     }
     if record.uses_tls != cluster.uses_tls {

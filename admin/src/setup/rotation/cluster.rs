@@ -105,8 +105,9 @@ async fn absent_hosts(
     let missing = Vec::from_iter(missing.map(|it| it.label())).join(", ");
     ensure!(
         missing.is_empty(),
-        "there is no receipt of this round from {missing}. There, `restart` prints it after a `join` with \
-         the current bundle of `codis-admin init {}`. Name a host that is off with --skip",
+        "there is no receipt of this round from {missing}. There, `restart` prints it after a \
+         `join` with the current bundle of `codis-admin init {}`. Name a host that is off with \
+         --skip",
         folder.word()
     );
     for host in &absent {

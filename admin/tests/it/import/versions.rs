@@ -115,8 +115,8 @@ async fn moves(from: &str, to: &str) {
     assert_method(from, to, &target);
 }
 
-/// Checks the table in `docs/reference/migrations.md`. Each attempt of a copy tests the format with one
-/// `RESTORE`, and a copy restarts if a server is slow.
+/// Checks the table in `docs/reference/migrations.md`. Each attempt of a copy tests the format with
+/// one `RESTORE`, and a copy restarts if a server is slow.
 fn assert_method(from: &str, to: &str, target: &Server) {
     let reads_dumps = from == to || from == "redis-6.2" || (from == DEBIAN && to != "redis-6.2");
     let stats = target.run(&["INFO", "commandstats"]).text();
