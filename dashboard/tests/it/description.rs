@@ -12,6 +12,7 @@ fn record(id: &str) -> Value {
         "text": "name = \"the whole text\"", "files": {}, "server_values": {},
         "hosts": [{ "address": "127.0.0.1", "name": "db1", "roles": ["proxy"] }],
         "access": { "proxies": ["db1:1"], "uses_tls": true, "sentinels": [], "master_names": [] },
+        "rotation": { "changing": [], "unfinished": ["admin"], "missed_by": [], "ended": ["e"] },
     })
 }
 
