@@ -77,7 +77,12 @@ fn defaults() -> BTreeMap<String, String> {
     });
     // The keys of these two fields are serialized without them.
     let fields = fields.filter(|key| !["tls", "proxy_tls"].contains(&key.as_str()));
-    let secrets = fields.chain(["tls_key_file_pass", "proxy_sentinel_auth"].map(str::to_owned));
+    let others = [
+        "tls_key_file_pass",
+        "proxy_sentinel_auth",
+        "product_auth_previous",
+    ];
+    let secrets = fields.chain(others.map(str::to_owned));
     let mut all: BTreeMap<_, _> = secrets.map(|key| (key, "\"\"".to_owned())).collect();
     let shown = serialized.as_object().unwrap().iter();
     all.extend(shown.map(|(key, default)| (key.clone(), default.to_string())));
