@@ -20,6 +20,9 @@ const UNVERIFIED: &str = "tables or files have changed, and `apply` cannot verif
                           [page], web-users, alerts.conf or a deleted key: run `join` and \
                           `restart` on each host, unless you have done so";
 
+const ROTATING: &str = "warning: the change of passwords is not complete, so an old one may still \
+                        be valid: run `deploy`, or `init --advance` with the hosts' receipts";
+
 /// The part of one run that needs `[cluster]`.
 pub struct Described<'a> {
     pub layout: Layout,
@@ -72,10 +75,11 @@ impl<'a> Described<'a> {
                 let is_same = Layout::parse(&stored.text)
                     .is_ok_and(|it| it.cluster.settings == *settings)
                     && stored.files == content.state.files;
-                // In a rotation, the hosts' receipts verify all files.
-                let is_verified = is_same || content.state.rotation.needs_receipts();
-                self.notes
-                    .extend((!is_verified).then(|| UNVERIFIED.to_owned()));
+                let note = match content.state.rotation.needs_receipts() {
+                    true => Some(ROTATING),
+                    false => (!is_same).then_some(UNVERIFIED),
+                };
+                self.notes.extend(note.map(str::to_owned));
                 (self.expected, self.applied) = (Some(stored.revision.id), stored.server_values);
             }
             (Stored::Present(stored), None) => {
