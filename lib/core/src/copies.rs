@@ -133,7 +133,9 @@ pub struct Verdict {
 impl Verdict {
     /// Reads the fields of `SENTINEL MASTER`. Returns `None` for an older sentinel.
     pub fn of(monitor: &MasterFields) -> Option<Self> {
-        serde_json::from_str(monitor.get(FIELD)?).ok()
+        // Serde would also fill the fields from an array, in their order.
+        let object = monitor.get(FIELD).filter(|it| it.starts_with('{'))?;
+        serde_json::from_str(object).ok()
     }
 
     /// Like [`Self::of`], and derives what it can from the fields of an older sentinel.
@@ -249,6 +251,13 @@ mod tests {
         for (flags, is_rejected) in [("master", false), ("s_down,master", true)] {
             let verdict = Verdict::of_any(&monitor(&[("runid", "r"), ("flags", flags)]));
             assert_eq!((&*verdict.run_id, verdict.is_rejected), ("r", is_rejected));
+        }
+    }
+
+    #[test]
+    fn an_array_is_no_verdict() {
+        for text in ["[]", r#"["r"]"#] {
+            assert_eq!(Verdict::of(&monitor(&[(FIELD, text)])), None);
         }
     }
 
