@@ -8,10 +8,11 @@ PREFIX ?= /usr/local
 kills: SEEDS ?= $(shell seq 20)
 backups: SEEDS ?= $(shell seq 50)
 caches: SEEDS ?= $(shell seq 21)
+properties: SEEDS ?= $(shell shuf --input-range 2-999999999 --head-count 20)
 linearizable: SEEDS ?= 1-200
 soak: DURATION ?= 30m
 # What `make test-long` runs; each part is a target too.
-PARTS ?= fresh api audit test-slow sim-long model-long lintian old-hosts upgrade versions backups caches failovers applications crashes kills drills sites soak linearizable drill-hosts containers
+PARTS ?= fresh api audit test-slow properties sim-long model-long lintian old-hosts upgrade versions backups caches failovers applications crashes kills drills sites soak linearizable drill-hosts containers
 # The last release, and all from which `make upgrade` tests an upgrade.
 RELEASED = 5556b79c
 UPGRADED ?= $(RELEASED) bb76ac30 17f3b154 8b7686d1 949c9f39 8342883
@@ -19,7 +20,7 @@ UPGRADED ?= $(RELEASED) bb76ac30 17f3b154 8b7686d1 949c9f39 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help help-all docs setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api audit backups caches failovers lint parts test-long test-slow sim-long model-long lintian old-hosts upgrade versions applications drills sites soak linearizable crashes kills fmt
+.PHONY: help help-all docs setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api audit backups caches failovers lint parts test-long test-slow properties sim-long model-long lintian old-hosts upgrade versions applications drills sites soak linearizable crashes kills fmt
 
 define HELP
 Common targets:
@@ -70,6 +71,7 @@ Long tests, which take hours together:
   make api              compare the public items of the libraries with the last release
   make audit            check the advisories, licences and sources of the dependencies; needs the internet
   make test-slow        run the slowest integration tests, such as the playbooks on six booted systems
+  make properties       run the property tests with 20 new seeds, or SEEDS="1 2"
   make sim-long         simulate 20,000 seeds, and search for the fault without each safeguard
   make model-long       check the safety rules of the sentinel exhaustively, in the large bounds
   make lintian          build the packages, and check them with lintian
@@ -237,6 +239,9 @@ audit:
 
 test-slow: setup
 	@scripts/test-run --slow
+
+properties: setup
+	@for seed in $(SEEDS); do echo "seed $$seed"; PROPTEST_RNG_SEED=$$seed scripts/test-run --quick || exit; done
 
 sim-long:
 	@scripts/setup check
