@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 
 from hosts import ADDRESS, Failed
-from install_shell import BACKUP, LONG_SECONDS, blocks, run, send, substitute
+from install_shell import BACKUP, LONG_SECONDS, blocks, expect_in, expect_not_in, run, send, substitute
 
 ON_HOST, BESIDE_FOLDER = blocks("Changing passwords", 2)
 
@@ -27,6 +27,7 @@ def rotate(which: str, names: list[str], operate: Callable[[str], str], midway: 
             midway()
         receipts += map(confirm, names[1:])
         printed = operate(substitute(BESIDE_FOLDER, "RECEIPT RECEIPT RECEIPT", " ".join(receipts)))
+        expect_in("the change of passwords is not complete", printed)
         count += 1
-    operate(BESIDE_FOLDER.splitlines()[0])
+    expect_not_in("not complete", operate(BESIDE_FOLDER.splitlines()[0]))
     return count

@@ -29,7 +29,7 @@ SECTIONS = {
     "growing.md": ["Shard later", "Add a host", "Remove a host"],
     "upgrade.md": ["Upgrade"],
     "backups.md": ["Turn backups on"],
-    "runbook.md": ["Replace a lost host"],
+    "runbook.md": ["Replace a lost host", "Two lost hosts"],
     "lost-folder.md": ["A lost folder"],
     "without-ssh.md": ["The steps of deploy"],
     "by-hand.md": ["Upgrade by hand"],
