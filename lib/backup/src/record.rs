@@ -165,10 +165,13 @@ impl Index {
                 peak.bytes.max(sizes.iter().map(|it| it.bytes).sum()),
             ));
         }
-        if sizes.is_some() {
-            self.note_losses(cut, groups, missing);
-        }
-        let keys = |id: &u32| cut.groups[id].size.map_or(0, |it| it.keys);
+        // A dashboard has no size for a group whose master it has never reached.
+        let count = |id: &u32| {
+            let last = self.groups.get(id).map_or(0, |it| it.keys);
+            (*id, cut.groups[id].size.map_or(last, |it| it.keys))
+        };
+        let keys: BTreeMap<u32, u64> = groups.keys().map(count).collect();
+        self.note_losses(cut, groups, &keys, missing);
         self.groups.retain(|_, seen| {
             seen.is_missing = true;
             seen.slots.intersects(missing)
@@ -178,7 +181,7 @@ impl Index {
                 slots: place.slots,
                 base: place.base.clone(),
                 history: cut.groups[id].history.clone(),
-                keys: keys(id),
+                keys: keys[id],
                 time_ms: cut.time_ms,
                 is_missing: false,
             };
@@ -187,13 +190,18 @@ impl Index {
     }
 
     /// Compares the groups of a cut with their last state.
-    fn note_losses(&mut self, cut: &Cut, groups: &BTreeMap<u32, Place>, missing: SlotSet) {
-        let keys = |id: &u32| cut.groups[id].size.map_or(0, |it| it.keys);
+    fn note_losses(
+        &mut self,
+        cut: &Cut,
+        groups: &BTreeMap<u32, Place>,
+        keys: &BTreeMap<u32, u64>,
+        missing: SlotSet,
+    ) {
         let regained = |loss: &mut Loss| {
             let owners = groups.iter().filter(|it| it.1.slots.intersects(loss.slots));
             let gains = owners.map(|(id, _)| {
                 let before = self.groups.get(id).map_or(0, |it| it.keys);
-                keys(id).saturating_sub(*loss.others.entry(*id).or_insert(before))
+                keys[id].saturating_sub(*loss.others.entry(*id).or_insert(before))
             });
             gains.sum::<u64>()
         };

@@ -243,3 +243,17 @@ fn a_flush_of_one_group_or_a_restart_under_writes_is_remembered() {
         assert_eq!(pruned(&world), (vec![], vec![Warning::BeforeLoss]));
     }
 }
+
+#[test]
+fn a_loss_is_remembered_while_the_size_of_a_group_is_unknown() {
+    for unmeasured in [1, 2] {
+        let mut world = followed();
+        world.unmeasured = Some(unmeasured);
+        world.run(1);
+        world.unmeasured = Some(1);
+        (world.keys[1], world.history) = (0, "new".to_owned());
+        world.begin(true);
+        let lost = "512-1023".parse().unwrap();
+        assert_eq!(restored(&world, |_| {}), Err(Reason::Emptied(lost)));
+    }
+}

@@ -30,6 +30,8 @@ pub struct World {
     pub term: (u64, i64),
     pub owner: usize,
     pub down: Option<u32>,
+    /// The group whose master this dashboard has never reached. A replica has its position.
+    pub unmeasured: Option<u32>,
     /// The last slot of group 1. Group 2 has the others.
     pub boundary: u16,
     pub keys: [u64; 2],
@@ -76,7 +78,8 @@ impl World {
             let (slots, history) = (vec![range], self.history.clone());
             let (offset, size) = (
                 self.now_ms as u64,
-                Some(DataSize::new(self.keys[id as usize - 1], 0)),
+                Some(DataSize::new(self.keys[id as usize - 1], 0))
+                    .filter(|_| self.unmeasured != Some(id)),
             );
             match self.down == Some(id) {
                 true => drop(cut.missing.insert(id, slots)),
