@@ -253,6 +253,35 @@ async fn no_server_is_made_the_replica_of_a_master_that_is_down() {
     board.put(&path).await;
 }
 
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_master_that_has_freed_its_backlog_gets_a_new_replica() {
+    let (mut product, _) = product().await;
+    let new = product.bed.redis().await;
+    let (board, [master, replica]) = (&product.board, &mut product.groups[0][..]) else {
+        panic!("a group of two");
+    };
+    replica.process.stop();
+    until("it has left the set", async || {
+        board.stats().await.write_ack.sets["1"].members.is_empty()
+    })
+    .await;
+    // By default, that takes an hour. The master then starts a new replication id.
+    let soon = ["CONFIG", "SET", "repl-backlog-ttl", "1"];
+    master.call(&soon).await.unwrap();
+    until("the backlog is freed", async || {
+        master.info("repl_backlog_active").await.unwrap() == "0"
+    })
+    .await;
+
+    admin(board, &format!("group add-server 1 {}", new.addr));
+    let path = format!("group/action/create/X/{}", new.addr);
+    until("the order is accepted", async || {
+        board.try_put(&path, "").await.status == 200
+    })
+    .await;
+    until("it follows", async || new.follows(master).await).await;
+}
+
 /// Restarts the replica, and waits until it is a member that cannot finish its file.
 async fn hold_first_file(board: &Dashboard, replica: &mut Redis, spec: &Spec) {
     replica.process.stop();

@@ -21,6 +21,9 @@ use crate::rules::{fence, sets};
 const TICKETS_MAX: usize = 4096;
 /// The lag of a new member counts after this time: older samples may still show it as behind.
 const LAG_COUNTS_AFTER: Duration = Duration::from_secs(3);
+/// A set without members is renewed for a new replication id only at this age. The first replica
+/// of a new group usually joins earlier, which renews the set too.
+const RENEW_AFTER: Duration = Duration::from_secs(10);
 /// The backoff after an election without a result; it doubles with each further one.
 const RETRY_MIN: Duration = Duration::from_millis(25);
 const RETRY_DOUBLINGS_MAX: u32 = 7;
@@ -221,6 +224,17 @@ impl InSync {
     pub(crate) fn has_master_changed(&self, master: &Server) -> bool {
         let both = self.set().zip(self.report(master));
         both.is_some_and(|(set, info)| sets::has_master_changed(set, info.report()))
+    }
+
+    /// Returns true if a set without members should be renewed, because the master has changed.
+    ///
+    /// A master starts a new replication id when it creates or frees its backlog: for its first
+    /// replica, and an hour after its last one. A dashboard attaches no replica to it until the set
+    /// has that id.
+    pub(crate) fn is_outdated(&self, now: Time, master: &Server) -> bool {
+        self.empty_since.is_some()
+            && now.since(self.adopted_at) >= RENEW_AFTER
+            && self.has_master_changed(master)
     }
 
     /// Returns true if the samples of the master's offset show a member as behind.

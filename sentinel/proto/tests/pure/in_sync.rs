@@ -318,3 +318,24 @@ fn without_a_set_a_switchover_needs_the_offset_of_the_master() {
     );
     assert!(world.all_say(&server(1)));
 }
+
+/// Redis starts a new replication id when it frees its backlog, and when it creates one.
+#[test]
+fn a_set_without_members_follows_the_replication_id_of_its_master() {
+    let history = |world: &World| {
+        let set = world.sentinels[0].machine.in_sync_set(NAME);
+        set.unwrap().history.clone()
+    };
+    let mut world = in_sync(2);
+    world.kill(2);
+    edit(&mut world, 1).offset += 1;
+    world.until(ms(10_000), "an empty set", |it| members(it).is_empty());
+    for next in ["freed", "created"] {
+        edit(&mut world, 1).data.history = next.into();
+        world.until(ms(15_000), "a renewed set", |it| history(it) == next);
+    }
+    let epoch = world.config_epoch(0);
+    world.run(ms(60_000));
+    assert_eq!(world.config_epoch(0), epoch);
+    assert_eq!(world.count("+failover-loss"), 0);
+}

@@ -95,8 +95,9 @@ impl Master {
         let members = self.in_sync.set().map_or(&[][..], |set| &set.members);
         let has_room = self.in_sync.set().is_some() && members.len() < MEMBERS_MAX;
         let both = self.in_sync.set().zip(self.in_sync.report(&self.server));
+        let is_outdated = self.in_sync.is_outdated(core.now, &self.server);
         let is_unnamed = both.is_some_and(|(set, master)| {
-            empty_set(set.min, master).is_some_and(|it| it.master != set.master)
+            empty_set(set.min, master).is_some_and(|it| it.master != set.master || is_outdated)
         });
         self.next_min() != self.in_sync.set().map(|set| set.min)
             || ((is_unnamed || self.awaits_opening()) && self.restarts.lost_data().is_none())
