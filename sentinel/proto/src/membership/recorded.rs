@@ -86,8 +86,13 @@ impl Master {
 
     /// Monitors the replicas on record if the master is down and has listed none. The other
     /// sentinels are then discovered through them.
+    ///
+    /// With an in-sync set, replicas that are down count as none. Without a set, a server that has
+    /// never synced could be promoted while they restart.
     pub(crate) fn fall_back_on_record(&mut self, core: &mut Core) {
-        if self.server.node.s_down.is_none() || !self.replicas.is_empty() {
+        let is_down = |server: &Server| server.node.s_down.is_some();
+        let is_absent = |it: &Replica| self.policy().uses_set() && is_down(&it.server);
+        if !(is_down(&self.server) && self.replicas.values().all(is_absent)) {
             return;
         }
         // Any other name is one that the dashboard could not resolve.

@@ -5,6 +5,7 @@ use codis_sentinel_proto::Input;
 use codis_sentinel_proto::ids::RequestId;
 use codis_sentinel_proto::machine::OrderError;
 
+use crate::server::Server;
 use crate::world::{NAME, World, ms, sentinel_id, server};
 
 fn ask(epoch: u64, candidate: usize, request: u64) -> Input {
@@ -139,5 +140,57 @@ fn a_later_monitor_abstains_if_its_group_has_had_an_election() {
         machine.monitor(now, "later", server(9), 2).unwrap();
         let mut refuses = |name| machine.failover(now, name, None) == Err(OrderError::Rejoining);
         assert_eq!((refuses("later"), refuses(NAME)), (abstains, false));
+    }
+}
+
+/// Returns a group whose two servers are down. An empty third one is on record, and not running.
+fn lost_group(has_set: bool) -> World {
+    let mut world = World::with(3, 2, 1, |settings| {
+        let servers = format!("{},{},{}", server(1), server(2), server(3));
+        settings.set_servers(servers.parse().unwrap());
+        (settings.write_ack_sync, settings.lease) = (has_set, ms(500));
+    });
+    world.settle();
+    let mut empty = Server::new(3, None);
+    (empty.data.history, empty.data.keys) = ("new".into(), 0);
+    world.servers.insert(server(3), empty);
+    (1..=3).for_each(|n| world.kill(n));
+    world
+}
+
+/// Two hosts are lost with both servers of the group. Hellos need a server that runs.
+#[test]
+fn new_sentinels_rejoin_through_a_new_server_of_a_lost_group() {
+    let mut world = lost_group(true);
+    // The new sentinels have new addresses, so the remaining one does not know them.
+    world.crash(0);
+    let remaining = world.sentinels[0].durable.masters.get_mut(NAME).unwrap();
+    remaining.sentinels.clear();
+    world.restart(0, 6);
+    restart_without_state(&mut world, 1, 7);
+    restart_without_state(&mut world, 2, 8);
+    world.run(ms(30_000));
+    assert!(world.sentinels[1].machine.is_rejoining());
+
+    world.servers.get_mut(&server(3)).unwrap().alive = true;
+    world.run(ms(15_000));
+    for sentinel in &world.sentinels {
+        assert!(!sentinel.machine.is_rejoining());
+        assert_eq!(sentinel.durable.masters[NAME].sentinels.len(), 2);
+    }
+    assert!(world.all_say(&server(1)), "{}", world.log());
+    let (now, machine) = (world.now, &mut world.sentinels[0].machine);
+    machine.force_failover(now, NAME, &server(3)).unwrap();
+    world.drain(0);
+    world.until(ms(9000), "a switch", |world| world.all_say(&server(3)));
+}
+
+#[test]
+fn a_new_server_of_a_lost_group_is_promoted_only_by_force() {
+    for has_set in [true, false] {
+        let mut world = lost_group(has_set);
+        world.servers.get_mut(&server(3)).unwrap().alive = true;
+        world.run(ms(120_000));
+        assert!(world.all_say(&server(1)), "{}", world.log());
     }
 }
