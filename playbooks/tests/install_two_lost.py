@@ -1,15 +1,17 @@
 #!/usr/bin/env python3
-"""Follows the section Two lost hosts of the runbook, on a cluster that loses both dashboards.
+"""Follows the section Two lost hosts of the runbook, on a cluster that loses a group and both dashboards.
 
 `playbooks/test install_two_lost` starts it. Arguments name the steps to run; the default is all.
 """
 
 import re
 import subprocess
+import time
+from contextlib import closing
 
 import hosts
 from hosts import ADDRESS, expect, power
-from install_clients import Clients, await_values, await_writes
+from install_clients import await_values, await_writes, proxy
 from install_shell import (
     BACKUP,
     LONG_SECONDS,
@@ -18,7 +20,6 @@ from install_shell import (
     eventually,
     execute,
     expect_in,
-    expect_not_in,
     install,
     join,
     main,
@@ -28,15 +29,19 @@ from install_shell import (
     send,
     substitute,
 )
-from install_state import await_well, expect_members, expect_records, masters, status
+from install_state import await_well, expect_groups, expect_members, expect_records, masters, status
+from load import Connection
 
 FOUNDERS = ["codis01", "codis02", "codis03"]
 # It has the folder.
 REMAINING = "codis03"
 NEW_ADDRESSES = {"codis01": "10.0.10.30", "codis02": "10.0.10.31"}
-CLIENTS = Clients()
+TARGET = "/srv/backups"
+# A restore notices only the loss of many keys.
+KEYS = [f"key:{number}" for number in range(1500)]
 
-ETCD, DASHBOARD, REBUILD, REMOVE, REPLACE, JOIN_OTHER, ADD, CONFIRM, PROMOTE, APPLY = blocks("Two lost hosts", 10)
+BLOCKS = blocks("Two lost hosts", 12)
+ETCD, DASHBOARD, REBUILD, REMOVE, REPLACE, JOIN_OTHER, ADD, ADD_SERVER, PROMOTE, CONFIRM, RESTORE, APPLY = BLOCKS
 
 
 def findings() -> list[str]:
@@ -49,17 +54,27 @@ def with_confirmation(block: str) -> None:
     run(REMAINING, f"{block.splitlines()[-1]} --confirm")
 
 
+def slots() -> dict[str, list[str]]:
+    """Returns the ranges of each group."""
+    rows = re.findall(r"(?m)^(\d+) .*% +(.+)$", run(REMAINING, "sudo codis-admin slots list"))
+    return {group: ranges.split() for group, ranges in rows}
+
+
 def create() -> None:
-    """three groups with a copy on each host; checked clients start"""
+    """three groups on three hosts, with keys that a backup has"""
     on_each(FOUNDERS, install)
-    run(REMAINING, f"{blocks('Create a cluster', 4)[2].strip()} --replicas 2")
+    run(REMAINING, blocks("Create a cluster", 4)[2])
+    run(REMAINING, "cat >>shop/cluster.toml; codis-admin init shop", f"[backup]\ntarget = '{TARGET}'\n".encode())
     back_up(REMAINING)
     for host in FOUNDERS:
         join(host, ADDRESS[host], "--new")
     run(REMAINING, APPLY, seconds=LONG_SECONDS)
     await_well(REMAINING)
-    await_writes(REMAINING, "before the loss")
-    CLIENTS.start(FOUNDERS)
+    with closing(Connection(proxy(REMAINING))) as connection:
+        for key in KEYS:
+            connection.call("SET", key, "before the loss")
+    written = time.time()
+    eventually("the backup has the keys", lambda: status(REMAINING)["backups"][0]["newest_ms"] > 1000 * written)
 
 
 def lose() -> None:
@@ -101,31 +116,45 @@ def replace_hosts() -> None:
         running.append(host)
 
 
-def fail_over() -> None:
-    """steps 8 and 9: with three sentinels, each group fails over to its remaining copy"""
+def promote() -> None:
+    """steps 8 to 10: the lost group gets an empty master, and the others keep their remaining copy"""
     run(REMAINING, ADD)
-    if "records-unconfirmed" in findings():
-        with_confirmation(CONFIRM)
-    # Each remaining copy was in sync, so no group needs PROMOTE.
-    eventually("the failovers", lambda: expect("the masters", [ADDRESS[REMAINING]] * 3, masters(REMAINING)))
-    await_values(REMAINING, "before the loss")
+    run(REMAINING, ADD_SERVER)
+    eventually("the sentinels vote", lambda: not {"no-quorum", "sentinel-rejoining"} & set(findings()))
+    done = execute(REMAINING, PROMOTE)
+    if done.returncode:
+        expect_in("the server was promoted", output(done))
+    wanted = [ADDRESS["codis01"], ADDRESS[REMAINING], ADDRESS[REMAINING]]
+    eventually("the masters", lambda: expect("the masters", wanted, masters(REMAINING)))
 
 
-def complete() -> str:
-    """steps 11 and 12: the cluster is whole, also after a restart of etcd, and has each acknowledged write"""
-    run(REMAINING, APPLY, seconds=LONG_SECONDS)
-    await_well(REMAINING)
+def restore() -> None:
+    """steps 11 and 12: the records are confirmed, and the backup has the keys of the lost group"""
+    ranges = slots()
+    expect_in("records-unconfirmed", " ".join(findings()))
+    owners = [f"--owner {it}={group}" for group, owned in ranges.items() for it in owned]
+    with_confirmation(" ".join([CONFIRM.strip(), *owners]))
+    command = substitute(substitute(RESTORE, "s3://backups/shop", TARGET), "0-341", ",".join(ranges["1"]))
+    done = execute(REMAINING, command)
+    if done.returncode:
+        expect_in("may have lost keys", output(done))
+        run(REMAINING, "sudo " + re.findall(r"(?m)^ +(codis-admin backup restore .*)$", output(done))[0])
+    await_values(REMAINING, "before the loss", KEYS)
+
+
+def complete() -> None:
+    """step 13: the cluster is whole, also after a restart of etcd, and only the loss is reported"""
+    expect_in("shop is ready", run(REMAINING, APPLY, seconds=LONG_SECONDS))
     run(REMAINING, "sudo systemctl restart etcd")
     eventually("three members", lambda: expect_members(FOUNDERS))
     for kind in ["sentinels", "proxies"]:
         expect_records(REMAINING, kind, FOUNDERS)
+    expect_groups(REMAINING, 3)
+    eventually("the findings", lambda: expect("the findings", {"data-lost"}, set(findings()) - {"backup-gap"}))
     for host in FOUNDERS:
-        await_well(host)
-        await_values(host, "before the loss")
-    expect_not_in("data-lost", " ".join(findings()))
-    CLIENTS.use(FOUNDERS)
-    return CLIENTS.stop()
+        await_values(host, "before the loss", KEYS)
+    await_writes(REMAINING, "after the repair")
 
 
 if __name__ == "__main__":
-    main([create, lose, restore_records, replace_hosts, fail_over, complete])
+    main([create, lose, restore_records, replace_hosts, promote, restore, complete])

@@ -135,7 +135,8 @@ async fn check_hosts(
     if command.accept_loss {
         for group in state.groups_without_master_at(&host) {
             warn(&format!(
-                "group {group} loses its copy on {host}; it keeps what its other servers have"
+                "group {group} loses its copy on {host}; if its other servers are lost too, only a \
+                 backup has its keys"
             ));
         }
     } else if !last_copies.is_empty() {
