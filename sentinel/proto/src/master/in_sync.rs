@@ -230,9 +230,11 @@ impl InSync {
     ///
     /// A master starts a new replication id when it creates or frees its backlog: for its first
     /// replica, and an hour after its last one. A dashboard attaches no replica to it until the set
-    /// has that id.
+    /// has that id. It then shows no previous id, unlike one that has copied another server.
     pub(crate) fn is_outdated(&self, now: Time, master: &Server) -> bool {
+        let is_new_backlog = |info: &Info| info.data.history_before.is_empty();
         self.empty_since.is_some()
+            && self.report(master).is_some_and(is_new_backlog)
             && now.since(self.adopted_at) >= RENEW_AFTER
             && self.has_master_changed(master)
     }

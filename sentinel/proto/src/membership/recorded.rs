@@ -87,11 +87,14 @@ impl Master {
     /// Monitors the replicas on record if the master is down and has listed none. The other
     /// sentinels are then discovered through them.
     ///
-    /// With an in-sync set, replicas that are down count as none. Without a set, a server that has
-    /// never synced could be promoted while they restart.
+    /// Replicas that are down count as none, but only while sentinels remain to be discovered: a
+    /// monitored server is later made a replica, and loses its own keys. That also needs an in-sync
+    /// set, or a server that has never synced could be promoted.
     pub(crate) fn fall_back_on_record(&mut self, core: &mut Core) {
         let is_down = |server: &Server| server.node.s_down.is_some();
-        let is_absent = |it: &Replica| self.policy().uses_set() && is_down(&it.server);
+        let lacks_peers = self.peers.voters() < self.settings.product_sentinels as usize;
+        let is_absent =
+            |it: &Replica| lacks_peers && self.policy().uses_set() && is_down(&it.server);
         if !(is_down(&self.server) && self.replicas.values().all(is_absent)) {
             return;
         }

@@ -336,6 +336,10 @@ fn a_set_without_members_follows_the_replication_id_of_its_master() {
     }
     let epoch = world.config_epoch(0);
     world.run(ms(60_000));
+    // This one has copied another server, and was made a master again by hand.
+    let data = &mut edit(&mut world, 1).data;
+    (data.history, data.history_before) = ("reopened".into(), "foreign".into());
+    world.run(ms(60_000));
     assert_eq!(world.config_epoch(0), epoch);
     assert_eq!(world.count("+failover-loss"), 0);
 }

@@ -144,11 +144,12 @@ fn a_later_monitor_abstains_if_its_group_has_had_an_election() {
 }
 
 /// Returns a group whose two servers are down. An empty third one is on record, and not running.
-fn lost_group(has_set: bool) -> World {
+fn lost_group(has_set: bool, sentinels_on_record: u32) -> World {
     let mut world = World::with(3, 2, 1, |settings| {
         let servers = format!("{},{},{}", server(1), server(2), server(3));
         settings.set_servers(servers.parse().unwrap());
         (settings.write_ack_sync, settings.lease) = (has_set, ms(500));
+        settings.product_sentinels = sentinels_on_record;
     });
     world.settle();
     let mut empty = Server::new(3, None);
@@ -161,7 +162,7 @@ fn lost_group(has_set: bool) -> World {
 /// Two hosts are lost with both servers of the group. Hellos need a server that runs.
 #[test]
 fn new_sentinels_rejoin_through_a_new_server_of_a_lost_group() {
-    let mut world = lost_group(true);
+    let mut world = lost_group(true, 3);
     // The new sentinels have new addresses, so the remaining one does not know them.
     world.crash(0);
     let remaining = world.sentinels[0].durable.masters.get_mut(NAME).unwrap();
@@ -188,9 +189,20 @@ fn new_sentinels_rejoin_through_a_new_server_of_a_lost_group() {
 #[test]
 fn a_new_server_of_a_lost_group_is_promoted_only_by_force() {
     for has_set in [true, false] {
-        let mut world = lost_group(has_set);
+        let mut world = lost_group(has_set, 4);
         world.servers.get_mut(&server(3)).unwrap().alive = true;
         world.run(ms(120_000));
         assert!(world.all_say(&server(1)), "{}", world.log());
+    }
+}
+
+/// An added server keeps its own keys until an operator makes it a replica.
+#[test]
+fn sentinels_that_know_each_other_ignore_a_new_server_of_a_lost_group() {
+    let mut world = lost_group(true, 3);
+    world.servers.get_mut(&server(3)).unwrap().alive = true;
+    world.run(ms(30_000));
+    for sentinel in &world.sentinels {
+        assert_eq!(sentinel.durable.masters[NAME].replicas.len(), 1);
     }
 }
