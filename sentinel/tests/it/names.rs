@@ -220,7 +220,7 @@ fn a_name_with_an_address_that_refuses_is_used_at_the_other_one() {
     assert!(named.contains(&format!("{of_master},")), "{named}");
     replica.client().call(&format!("REPLICAOF {unused} {port}"));
     wait_for("the replica has the address that answers", || {
-        let info = show(&replica.client().call("INFO replication"));
+        let info = show(&replica.call("INFO replication"));
         info.contains(of_master) && info.contains("master_link_status:up")
     });
 }
