@@ -1,5 +1,7 @@
 """Steps that change the numbers of groups, servers and sentinels of the chart, and its volumes."""
 
+import json
+
 from chart import RELEASE, Chart
 from common import Json, expect, hold, wait_for
 from rendering import follow_advice_to_grow
@@ -93,7 +95,11 @@ def roll_back_a_growth(story: Story[Chart]) -> None:
     """The job has added the new servers, and is still replacing the old pods."""
 
     def incomplete() -> str | None:
-        counts = {len(group["servers"]) for group in story.status()["groups"]}
+        # The new quorum replaces the dashboards too, and a command ends with its pod.
+        code, output = story.try_admin("group", "list", "--output=json")
+        if code:
+            return f"codis-admin group list: {output}"
+        counts = {len(group["servers"]) for group in json.loads(output)}
         return None if counts == {3} else f"the groups have {counts} servers"
 
     story.stack.upgrade(MORE, waits=False)

@@ -31,8 +31,16 @@ class Story(Generic[Stack]):
         self._clients = Clients(stack.proxies)
         self.check("install")
 
+    def try_admin(self, *arguments: str) -> tuple[int, str]:
+        """Runs codis-admin in the pod of a dashboard, and returns the exit code and the output."""
+        pods = [pod for pod in self.pods.all() if "dashboard" in pod.name and pod.is_ready]
+        if not pods:
+            return 1, "no dashboard is ready"
+        command = ["exec", pods[0].name, "-c", "main", "--", "codis-admin", *arguments]
+        return self.cluster.api.kubectl(*command)
+
     def admin(self, *arguments: str) -> str:
-        code, output = self._admin(*arguments)
+        code, output = self.try_admin(*arguments)
         if code:
             raise Failure(f"codis-admin {' '.join(arguments)}: {output}")
         return output
@@ -42,7 +50,7 @@ class Story(Generic[Stack]):
 
     def wait_until_whole(self) -> None:
         def problem() -> str | None:
-            code, output = self._admin("status")
+            code, output = self.try_admin("status")
             return f"codis-admin status:\n{output}" if code else None
 
         wait_for(lambda: self.stack.unsettled() or problem(), period=1)
@@ -71,13 +79,6 @@ class Story(Generic[Stack]):
             f"none lost, {excused} client errors during injected faults",
             flush=True,
         )
-
-    def _admin(self, *arguments: str) -> tuple[int, str]:
-        pods = [pod for pod in self.pods.all() if "dashboard" in pod.name and pod.is_ready]
-        if not pods:
-            return 1, "no dashboard is ready"
-        command = ["exec", pods[0].name, "-c", "main", "--", "codis-admin", *arguments]
-        return self.cluster.api.kubectl(*command)
 
     def _verify(self) -> None:
         self._clients.verify()
