@@ -111,6 +111,7 @@ sentinel default-notification-script /bin/true' >sentinel.conf
 mkdir state
 chown 65534 state
 chmod -R a+rX /etc
+: >log
 (
     set -a
     . ./tls/environment
