@@ -13,7 +13,7 @@ use crate::info::{Info, Role};
 use crate::link::Purpose;
 use crate::master::Master;
 use crate::master::course::Stage;
-use crate::master::instance::{Reconf, Replica};
+use crate::master::instance::{Reconf, Replica, Server};
 use crate::master::lag::SAMPLE_PERIOD;
 use crate::schedule::{Key, Who};
 
@@ -226,12 +226,14 @@ impl Master {
     fn note_run_id(&mut self, core: &mut Core, who: &Who, info: &Info) {
         let counts = *who == Who::Master && !self.settings.reboot_down_after.is_zero();
         let now = core.now;
+        let is_known = |server: &Server| server.run_id == info.run_id;
+        if info.run_id.is_empty() || self.server_of(who).is_none_or(is_known) {
+            return;
+        }
+        self.defer_orders_to_master_itself(core);
         let Some(server) = self.server_mut(who) else {
             return;
         };
-        if info.run_id.is_empty() || server.run_id == info.run_id {
-            return;
-        }
         let known = !server.run_id.is_empty();
         server.run_id.clone_from(&info.run_id);
         if known {

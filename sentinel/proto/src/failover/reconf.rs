@@ -173,7 +173,8 @@ impl Master {
             return;
         };
         let server = &replica.server;
-        if replica.ordered_until.is_some_and(|until| core.now < until) {
+        let is_ordered = replica.ordered_until.is_some_and(|until| core.now < until);
+        if is_ordered || self.is_master_itself(addr) {
             return;
         }
         let objections = epochs::may_demote_former(

@@ -26,6 +26,22 @@ impl Master {
             .for_replicas(self.course.promoted().unwrap_or(self.addr()))
     }
 
+    /// Returns true if `addr` is a second address of the master. It looks like a replica that
+    /// claims the master role, and an order would make the master follow itself.
+    pub(crate) fn is_master_itself(&self, addr: &Addr) -> bool {
+        let replica = self.replicas.get(addr);
+        replica.is_some_and(|it| it.server.is_same_process(&self.server))
+    }
+
+    /// Delays the orders to the master's second addresses, before a restart changes a run id. Its
+    /// addresses show the new id one at a time, and look like different servers in between.
+    pub(crate) fn defer_orders_to_master_itself(&mut self, core: &Core) {
+        let replicas = self.replicas.values_mut();
+        for replica in replicas.filter(|it| it.server.is_same_process(&self.server)) {
+            replica.ordered_until = Some(core.now + core.timing.info_period);
+        }
+    }
+
     /// Points a replica at the master as soon as the fence allows it, and then emits `event`.
     /// Returns false if the replica cannot receive the command.
     pub(crate) fn order_to_follow(
@@ -45,6 +61,9 @@ impl Master {
         epoch: Epoch,
         event: Option<&'static str>,
     ) -> bool {
+        if self.is_master_itself(addr) {
+            return false;
+        }
         let master = self.master_to_follow(core);
         let Some(replica) = self.replicas.get_mut(addr) else {
             return false;

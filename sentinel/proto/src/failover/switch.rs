@@ -173,6 +173,7 @@ impl Master {
     fn restart_replica(&mut self, core: &mut Core, addr: &Addr, is_old_master: bool) {
         let user = self.user(Who::Replica(addr.clone()));
         let is_exempt = is_old_master || self.may_have_unreplicated(addr);
+        let is_exempt = is_exempt || self.is_master_itself(addr);
         if let Some(replica) = self.replicas.get_mut(addr) {
             if is_old_master {
                 replica.server.change_role(core, Role::Replica);

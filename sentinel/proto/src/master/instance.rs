@@ -167,6 +167,11 @@ impl Server {
         info.map(|(_, info)| info.as_ref())
     }
 
+    /// Returns true if both addresses have last shown the same process.
+    pub(crate) fn is_same_process(&self, other: &Self) -> bool {
+        !self.run_id.is_empty() && self.run_id == other.run_id
+    }
+
     /// Returns the age of the last INFO.
     pub(crate) fn info_age(&self, core: &Core) -> Option<Duration> {
         self.info.as_ref().map(|(at, _)| core.age(*at))
@@ -184,7 +189,8 @@ pub(crate) enum Reconf {
     InProgress(Time),
     /// It is in sync with the new master.
     Done,
-    /// Skipped: a replaced master, which is converted when its INFO arrives.
+    /// Skipped: a replaced master, which is converted when its INFO arrives, or a second address
+    /// of the new one.
     Exempt,
 }
 
@@ -197,7 +203,7 @@ pub(crate) struct Replica {
     pub(crate) reconf: Reconf,
     /// True once a reconfiguration that timed out has been retried; there is only one retry.
     pub(crate) reconf_retried: bool,
-    /// `SLAVEOF` was sent recently, and is not repeated before this time.
+    /// No `SLAVEOF` is decided before this time, usually because one was sent recently.
     pub(crate) ordered_until: Option<Time>,
     /// The order that waits for the fence.
     pub(crate) redirect: Option<Redirect>,

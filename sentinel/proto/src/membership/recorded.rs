@@ -39,9 +39,7 @@ impl Master {
             let known = self.known(core, addr);
             let listed = self.replicas.get(&known).map(|it| &it.server);
             let own = &replica.server;
-            let is_same = |it: &Server| {
-                it.node.addr == own.node.addr || (!own.run_id.is_empty() && it.run_id == own.run_id)
-            };
+            let is_same = |it: &Server| it.node.addr == own.node.addr || it.is_same_process(own);
             known == *self.addr() || listed.is_some_and(|it| !is_same(it))
         };
         !recorded.is_empty() && recorded.iter().all(is_another)

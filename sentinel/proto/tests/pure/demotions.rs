@@ -109,3 +109,50 @@ fn a_leader_with_a_majority_reconfigures_a_replica_that_it_reaches_late() {
     world.until(ms(2000), "the order", |it| follows(it, 3, 2));
     assert_eq!(world.count("+slave-reconf-sent"), 1);
 }
+
+/// Returns a group after a failover to server 2, which the sentinels also know under a second
+/// address. A master lists that one if its replica connects through another interface.
+fn promoted_with_second_address(has_set: bool) -> World {
+    let mut world = World::with(3, 2, 1, |settings| {
+        (settings.write_ack_sync, settings.lease) = (has_set, ms(500));
+        settings.failover_timeout = ms(60_000);
+    });
+    world.settle();
+    world.second_addresses.insert(server(9), server(2));
+    for n in 0..3 {
+        world.crash(n);
+        let stored = world.sentinels[n].durable.masters.get_mut(NAME).unwrap();
+        stored.replicas.push(server(9));
+        world.restart(n, 2);
+    }
+    world.run(ms(10_000));
+    world.kill(1);
+    world.until(ms(5000), "a switch", |it| it.all_say(&server(2)));
+    world
+}
+
+fn assert_stays_master(world: &mut World) {
+    for _ in 0..300 {
+        world.run(ms(100));
+        assert_eq!(world.servers[&server(2)].master, None, "{}", world.log());
+    }
+}
+
+#[test]
+fn a_master_with_a_second_address_is_not_ordered_to_follow_itself() {
+    for has_set in [true, false] {
+        let mut world = promoted_with_second_address(has_set);
+        assert_stays_master(&mut world);
+        assert_eq!(world.count("+failover-end "), 1, "{}", world.log());
+    }
+}
+
+/// One of its addresses shows the new run id before the other.
+#[test]
+fn a_master_with_a_second_address_stays_master_through_a_restart() {
+    let mut world = promoted_with_second_address(false);
+    world.run(ms(20_000));
+    world.kill(2);
+    world.revive(2);
+    assert_stays_master(&mut world);
+}

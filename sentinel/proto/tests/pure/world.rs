@@ -84,6 +84,8 @@ pub struct World {
     pub now: Time,
     pub sentinels: Vec<Sentinel>,
     pub servers: BTreeMap<Addr, Server>,
+    /// Further addresses of servers, each with the server's key in `servers`.
+    pub second_addresses: BTreeMap<Addr, Addr>,
     /// The addresses of host names.
     pub zone: BTreeMap<String, std::net::IpAddr>,
     /// The emitted events: time, sentinel and text.
@@ -130,6 +132,7 @@ impl World {
             now: Time::from_millis(1000),
             sentinels: Vec::new(),
             servers: BTreeMap::new(),
+            second_addresses: BTreeMap::new(),
             zone: BTreeMap::new(),
             events: Vec::new(),
             topologies: Vec::new(),

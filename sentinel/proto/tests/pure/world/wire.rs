@@ -222,6 +222,7 @@ impl World {
         self.counter += 1;
         let generation = self.counter;
         let (n, link, channel) = socket;
+        let addr = self.second_addresses.get(&addr).cloned().unwrap_or(addr);
         let up = match self.servers.get(&addr) {
             Some(server) => server.alive && !self.refused.contains(&(n, addr.clone())),
             None => self
