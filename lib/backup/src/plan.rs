@@ -434,10 +434,17 @@ impl<'a> Planner<'a, '_> {
         let mut losses = self.losses(anchor.backup);
         losses.retain(|it| it.0.slots.intersects(wanted));
         if let Some(slots) = losses.iter().map(|it| it.0.slots).reduce(BitOr::bitor) {
-            let times = losses.iter().map(|(loss, before)| (*before, loss.time_ms));
-            let mut refusal = self.refuse(Reason::Emptied(slots), times.chain([at]));
-            for (choice, (loss, _)) in refusal.choices.iter_mut().zip(losses) {
-                (choice.lost, choice.is_partial) = (Some(loss.slots & wanted), false);
+            // A group that is still down is not noted as a loss, but it is the latest one.
+            let missing = self.request.missing_in(anchor.span);
+            let outage = self.last_whole(at).filter(|_| !missing.is_empty());
+            let noted = losses
+                .iter()
+                .map(|(loss, before)| ((*before, loss.time_ms), loss.slots & wanted));
+            let outage = outage.map(|before| (before, missing));
+            let (times, lost): (Vec<_>, Vec<_>) = outage.into_iter().chain(noted).unzip();
+            let mut refusal = self.refuse(Reason::Emptied(slots), times.into_iter().chain([at]));
+            for (choice, slots) in refusal.choices.iter_mut().zip(lost) {
+                (choice.lost, choice.is_partial) = (Some(slots), false);
             }
             return Err(refusal);
         }

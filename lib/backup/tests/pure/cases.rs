@@ -245,6 +245,25 @@ fn a_flush_of_one_group_or_a_restart_under_writes_is_remembered() {
 }
 
 #[test]
+fn a_group_that_is_down_is_offered_before_its_earlier_loss() {
+    let mut world = followed();
+    (world.keys[1], world.history) = (400, "new".to_owned());
+    world.begin(true);
+    world.run(10);
+    let last_whole_ms = world.now_ms;
+    world.down = Some(2);
+    world.run(16);
+    let (catalog, mut request) = (world.catalog(), world.request());
+    request.slots = "512-1023".parse().ok();
+    let choices = plan(&catalog, &request, world.now_ms).unwrap_err().choices;
+    assert_eq!(choices[0].time_ms, last_whole_ms);
+    assert!(choices[1].time_ms < last_whole_ms);
+    for choice in &choices[..2] {
+        assert_eq!((choice.lost, choice.is_partial), (request.slots, false));
+    }
+}
+
+#[test]
 fn a_loss_is_remembered_while_the_size_of_a_group_is_unknown() {
     for unmeasured in [1, 2] {
         let mut world = followed();
