@@ -122,7 +122,7 @@ fn check_edits(folder: &Folder, stored: &Content) -> anyhow::Result<()> {
     for group in groups.filter(|id| !layout.wanted.groups.contains_key(id)) {
         warn(&format!(
             "group {group} is no longer in {file}; if that is a mistake, restore it, and repeat \
-             this command"
+             this command. To remove the group, add --prune to `deploy` or `apply`"
         ));
     }
     Ok(())
@@ -217,6 +217,7 @@ fn next(
                 || renews
                 || lost.address != new.address
                 || before.state.has_new_authorities,
+            accepts_loss: command.accept_loss,
         }
     } else if !after.state.is_created {
         Next::Create

@@ -262,6 +262,7 @@ fn a_cluster_that_exists_keeps_its_name_and_a_missing_group_is_reported() {
     edit("cluster.toml", "id = 3\n", "id = 4\n");
     let notes = stderr(&run(folder, "init shop"));
     assert!(notes.contains("group 3 is no longer in"), "{notes}");
+    assert!(notes.contains("add --prune to `deploy`"), "{notes}");
 }
 
 #[codis_bed::test]

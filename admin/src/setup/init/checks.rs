@@ -53,7 +53,8 @@ pub async fn run(
         ),
         // `init` and `join` may be needed to repair the coordinator.
         Err(error) => warn(&format!(
-            "cannot check that this folder is current: {error:#}"
+            "cannot check that this folder is current: {error:#}. `deploy` needs a leading \
+             dashboard too; without one, take the steps without ssh"
         )),
     }
     check_hosts(folder, before, lost, command, common).await?;

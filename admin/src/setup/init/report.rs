@@ -21,6 +21,11 @@ const SHARDED: &str = "\
 Database 0 is sharded: a transaction or a script there needs a common {tag} in its keys.
 Frameworks and queues need a pinned database, such as 1, or a cluster of `init --unsharded`.";
 
+const REPAIR: &str = "\
+If two hosts with etcd are lost, continue with \"Two lost hosts\" in docs/runbook.md.
+   Otherwise restart what `join` names, and see \"A group is lost\" in docs/restore.md.
+   Only then finish here:";
+
 /// What the operator does next.
 pub enum Next {
     Create,
@@ -31,6 +36,8 @@ pub enum Next {
         new: Box<Host>,
         /// The other hosts get other files too.
         concerns_others: bool,
+        /// The operator has given up a copy, so a group may have no master.
+        accepts_loss: bool,
     },
     /// These hosts must confirm a round of a rotation. The text says what it does.
     Round(Vec<Host>, Option<String>),
@@ -53,6 +60,9 @@ pub struct Report {
     warnings: Vec<String>,
     #[serde(skip)]
     folder: String,
+    /// `deploy` can take the steps.
+    #[serde(skip)]
+    can_deploy: bool,
 }
 
 #[derive(Serialize)]
@@ -111,6 +121,7 @@ impl Report {
                 .map(|it| row(folder, layout, it))
                 .collect(),
             certificates: certificates.collect(),
+            can_deploy: !matches!(next, Next::Replace { accepts_loss, .. } if accepts_loss),
             steps: steps(folder, layout, next),
             warnings,
             folder: folder.path.display().to_string(),
@@ -209,7 +220,6 @@ fn steps(folder: &Folder, layout: &Layout, next: Next) -> Vec<Step> {
     let copy = &format!(
         "Copy each of these bundles to its host, and run there (on this one, after `cd {path}`):"
     );
-    let others = "On each other host, one at a time, do the same, and restart what it names:";
     match next {
         Next::Create => vec![
             step(copy, joins(all, " --new")),
@@ -223,15 +233,26 @@ fn steps(folder: &Folder, layout: &Layout, next: Next) -> Vec<Step> {
         Next::Replace {
             new,
             concerns_others,
+            accepts_loss,
             ..
         } => {
             let first = "Copy the bundle to the new host, and run there:";
+            let (others, last) = match accepts_loss {
+                true => (
+                    "Do the same on each other host. Skip one that is lost:",
+                    REPAIR,
+                ),
+                false => (
+                    "On each other host, one at a time, do the same, and restart what it names:",
+                    "Finish here:",
+                ),
+            };
             let mut steps = vec![step(first, joins(std::slice::from_ref(&new), ""))];
             if concerns_others {
                 let survivors = Vec::from_iter(all.iter().filter(|it| **it != *new).cloned());
                 steps.push(step(others, joins(&survivors, "")));
             }
-            steps.push(step("Finish here:", apply("30m")));
+            steps.push(step(last, apply("30m")));
             steps
         }
         Next::Round(hosts, round) => round_steps(folder, &hosts, round, apply("2m")),
@@ -328,12 +349,19 @@ impl fmt::Display for Report {
                 "The certificates for {kind} expire on {day}. `init` and `join` renew them."
             )?;
         }
-        let folder = shell_word(&self.folder);
-        writeln!(
-            f,
-            "\nBring the hosts to it over ssh, with --packages DIR if they lack those:"
-        )?;
-        writeln!(f, "     codis-admin deploy {folder}\n\nWithout ssh:")?;
+        if self.can_deploy {
+            let folder = shell_word(&self.folder);
+            writeln!(
+                f,
+                "\nBring the hosts to it over ssh, with --packages DIR if they lack those:"
+            )?;
+            writeln!(f, "     codis-admin deploy {folder}\n\nWithout ssh:")?;
+        } else {
+            writeln!(
+                f,
+                "\nA group may have no master, so take these steps, and not `deploy`:"
+            )?;
+        }
         for (number, step) in (1..).zip(&self.steps) {
             writeln!(f, "\n{number}. {}", step.text)?;
             step.commands
