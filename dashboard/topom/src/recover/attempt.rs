@@ -13,7 +13,7 @@ use crate::{Cluster, Refusal};
 
 /// The way out if the keys cannot confirm the records.
 const KEEP_ADVICE: &str = "If the records were never restored or reverted, codis-admin records \
-    keep --force confirms them";
+    keep --force confirms them. With older records, that can delete migrated keys";
 
 /// What decides the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -246,7 +246,8 @@ impl<'a> Attempt<'a> {
         Err(format!(
             "no group has keys of slots {}. If they have migrated to a group that the records \
              lack, create it and add its servers with --force, the master first. If they are \
-             empty, add --owner SLOTS=GROUP for each range. {KEEP_ADVICE}",
+             empty, or their group has lost its data, add --owner SLOTS=GROUP for each range. \
+             {KEEP_ADVICE}",
             ranges.join(", ")
         ))
     }

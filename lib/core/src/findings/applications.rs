@@ -107,14 +107,19 @@ fn cross_slot(seen: &Observed<'_>) -> Option<Symptom> {
 /// Names an empty pinned database, or else an empty one that can be pinned.
 fn advise_database(seen: &Observed<'_>, symptom: Symptom) -> Symptom {
     let stats = seen.stats;
+    let groups = stats.group.models.iter();
+    let masters = groups.filter_map(|it| it.servers.first());
+    let reports = masters.map(|it| stats.server_poll(&it.addr).up());
+    // A master that does not answer may have keys in any database.
+    let Some(reports) = reports.collect::<Option<Vec<Info<'_>>>>() else {
+        return symptom
+            .advice("Configure the application to use an empty pinned database.")
+            .admin("db list");
+    };
     let is_empty = |db: &u16| {
-        let mut masters = stats
-            .group
-            .models
+        !reports
             .iter()
-            .filter_map(|it| it.servers.first());
-        let has_keys = |it: Info<'_>| it.0.contains_key(&format!("db{db}"));
-        !masters.any(|it| stats.server_poll(&it.addr).up().is_some_and(has_keys))
+            .any(|it| it.0.contains_key(&format!("db{db}")))
     };
     let url = stats
         .proxy

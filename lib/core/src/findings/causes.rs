@@ -13,6 +13,9 @@ const INCLUDES_MAX: usize = 32;
 /// Errors that begin so close to the death of a server are attributed to it.
 const RELATED_SECONDS: u64 = 20;
 
+/// The effect of a dead host while it is not true that clients are served.
+const LESS_REDUNDANT: &str = "The product has less redundancy.";
+
 pub(super) const TLS_ADVICE: &str = "Correct the certificate or the TLS setting of this error.";
 
 /// Reports each host with several processes of which none answers. A product on a single host has
@@ -55,7 +58,12 @@ pub(super) fn tls_failures(seen: &Observed<'_>) -> Vec<Symptom> {
 }
 
 /// Returns the findings, worst first and then oldest first.
-pub(super) fn fold(symptoms: Vec<Symptom>) -> Vec<Finding> {
+pub(super) fn fold(mut symptoms: Vec<Symptom>) -> Vec<Finding> {
+    if symptoms.iter().any(hurts_clients) {
+        for host in symptoms.iter_mut().filter(|it| it.code == Code::HostDown) {
+            LESS_REDUNDANT.clone_into(&mut host.finding.effect);
+        }
+    }
     let roots = roots(&symptoms);
     let mut causes: BTreeMap<usize, Finding> = BTreeMap::new();
     let mut consequences = Vec::new();
@@ -111,13 +119,14 @@ fn roots(symptoms: &[Symptom]) -> Vec<usize> {
     (0..symptoms.len()).map(root).collect()
 }
 
+fn hurts_clients(symptom: &Symptom) -> bool {
+    symptom.finding.severity == Severity::Critical
+        && ![Code::RequestsFail, Code::DataLost, Code::CoordinatorFails].contains(&symptom.code)
+}
+
 /// Returns the symptom that explains why requests have failed `since` that time: whatever else
 /// makes clients fail, or a server that went down just before.
 fn cause_of_errors(symptoms: &[Symptom], since: i64) -> Option<usize> {
-    let hurts_clients = |it: &Symptom| {
-        it.finding.severity == Severity::Critical
-            && ![Code::RequestsFail, Code::DataLost, Code::CoordinatorFails].contains(&it.code)
-    };
     let has_just_died = |it: &Symptom| {
         it.code == Code::ReplicaDown && it.finding.since.abs_diff(since) <= RELATED_SECONDS
     };

@@ -113,7 +113,8 @@ pub fn no_dashboard(since: i64, error: &str) -> Finding {
         true => ("TLS to the dashboard fails.", causes::TLS_ADVICE),
         false => (
             "No dashboard answers.",
-            "Start codis-dashboard, or check its address and password.",
+            "Start codis-dashboard, or check its address and password. If the hosts of all \
+             dashboards are lost, see \"A lost host\" in docs/runbook.md.",
         ),
     };
     unreadable(since, (summary, advice), error)

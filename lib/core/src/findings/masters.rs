@@ -87,9 +87,8 @@ fn is_down(seen: &Observed<'_>, group: &Group, addr: &str, down: Down<'_>) -> Sy
     }
     let members = seen.in_sync_set(gid).map(|set| &set.members);
     match members.filter(|members| members.iter().all(|it| is_silent(it))) {
-        Some(members) => {
-            second_fault(seen, group, members, symptom).problem(Problem::WRITES_FAIL, "no-member")
-        }
+        Some(members) => second_fault(seen, group, down, members, symptom)
+            .problem(Problem::WRITES_FAIL, "no-member"),
         None => replacement(seen, group, symptom),
     }
     .problem(Problem::WRITES_FAIL, "master-down")
@@ -167,6 +166,7 @@ fn rank(seen: &Observed<'_>, group: &Group, addr: &str) -> [bool; 4] {
 fn second_fault(
     seen: &Observed<'_>,
     group: &Group,
+    down: Down<'_>,
     members: &[String],
     symptom: Symptom,
 ) -> Symptom {
@@ -176,21 +176,32 @@ fn second_fault(
             return blockage.advise(symptom, member);
         }
     }
-    match (members.first(), candidate(seen, group)) {
-        (Some(member), _) => awaits_member(symptom, gid, member),
-        (None, Some(replica)) if may_force(seen, group) => {
-            let symptom = symptom
-                .advice(
-                    "Start the master: no replica is in its in-sync set, so only it has the \
-                     latest writes. Or accept their loss and promote a replica.",
-                )
-                .last_resort(promotion(gid, replica) + " --force");
-            sites::warn(seen, group, replica, symptom)
-        }
-        (None, _) => symptom.advice(
+    let replica = candidate(seen, group).filter(|_| may_force(seen, group));
+    let symptom = match (members.first(), replica) {
+        // A master that waits for a member does not listen yet. If its host is gone instead, the
+        // removal of the member opens no master, and only gives up a copy.
+        (Some(member), _) if down.is_refused() => return awaits_member(symptom, gid, member),
+        (Some(member), Some(_)) => symptom.advice(format!(
+            "Start the master and {member}: the replicas that answer may lack the latest writes. \
+             If both are permanently lost, accept that loss and promote a replica."
+        )),
+        (Some(member), None) => symptom.advice(format!(
+            "Start the master and {member}: no member of its in-sync set answers. If both are \
+             permanently lost, see \"A group is lost\" in docs/restore.md."
+        )),
+        (None, Some(_)) => symptom.advice(
+            "Start the master: no replica is in its in-sync set, so only it has the latest \
+             writes. Or accept their loss and promote a replica.",
+        ),
+        (None, None) => symptom.advice(
             "Start the master: no replica is in its in-sync set, so only it has the latest writes.",
         ),
-    }
+    };
+    let Some(replica) = replica else {
+        return symptom;
+    };
+    let symptom = symptom.last_resort(promotion(gid, replica) + " --force");
+    sites::warn(seen, group, replica, symptom)
 }
 
 /// Adds the advice for a master that cannot open until a silent member is back.

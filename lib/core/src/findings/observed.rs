@@ -34,6 +34,11 @@ impl Down<'_> {
         self.error == TIMEOUT
     }
 
+    /// Returns true if the host answers, and no process listens at the port.
+    pub fn is_refused(self) -> bool {
+        self.error.contains("refused")
+    }
+
     /// Returns true if the process runs, and a certificate or a TLS setting is the obstacle.
     pub fn is_tls(self) -> bool {
         super::is_tls_failure(self.error)

@@ -1,4 +1,5 @@
 mod busy;
+mod doubts;
 mod kinds;
 mod sentinels;
 mod sets;

@@ -115,6 +115,46 @@ fn a_parked_master_names_the_silent_member_that_it_waits_for() {
 }
 
 #[test]
+fn the_removal_of_a_member_is_offered_only_if_the_master_may_wait_for_it() {
+    let advice = |error: &str, has_other_replica: bool| {
+        let mut product = Product::with_set();
+        let set = product.stats.write_ack.sets.get_mut("1").unwrap();
+        set.members.push(REPLICA.to_owned());
+        if has_other_replica {
+            add_third_server(&mut product);
+        }
+        for host in ["a", "b", "c"] {
+            product.monitor(host).extend(fields("flags:s_down"));
+        }
+        product.kill(MASTER);
+        product.kill(REPLICA);
+        product.stats.group.stats.get_mut(MASTER).unwrap().error = Some(RemoteError::new(error));
+        let finding = product.verdict().findings.remove(0);
+        (finding.advice, finding.last_resort)
+    };
+    for has_other_replica in [false, true] {
+        let (_, command) = advice("Connection refused (os error 111)", has_other_replica);
+        assert_eq!(command, "codis-admin group remove-server 1 b:6379 --force");
+    }
+    let unreachable = "No route to host (os error 113)";
+    let (text, command) = advice(unreachable, false);
+    assert!(text.starts_with("Start the master and b:6379"), "{text}");
+    assert_eq!(command, "");
+    let (text, command) = advice(unreachable, true);
+    assert!(text.starts_with("Start the master and b:6379"), "{text}");
+    assert_eq!(command, "codis-admin group promote 1 c:6379 --force");
+}
+
+/// Adds a replica that is not in the in-sync set.
+fn add_third_server(product: &mut Product) {
+    let mut third = product.stats.group.models[0].servers[1].clone();
+    third.addr = "c:6379".to_owned();
+    let polled = product.stats.group.stats[REPLICA].clone();
+    (product.stats.group.stats).insert(third.addr.clone(), polled);
+    product.stats.group.models[0].servers.push(third);
+}
+
+#[test]
 fn a_parked_master_is_not_called_the_single_copy() {
     let mut product = Product::healthy();
     let parked = format!("role:slave master_addr:{}", crate::topology::parking());
@@ -127,11 +167,7 @@ fn a_parked_master_is_not_called_the_single_copy() {
 #[test]
 fn a_replica_behind_another_one_strays_because_it_cannot_join() {
     let mut product = Product::with_set();
-    let mut chained = product.stats.group.models[0].servers[1].clone();
-    chained.addr = "c:6379".to_owned();
-    let polled = product.stats.group.stats[REPLICA].clone();
-    (product.stats.group.stats).insert(chained.addr.clone(), polled);
-    product.stats.group.models[0].servers.push(chained);
+    add_third_server(&mut product);
     for server in [MASTER, REPLICA, "c:6379"] {
         product.set(server, "master_replid:bb");
     }
