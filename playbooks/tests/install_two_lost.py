@@ -103,7 +103,9 @@ def replace_hosts() -> None:
     name_hosts, on_new_host = re.split(r"(?m)^#.*\n", REPLACE)
     running = [REMAINING]
     for host, address in NEW_ADDRESSES.items():
-        run(REMAINING, substitute(name_hosts, "10.0.10.20=10.0.10.30", f"{ADDRESS[host]}={address}"))
+        steps = run(REMAINING, substitute(name_hosts, "10.0.10.20=10.0.10.30", f"{ADDRESS[host]}={address}"))
+        expect_in('continue with "Two lost hosts"', steps)
+        expect("init names deploy", False, "codis-admin deploy" in steps)
         back_up(REMAINING)
         subprocess.run([hosts.POWER, "new", host, address], check=True)
         ADDRESS[host] = address
@@ -119,6 +121,9 @@ def replace_hosts() -> None:
 def promote() -> None:
     """steps 8 to 10: the lost group gets an empty master, and the others keep their remaining copy"""
     run(REMAINING, ADD)
+    advice = output(execute(REMAINING, "sudo codis-admin status"))
+    expect_in('see "A group is lost"', advice)
+    expect("the status names remove-server", False, "remove-server" in advice)
     run(REMAINING, ADD_SERVER)
     eventually("the sentinels vote", lambda: not {"no-quorum", "sentinel-rejoining"} & set(findings()))
     done = execute(REMAINING, PROMOTE)
@@ -134,7 +139,7 @@ def restore() -> None:
     expect_in("records-unconfirmed", " ".join(findings()))
     owners = [f"--owner {it}={group}" for group, owned in ranges.items() for it in owned]
     with_confirmation(" ".join([CONFIRM.strip(), *owners]))
-    command = substitute(substitute(RESTORE, "s3://backups/shop", TARGET), "0-341", ",".join(ranges["1"]))
+    command = substitute(substitute(RESTORE, "s3://backups/shop", TARGET), "0-340", ",".join(ranges["1"]))
     done = execute(REMAINING, command)
     if done.returncode:
         expect_in("may have lost keys", output(done))
