@@ -53,6 +53,7 @@ const EMBEDDED: &[(&str, &[u8])] = embedded![
     "views/traffic.js",
     "zh-findings.js",
     "zh-sharding.js",
+    "zh-zones.js",
     "zh.js",
     "zones.js",
 ];

@@ -1,7 +1,10 @@
 // The Chinese for the format strings in lib/core/src/findings.
 
+import { ZONES } from "./zh-zones.js";
+
 /** @type {Record<string, string>} */
 export const FINDINGS = {
+  ...ZONES,
   "The dashboard is waiting for new polls after a change.": "配置刚有变更，dashboard 正在等待新的轮询结果。",
   "The state of some processes is not confirmed yet.": "部分进程的状态尚未确认。",
   "Wait a few seconds.": "请稍等几秒。",
@@ -41,7 +44,6 @@ export const FINDINGS = {
   "This dashboard does not reach the leader {leader}.": "该 dashboard 无法连接 leader {leader}。",
   "If the leader has failed, a standby takes over within seconds. Otherwise a link is down: ask the leader from a host that reaches it.":
     "如果 leader 已故障，备用 dashboard 会在几秒内接管。否则是链路中断：请从能连接 leader 的主机查询。",
-  "Its standby zone falls behind.": "其所在的灾备可用区会落后。",
   "Check its latest keys. Its standby replicas may have them in set-aside.": "请检查其最新的 key。其灾备 replica 的 set-aside 目录中可能保存有这些数据。",
   "No dashboard is the leader.": "当前没有 dashboard 担任 leader。",
   "The state of the product is unknown, and it cannot be changed.": "集群状态未知，且无法进行变更。",
@@ -403,7 +405,6 @@ export const FINDINGS = {
   "Nothing could be changed, and no server would be replaced.": "届时无法进行任何变更，也不会替换任何服务器。",
   "Losing {place} would take all proxies.": "若丢失 {place}，所有 Proxy 都将丢失。",
   "No client would be served.": "届时无法为任何客户端提供服务。",
-  "No other placement would help. That takes more hosts or zones.": "调整部署位置也无济于事，需要更多主机或可用区。",
   "Move {addr} to {other}: add its successor there, and then remove it.": "请把 {addr} 迁至 {other}：先在那里添加接替者，再将其移除。",
   "Member {addr} of the coordinator does not answer.": "协调服务的成员 {addr} 没有响应。",
   "Without a majority of its members, nothing can be changed.": "若多数成员不可用，则无法进行任何变更。",
@@ -440,7 +441,6 @@ export const FINDINGS = {
   "If another sentinel stops now, a master that dies may not be replaced.": "如果此时另一个 sentinel 停止，宕机的 master 可能无法被替换。",
   "A sentinel without earlier state votes after 10 s, once the others have answered it. Stop none of them, and start those that are down.":
     "没有历史状态的 sentinel 会在 10 秒后、且收到其他 sentinel 的响应后才投票。请勿停止任何 sentinel，并启动已宕机的 sentinel。",
-  "Sentinel {addr} is too old for standby zones.": "Sentinel {addr} 版本过旧，不支持灾备可用区。",
   "It may make writes wait for the standby, or promote a server there.": "它可能让写入等待灾备可用区，或提升其中的实例。",
   "Sentinel {addr} was removed, but still runs.": "Sentinel {addr} 已被移除，但仍在运行。",
   "A removed proxy can get leases from it, and accept writes that are then lost.": "已移除的 proxy 可能从它获得租约，并接受随后会丢失的写入。",
@@ -449,8 +449,6 @@ export const FINDINGS = {
     "如果几秒内没有 replica 接管，说明灾备 replica {standby} 可能有它缺少的写入。请先比较两者的数据，再提升该 replica，或放弃这些写入。",
   "If no replica takes over within seconds, the master waits for the standby replica {standby}. Start that one, or repair its link. Or give up the later writes that it may have.":
     "如果几秒内没有 replica 接管，说明 master 在等待灾备 replica {standby}。请启动该 replica，或修复其链路；或放弃它可能拥有的更新写入。",
-  "Nothing proves that the standby replica {standby} is newer. Keep the data of the active site, or compare the copies and promote that replica. codis-admin zone continue does either for all such groups.":
-    "没有证据表明灾备 replica {standby} 的数据更新。请保留主站点的数据，或者先比较各副本再提升该 replica。codis-admin zone continue 可对所有此类 group 执行其中任一操作。",
   "The master of group {gid} has opened without knowing whether the standby replica {standby} is newer.":
     "Group {gid} 的 master 已开放，但无法确定灾备 replica {standby} 的数据是否更新。",
   "That replica copies the master. Any later writes are then only in its old files.":
@@ -459,8 +457,6 @@ export const FINDINGS = {
     "请检查崩溃前最后写入的 key。旧文件位于该 replica 数据目录的 set-aside 下，其日志中记有具体的文件夹。请尽快复制，因为只保留两个这样的文件夹。",
   "Start the master, or check the standby replica {standby}: it may have later writes, which the promotion of another replica would overwrite.":
     "请启动 master，或检查灾备 replica {standby}：它可能有更新的写入，提升其他 replica 会覆盖这些写入。",
-  "The servers of group {gid} in standby zone {zone} have priority 0.": "group {gid} 在灾备可用区 {zone} 中的实例优先级均为 0。",
-  "A switch or a takeover could not promote them.": "切换或接管都无法提升它们。",
   "Give one of them another replica-priority, also in its config file.": "请为其中一个实例设置其他 replica-priority，并同时修改其配置文件。",
   "Repair the disks of the others, and start those that are down.": "请修复其余 sentinel 的磁盘，并启动已宕机的 sentinel。",
   "Only {place} runs a dashboard.": "只有 {place} 运行着 dashboard。",
@@ -480,24 +476,7 @@ export const FINDINGS = {
   "Remove the limit. The proxies limit the unread replies of their clients.": "请取消该限制。Proxy 会限制其客户端未读取的回复。",
   "No dashboard can lead, because the coordinator does not answer.": "Coordinator 无响应，因此没有 dashboard 能成为 leader。",
   "Nothing can be changed. If most sentinels are lost too, all requests fail.": "无法进行任何变更。若多数 sentinel 也已丢失，所有请求都会失败。",
-  "Start its members, or repair the network. If they are lost, follow \"A lost quorum\" in the runbook; with a standby zone, \"Take over without a witness\".": "请启动其成员，或修复网络。若成员已丢失，请按运维手册的“A lost quorum”处理；若有灾备可用区，请按“Take over without a witness”处理。",
   "The link between {from} and {to} is cut. {witnesses} can still reach {to}.": "{from} 与 {to} 之间的链路已中断。{witnesses} 仍能访问 {to}。",
   "Proxies cannot use the masters on the other side, and replicas there fall behind.": "Proxy 无法使用链路另一侧的 master，那里的 replica 会逐渐落后。",
   "Repair the network. Do not replace a master that runs: that would lose writes.": "请修复网络。不要替换仍在运行的 master，否则会丢失写入。",
-  "Host {host} has a server, but is in no zone.": "主机 {host} 上有实例，但它不属于任何可用区。",
-  "Writes wait for that server, and a switch or a takeover is refused.": "写入会等待该实例，且切换和接管都会被拒绝。",
-  "Put the host into the zone of its site.": "请将该主机加入其所在站点的可用区。",
-  "The last writes may be gone. So may all keys of slots that migrated without the standby: see the plan of the takeover.":
-    "最后的写入可能已丢失。未等待灾备就迁移的 slot，其所有 key 也可能已丢失：请查看接管计划。",
-  "Standby zone {zone} is {seconds} s behind.": "灾备可用区 {zone} 落后 {seconds} 秒。",
-  "Standby zone {zone} has no copy of group {gid}.": "灾备可用区 {zone} 没有 group {gid} 的副本。",
-  "A takeover would lose all keys of that group.": "接管会丢失该 group 的所有 Key。",
-  "A takeover would lose the writes of that time, and migrations wait.": "接管会丢失这段时间的写入，迁移也会等待。",
-  "Check the link to that zone, its bandwidth, and its replicas.": "请检查通往该可用区的链路及其带宽，以及该可用区的 replica。",
-  "Standby zone {zone} still has {count} masters.": "灾备可用区 {zone} 仍有 {count} 个 master。",
-  "Their writes wait for the other zones until they have moved.": "在切换完成之前，它们的写入要等待其他可用区。",
-  "They move once the replicas of the active zones are in sync. Check those.": "活动可用区的 replica 完成同步后，它们即会切换。请检查这些 replica。",
-  "The masters and their replicas are lost, and zone {zone} could take over.": "Master 及其 replica 已丢失，可用区 {zone} 可以接管。",
-  "Requests for their slots fail.": "对其 slot 的请求失败。",
-  "Restore the lost zone if you can. Otherwise this command shows what a takeover would lose.": "请尽量恢复丢失的可用区。否则，此命令会显示接管将丢失哪些数据。",
 };

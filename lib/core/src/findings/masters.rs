@@ -179,7 +179,7 @@ fn second_fault(
     let replica = candidate(seen, group).filter(|_| may_force(seen, group));
     let symptom = match (members.first(), replica) {
         // A master that waits for a member does not listen yet. If its host is gone instead, the
-        // removal of the member opens no master, and only gives up a copy.
+        // removal of the member opens no master, and only abandons a copy.
         (Some(member), _) if down.is_refused() => return awaits_member(symptom, gid, member),
         (Some(member), Some(_)) => symptom.advice(format!(
             "Start the master and {member}: the replicas that answer may lack the latest writes. \
