@@ -155,6 +155,7 @@ export const FINDINGS = {
   "Server {addr} was started by a codis-server-start that cannot park a master.": "启动实例 {addr} 的 codis-server-start 无法停放 master。",
   "If that program starts it as a master before its network, writes can be lost.": "如果该程序在网络就绪之前将它作为 master 启动，可能会丢失写入。",
   "Upgrade codis-server-start on its host. Its next start ends this finding.": "请升级其主机上的 codis-server-start。该实例下次启动后，此问题即消失。",
+  "A denial is no consent, so failovers and changes of the in-sync set can wait for this right.": "拒绝不等于同意，因此故障转移和同步集合的变更可能会一直等待该权限。",
   "Sentinel {addr} is too old for the order fence.": "Sentinel {addr} 版本过旧，不支持角色变更隔离（order fence）。",
   "Upgrade all sentinels.": "请升级所有 sentinel。",
   "{addr} refuses the sentinels' commands of the order fence.": "{addr} 拒绝 sentinel 用于角色变更隔离（order fence）的命令。",

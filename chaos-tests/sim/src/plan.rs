@@ -33,7 +33,7 @@ pub struct Plan {
     pub sentinels: usize,
     /// Which of them behave like stock.
     pub stock: Vec<bool>,
-    /// The hosts of the sentinels and servers that lack the order fence, one bit for each.
+    /// One bit for each host whose sentinel denies the order fence, or whose server lacks it.
     pub unfenced: u64,
     /// The monitored masters.
     pub groups: Vec<Group>,

@@ -117,7 +117,7 @@ pub enum Profile {
     /// With an in-sync set: orders of failovers, switchovers and `group replicate` arrive
     /// arbitrarily late, amid faults of any kind.
     Orders,
-    /// The same without delayed orders, while some sentinels or servers lack the order fence.
+    /// The same without delayed orders, while a sentinel denies the fence, or servers lack it.
     Unfenced,
     /// With an in-sync set, a standby zone and a witness: an operator switches zones, or lets the
     /// standby take over.

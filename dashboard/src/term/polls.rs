@@ -86,7 +86,7 @@ pub(crate) struct Notes {
     /// The running proxies that a recovery has left out of the records.
     pub(crate) unlisted_proxies: Vec<String>,
     /// The servers and sentinels that refuse this dashboard's commands of the order fence.
-    pub(crate) unfenced: BTreeSet<String>,
+    pub(crate) unfenced: BTreeMap<String, codis_core::orders::Refusal>,
     /// The servers whose pending sync action an operator has forced. The next leader does not know
     /// them, and checks those actions like any other.
     pub(crate) forced_syncs: BTreeSet<String>,

@@ -68,6 +68,7 @@ pub use sentinels::{SENTINEL_ID, votes_needed};
 
 use crate::api::{Finding, Follower, Overload, Problem, Severity, Stats, Traffic, Usage};
 use crate::model::{GroupServer, Promoting};
+use crate::orders::Refusal;
 use crate::records::Acknowledgement;
 use crate::sickness::Sickness;
 use crate::stamp::Objection;
@@ -218,7 +219,7 @@ pub struct Judge {
     /// When the dashboard has recovered the records without an operator, and the keys it has left.
     recovered: Option<(i64, String)>,
     /// The processes that refuse the dashboard's commands of the order fence.
-    unfenced: BTreeSet<String>,
+    unfenced: BTreeMap<String, Refusal>,
 }
 
 impl Judge {
@@ -248,7 +249,7 @@ impl Judge {
     }
 
     /// Records the servers and sentinels that refuse the dashboard's commands of the order fence.
-    pub fn note_unfenced(&mut self, addrs: BTreeSet<String>) {
+    pub fn note_unfenced(&mut self, addrs: BTreeMap<String, Refusal>) {
         self.unfenced = addrs;
     }
 

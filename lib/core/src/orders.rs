@@ -12,36 +12,51 @@ pub const MARK: &str = "+codis-order";
 /// fence, separated by commas. It is absent without an in-sync set, and before version 0.5.
 pub const UNFENCED_FIELD: &str = "unfenced";
 
+/// The field of `SENTINEL MASTER` that lists those of [`UNFENCED_FIELD`] that deny a right. It is
+/// absent if none does.
+pub const DENYING_FIELD: &str = "fence-denied";
+
 /// The loss that a sentinel reports if an order outside the fence has replaced a master's data.
 pub const REPLACED: &str = "possibly any write, because it has copied another server";
 
 /// A sentinel's answer to `SENTINEL PROMISE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Promise {
     /// It has no configuration and no binding vote above this epoch.
     Epoch(Epoch),
-    /// It abstains, does not monitor the group, or has not answered.
+    /// It abstains, does not monitor the group, refuses the command, or has not answered.
     Unknown,
-    /// It lacks the command, or denies it. Only timers protect a group with such a sentinel.
-    Unsupported,
+}
+
+/// Why a process refuses a command of the fence, whatever its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The sender's user lacks the right. Others may have it, so this is never a permission.
+    Denied,
+    /// No user has the command. Only timers protect a server that is configured like that.
+    Missing,
+}
+
+impl Refusal {
+    /// Interprets an error reply. One about the state, such as `BUSY` or `NOAUTH`, gives `None`.
+    pub fn of(error: &str) -> Option<Self> {
+        let error = error.to_ascii_lowercase();
+        // Before Redis 6, a replica that refuses stale reads refuses `CLIENT` too.
+        let causes = ["masterdown", "err unknown", "err syntax"];
+        let is_missing = causes.iter().any(|cause| error.starts_with(cause));
+        match error.starts_with("noperm") {
+            true => Some(Self::Denied),
+            false => is_missing.then_some(Self::Missing),
+        }
+    }
 }
 
 impl Promise {
-    /// Interprets an error reply.
-    pub fn of_error(error: &str) -> Self {
-        match is_unsupported(error) {
-            true => Self::Unsupported,
-            false => Self::Unknown,
-        }
-    }
-
     /// Returns true if this answer counts for an order that was decided under `epoch`.
     pub fn allows(self, epoch: Epoch) -> bool {
         match self {
             Self::Epoch(promised) => promised <= epoch,
             Self::Unknown => false,
-            Self::Unsupported => true,
         }
     }
 }
@@ -52,13 +67,9 @@ pub fn is_cleared(epoch: Epoch, answers: impl IntoIterator<Item = Promise>, vote
     answers.into_iter().filter(|it| it.allows(epoch)).count() > voters / 2
 }
 
-/// Returns true if an error reply to a command of the fence shows a missing command or right.
-/// Any other error, such as `BUSY` or `NOAUTH`, is no reason to proceed without the fence.
+/// Returns true if an error reply shows a missing command or right.
 pub fn is_unsupported(error: &str) -> bool {
-    let error = error.to_ascii_lowercase();
-    // Before Redis 6, a replica that refuses stale reads refuses `CLIENT` too.
-    let causes = ["noperm", "masterdown", "err unknown", "err syntax"];
-    causes.iter().any(|cause| error.starts_with(cause))
+    Refusal::of(error).is_some()
 }
 
 /// Returns the ids of the marked connections in a reply to `CLIENT LIST`; `None` if one has no id.
@@ -81,7 +92,6 @@ mod tests {
     fn an_order_needs_a_majority_without_a_later_promise() {
         let at = |epoch| Promise::Epoch(Epoch(epoch));
         assert!(is_cleared(Epoch(5), [at(5), at(4), at(6)], 3));
-        assert!(is_cleared(Epoch(5), [at(5), Promise::Unsupported], 3));
         assert!(!is_cleared(Epoch(5), [at(5), at(6), Promise::Unknown], 3));
         assert!(!is_cleared(Epoch(5), [at(5), at(5)], 4));
     }
@@ -96,12 +106,10 @@ mod tests {
             "ERR No such master with that name",
         ];
         assert!(!states.into_iter().any(is_unsupported));
-        let missing = [
-            "NOPERM this user has no permissions to run the 'client|list' command",
-            "ERR unknown command 'CLIENT'",
-            "ERR Unknown sentinel subcommand 'promise'",
-        ];
-        assert!(missing.into_iter().all(is_unsupported));
+        let denial = "NOPERM this user has no permissions to run the 'client|list' command";
+        assert_eq!(Refusal::of(denial), Some(Refusal::Denied));
+        let missing = "ERR unknown command 'CLIENT'";
+        assert_eq!(Refusal::of(missing), Some(Refusal::Missing));
     }
 
     #[test]

@@ -59,8 +59,10 @@ pub enum Response {
     Marked(Vec<u64>),
     /// The sentinel has no configuration and no binding vote above this epoch.
     Promised(Epoch),
-    /// The receiver lacks the command, or denies it.
+    /// The receiver lacks the command.
     Unsupported,
+    /// The receiver denies the command to this user, which counts as a failure.
+    Denied,
     /// Any other error. The request may be repeated.
     Failed,
     /// The answer to [`Request::Verdict`].

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use codis_core::api::MasterFields;
 use codis_core::copies::Verdict;
 use codis_core::epoch::Epoch;
-use codis_core::orders::{MARK, is_unsupported, marked_ids};
+use codis_core::orders::{MARK, Refusal, marked_ids};
 use codis_core::resp::{Value, encode_command};
 use codis_sentinel_proto::fence::{Request, Response};
 use codis_sentinel_proto::ids::CommandId;
@@ -54,8 +54,11 @@ pub(super) fn encode(
 /// Decodes the replies to a request. One of an unexpected form is a failure, never a success.
 pub(super) fn decode(request: &Request, values: &[Value]) -> Response {
     if let Some(error) = values.iter().find_map(Value::as_error) {
-        return if is_unsupported(&error) {
-            Response::Unsupported
+        return if let Some(refusal) = Refusal::of(&error) {
+            match refusal {
+                Refusal::Denied => Response::Denied,
+                Refusal::Missing => Response::Unsupported,
+            }
         } else if *request == Request::ProbePeer && error == OrderError::NoSuchMaster.to_string() {
             Response::Done
         } else {
@@ -88,7 +91,7 @@ mod tests {
     use crate::links::wire::next_value;
 
     #[test]
-    fn only_a_missing_command_or_right_lifts_the_fence() {
+    fn a_missing_command_a_denial_and_a_failure_are_told_apart() {
         let promise = || Request::Promise("demo".into());
         let no_master = "-ERR No such master with that name";
         for (request, reply, expected) in [
@@ -99,7 +102,7 @@ mod tests {
             (promise(), "-ERR unknown subcommand", Response::Unsupported),
             (Request::ProbePeer, no_master, Response::Done),
             (Request::List, ":0", Response::Failed),
-            (Request::List, "-NOPERM no right", Response::Unsupported),
+            (Request::List, "-NOPERM no right", Response::Denied),
             (Request::Kill(1), "-BUSY a script", Response::Failed),
         ] {
             let value = next_value(&mut format!("{reply}\r\n").as_str().into());

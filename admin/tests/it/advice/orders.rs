@@ -2,6 +2,8 @@
 
 use codis_bed::plain::Client;
 use codis_bed::product::{Product, Redis, until};
+use codis_core::api::Severity;
+use codis_core::model::ActionState;
 use codis_core::orders::MARK;
 
 use super::older::{is_master, members};
@@ -49,7 +51,18 @@ async fn an_order_is_marked_once_the_advised_rights_are_granted() {
             .finding_with("orders-unfenced", "dashboard's user")
             .await;
         assert!(finding.summary.contains(&process.addr), "{finding:?}");
-        replicate(&product, replica, "").await;
+        assert_eq!(finding.severity, Severity::Warning);
+        if process.addr == replica.addr {
+            admin(board, &format!("group replicate {}", replica.addr));
+            until("the order is refused", async || {
+                let servers = &board.stats().await.group.models[0].servers;
+                servers[1].action.state == ActionState::SyncedFailed
+            })
+            .await;
+        } else {
+            // The other two sentinels are a majority.
+            replicate(&product, replica, "").await;
+        }
         let rule = finding.advice.split(' ').find(|it| it.ends_with(right));
         set_right(process, rule.unwrap()).await;
         until_absent(board, "orders-unfenced").await;

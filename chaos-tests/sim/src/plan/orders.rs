@@ -15,13 +15,13 @@ impl Plan {
         self.has_sets() && self.unfenced == 0
     }
 
-    /// Whether a sentinel has the commands of the fence, or a server permits them.
+    /// Whether a sentinel permits the commands of the fence, or a server has them.
     pub const fn supports_fence(&self, host: Host) -> bool {
         self.unfenced >> host & 1 == 0
     }
 
-    /// Whether a server without the fence denies all of `CLIENT`, and not only the list.
-    pub const fn denies_client(&self) -> bool {
+    /// Whether a server without the fence lacks all of `CLIENT`, and not only the list.
+    pub const fn lacks_client(&self) -> bool {
         self.seed.is_multiple_of(2)
     }
 
@@ -35,6 +35,8 @@ impl Plan {
         if self.profile == Profile::Unfenced {
             let sentinels = rng.within(1..1 << self.sentinels);
             let servers = rng.within(1..1 << self.first_node(self.groups.len())) << self.sentinels;
+            // A majority that denies its promises would rightly stop all orders.
+            let sentinels = 1 << sentinels.trailing_zeros();
             self.unfenced = [sentinels, servers, sentinels | servers][rng.index(3)];
         }
         if self.provokes_orders() {

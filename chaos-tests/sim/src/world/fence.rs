@@ -18,9 +18,9 @@ use crate::wire::{Answer, ServerAnswer};
 pub(super) type Marks = BTreeMap<ConnId, usize>;
 
 impl World {
-    /// Whether a sentinel is of a version that has the fence.
-    pub(super) fn has_fence(&self, who: usize) -> bool {
-        self.plan.supports_fence(who) && self.sabotage != Sabotage::UnfencedOrders
+    /// Whether the orders of sentinels and dashboards pass the fence.
+    pub(super) fn has_fence(&self) -> bool {
+        self.sabotage != Sabotage::UnfencedOrders
     }
 
     pub(super) fn send_fence(&mut self, who: usize, link: LinkId, id: CommandId, it: Request) {
@@ -59,7 +59,7 @@ impl World {
         let (master, set) = (master.clone(), machine.in_sync_set(name).cloned());
         let promise = match self.sentinel_response(who, &Request::Promise(name.to_owned())) {
             Response::Promised(epoch) => Promise::Epoch(epoch),
-            Response::Unsupported => Promise::Unsupported,
+            _ if !self.has_fence() => Promise::Epoch(Epoch::ZERO),
             _ => Promise::Unknown,
         };
         self.after_step(who);
@@ -92,9 +92,10 @@ impl World {
 
     fn sentinel_response(&mut self, who: usize, request: &Request) -> Response {
         let local = self.sentinels[who].clock.local(self.now);
-        let is_known = self.has_fence(who) || matches!(request, Request::Verdict(_));
+        let is_granted = self.has_fence() && self.plan.supports_fence(who);
+        let is_known = is_granted || matches!(request, Request::Verdict(_));
         let Some(machine) = self.machine_mut(who).filter(|_| is_known) else {
-            return Response::Unsupported;
+            return Response::Denied;
         };
         match request {
             Request::ProbePeer => Response::Done,
@@ -117,11 +118,10 @@ impl World {
         if self.nodes[node].node.ping(self.now) == PingReply::Busy {
             return Response::Failed;
         }
-        // The rights of an older ACL file lack only the list.
         let lists = self.plan.supports_fence(self.plan.node_host(node));
         match it {
             Request::List | Request::ProbeServer if !lists => return Response::Unsupported,
-            _ if !lists && self.plan.denies_client() => return Response::Unsupported,
+            _ if !lists && self.plan.lacks_client() => return Response::Unsupported,
             Request::Mark => drop(self.marks.insert(conn, node)),
             Request::Unmark | Request::ProbeServer => drop(self.marks.remove(&conn)),
             Request::List => {

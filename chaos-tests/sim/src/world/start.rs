@@ -195,7 +195,7 @@ impl World {
             Brain::Ours(Box::new(Machine::new(local, settings, snapshot)))
         });
         process.last_persist = PersistId(0);
-        if !self.has_fence(who)
+        if !self.has_fence()
             && let Some(machine) = self.machine_mut(who)
         {
             machine.disable_fence();

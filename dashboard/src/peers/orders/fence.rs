@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use codis_core::epoch::Epoch;
-use codis_core::orders::{MARK, Promise, is_unsupported};
+use codis_core::orders::{MARK, Promise, Refusal};
 use codis_core::paths::monitor_name;
 use codis_runtime::peer::{Connection, Error, Fields, Peer, is_state};
 use codis_runtime::sentinels;
@@ -90,16 +90,21 @@ fn report(info: &Fields) -> Report<'_> {
     Report::read(|name| info.get(name).map(String::as_str))
 }
 
-/// Names the connection. A server that lacks or denies the command counts as marked.
+/// Names the connection. A server that has no such command counts as marked.
 async fn mark(context: &Context, peer: &mut Peer) -> Result<(), Error> {
     let name = format!("codis-dashboard{MARK}");
-    let is_supported = match peer.call(cmd("CLIENT").arg("SETNAME").arg(name)).await {
-        Ok(()) => true,
-        Err(Error::Refused(why)) if is_unsupported(&why) => false,
-        Err(error) => return Err(error),
+    let marked = peer.call(cmd("CLIENT").arg("SETNAME").arg(name)).await;
+    let refusal = match &marked {
+        Err(Error::Refused(why)) => Refusal::of(why),
+        _ => None,
     };
-    note_support(context, peer.addr(), is_supported);
-    Ok(())
+    if marked.is_ok() || refusal.is_some() {
+        note_refusal(context, peer.addr(), refusal);
+    }
+    match refusal {
+        Some(Refusal::Missing) => Ok(()),
+        Some(Refusal::Denied) | None => marked,
+    }
 }
 
 /// Asks all sentinels, and returns as soon as a majority agrees.
@@ -149,20 +154,20 @@ async fn connect(context: &Context, sentinel: &str) -> Option<Peer> {
 }
 
 async fn promise(context: &Context, peer: &mut Peer, name: &str) -> Option<Promise> {
-    let promise = match peer.call(cmd("SENTINEL").arg("PROMISE").arg(name)).await {
-        Ok(epoch) => Promise::Epoch(Epoch(epoch)),
-        Err(Error::Refused(why)) => Promise::of_error(&why),
+    let (promise, refusal) = match peer.call(cmd("SENTINEL").arg("PROMISE").arg(name)).await {
+        Ok(epoch) => (Promise::Epoch(Epoch(epoch)), None),
+        Err(Error::Refused(why)) => (Promise::Unknown, Refusal::of(&why)),
         Err(_) => return None,
     };
-    note_support(context, peer.addr(), promise != Promise::Unsupported);
+    note_refusal(context, peer.addr(), refusal);
     Some(promise)
 }
 
-fn note_support(context: &Context, addr: &str, is_supported: bool) {
+fn note_refusal(context: &Context, addr: &str, refusal: Option<Refusal>) {
     let unfenced = &mut context.polls.notes().unfenced;
-    match is_supported {
-        true => unfenced.remove(addr),
-        false => unfenced.insert(addr.to_owned()),
+    match refusal {
+        Some(refusal) => unfenced.insert(addr.to_owned(), refusal),
+        None => unfenced.remove(addr),
     };
 }
 
@@ -175,10 +180,10 @@ pub(crate) async fn try_rights(context: &Context, connection: &mut Connection, i
         true => ["SENTINEL", "PROMISE", ""],
         false => ["CLIENT", "SETNAME", &name],
     };
-    let is_supported = match connection.call(&command).await {
-        Ok(_) => true,
-        Err(Error::Refused(why)) if !is_state(&why) => !is_unsupported(&why),
+    let refusal = match connection.call(&command).await {
+        Ok(_) => None,
+        Err(Error::Refused(why)) if !is_state(&why) => Refusal::of(&why),
         Err(_) => return,
     };
-    note_support(context, connection.addr(), is_supported);
+    note_refusal(context, connection.addr(), refusal);
 }

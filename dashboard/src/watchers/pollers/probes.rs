@@ -39,7 +39,7 @@ pub async fn run(context: Arc<Context>) {
 /// Drops the notes on processes that are not `known`. Returns those whose notes cause a finding.
 fn forget_others(context: &Context, known: &BTreeSet<String>) -> BTreeSet<String> {
     let (notes, now) = (&mut *context.polls.notes(), unixtime());
-    notes.unfenced.retain(|addr| known.contains(addr));
+    notes.unfenced.retain(|addr, _| known.contains(addr));
     notes.certificates.retain(|addr, _| known.contains(addr));
     notes
         .probes
@@ -50,7 +50,7 @@ fn forget_others(context: &Context, known: &BTreeSet<String>) -> BTreeSet<String
         .values()
         .filter(|checked| checked.needs_repair(now));
     let failing = failing.map(|checked| &checked.holder);
-    failing.chain(&notes.unfenced).cloned().collect()
+    failing.chain(notes.unfenced.keys()).cloned().collect()
 }
 
 async fn probe(context: &Context, target: Target) -> Result<(), Fault> {

@@ -1,17 +1,21 @@
 //! Groups with an in-sync set that the order fence, or the parked start, does not protect.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::observed::{Info, Observed};
 use super::{Code, Symptom};
 use crate::api::Severity;
 use crate::identity::{INFO_FIELD, Shown};
-use crate::orders::UNFENCED_FIELD;
+use crate::orders::{DENYING_FIELD, Refusal, UNFENCED_FIELD};
 use crate::topology::CAN_PARK;
 
-/// Reports each process that lacks or denies a command of the fence. They share one id. `denying`
-/// has those that deny it to the dashboard.
-pub(super) fn check(seen: &Observed<'_>, denying: &BTreeSet<String>, out: &mut Vec<Symptom>) {
+/// Reports each process that lacks or denies a command of the fence. Those of one kind share an id.
+/// `at_dashboard` has those that refuse it to the dashboard.
+pub(super) fn check(
+    seen: &Observed<'_>,
+    at_dashboard: &BTreeMap<String, Refusal>,
+    out: &mut Vec<Symptom>,
+) {
     let is_sentinel = |addr: &str| {
         seen.stats
             .sentinels
@@ -23,9 +27,15 @@ pub(super) fn check(seen: &Observed<'_>, denying: &BTreeSet<String>, out: &mut V
     for group in &seen.stats.group.models {
         let monitors = seen.monitors(group.id).into_iter();
         let monitors = monitors.filter_map(|(addr, monitor)| Some((addr, monitor?)));
-        let with_set = monitors.filter(|(_, monitor)| monitor.contains_key("in-sync-set"));
         let (mut older, mut refusing, mut has_set) = (BTreeSet::new(), BTreeSet::new(), false);
-        for (addr, monitor) in with_set {
+        let mut denying = BTreeSet::new();
+        for (addr, monitor) in monitors {
+            // A denial also keeps a group from its first set.
+            let denials = monitor.get(DENYING_FIELD).into_iter();
+            denying.extend(denials.flat_map(|it| it.split(',')));
+            if !monitor.contains_key("in-sync-set") {
+                continue;
+            }
             has_set = true;
             match monitor.get(UNFENCED_FIELD) {
                 Some(list) => refusing.extend(list.split(',').filter(|it| !it.is_empty())),
@@ -33,17 +43,19 @@ pub(super) fn check(seen: &Observed<'_>, denying: &BTreeSet<String>, out: &mut V
             }
         }
         let is_server = |addr: &str| group.servers.iter().any(|it| it.addr == addr);
-        let denying = denying
-            .iter()
-            .map(String::as_str)
-            .filter(|it| has_set && !older.contains(it));
+        let at_dashboard = at_dashboard.iter().filter(|(it, _)| {
+            has_set && !older.contains(it.as_str()) && (is_sentinel(it) || is_server(it))
+        });
+        let lacking = refusing.difference(&older);
+        let lacking = lacking.filter(|it| !denying.contains(*it));
         let found = (older.iter().copied().map(too_old))
-            .chain(refusing.difference(&older).copied().map(refuses_sentinels))
+            .chain(lacking.map(|it| refuses_sentinels(it, Refusal::Missing)))
             .chain(
                 denying
-                    .filter(|it| is_sentinel(it) || is_server(it))
-                    .map(refuses_dashboard),
-            );
+                    .iter()
+                    .map(|it| refuses_sentinels(it, Refusal::Denied)),
+            )
+            .chain(at_dashboard.map(|(it, refusal)| refuses_dashboard(it, *refusal)));
         let servers = group.servers.iter().map(|it| it.addr.as_str());
         let unparked = servers.filter(|addr| {
             has_set
@@ -63,6 +75,16 @@ pub(super) fn check(seen: &Observed<'_>, denying: &BTreeSet<String>, out: &mut V
 fn unfenced() -> Symptom {
     Symptom::new(Severity::Info, Code::OrdersUnfenced, "")
         .effect("Failovers work, but a REPLICAOF that arrives seconds late can lose writes.")
+}
+
+fn refused(refusal: Refusal) -> Symptom {
+    match refusal {
+        Refusal::Missing => unfenced(),
+        Refusal::Denied => Symptom::new(Severity::Warning, Code::OrdersUnfenced, "rights").effect(
+            "A denial is no consent, so failovers and changes of the in-sync set can wait for \
+             this right.",
+        ),
+    }
 }
 
 fn too_old(addr: &str) -> Symptom {
@@ -85,8 +107,8 @@ fn cannot_park(addr: &str) -> Symptom {
         .advice("Upgrade codis-server-start on its host. Its next start ends this finding.")
 }
 
-fn refuses_sentinels(addr: &str) -> Symptom {
-    unfenced()
+fn refuses_sentinels(addr: &str, refusal: Refusal) -> Symptom {
+    refused(refusal)
         .summary(format!(
             "{addr} refuses the sentinels' commands of the order fence."
         ))
@@ -96,8 +118,8 @@ fn refuses_sentinels(addr: &str) -> Symptom {
         )
 }
 
-fn refuses_dashboard(addr: &str) -> Symptom {
-    unfenced()
+fn refuses_dashboard(addr: &str, refusal: Refusal) -> Symptom {
+    refused(refusal)
         .summary(format!(
             "{addr} refuses the dashboard's commands of the order fence."
         ))

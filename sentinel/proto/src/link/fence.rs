@@ -40,6 +40,8 @@ pub(crate) struct Fence {
     probe_at: Time,
     /// The result of the last conclusive probe, on any connection.
     is_supported: Option<bool>,
+    /// That probe was denied.
+    pub(crate) is_denied: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -91,6 +93,7 @@ impl Fence {
         *self = Self {
             closing: self.closing.take().filter(is_done),
             is_supported: self.is_supported,
+            is_denied: self.is_denied,
             ..Self::default()
         };
     }
@@ -100,7 +103,9 @@ impl Fence {
             return;
         };
         let next = match response {
-            Response::Failed | Response::Promised(_) | Response::Judged(_) => None,
+            Response::Failed | Response::Denied | Response::Promised(_) | Response::Judged(_) => {
+                None
+            }
             _ if id != last => return,
             Response::Marked(ids) if ids.len() > usize::from(self.is_listed) => {
                 Some(Closing::Found(ids.clone()))
@@ -197,7 +202,8 @@ impl Link {
         id: CommandId,
         response: &Response,
     ) {
-        let (fence, has_failed) = (&mut self.fence, *response == Response::Failed);
+        let (fence, is_denied) = (&mut self.fence, *response == Response::Denied);
+        let has_failed = is_denied || *response == Response::Failed;
         if has_failed {
             fence.retry_at = now + RETRY_PERIOD;
         }
@@ -210,8 +216,9 @@ impl Link {
             }
             Step::Unmark => fence.is_listed = false,
             Step::Close => fence.note_closing(id, response),
-            Step::Probe if !has_failed => {
-                fence.is_supported = Some(*response != Response::Unsupported);
+            Step::Probe if *response != Response::Failed => {
+                fence.is_supported = Some(!is_denied && *response != Response::Unsupported);
+                fence.is_denied = is_denied;
             }
             Step::Probe | Step::Promise(_) | Step::Verdict(_) | Step::Resign => {}
         }

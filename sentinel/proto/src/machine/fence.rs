@@ -92,4 +92,13 @@ impl Machine {
             .uses_fence(core)
             .then(|| refusing.map(|node| node.shown.clone()).collect())
     }
+
+    /// Returns those of [`Self::unfenced`] that deny a right.
+    pub fn denying_fence(&self, name: &str) -> Vec<Addr> {
+        let master = self.names.get(name).and_then(|id| self.masters.get(id));
+        let master = master.filter(|it| it.uses_fence(&self.core));
+        let nodes = master.into_iter().flat_map(|it| it.nodes());
+        let denying = nodes.filter(|node| node.denies_fence(&self.core));
+        denying.map(|node| node.shown.clone()).collect()
+    }
 }

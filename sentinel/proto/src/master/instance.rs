@@ -70,6 +70,11 @@ impl Node {
         core.link(self.link)?.fence.is_supported()
     }
 
+    /// Returns true if the instance denies a command of the order fence to this sentinel.
+    pub(crate) fn denies_fence(&self, core: &Core) -> bool {
+        core.link(self.link).is_some_and(|it| it.fence.is_denied)
+    }
+
     /// Resets failure detection after a switch.
     pub(crate) fn restart_watch(&mut self, core: &Core) {
         self.watched_since = core.awake();

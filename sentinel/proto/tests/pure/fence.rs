@@ -170,12 +170,19 @@ fn a_master_that_has_lost_its_stream_yields_to_a_member() {
 
 #[test]
 fn no_order_is_sent_without_a_mark_or_without_a_majority() {
-    for refusing in [vec![server(2)], (0..3).map(sentinel).collect()] {
+    let sentinels = Vec::from_iter((0..3).map(sentinel));
+    for (refusing, response) in [
+        (vec![server(2)], Response::Failed),
+        (vec![server(2)], Response::Denied),
+        (sentinels.clone(), Response::Failed),
+        (sentinels.clone(), Response::Denied),
+        (sentinels, Response::Unsupported),
+    ] {
         let mut world = in_sync(2);
         world
             .clients
             .refusing
-            .extend(refusing.into_iter().map(|at| (at, Response::Failed)));
+            .extend(refusing.into_iter().map(|at| (at, response.clone())));
         world.kill(1);
         world.run(ms(2000));
         assert!(world.sent.keys().all(|(.., command)| *command != "SLAVEOF"));
@@ -187,18 +194,46 @@ fn no_order_is_sent_without_a_mark_or_without_a_majority() {
 }
 
 #[test]
-fn older_programs_are_named_and_delay_no_failover() {
+fn a_server_without_the_commands_is_named_and_delays_no_failover() {
     let mut world = in_sync(2);
     assert_eq!(world.sentinels[0].machine.unfenced(NAME), Some(vec![]));
-    let older = vec![server(2), sentinel(1), sentinel(2)];
-    world
-        .clients
-        .refusing
-        .extend(older.iter().map(|at| (at.clone(), Response::Unsupported)));
+    let refusing = &mut world.clients.refusing;
+    refusing.insert(server(2), Response::Unsupported);
     world.run(ms(12_000));
-    assert_eq!(world.sentinels[0].machine.unfenced(NAME), Some(older));
+    let machine = &world.sentinels[0].machine;
+    assert_eq!(machine.unfenced(NAME), Some(vec![server(2)]));
+    assert_eq!(machine.denying_fence(NAME), []);
     world.kill(1);
     world.until(ms(100), "a failover", |it| it.all_say(&server(2)));
+}
+
+#[test]
+fn a_sentinel_that_denies_its_promise_is_named_and_the_others_fail_over() {
+    let mut world = in_sync(2);
+    world.clients.refusing.insert(sentinel(1), Response::Denied);
+    world.run(ms(12_000));
+    let denying = world.sentinels[0].machine.denying_fence(NAME);
+    assert_eq!(denying, [sentinel(1)]);
+    world.kill(1);
+    world.until(ms(100), "a failover", |it| it.all_say(&server(2)));
+}
+
+#[test]
+fn a_replica_joins_only_when_it_and_its_master_grant_the_rights() {
+    for denying in [server(1), server(2)] {
+        let mut world = in_sync(2);
+        world.kill(2);
+        report_late(&mut world, 0);
+        world.until(ms(8000), "an empty set", |it| members(it).is_empty());
+        world.clients.refusing.insert(denying, Response::Denied);
+        world.run(ms(12_000));
+        let votes = world.count("+vote-for-leader");
+        world.revive(2);
+        world.run(ms(15_000));
+        assert_eq!(world.count("+vote-for-leader"), votes, "{}", world.log());
+        world.clients.refusing.clear();
+        world.until(ms(20_000), "a member", |it| members(it) == [server(2)]);
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Queries about masters, replicas and sentinels.
 
-use codis_core::orders::UNFENCED_FIELD;
+use codis_core::orders::{DENYING_FIELD, UNFENCED_FIELD};
 use codis_core::resp::Value;
 use codis_core::sites::{AGES_FIELD, REMOVED_OPTION, SITES_OPTION, format_ages};
 use codis_sentinel_proto::machine::OrderError;
@@ -23,6 +23,11 @@ fn entry(context: &Context<'_>, name: &str) -> Option<Value> {
     if let Some(unfenced) = context.machine.unfenced(name) {
         let addrs = Vec::from_iter(unfenced.iter().map(ToString::to_string));
         fields.text(UNFENCED_FIELD, addrs.join(","));
+    }
+    let denying = context.machine.denying_fence(name);
+    if !denying.is_empty() {
+        let addrs = Vec::from_iter(denying.iter().map(ToString::to_string));
+        fields.text(DENYING_FIELD, addrs.join(","));
     }
     let (settings, _) = context.machine.settings_of(name)?;
     fields.text(SITES_OPTION, settings.sites().to_string());

@@ -3,6 +3,7 @@
 use super::*;
 use crate::in_sync::InSyncSet;
 use crate::model::ActionState;
+use crate::orders::Refusal;
 
 impl Product {
     /// Returns a product whose set has no member.
@@ -210,6 +211,24 @@ fn a_server_whose_start_cannot_park_is_named() {
 }
 
 #[test]
+fn a_denied_command_of_the_order_fence_is_a_warning_that_names_the_right() {
+    let (mut at_sentinel, mut at_dashboard) = (Product::with_set(), Product::with_set());
+    let denial = fields("unfenced:c:26379 fence-denied:c:26379");
+    at_sentinel.monitor("a").extend(denial);
+    let denial = [("c:26379".to_owned(), Refusal::Denied)];
+    at_dashboard.judge.note_unfenced(denial.into());
+    for mut product in [at_sentinel, at_dashboard] {
+        let findings = product.verdict().findings;
+        assert_eq!(
+            (findings.len(), findings[0].severity),
+            (1, Severity::Warning)
+        );
+        assert!(findings[0].summary.starts_with("c:26379 refuses"));
+        assert!(findings[0].advice.contains("+sentinel|promise"));
+    }
+}
+
+#[test]
 fn each_gap_in_the_order_fence_is_named_once_and_is_no_warning() {
     let mut product = Product::with_set();
     assert_eq!(product.codes(), "");
@@ -219,9 +238,8 @@ fn each_gap_in_the_order_fence_is_named_once_and_is_no_warning() {
             .monitor(host)
             .extend(fields("unfenced:c:26379,b:6379"));
     }
-    product
-        .judge
-        .note_unfenced([MASTER, "c:26379", "gone:1"].map(String::from).into());
+    let lacking = [MASTER, "c:26379", "gone:1"].map(|it| (it.to_owned(), Refusal::Missing));
+    product.judge.note_unfenced(lacking.into());
     let findings = product.verdict().findings;
     assert_eq!((findings.len(), findings[0].severity), (1, Severity::Info));
     assert_eq!(

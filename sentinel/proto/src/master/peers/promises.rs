@@ -54,10 +54,7 @@ impl Peers {
     pub(crate) fn note_promise(&mut self, link: LinkId, question: CommandId, response: &Response) {
         let promise = match response {
             Response::Promised(epoch) => Promise::Epoch(*epoch),
-            Response::Unsupported => Promise::Unsupported,
-            Response::Done | Response::Marked(_) | Response::Judged(_) | Response::Failed => {
-                Promise::Unknown
-            }
+            _ => Promise::Unknown,
         };
         if let Some(peer) = self.known.values_mut().find(|peer| peer.node.link == link) {
             peer.promises.answered = Some((question, promise));

@@ -99,16 +99,19 @@ impl Master {
         let is_unnamed = both.is_some_and(|(set, master)| {
             empty_set(set.min, master).is_some_and(|it| it.master != set.master || is_outdated)
         });
+        let can_join = |it: &Replica| it.joining.is_due() && !it.server.node.denies_fence(core);
         self.next_min() != self.in_sync.set().map(|set| set.min)
             || ((is_unnamed || self.awaits_opening()) && self.restarts.lost_data().is_none())
             || self.needs_reopening(core)
             || members.iter().any(|it| self.is_leaving(core, it))
-            || (has_room && self.replicas.values().any(|it| it.joining.is_due()))
+            || (has_room && self.replicas.values().any(can_join))
     }
 
     /// Opens an election if the set should change. Returns when to check again.
     pub(crate) fn change_set_if_due(&mut self, core: &mut Core) -> Option<Time> {
-        let can_win = self.peers.reachable_voters(core) >= self.votes_needed();
+        // A leader that cannot fence the master would resign, and leave the leases stopped.
+        let can_finish = self.next_min().is_none() || !self.server.node.denies_fence(core);
+        let can_win = can_finish && self.peers.reachable_voters(core) >= self.votes_needed();
         let is_master =
             self.server.node.s_down.is_none() && !self.has_missed_failover() && !self.is_swapped();
         if !(can_win && is_master && !self.awaits_load() && self.should_change(core)) {

@@ -37,7 +37,7 @@ fn a_promise_covers_the_configuration_and_binding_votes_but_no_withdrawn_vote() 
 #[test]
 fn an_order_needs_a_mark_and_a_majority_without_a_later_promise() {
     let order = |is_marked, other, voters| may_order(is_marked, Epoch(5), [at(5), other], voters);
-    for agreeing in [at(4), at(5), Promise::Unsupported] {
+    for agreeing in [at(4), at(5)] {
         check(order(true, agreeing, 3), &[]);
         check(order(false, agreeing, 3), &[Marked]);
         check(order(true, agreeing, 4), &[Promised]);
