@@ -32,8 +32,6 @@ use crate::{preserver, renewal};
 
 /// The first argument of the companion. The server's process id and state directory follow.
 pub(crate) const FLAG: &str = "--keep-files-of";
-/// The variable with the size of the incomplete command at the end of the append-only files.
-const CUT_BYTES: &str = "CODIS_CUT_BYTES";
 /// The variable that is set if the operator's file had `appendonly yes` when the server started.
 const FILE_APPENDED: &str = "CODIS_FILE_APPENDED";
 /// With less free space, a disk may be too small for a sync.
@@ -53,7 +51,6 @@ pub(crate) fn spawn(
     operator: &Operator,
     state_dir: &Path,
     (lock, data_lock): (File, Option<File>),
-    cut_bytes: u64,
 ) -> anyhow::Result<()> {
     let start = || {
         let mut command = Command::new(env::current_exe()?);
@@ -63,7 +60,6 @@ pub(crate) fn spawn(
         };
         let variables = env::vars_os().filter(|it| it.0.to_str().is_some_and(is_needed));
         command.arg(state_dir).env_clear().envs(variables);
-        command.env(CUT_BYTES, cut_bytes.to_string());
         // The companion may first read the file after an edit, and would then miss that change.
         if Operator::read(&operator.file, "").is_ok_and(|it| appends(&it)) {
             command.env(FILE_APPENDED, "yes");
@@ -146,10 +142,6 @@ fn stop(
         needs_snapshot: &|has_keys| settings.is_some_and(|it| it.needs_snapshot(has_keys)),
         files: &|| settings?.appended_files(),
         seal,
-        cut_bytes: env::var(CUT_BYTES)
-            .ok()
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(0),
         has_appended: settings.is_some_and(|it| appends(&it.in_force)),
     };
     block_on(async {

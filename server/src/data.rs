@@ -1,17 +1,24 @@
 //! The data files of a server: whether they hold anything, and setting them aside.
 
+mod commands;
 mod damage;
 mod other_form;
+mod preamble;
+mod repair;
+mod seams;
 mod tail;
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::Context as _;
+use crc::{CRC_64_REDIS, Crc, Table};
 
+pub(crate) use self::repair::RepairOptions;
+pub(crate) use self::tail::repaired_at;
 use crate::local::REWRITE_PREFIX;
 use crate::operator::{Operator, SNAPSHOT_DEFAULT};
 
@@ -27,6 +34,7 @@ const SETS_MAX: usize = 2;
 const EMPTY_MAX: u64 = 1024;
 /// The bytes of the checksum that ends a snapshot.
 const CHECKSUM: usize = 8;
+static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
 /// The files that a server loads at its start.
 #[derive(Debug)]
@@ -106,6 +114,13 @@ impl DataFiles {
             .collect())
     }
 
+    /// Returns the parts that a server has appended to, which are all but the result of a rewrite.
+    pub(crate) fn appended_parts(&self) -> io::Result<Vec<PathBuf>> {
+        let mut parts = self.parts()?;
+        parts.retain(|it| it.with_extension("").extension() != Some("base".as_ref()));
+        Ok(parts)
+    }
+
     /// Whether the server will load any keys or commands.
     pub fn has_data(&self) -> bool {
         let mut files = self.files.iter().filter(|file| !is_manifest(file));
@@ -116,38 +131,6 @@ impl DataFiles {
             // The server itself refuses to start with a file that cannot be read.
             read.is_err() || !(start.is_empty() || is_empty_snapshot(&start) == Some(true))
         })
-    }
-
-    /// Removes NUL bytes from the end of the file that was last appended to. A power cut leaves
-    /// them where the file's size reached the disk before its content, and a server refuses such a
-    /// file. No command ends in NUL, and the server itself drops an incomplete one.
-    ///
-    /// # Errors
-    /// The file cannot be read or truncated.
-    pub fn trim_unwritten(&self) -> anyhow::Result<()> {
-        let numbered = self.files.iter().filter_map(|file| {
-            let name = file.to_str()?;
-            let Some(stem) = name.strip_suffix(".incr.aof") else {
-                // The single file of Redis 6.2 may end with the checksum of a snapshot.
-                return (self.is_appended && file.parent() == Some(Path::new(""))).then_some((
-                    0,
-                    CHECKSUM as u64,
-                    file,
-                ));
-            };
-            Some((stem.rsplit('.').next()?.parse::<u64>().ok()?, 0, file))
-        });
-        let Some((_, tolerated, file)) = numbered.max() else {
-            return Ok(());
-        };
-        let path = self.dir.join(file);
-        let trimmed = trim_nuls(&path, tolerated);
-        let count = trimmed.with_context(|| format!("check the end of {}", path.display()))?;
-        if count > 0 {
-            let path = path.display();
-            tracing::warn!("{path}: its last {count} bytes never reached the disk and are removed");
-        }
-        Ok(())
     }
 
     /// The time since the last write to any of them.
@@ -325,29 +308,6 @@ fn remove_tree(dir: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
     }
-}
-
-/// Truncates a file before its trailing NUL bytes if there are more than `tolerated`. Returns how
-/// many were removed.
-fn trim_nuls(path: &Path, tolerated: u64) -> io::Result<u64> {
-    let file = File::open(path)?;
-    let length = file.metadata()?.len();
-    let (mut end, mut buffer) = (length, [0; 4096]);
-    while end > 0 {
-        let size = usize::try_from(end).map_or(buffer.len(), |end| end.min(buffer.len()));
-        let (start, block) = (end - size as u64, &mut buffer[..size]);
-        file.read_exact_at(block, start)?;
-        let last = block.iter().rposition(|byte| *byte != 0);
-        end = last.map_or(start, |last| start + last as u64 + 1);
-        if last.is_some() {
-            break;
-        }
-    }
-    if length - end <= tolerated {
-        return Ok(0);
-    }
-    File::options().write(true).open(path)?.set_len(end)?;
-    Ok(length - end)
 }
 
 /// The names in a directory; none if it does not exist.

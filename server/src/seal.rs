@@ -54,15 +54,9 @@ impl SealFile {
         sync_parent(&self.0)
     }
 
-    /// Syncs and seals the files of a server whose report from [`pause`] is `info`. Until its first
-    /// rewrite, it still counts the `cut_bytes` that it has removed at its start.
-    pub(crate) fn write(
-        &self,
-        files: &DataFiles,
-        info: &Fields,
-        cut_bytes: u64,
-    ) -> anyhow::Result<()> {
-        let seals = Vec::from_iter(seals(info)?.iter().map(Seal::to_string)).join("/");
+    /// Syncs and seals the files of a server whose report from [`pause`] is `info`.
+    pub(crate) fn write(&self, files: &DataFiles, info: &Fields) -> anyhow::Result<()> {
+        let seals = seals(info)?;
         let bytes = |name| info.get(name).and_then(|it| it.parse::<u64>().ok());
         let buffered = bytes("aof_buffer_length").context("it has no append-only file")?;
         let (parts, deadline) = (files.parts()?, Instant::now() + FLUSH_MAX);
@@ -70,9 +64,6 @@ impl SealFile {
         if let (Some(0), [base, _, ..]) = (bytes("aof_base_size"), &parts[..]) {
             // A new server does not count its first base, which has no keys.
             expected += base.metadata()?.len();
-        }
-        if bytes("aof_rewrites") == Some(0) {
-            expected = expected.saturating_sub(cut_bytes);
         }
         while buffered > 0 && describe(&parts)?.0 < expected && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(5));
@@ -88,6 +79,16 @@ impl SealFile {
                 .and_then(|()| sync_parent(part));
             synced.with_context(|| format!("sync {}", part.display()))?;
         }
+        self.store(&seals, &described)
+    }
+
+    /// Makes the `seals` of files describe them again, after they were repaired.
+    pub(crate) fn renew(&self, files: &DataFiles, seals: &[Seal]) -> anyhow::Result<()> {
+        self.store(seals, &describe(&files.parts()?)?.1)
+    }
+
+    fn store(&self, seals: &[Seal], described: &str) -> anyhow::Result<()> {
+        let seals = Vec::from_iter(seals.iter().map(Seal::to_string)).join("/");
         let store = || {
             let mut file = File::create(&self.0)?;
             file.write_all(format!("{seals}\n{described}").as_bytes())?;

@@ -179,7 +179,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     }
     check_start(&operator, &files, &settled.role, &permit)?;
     let is_deposed = before.role == Role::Master && settled.role != Role::Master;
-    let (mut evidence, cut_bytes) = evidence(&dir, &files, is_outdated || is_deposed);
+    let mut evidence = evidence(&dir, &files, is_outdated || is_deposed);
     evidence.push(CAN_PARK.to_owned());
     evidence.extend(settled.is_parked.then(|| PARKED_MASTER.to_owned()));
     let file = identity.record(&state.file(), settled.replaces, last, &evidence)?;
@@ -187,7 +187,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let product = product::lines(&state, &operator, &program, memory, settled.is_parked);
     state.write(&(settings(&state, &operator, &dir, &settled) + &product))?;
     log.flush();
-    start_companion(&operator, &identity, &dir, (lock, data_lock), cut_bytes)?;
+    start_companion(&operator, &identity, &dir, (lock, data_lock))?;
     execute(&program, &file)
 }
 
@@ -206,14 +206,13 @@ fn start_companion(
     identity: &Identity,
     dir: &Path,
     locks: (File, Option<File>),
-    cut_bytes: u64,
 ) -> anyhow::Result<()> {
     // The server would rewrite the file as world-readable, and it may contain passwords.
     umask(umask(Mode::empty()) | Mode::RWXO);
     stopper::defer_signal(operator)?;
     // Otherwise no process would record the stop.
     identity.set_running(stopper::is_deferred());
-    companion::spawn(operator, dir, locks, cut_bytes)
+    companion::spawn(operator, dir, locks)
 }
 
 fn warn_of_settings(state: &State, operator: &Operator, dir: &Path) {

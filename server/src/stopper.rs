@@ -77,8 +77,6 @@ pub(crate) struct Stopper<'a> {
     /// Finds the append-only files.
     pub(crate) files: &'a dyn Fn() -> Option<DataFiles>,
     pub(crate) seal: SealFile,
-    /// The bytes that the server has removed from the end of its files at its start.
-    pub(crate) cut_bytes: u64,
 }
 
 impl Stopper<'_> {
@@ -190,8 +188,7 @@ impl Stopper<'_> {
             self.seal.clone(),
             (self.files)().context("they cannot be listed")?,
         );
-        let cut_bytes = self.cut_bytes;
-        let written = spawn_blocking(move || seal.write(&files, &info, cut_bytes));
+        let written = spawn_blocking(move || seal.write(&files, &info));
         timeout(self.patience / 2, written)
             .await
             .context("the disk does not answer")???;

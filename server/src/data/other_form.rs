@@ -8,13 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, ensure};
-use crc::{CRC_64_REDIS, Crc, Table};
 
-use super::{CHECKSUM, DataFiles, is_manifest, names_in};
+use super::{CHECKSUM, CRC, DataFiles, is_manifest, names_in};
 use crate::local::{REWRITE_PREFIX, first_writes};
 use crate::operator::Operator;
 
-static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 /// Snapshots whose header sorts before this one have no checksum.
 const FIRST_CHECKED: &[u8; 9] = b"REDIS0005";
 

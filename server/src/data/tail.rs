@@ -15,26 +15,35 @@ const READ_MAX: u64 = 64 << 20;
 const DEADLINE_BYTES: usize = 15;
 /// Each server adds these to its files in its own way.
 const FRAMING: [&[u8]; 3] = [b"SELECT", b"MULTI", b"EXEC"];
+/// The last line of the file `starts`. A start that does not repair the files writes none.
+const REPAIRED: &str = "repaired";
+
+/// Returns the size of the last file at the last start, if that has repaired the files.
+pub(crate) fn repaired_at(starts: &Path) -> Option<u64> {
+    let text = fs::read_to_string(starts).ok()?;
+    let size = text.split(' ').next()?.parse().unwrap_or(0);
+    (text.lines().last() == Some(REPAIRED)).then_some(size)
+}
 
 impl DataFiles {
-    /// Returns a sample of the last commands, and the size of an incomplete command or transaction
-    /// after them. It records this start in the file `starts`.
+    /// Returns a sample of the last commands of repaired files. It records this start in the file
+    /// `starts`.
     ///
     /// It has only the commands of the last run that wrote any. That run may have continued files
     /// which had lost their end, so earlier commands would make a fork look like a continuation.
-    pub(crate) fn tail(&self, starts: &Path) -> io::Result<(Tail, u64)> {
-        let is_base = |it: &Path| it.with_extension("").extension() == Some("base".as_ref());
-        let parts = Vec::from_iter(self.parts()?.into_iter().rev().filter(|it| !is_base(it)));
-        let Some(last) = parts.first() else {
-            return Ok(Default::default());
-        };
-        let end = place(last, last.metadata()?.len())?;
+    pub(crate) fn tail(&self, starts: &Path) -> io::Result<Tail> {
+        if !self.is_appended {
+            return Ok(Tail::default());
+        }
+        let parts = self.appended_parts()?;
+        let end = parts.last().map(|it| place(it, it.metadata()?.len()));
+        let end = end.transpose()?.unwrap_or_default();
         let earlier = fs::read_to_string(starts).unwrap_or_default();
         let start = earlier.lines().find(|it| *it != end).unwrap_or_default();
-        fs::write(starts, format!("{end}\n{start}\n"))?;
+        fs::write(starts, format!("{end}\n{start}\n{REPAIRED}\n"))?;
         File::open(starts)?.sync_all()?;
-        let (mut left, mut commands, mut cut) = (READ_MAX, Vec::new(), None);
-        for part in parts {
+        let (mut left, mut commands) = (READ_MAX, Vec::new());
+        for part in parts.into_iter().rev() {
             let start = start
                 .split(' ')
                 .next()
@@ -46,12 +55,10 @@ impl DataFiles {
             let count = written.unwrap_or(size).min(left);
             let mut bytes = vec![0; count as usize];
             file.read_exact_at(&mut bytes, size - count)?;
-            let (found, incomplete) = scan(&bytes);
-            commands.splice(..0, found);
-            cut.get_or_insert(incomplete as u64);
+            commands.splice(..0, checksums(&bytes));
             left = written.map_or(left - count, |_| 0);
         }
-        Ok((Tail::of(&commands), cut.unwrap_or(0)))
+        Ok(Tail::of(&commands))
     }
 }
 
@@ -81,32 +88,25 @@ enum Break {
     Invalid,
 }
 
-/// Returns the checksums of the commands that a server would load, and the size of the rest.
-/// `bytes` may begin anywhere.
-fn scan(mut bytes: &[u8]) -> (Vec<u32>, usize) {
-    let (mut found, mut transaction) = (Vec::new(), None);
-    let rest = loop {
+/// Returns the checksums of the writes. `bytes` may begin anywhere.
+fn checksums(mut bytes: &[u8]) -> Vec<u32> {
+    let mut found = Vec::new();
+    loop {
         let start = bytes;
         match command(&mut bytes) {
-            Ok(None) => {}
-            Ok(Some(name)) => match FRAMING.map(|it| it.eq_ignore_ascii_case(name)) {
-                [true, ..] => {}
-                [_, true, _] => transaction = Some((found.len(), start.len())),
-                [.., true] => transaction = None,
-                _ => found.push(checksum(name, &start[..start.len() - bytes.len()])),
-            },
-            Err(Break::Incomplete) => break start.len(),
+            Ok(Some(name)) if !FRAMING.iter().any(|it| it.eq_ignore_ascii_case(name)) => {
+                found.push(checksum(name, &start[..start.len() - bytes.len()]));
+            }
+            Ok(_) => {}
+            Err(Break::Incomplete) => return found,
             // What came before was a snapshot, or a part of a value.
             Err(Break::Invalid) => {
-                (found, transaction) = (Vec::new(), None);
+                found.clear();
                 let next = bytes.iter().position(|it| *it == b'*');
                 bytes = &bytes[next.unwrap_or(bytes.len())..];
             }
         }
-    };
-    let (count, rest) = transaction.unwrap_or((found.len(), rest));
-    found.truncate(count);
-    (found, rest)
+    }
 }
 
 /// Consumes one command and returns its name, or consumes an annotation.
@@ -151,10 +151,6 @@ mod tests {
 
     use super::*;
 
-    fn checksums(bytes: &[u8]) -> Vec<u32> {
-        scan(bytes).0
-    }
-
     fn file(commands: &str) -> Vec<u8> {
         let encode = |line: &str| {
             redis::Cmd::new()
@@ -177,7 +173,7 @@ mod tests {
     #[test]
     fn only_the_writes_that_a_server_loads_are_counted() {
         let plain = checksums(&file("SET a 1; DEL a; INCR b"));
-        let framed = file("SELECT 0; SET a 1; multi; DEL a; INCR b; exec; MULTI; INCR c; EXEC");
+        let framed = file("SELECT 0; SET a 1; multi; DEL a; INCR b; exec; INCR c");
         assert_eq!(plain.len(), 3);
         assert_eq!(
             checksums(&[b"#TS:17\r\n", &framed[..framed.len() - 1]].concat()),

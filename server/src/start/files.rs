@@ -10,7 +10,7 @@ use super::STATE_DIRECTORY;
 use crate::admit::sets_aside;
 use crate::args::Arguments;
 use crate::ask::{Settlement, Starting, probe};
-use crate::data::{self, DataFiles};
+use crate::data::{self, DataFiles, RepairOptions};
 use crate::decide::Role;
 use crate::identity::LastRun;
 use crate::operator::Operator;
@@ -19,6 +19,8 @@ use crate::state::State;
 
 /// The file in the state directory with the ends of the data files at the last starts.
 const STARTS: &str = "starts";
+/// The file in the state directory with the bytes that a start has last removed.
+const TORN_END: &str = "torn-end";
 
 pub(super) fn last_run(state: &State, files: &DataFiles) -> LastRun {
     let settings = state.last_settings();
@@ -40,7 +42,7 @@ pub(super) fn repair(
     files: &DataFiles,
 ) -> anyhow::Result<bool> {
     let is_outdated = files.are_outdated(operator);
-    files.trim_unwritten()?;
+    remove_torn(operator, dir, files)?;
     if is_outdated {
         tracing::warn!(
             "the server has crashed before it had saved its last full sync. Its files are older, \
@@ -55,6 +57,24 @@ pub(super) fn repair(
         data::remove_unfinished(dir);
     }
     Ok(false)
+}
+
+/// Removes torn transactions. Sealed files still have all writes of their run after that.
+fn remove_torn(operator: &Operator, dir: &Path, files: &DataFiles) -> anyhow::Result<()> {
+    let seal = SealFile::new(dir);
+    let seals = seal.read(files);
+    let loads_truncated = operator.value(&["aof-load-truncated"]);
+    files.repair(RepairOptions {
+        repaired_at: data::repaired_at(&dir.join(STARTS)),
+        may_truncate: loads_truncated.is_none_or(|it| it.eq_ignore_ascii_case("yes")),
+        torn_end: &dir.join(TORN_END),
+    })?;
+    if seal.read(files).len() < seals.len()
+        && let Err(error) = seal.renew(files, &seals)
+    {
+        tracing::warn!("the data files lose their proof of a clean stop: {error:#}");
+    }
+    Ok(())
 }
 
 /// Sets the files aside if a master that may lack some of their data is about to replace them.
@@ -119,14 +139,11 @@ pub(super) async fn replace_damaged(
 
 /// Returns the names of the directories that show the sentinels how recent the files are. A server
 /// that `is_deposed` may have writes that its master never had, so its tail shows no order.
-///
-/// It also returns the bytes that the server will remove from the end of the files.
-pub(super) fn evidence(dir: &Path, files: &DataFiles, is_deposed: bool) -> (Vec<String>, u64) {
+pub(super) fn evidence(dir: &Path, files: &DataFiles, is_deposed: bool) -> Vec<String> {
     let tail = files.tail(&dir.join(STARTS));
     let tail = tail.inspect_err(|error| tracing::warn!("cannot sample the data files: {error}"));
-    let (tail, cut_bytes) = tail.unwrap_or_default();
-    let tail = Some(tail).filter(|_| !is_deposed).unwrap_or_default();
+    let tail = tail.ok().filter(|_| !is_deposed).unwrap_or_default();
     let seals = SealFile::new(dir).read(files);
     let names = seals.iter().map(ToString::to_string).chain(tail.names());
-    (names.collect(), cut_bytes)
+    names.collect()
 }

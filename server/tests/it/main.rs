@@ -12,4 +12,5 @@ mod settings;
 mod sharing;
 mod stops;
 mod systemd;
+mod torn;
 mod usage;
