@@ -114,7 +114,7 @@ impl Reader {
         product.clone_into(&mut full.status.product);
         // For an older dashboard, all that its status shows.
         let missing = &mut full.missing_protections;
-        missing.get_or_insert_with(|| MissingProtection::all_of(&full.status, &[]));
+        missing.get_or_insert_with(|| MissingProtection::all_of(&full.status, &[], false));
         Ok(full)
     }
 

@@ -37,7 +37,7 @@ interface SlotRange { begin: number; end: number; group_id: number; state?: stri
 /** A sharded database has no slot. */
 interface Database { db: number; slot: number | null; group: number | null; migrating_to: number | null; keys: number | null }
 
-interface MissingProtection { protection: string; summary: string; effect: string }
+interface MissingProtection { protection: string; summary: string; effect: string; waits_for?: string[] }
 
 interface Status {
   product: string; ok: boolean; time: number; dashboard: string; version: string; coordinator: string;

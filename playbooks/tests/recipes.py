@@ -24,8 +24,6 @@ Recipe = dict[str, Any]
 INTENDED = {
     ("chart", "drain_delay"): ("5s", "no socket unit holds the port, and the service needs time to stop sending clients"),
     ("chart", "proxy_max_clients"): (1000, "the proxy requests only 256Mi, so raise both values together"),
-    ("shipped", "write_ack"): (0, "dpkg replaces unedited files, and a cluster may have no sentinels"),
-    ("shipped", "ha_read_lease"): (False, "after an upgrade, reads must not begin to depend on the sentinels"),
     ("shipped", "proxy_max_clients"): (1000, "as in Codis 3.2, whose units may allow few file descriptors"),
 }
 PAGES = {"dashboard": "docs/reference/dashboard.md", "proxy": "docs/reference/proxy-settings.md"}

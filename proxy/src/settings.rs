@@ -9,7 +9,7 @@ mod sentinel_port;
 mod tls;
 mod validate;
 
-use codis_core::guard::Reads;
+use codis_core::defaults::ReadSettings;
 use codis_core::units::{ByteSize, TimeSpan};
 use codis_runtime::peer::Login;
 use serde::Serialize;
@@ -217,10 +217,12 @@ codis_runtime::settings! {
         ha_cache_alone: bool = false => boolean(),
         /// After a failover, find out what became of the writes in flight.
         ha_resend: bool = true => boolean(),
-        /// Reads need a lease too.
-        ha_read_lease: bool = false => boolean(),
-        /// A read returns only what the in-sync set has.
-        proxy_read_ack: bool = false => boolean(),
+        /// Reads need a lease too. See [`ReadSettings`].
+        #[serde(serialize_with = "on_by_default")]
+        ha_read_lease: Option<bool> => optional_boolean(),
+        /// A read returns only what the in-sync set has. See [`ReadSettings`].
+        #[serde(serialize_with = "on_by_default")]
+        proxy_read_ack: Option<bool> => optional_boolean(),
         /// JSON reports: the URL that the overview is posted to.
         #[serde(serialize_with = "without_login")]
         metrics_report_server: String => any_text(),
@@ -300,6 +302,15 @@ pub enum Multi {
     Split,
 }
 
+#[allow(
+    clippy::ref_option,
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde's signature"
+)]
+fn on_by_default<S: serde::Serializer>(flag: &Option<bool>, out: S) -> Result<S::Ok, S::Error> {
+    out.serialize_bool(flag.unwrap_or(true))
+}
+
 const fn seconds(count: i64) -> TimeSpan {
     TimeSpan::from_secs(count)
 }
@@ -311,18 +322,23 @@ impl Settings {
         Login::of_product(user, password, &self.product_auth)
     }
 
-    /// Returns what the proxy promises about reads.
-    pub const fn reads(&self) -> Reads {
-        match (self.proxy_read_ack, self.ha_read_lease) {
-            (true, _) => Reads::Confirmed,
-            (false, true) => Reads::Leased,
-            (false, false) => Reads::Unleased,
+    /// Returns the settings for reads.
+    #[inline]
+    pub const fn reads(&self) -> ReadSettings {
+        ReadSettings {
+            lease: self.ha_read_lease,
+            ack: self.proxy_read_ack,
         }
+    }
+
+    /// Returns true if the operator has asked that no read is ever unconfirmed.
+    pub const fn demands_read_acks(&self) -> bool {
+        matches!(self.proxy_read_ack, Some(true))
     }
 
     /// Returns true if reads may go to replicas.
     pub const fn reads_replicas(&self) -> bool {
-        !self.backend_primary_only && !self.proxy_read_ack
+        !self.backend_primary_only && !self.demands_read_acks()
     }
 
     /// Returns true if clients are users of `proxy_acl_file`.
@@ -362,17 +378,6 @@ impl Settings {
     /// Returns the slow log threshold in microseconds; `u64::MAX` if the slow log is disabled.
     pub fn slow_after(&self) -> u64 {
         u64::try_from(self.slowlog_log_slower_than.nanos()).map_or(u64::MAX, |nanos| nanos / 1000)
-    }
-
-    /// Returns the settings as a loadable file, without passwords.
-    pub fn to_toml(&self) -> String {
-        let mut out = String::new();
-        if let Ok(serde_json::Value::Object(members)) = serde_json::to_value(self) {
-            for (key, value) in members {
-                out.push_str(&format!("{key} = {value}\n"));
-            }
-        }
-        out
     }
 }
 

@@ -163,7 +163,11 @@ impl Run<'_> {
             Step::RemoveSpare { addr } => spare(SpareCommand::Remove { addr }).await,
             Step::RemoveProxy { addr } => self.remove_proxy(addr).await,
             Step::WriteAck { to, .. } => write_ack::run(dashboard, &to.to_string()).await.map(drop),
-            Step::AssignSlots { groups } => self.assign(&groups).await,
+            Step::AssignSlots { groups } => {
+                // Clients are served from this step on.
+                write_ack::await_default(dashboard).await?;
+                self.assign(&groups).await
+            }
             Step::Rebalance { .. } => self.rebalance().await,
             Step::Drain { group } => self.drain(group, state).await,
             Step::Pin { databases, place } => db(pin(&databases, place)?).await,

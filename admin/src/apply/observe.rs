@@ -61,6 +61,7 @@ pub fn state(stats: &Stats) -> State {
         slots: stats.slots.iter().map(slot).collect(),
         pins: stats.pins.iter().map(|it| (it.0, it.1.get())).collect(),
         write_ack: stats.write_ack.mode,
+        is_write_ack_default: stats.write_ack.is_default,
         write_ack_pending: stats.write_ack.pending.clone(),
         min_sync: stats
             .write_ack

@@ -14,6 +14,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codis_core::defaults;
 use codis_core::write_ack::WriteAck;
 
 use super::file::{Description, Place};
@@ -240,7 +241,9 @@ impl<'a> Planner<'a> {
         if to == WriteAck::Sync && is_asked && count_after(&state.sentinels, sentinels) == 0 {
             self.refuse("write_ack = \"sync\" needs sentinels: list them in `sentinels`".into());
         }
-        if wanted.write_ack.is_none() && to != WriteAck::Sync && state.is_new() {
+        let gains_default = state.is_write_ack_default
+            && count_after(&state.sentinels, sentinels) >= defaults::SENTINELS_MIN;
+        if wanted.write_ack.is_none() && to != WriteAck::Sync && state.is_new() && !gains_default {
             self.plan.advice = Some(format!(
                 "warning: in the write mode {to}, one fault can lose or stop writes. Add this line \
                  at the top of the file, and apply it again: write_ack = \"sync\""
@@ -248,6 +251,11 @@ impl<'a> Planner<'a> {
         }
         if from != to {
             self.plan.steps.push(Step::WriteAck { from, to });
+        } else if wanted.write_ack.is_some_and(|it| it != defaults::WRITE_ACK)
+            && state.is_write_ack_default
+        {
+            // First, because other steps may let the default start.
+            self.plan.steps.insert(0, Step::WriteAck { from, to });
         }
     }
 

@@ -22,6 +22,8 @@ pub struct State {
     /// The slot of each pinned database.
     pub pins: BTreeMap<u16, u16>,
     pub write_ack: WriteAck,
+    /// No operator has written that mode, so it may change by itself.
+    pub is_write_ack_default: bool,
     /// Why that mode is not in force yet.
     pub write_ack_pending: Vec<String>,
     /// `ha_min_sync`, if that is in force.

@@ -149,7 +149,7 @@ impl Step {
             }
             Self::RemoveSpare { addr } => !state.placement.idle().any(|it| it == addr),
             Self::RemoveProxy { addr } => !state.proxies.contains_key(addr),
-            Self::WriteAck { to, .. } => state.write_ack == *to,
+            Self::WriteAck { to, .. } => state.write_ack == *to && !state.is_write_ack_default,
             Self::AssignSlots { .. } => !state.is_new(),
             Self::Rebalance { groups } => groups.iter().all(|it| state.slot_count(*it) > 0),
             Self::Drain { group } => state.slot_count(*group) == 0,
@@ -257,6 +257,7 @@ impl fmt::Display for Step {
             Self::AddSpare { addr } => format!("add spare {addr}"),
             Self::RemoveSpare { addr } => format!("remove spare {addr}"),
             Self::RemoveProxy { addr } => format!("remove proxy {addr}"),
+            Self::WriteAck { from, to } if from == to => format!("store write_ack = {to}"),
             Self::WriteAck { from, to } => format!("change write_ack from {from} to {to}"),
             Self::AssignSlots { groups } => format!("assign all slots to {}", group_names(groups)),
             Self::Rebalance { groups } => format!("rebalance slots onto {}", group_names(groups)),

@@ -21,7 +21,8 @@ const POLL: Duration = Duration::from_millis(100);
 pub async fn run(dashboard: &Dashboard, mode: &str) -> anyhow::Result<Answer> {
     until(dashboard, FIRST_POLL_MAX, are_all_polled).await?;
     dashboard.put("write-ack", &[mode]).await?;
-    let stats = until(dashboard, IN_FORCE_MAX, |stats| pending(stats).is_empty()).await;
+    let is_settled = |stats: &Stats| pending(stats).is_empty() && !stats.write_ack.is_starting;
+    let stats = until(dashboard, IN_FORCE_MAX, is_settled).await;
     let stats =
         stats.context("the mode is stored, but could not be verified; repeat the command")?;
     let (mode, pending) = (stats.write_ack.mode, pending(&stats));
@@ -37,12 +38,19 @@ pub async fn run(dashboard: &Dashboard, mode: &str) -> anyhow::Result<Answer> {
     let has_no_joiner = |stats: &Stats| alone(stats).all(|group| group.servers.len() < 2);
     let stats = until(dashboard, JOIN_MAX, has_no_joiner).await?;
     let note = |group: &Group| format!("group-{}: no replica is in sync yet\n", group.id);
-    let notes = alone(&stats).map(note).collect();
+    let notes = String::from_iter(alone(&stats).map(note));
+    let notes = notes + &super::standard::waits_for(&stats.write_ack.waits_for);
     Answer::lines_and_notes(
         format!("proxy_write_ack = {mode}\n"),
         notes,
         &stats.write_ack,
     )
+}
+
+/// Waits while the default mode is about to come into force. The status names what delays it.
+pub(crate) async fn await_default(dashboard: &Dashboard) -> anyhow::Result<()> {
+    until(dashboard, IN_FORCE_MAX, |it| !it.write_ack.is_starting).await?;
+    Ok(())
 }
 
 /// Fails if a proxy that the statistics omit may still use another mode.

@@ -47,6 +47,9 @@ pub struct Bed {
     pub settings: String,
     /// Lines for the file of each proxy that is started.
     pub proxy_settings: String,
+    /// Dashboards and proxies have the default write mode and reads, as in the standard product.
+    /// Otherwise their files ask for write mode 0, and for reads without leases.
+    pub has_defaults: bool,
     /// Settings for each server of a standard product.
     pub server_settings: Vec<(String, String)>,
     /// The program of those servers, unless it is the installed one.
@@ -67,6 +70,7 @@ impl Bed {
             dir: tempfile::tempdir().unwrap(),
             settings: settings.to_owned(),
             proxy_settings: String::new(),
+            has_defaults: false,
             server_settings: Vec::new(),
             server_program: None,
             timers: String::new(),

@@ -15,8 +15,7 @@ const SILENCE: Duration = Duration::from_millis(500);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_client_sees_a_write_before_the_replica_has_it() {
-    let builder = Product::groups(&[1]).proxy_settings("proxy_read_ack = true");
-    let product = builder.proxies(2).start().await;
+    let product = Product::groups(&[1]).proxies(2).start().await;
     let (master, replica) = (&product.groups[0][0], &product.groups[0][1]);
     let [mut writer, mut reader] = [0, 1].map(|at| Client::connect(&product.proxies[at].data));
     for client in [&mut writer, &mut reader] {
@@ -25,15 +24,16 @@ async fn no_client_sees_a_write_before_the_replica_has_it() {
     // The replica answers the sentinels, and applies nothing.
     let pause = ["CLIENT", "PAUSE", "60000", "WRITE"];
     replica.call(&pause).await.unwrap();
-    writer.send(&["SET", "k", "v"]);
+    writer.send(&["XADD", "k", "1-1", "f", "v"]);
     until("the master has the write", async || master.has("k").await).await;
-    reader.send(&["GET", "k"]);
+    reader.send(&["XREAD", "STREAMS", "k", "0"]);
     assert!(writer.is_silent_for(SILENCE), "the write is acknowledged");
     assert!(reader.is_silent_for(SILENCE), "the write is read");
     assert!(!replica.has("k").await);
 
     replica.call(&["CLIENT", "UNPAUSE"]).await.unwrap();
-    assert_eq!([writer.read().text(), reader.read().text()], ["OK", "v"]);
+    assert_eq!(writer.read().text(), "1-1");
+    assert_eq!(reader.read().text(), "k 1-1 f v");
     assert!(replica.has("k").await);
 }
 

@@ -8,6 +8,8 @@ use codis_bed::plain::{Client, Text as _};
 use codis_bed::product::{Product, until};
 use codis_core::slot::SlotId;
 
+const UNCONFIRMED_READS: &str = "ha_hold = \"60s\"\nproxy_read_ack = false";
+
 fn send(client: &mut Client, lines: &str) {
     client.send_raw((lines.replace("; ", "\r\n") + "\r\n").as_bytes());
 }
@@ -88,7 +90,7 @@ const PIPELINES: [[&str; 3]; 9] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_that_the_new_master_lacks_are_resent_in_order_up_to_a_suspect_one() {
-    let settings = "ha_read_lease = true\nha_hold = \"60s\"";
+    let settings = "ha_hold = \"60s\"";
     let other = SlotId::of_key(b"other").get();
     let slots = [
         (0..=other - 1, 1),
@@ -136,7 +138,7 @@ async fn writes_that_the_new_master_lacks_are_resent_in_order_up_to_a_suspect_on
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_a_demoted_master_refuses_stops_its_pipeline() {
-    let builder = Product::groups(&[1]).proxy_settings("ha_hold = \"60s\"");
+    let builder = Product::groups(&[1]).proxy_settings(UNCONFIRMED_READS);
     let product = builder.proxies(1).start().await;
     let mut client = watched_client(&product).await;
     client.run(&["RPUSH", "l", "old"]);
@@ -154,7 +156,7 @@ async fn a_write_that_a_demoted_master_refuses_stops_its_pipeline() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_entry_that_a_reader_has_seen_does_not_return_under_another_id() {
-    let builder = Product::groups(&[1]).proxy_settings("ha_hold = \"60s\"");
+    let builder = Product::groups(&[1]).proxy_settings(UNCONFIRMED_READS);
     let mut product = builder.proxies(1).start().await;
     let mut producer = watched_client(&product).await;
     let mut reader = Client::connect(product.data());

@@ -6,6 +6,7 @@ use codis_bed::operator::{
     Alert, admin, advised, follow_alert, notes_with, refused, run, until_gone, until_members,
     until_served_by, until_writes,
 };
+use codis_bed::plain::{Client, Text as _};
 use codis_bed::process::Signal;
 use codis_bed::product::{PRODUCT, Product, redis_call, until};
 use codis_core::slot::SlotId;
@@ -153,4 +154,18 @@ async fn a_removed_member_is_not_promoted() {
     product.groups[0][0].process.kill();
     until_writes(product.data(), "after").await;
     assert!(product.groups[0][2].has("after").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_that_waits_for_the_last_member_is_delivered_when_that_has_left() {
+    let builder = Product::groups(&[1]).settings("ha_min_sync = 1");
+    let mut product = builder.proxies(1).start().await;
+    product.set("k").await;
+    let pause = ["CLIENT", "PAUSE", "60000", "WRITE"];
+    product.groups[0][1].call(&pause).await.unwrap();
+    let mut reader = Client::connect(product.data());
+    reader.send(&["GET", "k"]);
+    assert!(reader.is_silent_for(std::time::Duration::from_millis(200)));
+    product.groups[0][1].process.kill();
+    assert_eq!(reader.read().text(), "v");
 }

@@ -1,7 +1,10 @@
 //! The dashboard's settings: `dashboard.toml`, overridden by command line flags.
 
+use codis_coordinator::FileSystem;
 use codis_core::in_sync::MEMBERS_MAX;
 use codis_core::units::{ByteSize, TimeSpan};
+use codis_core::write_ack::WriteAck;
+use codis_core::{defaults, paths};
 use codis_runtime::config::{Document, Problems};
 use codis_runtime::peer::Login;
 use codis_runtime::tls;
@@ -67,6 +70,9 @@ codis_runtime::settings! {
         coordinator_name: String = "filesystem".into() => text(coordinator_name),
         /// The store's address: a root directory, or a list of servers.
         coordinator_addr: String = "/tmp/codis".into() => text(not_empty),
+        /// The file or a flag has `coordinator_addr`.
+        #[serde(skip)]
+        names_store: bool,
         /// `user:password` for the store.
         #[serde(serialize_with = "masked")]
         coordinator_auth: String => text(credentials),
@@ -127,11 +133,9 @@ codis_runtime::settings! {
             => span(TimeSpan::from_millis(100)..=USUAL_TIMEOUT_MAX),
         /// How long a proxy may write after it has requested a lease from the sentinels.
         ha_lease: HaLease => span(HaLease::Off..),
-        /// Replicas that must have a write before a proxy confirms it. See [`Self::write_ack`].
-        proxy_write_ack: u8 = 0,
-        /// `proxy_write_ack` is `"sync"`.
+        /// When a proxy confirms a write, if the file says so. See [`Self::write_ack`].
         #[serde(skip)]
-        is_write_ack_sync: bool = false,
+        proxy_write_ack: Option<WriteAck>,
         /// With fewer members in the in-sync set, writes are refused.
         ha_min_sync: u8 = 0 => integer(0..=MEMBERS_MAX as u8),
         /// How long a master is down before a replica outside the in-sync set is promoted.
@@ -202,6 +206,7 @@ impl Settings {
         let d = &mut document;
         s.read_keys(d);
         s.tls.read(d);
+        s.names_store = d.has("coordinator_addr");
         if let Some(store) = codis_coordinator::backend(&s.coordinator_name)
             && let Err(error) = store.check_address("it", &s.coordinator_addr)
         {
@@ -232,8 +237,24 @@ impl Settings {
     /// Returns the settings by their names in the file, without passwords.
     pub fn shown(&self) -> serde_json::Value {
         let mut shown = serde_json::to_value(self).unwrap_or_default();
-        shown["proxy_write_ack"] = serde_json::json!(self.write_ack());
+        shown["proxy_write_ack"] =
+            serde_json::json!(self.write_ack().unwrap_or(defaults::WRITE_ACK));
         shown
+    }
+
+    /// Refuses to create a cluster in the default directory, which a boot can empty.
+    ///
+    /// # Errors
+    /// No store is named, and that directory has no records of the product.
+    pub fn check_store(&self) -> anyhow::Result<()> {
+        let (root, product) = (&self.coordinator_addr, &self.product_name);
+        anyhow::ensure!(
+            self.names_store || FileSystem::has(root, &paths::product(product)),
+            "no coordinator is set, and {root} has no records of {product}. A boot can empty that \
+             directory, so no cluster is created there by default: name a permanent one with \
+             --filesystem=DIR or coordinator_addr, or use --etcd or --zookeeper"
+        );
+        Ok(())
     }
 }
 

@@ -66,6 +66,7 @@ pub fn settings(options: &Options) -> anyhow::Result<Settings> {
 
 fn start(options: &Options) -> anyhow::Result<()> {
     let settings = settings(options)?;
+    settings.check_store()?;
     let base = &options.common.base;
     let log = base.start_log()?;
     settings.tls.install(Role::Server)?;

@@ -11,10 +11,9 @@ use codis_core::model::Proxy;
 use codis_core::write_ack::WriteAck;
 use codis_runtime::beat;
 use codis_runtime::peer::{Error, Peer};
-use codis_topom::Cluster;
-use codis_topom::Refusal;
 use codis_topom::dashboard::EditError;
-use codis_topom::write_ack::{Observed, set_sync, unsupported};
+use codis_topom::write_ack::{Observed, awaits_default, unsupported};
+use codis_topom::{Change, Cluster, Refusal};
 use futures_util::future::join_all;
 
 use crate::base::failure::{Failure, Kind};
@@ -38,13 +37,19 @@ fn observe_with<T>(
     ask: impl FnOnce(Observed<'_>) -> T,
 ) -> T {
     let settings = &context.settings;
+    let file = context.file_mode(cluster);
+    let servers = match awaits_default(cluster, file) {
+        true => context.polls.server_kinds(cluster),
+        false => BTreeMap::new(),
+    };
     ask(Observed {
         product: &settings.product_name,
-        file: settings.write_ack(),
+        file,
         has_leases: !settings.ha_lease.duration().is_zero(),
         cluster,
         sentinels,
         proxies: &context.polls.proxies(),
+        servers: &servers,
         aliases: &context.polls.aliases(),
     })
 }
@@ -79,11 +84,11 @@ pub async fn manage(context: Arc<Context>) {
         if observe_with(&context, &cluster, &sentinels, |seen| seen.is_changing()) {
             sentinels = context.polls.sentinels();
         }
-        let (wants_sets, outdated) = observe_with(&context, &cluster, &sentinels, |seen| {
+        let (fence, outdated) = observe_with(&context, &cluster, &sentinels, |seen| {
             let outdated = seen.outdated_proxies().into_iter().cloned();
-            (seen.wants_sets(), outdated.collect::<Vec<_>>())
+            (seen.fence(), outdated.collect::<Vec<_>>())
         });
-        if wants_sets != cluster.fence().sync {
+        if fence != *cluster.fence() {
             switch_sets(&context).await;
         }
         let mode = context.write_ack();
@@ -116,7 +121,8 @@ async fn switch_sets(context: &Arc<Context>) {
     let shared = context.clone();
     // Decided again, because a proxy or a sentinel may have been added meanwhile.
     let decide = move |cluster: &Cluster| {
-        set_sync(cluster, observe(&shared, cluster, |seen| seen.wants_sets()))
+        let fence = observe(&shared, cluster, |seen| seen.fence());
+        Ok(vec![Change::PutFence(fence)])
     };
     match context.state.edit(Audit::own("write-ack"), decide).await {
         Ok(view) => tracing::info!(on = view.cluster.fence().sync, "in-sync sets"),

@@ -8,7 +8,9 @@ use std::time::Duration;
 use codis_core::model::Topom;
 use codis_core::records::Term;
 use codis_core::write_ack::WriteAck;
+use codis_runtime::config::Document;
 use codis_runtime::peer::{self, Peer};
+use codis_topom::Cluster;
 use codis_transfer::Copying;
 
 use crate::base::config::Settings;
@@ -76,6 +78,21 @@ impl Context {
     /// The server cannot be reached, or refuses the login.
     pub async fn connect(&self, addr: &str, limit: Duration) -> Result<Peer, peer::Error> {
         Peer::connect_as(addr, &self.settings.server_login(), limit).await
+    }
+
+    /// Returns the mode that applies unless an operator has stored one.
+    ///
+    /// An older `apply` did not store the 0 of a description, because that was the default.
+    pub fn file_mode(&self, cluster: &Cluster) -> Option<WriteAck> {
+        let file = self.settings.write_ack();
+        if !codis_topom::write_ack::awaits_default(cluster, file) {
+            return file;
+        }
+        let described = self.store.description().record.clone()?;
+        let mut mode = WriteAck::Sync;
+        let mut document = Document::parse("cluster.toml", &described.text).ok()?;
+        document.number_or_word("write_ack", &mut mode);
+        Some(mode).filter(|it| *it == WriteAck::Replicas(0))
     }
 
     /// Returns the acknowledgement mode of the product.

@@ -29,6 +29,7 @@ use self::aged::{Answers, Outcome, PeerStats};
 use self::lacking::Lacking;
 use self::movers::Movers;
 use self::names::Names;
+use codis_core::defaults::ReadSettings;
 use codis_core::in_sync::InSyncSet;
 use codis_runtime::peer::{Fields, Info};
 use codis_topom::Cluster;
@@ -36,6 +37,12 @@ use codis_topom::Cluster;
 /// How long a codis-ha counts as running after it read the statistics. By default it reads them
 /// every five seconds.
 const SUPERVISED_FOR: Duration = Duration::from_secs(60);
+
+/// The reads of a proxy that says only that they need no lease, or that is of Codis 3.2.
+const UNLEASED: ReadSettings = ReadSettings {
+    lease: Some(false),
+    ack: Some(false),
+};
 
 /// The last answers.
 #[derive(Debug, Default)]
@@ -92,8 +99,8 @@ pub(crate) struct Notes {
     pub(crate) forced_syncs: BTreeSet<String>,
     /// The certificate that each server and sentinel has shown to its last probe.
     pub(crate) certificates: BTreeMap<String, CheckedCertificate>,
-    /// Whether the reads of each proxy that reports it need a lease, by its token.
-    leases_reads: BTreeMap<String, bool>,
+    /// The settings for reads of each proxy that reports them, by its token.
+    reads: BTreeMap<String, ReadSettings>,
     /// The version of each proxy, by its token.
     pub proxy_versions: BTreeMap<String, Option<String>>,
     /// Overloads and blocked servers.
@@ -126,7 +133,7 @@ impl Polls {
         (self.notes().probes.client_ports).retain(|token, _| cluster.proxy(token).is_ok());
         (self.notes().probes.users_digests).retain(|token, _| cluster.proxy(token).is_ok());
         (self.notes().proxy_versions).retain(|token, _| cluster.proxy(token).is_ok());
-        (self.notes().leases_reads).retain(|token, _| cluster.proxy(token).is_ok());
+        (self.notes().reads).retain(|token, _| cluster.proxy(token).is_ok());
         let sentinels = &cluster.sentinel().servers;
         held(&self.sentinels).retain(|addr| sentinels.iter().any(|known| known == addr));
         held(&self.asked).retain(|addr, _| sentinels.contains(addr));
@@ -284,10 +291,15 @@ impl Polls {
         (self.notes().proxy_versions).insert(token.to_owned(), version);
     }
 
-    /// Stores whether the reads of a proxy need a lease; `None` if it does not say.
-    pub(crate) fn set_leases_reads(&self, token: &str, leases_reads: Option<bool>) {
-        let all = &mut self.notes().leases_reads;
-        match leases_reads {
+    /// Stores what a proxy says about its reads. An older one reports only `leases_reads`.
+    pub(crate) fn set_reads(
+        &self,
+        token: &str,
+        reads: Option<ReadSettings>,
+        leases_reads: Option<bool>,
+    ) {
+        let all = &mut self.notes().reads;
+        match reads.or((leases_reads == Some(false)).then_some(UNLEASED)) {
             Some(value) => all.insert(token.to_owned(), value),
             None => all.remove(token),
         };
@@ -295,14 +307,16 @@ impl Polls {
 
     /// Returns the protections of the proxies that answer and are online.
     pub(crate) fn proxy_protections(&self) -> Vec<ProxyProtections> {
-        let reported = self.notes().leases_reads.clone();
+        let reported = self.notes().reads.clone();
         let proxies = held(&self.proxies);
         let online = proxies.answering().filter(|(_, stats, _)| stats.online);
         let protections = online.map(|(token, stats, _)| {
             // A proxy of Codis 3.2 has no traffic, and no leases.
-            let of_codis = stats.traffic.is_none().then_some(false);
-            let leases_reads = reported.get(token).copied().or(of_codis);
-            ProxyProtections::new(!stats.sentinels.leases.is_empty(), leases_reads)
+            let of_codis = stats.traffic.is_none().then_some(UNLEASED);
+            ProxyProtections {
+                has_leases: !stats.sentinels.leases.is_empty(),
+                reads: reported.get(token).copied().or(of_codis),
+            }
         });
         protections.collect()
     }

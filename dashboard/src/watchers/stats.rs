@@ -64,7 +64,10 @@ fn inventory(context: &Context, status: &Status) -> Inventory {
 
 /// Returns what the product lacks of the recommended configuration.
 pub(crate) fn missing_protections(context: &Context, status: &Status) -> Vec<MissingProtection> {
-    MissingProtection::all_of(status, &context.polls.proxy_protections())
+    let is_unsynced = |group| context.polls.syncs_each_write(group) == Some(false);
+    let has_unsynced_master = status.groups.iter().any(|it| is_unsynced(it.id));
+    let proxies = context.polls.proxy_protections();
+    MissingProtection::all_of(status, &proxies, has_unsynced_master)
 }
 
 /// The part of `GET /topom/status` that a [`Status`] has.

@@ -188,3 +188,12 @@ async fn the_list_of_products_is_read_as_editors_save_it() {
     let overview = overview(&addr, "/topom?forward=demo").await;
     assert_eq!(overview["config"]["product_name"], "demo");
 }
+
+#[codis_bed::test]
+fn a_dashboard_without_a_file_creates_no_cluster() {
+    let flag = format!("--product_name=new-{}", std::process::id());
+    let output = run("codis-dashboard", &[flag]);
+    let told = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{told}");
+    assert!(told.contains("--filesystem=DIR"), "{told}");
+}

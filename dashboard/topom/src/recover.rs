@@ -12,6 +12,7 @@ mod slots;
 use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::api::{Recovery, Slot};
+use codis_core::defaults;
 use codis_core::model::{Proxy, Sentinel};
 use codis_core::pins::Pins;
 use codis_core::records::{Fence, LeavingSentinels, ServerSettings};
@@ -258,7 +259,7 @@ pub fn needs_keys(evidence: &Evidence) -> bool {
 pub fn plan(
     cluster: &Cluster,
     evidence: &Evidence,
-    (mode, at): (WriteAck, &str),
+    (mode, at): (Option<WriteAck>, &str),
 ) -> (Vec<Change>, Recovery) {
     let mut report = Recovery::default();
     let found = groups::all(cluster, evidence);
@@ -402,7 +403,7 @@ fn proxies(cluster: &Cluster, evidence: &Evidence, report: &mut Recovery) -> Vec
 fn guards(
     cluster: &Cluster,
     evidence: &Evidence,
-    file: WriteAck,
+    file: Option<WriteAck>,
     report: &mut Recovery,
 ) -> Option<Change> {
     let monitors = evidence.newest_sentinel().map(|it| &it.monitors);
@@ -415,12 +416,15 @@ fn guards(
     }
     let before = crate::write_ack::mode(cluster, file);
     let is_fenced = evidence.proxies.iter().any(|it| it.is_fenced);
+    let written = crate::write_ack::written(cluster, file);
     if seen.is_empty() && is_fenced {
-        let text = format!("the write mode, which only the sentinels know: it is now {before}");
+        // The default may have been in force, and must not end for lack of a witness.
+        let mode = written.unwrap_or(defaults::WRITE_ACK);
+        let text = format!("the write mode, which only the sentinels know: it is now {mode}");
         report.unknown.push(text);
         return Some(Change::PutFence(Fence {
             leases: true,
-            sync: before == WriteAck::Sync,
+            sync: mode == WriteAck::Sync,
             ..cluster.fence().clone()
         }));
     }
@@ -443,6 +447,7 @@ fn guards(
             || Leasing::of(&seen).0 == Leasing::Ready,
         proxies: cluster.fence().proxies.clone(),
         write_ack: mode.or(cluster.fence().write_ack),
+        is_default: mode.map_or(cluster.fence().is_default, |_| sync && written.is_none()),
         sync,
     };
     (fence != *cluster.fence()).then_some(Change::PutFence(fence))

@@ -4,9 +4,12 @@
 //! A change of mode never leaves writes unprotected: the new mode is in force before the old one
 //! ends.
 
+mod default;
+
 use std::collections::BTreeMap;
 
 use codis_core::api::{GroupSet, MasterFields, ProxyReport, SentinelStats, WriteAckSection};
+use codis_core::defaults;
 use codis_core::epoch::Epoch;
 use codis_core::in_sync::{InSyncSet, Member};
 use codis_core::model::{Group, Proxy};
@@ -19,13 +22,15 @@ use crate::edit::Edit;
 use crate::watchlist::WRITE_ACK_SYNC;
 use crate::{Change, Cluster, Refusal};
 
+pub use default::{ServerKind, awaits_default};
+
 /// The records, the settings, and the last polls.
 #[derive(Clone, Copy, Debug)]
 pub struct Observed<'a> {
     /// `product_name`.
     pub product: &'a str,
-    /// `proxy_write_ack` in `dashboard.toml`.
-    pub file: WriteAck,
+    /// `proxy_write_ack` in `dashboard.toml`, if it has one.
+    pub file: Option<WriteAck>,
     /// True unless `ha_lease` is off.
     pub has_leases: bool,
     /// The records.
@@ -34,13 +39,24 @@ pub struct Observed<'a> {
     pub sentinels: &'a BTreeMap<String, SentinelStats>,
     /// The proxies' statistics, by token.
     pub proxies: &'a BTreeMap<String, ProxyReport>,
+    /// What is known of each server, by address. It matters only while [`awaits_default`].
+    pub servers: &'a BTreeMap<String, ServerKind>,
     /// The other addresses of the servers.
     pub aliases: &'a Aliases,
 }
 
+/// Returns the mode that an operator has written, in the records or as `file` in `dashboard.toml`.
+pub fn written(cluster: &Cluster, file: Option<WriteAck>) -> Option<WriteAck> {
+    cluster.fence().stored_mode().or(file)
+}
+
 /// Returns the mode of a product whose `dashboard.toml` has `file`.
-pub fn mode(cluster: &Cluster, file: WriteAck) -> WriteAck {
-    cluster.fence().write_ack.unwrap_or(file)
+pub fn mode(cluster: &Cluster, file: Option<WriteAck>) -> WriteAck {
+    match written(cluster, file) {
+        Some(mode) => mode,
+        None if awaits_default(cluster, file) => WriteAck::Replicas(0),
+        None => defaults::WRITE_ACK,
+    }
 }
 
 /// Describes a sentinel or a proxy that does not support in-sync sets.
@@ -52,21 +68,17 @@ pub fn unsupported(kind: &str, addr: &str) -> String {
     format!("{kind}-[{addr}] is {what}: upgrade or remove it")
 }
 
-/// Records whether the sentinels must maintain in-sync sets.
-pub fn set_sync(cluster: &Cluster, sync: bool) -> Edit {
-    let fence = cluster.fence().clone();
-    let sync = sync && fence.leases;
-    Ok(vec![Change::PutFence(Fence { sync, ..fence })])
-}
-
 impl Observed<'_> {
     fn mode(&self) -> WriteAck {
         mode(self.cluster, self.file)
     }
 
-    /// Stores the product's mode; `None` reverts to the mode in `dashboard.toml`.
+    /// Stores the product's mode; `None` reverts to that of `dashboard.toml`, or to the default.
     pub fn store(&self, write_ack: Option<WriteAck>) -> Edit {
-        let mode = write_ack.unwrap_or(self.file);
+        let fence = self.cluster.fence();
+        let Some(mode) = write_ack.or(self.file) else {
+            return Ok(vec![Change::PutFence(default::of(fence, fence.sync))]);
+        };
         let obstacles = match mode {
             WriteAck::Sync => self.obstacles(),
             WriteAck::Replicas(_) if self.cluster.placement().standby_zones().next().is_some() => {
@@ -77,8 +89,27 @@ impl Observed<'_> {
         if !obstacles.is_empty() {
             return Err(Refusal::WriteAck(mode, obstacles.join("; ")));
         }
-        let fence = self.cluster.fence().clone();
-        Ok(vec![Change::PutFence(Fence { write_ack, ..fence })])
+        Ok(vec![Change::PutFence(Fence {
+            write_ack,
+            is_default: false,
+            ..fence.clone()
+        })])
+    }
+
+    /// Returns the record as it should be now: whether the sentinels must maintain in-sync sets,
+    /// and whether the default has started.
+    pub fn fence(&self) -> Fence {
+        let held = self.cluster.fence();
+        let sync = self.wants_sets() && held.leases;
+        match written(self.cluster, self.file) {
+            None => default::of(held, sync),
+            Some(_) => Fence {
+                write_ack: held.stored_mode(),
+                is_default: false,
+                sync,
+                ..held.clone()
+            },
+        }
     }
 
     /// Returns true if `"sync"` is impossible even once all peers answer.
@@ -91,10 +122,14 @@ impl Observed<'_> {
         let mode = self.mode();
         self.cluster.fence().sync != (mode == WriteAck::Sync)
             || self.other_than(mode.replicas()).next().is_some()
+            || (self.cluster.fence().leases && self.may_start_default())
     }
 
     /// Returns true if the sentinels should maintain in-sync sets now.
-    pub fn wants_sets(&self) -> bool {
+    fn wants_sets(&self) -> bool {
+        if awaits_default(self.cluster, self.file) {
+            return self.may_start_default() && self.default_obstacles().is_empty();
+        }
         let has_sets = self.cluster.fence().sync;
         match self.mode() {
             WriteAck::Sync => has_sets || self.not_ready().is_empty(),
@@ -105,7 +140,8 @@ impl Observed<'_> {
     /// Returns the proxies that must be sent the mode now.
     pub fn outdated_proxies(&self) -> Vec<&Proxy> {
         let mode = self.mode();
-        if mode == WriteAck::Sync && !self.without_set(&self.sets()).is_empty() {
+        let lacks_sets = mode == WriteAck::Sync && !self.without_set(&self.sets()).is_empty();
+        if lacks_sets || self.is_default_near() {
             return Vec::new();
         }
         self.other_than(mode.replicas()).collect()
@@ -119,13 +155,23 @@ impl Observed<'_> {
             WriteAck::Sync => [self.unsupported(), self.idle_sentinels()].concat(),
             WriteAck::Replicas(_) => Vec::new(),
         };
-        if pending.is_empty() {
+        let is_default = written(self.cluster, self.file).is_none();
+        let (mut waits_for, mut is_starting) = (Vec::new(), false);
+        if awaits_default(self.cluster, self.file) {
+            (waits_for, is_starting) = (self.default_waits_for(), self.is_default_near());
+        } else if pending.is_empty() && is_default {
+            waits_for = self.in_progress(&sets);
+            is_starting = !waits_for.is_empty();
+        } else if pending.is_empty() {
             pending = self.in_progress(&sets);
         }
         WriteAckSection {
             mode,
-            stored: self.cluster.fence().write_ack.is_some(),
+            stored: self.cluster.fence().stored_mode().is_some(),
+            is_default,
             pending,
+            waits_for,
+            is_starting,
             sets,
         }
     }

@@ -35,9 +35,11 @@ function backups(all, now) {
 
 /** @param {MissingProtection[]} missing */
 function protections(missing) {
+  const causes = missing.flatMap((it) => it.waits_for ?? []).slice(0, 5);
   return missing.length > 0 && h("div", { key: "protections", id: "protections", class: "finding warning" }, sign("warning"),
     h("div", { class: "body" }, h("b", {}, t("Protections are missing")),
       missing.map(({ summary, effect }) => h("p", {}, h("b", {}, t(summary)), " – ", t(effect))),
+      causes.length > 0 && h("p", {}, t("The default write mode starts by itself after this is resolved:"), " ", causes.join("; ")),
       h("p", { class: "dim" }, t("docs/guarantees.md describes the recommended configuration."))));
 }
 

@@ -229,7 +229,7 @@ impl Planner {
             spec = spec.set("proxy_sentinel_addr", addr);
         }
         let (key, value) = standard::flag_of(self.settings.reads);
-        spec = spec.set_flag(key, value);
+        spec = spec.set_flag("proxy_read_ack", false).set_flag(key, value);
         if self.settings.allows_flush {
             spec = spec
                 .set_flag("proxy_allow_flush", true)

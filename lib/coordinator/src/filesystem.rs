@@ -85,6 +85,11 @@ pub struct FileSystem {
 }
 
 impl FileSystem {
+    /// Returns true if the store in `root` has anything at or below `path`, without opening it.
+    pub fn has(root: impl AsRef<Path>, path: &str) -> bool {
+        Tree::has(root.as_ref(), path)
+    }
+
     /// Opens the store in `root`, creating it if necessary. The locks of a hung process expire
     /// after [`SESSION`].
     ///

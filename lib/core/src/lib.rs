@@ -14,6 +14,7 @@ pub mod command;
 #[doc(hidden)]
 pub mod copies;
 pub mod copy;
+pub mod defaults;
 #[doc(hidden)]
 pub mod description;
 pub mod epoch;

@@ -180,12 +180,22 @@ pub struct Fence {
     pub leases: bool,
     /// Tokens of the proxies that cannot write with an outdated slot table, also after a restart.
     pub proxies: BTreeSet<String>,
-    /// The mode that an operator has set. It overrides `proxy_write_ack` in `dashboard.toml`.
+    /// The mode that an operator has set, or the default once it has started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub write_ack: Option<WriteAck>,
+    /// `write_ack` is the default. An older dashboard ignores this, and so keeps that mode.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_default: bool,
     /// The mode is `sync`, and all sentinels and proxies were found to support it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sync: bool,
+}
+
+impl Fence {
+    /// Returns the mode that an operator has stored. It overrides `dashboard.toml`.
+    pub fn stored_mode(&self) -> Option<WriteAck> {
+        self.write_ack.filter(|_| !self.is_default)
+    }
 }
 
 /// The pinned databases. The record exists only while there are any.

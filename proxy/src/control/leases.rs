@@ -307,6 +307,12 @@ impl LeaseManager {
         shown.filter_map(move |(group, it)| (it.state(now) == Lease::Held).then_some(group))
     }
 
+    /// Returns [`WriteLease::was_sync`] of any group.
+    pub(super) fn was_sync(&self, serves_alone: bool) -> bool {
+        let state = self.state();
+        state.shown.values().any(|it| it.was_sync(serves_alone))
+    }
+
     /// Returns the groups that have had a lease. This process knows each master that it has used.
     pub fn leased(&self) -> Vec<u32> {
         self.state().leased.iter().copied().collect()

@@ -1,6 +1,7 @@
 //! Reports overloads. They do not affect readiness: all proxies share the same servers.
 
 use codis_core::api::{ClientPorts, FullProxyStats, Overload};
+use codis_core::guard::Reads;
 
 use super::Control;
 
@@ -37,8 +38,8 @@ impl Control {
         full.stats = self.stats(flags);
         full.overloads = self.shared.has_window().then(|| self.overloads());
         full.failed_probes = Some(self.prober.failures());
-        let settings = self.settings();
-        full.leases_reads = Some(settings.ha_read_lease || settings.proxy_read_ack);
+        let reads = full.reads.insert(self.settings().reads());
+        full.leases_reads = Some(reads.promise(true) != Reads::Unleased);
         let ports = full.client_ports.insert(ClientPorts::default());
         ports.url = self.discovery.url();
         ports.sentinel_refusals = self.discovery.seats.recent_refusals();

@@ -131,14 +131,15 @@ impl Control {
 
     fn findings(&self) -> Vec<Finding> {
         let (now, masters, leases) = (self.uptime(), self.masters(), self.leases.words());
-        let reads_need_lease = self.settings().reads() != Reads::Unleased;
+        let was_sync = self.leases.was_sync(self.settings().ha_cache_alone);
+        let reads_need_lease = self.settings().reads().promise(was_sync) != Reads::Unleased;
         let mut findings = self.judge().judge(now, &masters, &leases, reads_need_lease);
         for group in self.leases.short_groups() {
             let text = "fewer replicas are in sync than ha_min_sync requires (NOREPLICAS)";
             findings.push(finding("noreplicas", group, text.to_owned(), &[]));
         }
         let has_cause = !findings.is_empty();
-        if self.settings().proxy_read_ack {
+        if self.settings().demands_read_acks() {
             findings.extend(self.leases.groups_without_set().map(judge::no_set));
         }
         let clients = self.present_clients();

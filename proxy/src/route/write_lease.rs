@@ -29,6 +29,10 @@ pub struct WriteLease {
     lost: AtomicU64,
     /// The in-sync set of the epoch.
     in_sync: OnceLock<Arc<InSyncSet>>,
+    /// Whether the last lease of an earlier epoch had a set; `None` if there was no lease.
+    had_set: Option<bool>,
+    /// Writes have been permitted at this epoch by a lease.
+    was_held: AtomicBool,
     /// A bit for each member that delays writes.
     late: AtomicU16,
     pub(crate) members: Members,
@@ -47,6 +51,8 @@ impl WriteLease {
             is_used: AtomicBool::new(false),
             lost: AtomicU64::new(0),
             in_sync: OnceLock::new(),
+            had_set: before.and_then(Self::last_had_set),
+            was_held: AtomicBool::new(false),
             late: AtomicU16::new(0),
             members: Members::default(),
         }
@@ -78,6 +84,23 @@ impl WriteLease {
     pub fn in_sync(&self) -> Option<&Arc<InSyncSet>> {
         let set = self.in_sync.get();
         set.filter(|_| self.until.load(Ordering::Relaxed) != FREE)
+    }
+
+    /// Returns true if the group's last lease had an in-sync set. Before the first lease the mode
+    /// is unknown, and counts as `"sync"` unless the proxy `serves_alone`, without sentinels.
+    #[inline]
+    pub fn was_sync(&self, serves_alone: bool) -> bool {
+        self.last_had_set().unwrap_or(!serves_alone)
+    }
+
+    #[inline]
+    fn last_had_set(&self) -> Option<bool> {
+        // In this order: the set is stored before the lease begins.
+        match (self.was_held.load(Ordering::Acquire), self.in_sync.get()) {
+            (_, Some(_)) => Some(true),
+            (true, None) => Some(false),
+            (false, None) => self.had_set,
+        }
     }
 
     /// Sets the in-sync set. Call this before [`Self::set`] permits writes.
@@ -157,6 +180,9 @@ impl WriteLease {
             WritePermit::NotRequired => FREE,
             WritePermit::Until(time) => time.since_origin().as_micros() as u64,
         };
+        if until != 0 && until != FREE {
+            self.was_held.store(true, Ordering::Release);
+        }
         self.until.store(until, Ordering::Release);
     }
 }
@@ -179,5 +205,20 @@ mod tests {
         assert_eq!(second.lacked(700_000), 100_000);
         assert!(second.is_new(699_999, 100_000) && !second.is_new(700_000, 100_000));
         assert!(!first.is_new(11, 100_000), "nobody was replaced");
+    }
+
+    #[test]
+    fn the_mode_of_the_last_lease_lasts_through_epochs_without_one() {
+        let held = WritePermit::Until(Time::from_millis(500));
+        let first = WriteLease::new(0, None);
+        first.set(WritePermit::NotRequired);
+        assert!(first.was_sync(false) && !first.was_sync(true));
+        first.set_in_sync(&"0/a/h".parse().unwrap());
+        first.set(held);
+        let third = WriteLease::new(2, Some(&WriteLease::new(1, Some(&first))));
+        assert!(third.was_sync(true));
+        third.set(held);
+        third.set(WritePermit::Until(Time::ZERO));
+        assert!(!WriteLease::new(3, Some(&third)).was_sync(false));
     }
 }

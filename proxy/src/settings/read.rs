@@ -1,5 +1,6 @@
 //! Reads the settings and checks the rules that span several keys.
 
+use codis_core::guard::Reads;
 use codis_runtime::config::{Document, Problems};
 use codis_runtime::secret::check_address;
 
@@ -47,6 +48,10 @@ impl Settings {
     fn read_rest(d: &mut Document) -> Self {
         let mut s = Self::default();
         s.read_keys(d);
+        if s.reads().promise(true) != Reads::Confirmed {
+            // The shown settings then say so.
+            s.proxy_read_ack = Some(false);
+        }
         s.check_server_login(d);
         s.check_pinned_listener(d);
         s.read_tls(d);

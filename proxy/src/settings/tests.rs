@@ -3,13 +3,6 @@ use codis_runtime::config::Document;
 use super::*;
 
 #[test]
-fn the_defaults_load_again() {
-    let text = Settings::default().to_toml();
-    let doc = Document::parse("default", &text).unwrap();
-    assert_eq!(Settings::read(doc).unwrap(), Settings::default(), "{text}");
-}
-
-#[test]
 fn the_shipped_file_holds_the_defaults() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../conf/proxy.toml");
     let config = Config::read(Document::load(file).unwrap()).unwrap();

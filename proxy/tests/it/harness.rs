@@ -98,10 +98,7 @@ impl Fixture {
         let Some(product) = servers[0].product() else {
             return Self::serving(settings, &spread(servers, 0));
         };
-        let mut fixture = Self::start(Settings {
-            ha_read_lease: true,
-            ..settings
-        });
+        let mut fixture = Self::start(settings);
         fixture.product = Some(product.clone());
         product.add_proxy(&fixture.admin());
         fixture

@@ -15,17 +15,10 @@ use super::marks::in_sync_with;
 use super::pubsub::subscriber;
 use super::write_acks::group;
 
-fn confirmed() -> Settings {
-    Settings {
-        proxy_read_ack: true,
-        ..patient()
-    }
-}
-
 #[codis_bed::test]
 fn a_read_that_the_member_has_not_confirmed_is_repeated_at_the_next_master() {
     let (mut master, replicas) = group(1);
-    let (fixture, sentinels) = in_sync_with(confirmed(), &master, &replicas[0]);
+    let (fixture, sentinels) = in_sync_with(patient(), &master, &replicas[0]);
     let mut clients = [(); 6].map(|()| fixture.client());
     for client in &mut clients {
         assert_eq!(client.text(&["GET", "k"]), "v");
@@ -68,7 +61,8 @@ fn confirmed_reads_fail_without_a_set_and_name_the_remedy() {
     let server = Server::start(&[]);
     let settings = Settings {
         ha_hold: TimeSpan::from_millis(200).into(),
-        ..confirmed()
+        proxy_read_ack: Some(true),
+        ..patient()
     };
     let fixture = Fixture::online(settings, &[&server]);
     let replies = pipeline(&mut fixture.client(), &["SET k v", "GET k"]);
@@ -85,7 +79,7 @@ fn confirmed_reads_fail_without_a_set_and_name_the_remedy() {
 fn a_lost_read_is_not_repeated_behind_a_later_write_of_its_client() {
     let server = Server::start(&[]);
     let settings = Settings {
-        ha_read_lease: true,
+        ha_read_lease: Some(true),
         ..patient()
     };
     let (fixture, relay) = behind_relay(settings, &server);
@@ -113,7 +107,7 @@ fn a_lost_read_is_not_repeated_behind_a_later_write_of_its_client() {
 fn a_missing_lease_flushes_caches_and_with_read_leases_closes_subscribers() {
     let server = Server::start(&[]);
     let sentinels = sentinels_with_short_lease(&server);
-    let [plain, leased] = [false, true].map(|ha_read_lease| {
+    let [plain, leased] = [None, Some(true)].map(|ha_read_lease| {
         let settings = Settings {
             ha_hold: TimeSpan::from_millis(800).into(),
             ha_read_lease,

@@ -93,7 +93,7 @@ fn defaults() -> BTreeMap<String, String> {
 #[codis_bed::test]
 fn the_shipped_file_and_the_page_have_every_key_with_its_default() {
     let shipped = include_str!("../../../conf/proxy.toml").lines();
-    let shipped = shipped.filter(|line| !line.starts_with('#'));
+    let shipped = shipped.map(|line| line.trim_start_matches("# "));
     let shipped = shipped.filter_map(|line| line.split_once(" = "));
 
     let page = include_str!("../../../docs/reference/proxy-settings.md").lines();

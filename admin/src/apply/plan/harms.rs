@@ -10,7 +10,8 @@ impl Planner<'_> {
     pub(super) fn refuse_harms(&mut self) {
         let steps = &self.plan.steps;
         // No flag allows a mode that cannot work.
-        let changes_mode = steps.iter().any(|it| matches!(it, Step::WriteAck { .. }));
+        let is_change = |it: &Step| matches!(it, Step::WriteAck { from, to } if from != to);
+        let changes_mode = steps.iter().any(is_change);
         let is_firm = changes_mode || self.state.write_ack.replicas() > 0;
         let advice = match (is_firm, self.may.force) {
             _ if !self.plan.refusals.is_empty() => return,

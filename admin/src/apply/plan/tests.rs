@@ -328,3 +328,16 @@ fn an_unknown_host_and_similar_zones_get_a_warning() {
     assert!(notes("[zones]\nrack-1 = ['a', 'x']").contains("x of zone rack-1 has no server"));
     assert!(notes("[zones]\nrack-1 = ['a']\nRack-1 = ['b']").contains("count as two zones"));
 }
+
+#[test]
+fn a_described_mode_is_stored_before_the_default_can_start() {
+    let mut state = model::empty();
+    let three = "sentinels = ['s:1', 't:1', 'u:1']";
+    model::start(&mut state, &wanted(three, "1=ab"));
+    state.is_write_ack_default = true;
+    let planned = |head: &str| plan(&wanted(head, "1=ab"), &state, NONE);
+    let first = &planned(&format!("write_ack = 0\n{three}")).steps[0];
+    assert!(matches!(first, Step::WriteAck { .. }) && !first.is_done(&state));
+    assert_eq!(planned(three).advice, None);
+    assert!(planned("sentinels = ['s:1']").advice.is_some());
+}

@@ -74,7 +74,7 @@ const MANAGED: [(&str, &str); 12] = [
 ];
 
 /// A key, the values that are safe or (after `!`) unsafe, and the effect of an unsafe one.
-const PROTECTIONS: [(&str, &str, &str); 23] = [
+const PROTECTIONS: [(&str, &str, &str); 24] = [
     (
         "appendonly",
         "yes",
@@ -135,6 +135,11 @@ const PROTECTIONS: [(&str, &str, &str); 23] = [
         "ha_read_lease",
         "yes",
         "a proxy that is cut off can return old data",
+    ),
+    (
+        "proxy_read_ack",
+        "yes",
+        "a failover can take back what a client has read",
     ),
     (
         "ha_resend",
@@ -276,10 +281,11 @@ fn of_word(key: &str, value: &Value) -> Option<String> {
     }
 }
 
-/// The shipped file has each key of its program.
+/// The shipped file has each key of its program, a few of them as comments.
 fn of_toml(shipped: &str, key: &str, value: &Value) -> Option<String> {
-    let lines = shipped.lines().filter(|it| !it.starts_with('#'));
+    let lines = shipped.lines().map(|it| it.trim_start_matches("# "));
     let settings = lines.filter_map(|it| it.split_once(" = "));
+    let settings = settings.filter(|it| !it.0.contains(' '));
     let Some((_, example)) = settings.clone().find(|it| it.0 == key) else {
         return Some(unknown(key, settings.map(|it| it.0)));
     };

@@ -132,7 +132,7 @@ async fn a_weaker_product_is_well_and_the_status_names_what_it_lacks() {
     let status: serde_json::Value = codis_bed::operator::json(&product.board, "status");
     let missing = status["missing_protections"].as_array().unwrap().iter();
     let missing: Vec<_> = missing.map(|it| &it["protection"]).collect();
-    assert_eq!(missing[..2], ["sync", "read-leases"]);
+    assert_eq!(missing[..3], ["sync", "read-leases", "confirmed-reads"]);
     for (protection, value) in [("sync", 1.0), ("read-leases", 1.0), ("leases", 0.0)] {
         let series = format!("codis_dashboard_protection_missing{{protection=\"{protection}\"}}");
         codis_bed::operator::until_figure(&product.board.addr, &series, value).await;

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use codis_bed::operator::attempt;
 use codis_bed::process::Signal;
 use codis_bed::product::{Product, figure, redis_call, until};
 
@@ -62,6 +63,39 @@ async fn the_mode_changes_without_a_restart_and_is_stored() {
     assert!(!admin(&product.board, "--group-status").contains("[in sync]"));
     product.groups[0][1].process.signal(Signal::STOP);
     product.set("b").await;
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn the_default_starts_when_the_last_old_server_is_gone_and_then_stays() {
+    let mut product = Product::groups(&[1]).without_ids().start_strict().await;
+    admin(&product.board, "write-ack 0");
+    let old = (product.bed.redis_with("rename-command LOLWUT SLOTSINFO")).await;
+    admin(&product.board, "group create 2");
+    admin(&product.board, &format!("group add-server 2 {}", old.addr));
+    assert!(admin(&product.board, "write-ack file").starts_with("proxy_write_ack = 0\n"));
+    let cause = format!("server-[{}] is codis-server 3.2", old.addr);
+    until("the status is well, and names the server", async || {
+        let output = attempt(&product.board, "codis-admin status", &[]);
+        output.status.success() && String::from_utf8_lossy(&output.stdout).contains(&cause)
+    })
+    .await;
+
+    admin(
+        &product.board,
+        &format!("group remove-server 2 {}", old.addr),
+    );
+    until_members(&product.board, 1).await;
+    let leaving = &product.sentinels[2].addr;
+    admin(
+        &product.board,
+        &format!("sentinel remove {leaving} --force"),
+    );
+    product.board.process.stop();
+    product.board = product.bed.dashboard().await;
+    until_members(&product.board, 1).await;
+    let section = product.board.stats().await.write_ack;
+    assert_eq!(section.mode.to_string(), "sync");
+    assert!(section.is_default && !section.stored, "{section:?}");
 }
 
 #[codis_bed::test(flavor = "multi_thread")]

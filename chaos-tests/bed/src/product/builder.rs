@@ -190,11 +190,10 @@ impl Builder {
     /// Returns when replicas and sentinels are in sync, and the proxies are online.
     pub async fn start(mut self) -> Product {
         if self.mode == Mode::Standard {
-            self.settings = standard::dashboard_lines(&self.settings);
-            self.proxy_settings = standard::proxy_lines(&self.proxy_settings);
             self.timers.insert_str(0, standard::TIMERS);
         }
         let mut bed = Bed::with_settings(&self.settings);
+        bed.has_defaults = self.mode == Mode::Standard;
         (bed.product, bed.timers) = (self.name.to_owned(), self.timers.clone());
         let board = bed.dashboard().await;
         self.complete(bed, board).await

@@ -52,6 +52,10 @@ impl Bed {
             .set("proxy_write_ack_timeout", WRITE_ACK_TIMEOUT)
             .set("slot_wait_timeout", SLOT_WAIT_TIMEOUT)
             .env(TIMERS, &self.timers);
+        let spec = match self.has_defaults {
+            true => spec,
+            false => (spec.set_flag("ha_read_lease", false)).set_flag("proxy_read_ack", false),
+        };
         overridden(spec, &self.proxy_settings)
     }
 
@@ -61,10 +65,14 @@ impl Bed {
             neighbour("codis-dashboard"),
             self.path(&format!("dashboard-{port}")),
         );
-        Spec::dashboard(program, dir, &self.product, format!("{ip}:{port}"))
+        let spec = Spec::dashboard(program, dir, &self.product, format!("{ip}:{port}"))
             .coordinator("filesystem", self.path("store").display())
             .set_duration("ha_lease", LEASE)
-            .env(TIMERS, &self.timers)
+            .env(TIMERS, &self.timers);
+        match self.has_defaults {
+            true => spec,
+            false => spec.set_number("proxy_write_ack", 0),
+        }
     }
 
     /// A web front end.

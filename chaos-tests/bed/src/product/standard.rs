@@ -1,33 +1,14 @@
 //! What a bed needs for the standard product of [`codis_cluster::standard`].
 
-use codis_cluster::standard::{self, READS, WRITE_ACK};
 use codis_core::addr::Addr;
 use codis_core::api::ProxyStats;
+use codis_core::defaults::WRITE_ACK;
 
 use super::{Bed, Dashboard, Product, Redis, Spec, call, free_port, neighbour, replicate, until};
 use crate::process::local;
 
 /// A member that waits for the processor stays in its set for 10 s instead of 0.5 s.
 pub(super) const TIMERS: &str = "late-member=20";
-
-/// Returns the lines of a dashboard's file, with the standard write mode unless they set another.
-pub(super) fn dashboard_lines(lines: &str) -> String {
-    with_default(lines, "proxy_write_ack", format!("\"{WRITE_ACK}\""))
-}
-
-/// The same for a proxy's file and its reads.
-pub(super) fn proxy_lines(lines: &str) -> String {
-    let (key, value) = standard::flag_of(READS);
-    with_default(lines, key, value)
-}
-
-fn with_default(lines: &str, key: &str, value: impl std::fmt::Display) -> String {
-    let mut settings = lines.lines().filter_map(|line| line.split_once('='));
-    if settings.any(|(name, _)| name.trim() == key) {
-        return lines.to_owned();
-    }
-    format!("{lines}\n{key} = {value}\n")
-}
 
 impl Bed {
     /// A server of the standard product. `codis-server-start` starts it, so it has an id.
@@ -87,7 +68,7 @@ impl Product {
                 set.is_some_and(|set| set.members.len() + 1 == servers.len())
             };
             let has_sets = section.mode != WRITE_ACK || (1..).zip(&self.groups).all(is_full);
-            section.pending.is_empty() && has_sets
+            section.pending.is_empty() && section.waits_for.is_empty() && has_sets
         })
         .await;
         for proxy in &self.proxies {

@@ -32,7 +32,9 @@ fn all(settings: &Settings) -> BTreeMap<String, String> {
 fn the_shipped_file_sets_every_key_to_its_default() {
     let default = all(&Settings::default());
     let mut shipped = all(&read(SHIPPED).unwrap());
-    for line in SHIPPED.lines().filter(|line| !line.starts_with('#')) {
+    assert_eq!(read(SHIPPED).unwrap().write_ack(), None);
+    let text = SHIPPED.replace("# proxy_write_ack = ", "proxy_write_ack = ");
+    for line in text.lines().filter(|line| !line.starts_with('#')) {
         let Some((key, _)) = line.split_once(" = ") else {
             assert_eq!(line, "");
             continue;
@@ -58,6 +60,25 @@ fn the_page_tells_every_key_and_its_default() {
     });
     let told: BTreeMap<String, String> = rows.collect();
     assert_eq!(told, all(&Settings::default()));
+}
+
+#[test]
+fn without_leases_the_default_mode_is_not_awaited() {
+    let settings = read("ha_lease = \"off\"").unwrap();
+    assert_eq!(settings.write_ack(), Some(WriteAck::Replicas(0)));
+}
+
+#[test]
+fn the_default_directory_opens_only_with_records_of_the_product() {
+    let root = tempfile::tempdir().unwrap();
+    let mut settings = read("").unwrap();
+    settings.coordinator_addr = root.path().display().to_string();
+    for (product, opens) in [("other", false), ("codis-demo", true)] {
+        std::fs::create_dir_all(root.path().join("data/codis3").join(product)).unwrap();
+        assert_eq!(settings.check_store().is_ok(), opens);
+    }
+    let told = read("coordinator_addr = \"/tmp/codis\"").unwrap();
+    told.check_store().unwrap();
 }
 
 #[test]

@@ -10,6 +10,7 @@ use codis_runtime::http::ClientError;
 use codis_runtime::tls::{self, Mode};
 use codis_topom::dashboard::{ProxyAnswer, ProxyCall, ProxyFailure, ProxyFigures};
 use codis_topom::pulse::CallResult;
+use codis_topom::write_ack;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -113,11 +114,11 @@ pub async fn identify(context: &Context, addr: &str) -> Result<Box<Proxy>, (Stri
 
 /// Sends a numeric `proxy_write_ack`. A Codis 3.2 proxy refuses it, and still serves.
 async fn send_write_ack(context: &Context, proxy: &Proxy) -> Result<(), ProxyFailure> {
-    let mode = context.write_ack();
-    if mode == WriteAck::Sync {
+    let written = write_ack::written(&context.state.cluster(), context.settings.write_ack());
+    let Some(mode @ WriteAck::Replicas(_)) = written else {
         // The number that it has must stay until the sets are in force.
         return Ok(());
-    }
+    };
     match context.proxies.write_ack(proxy, mode).await {
         Err(error) if error.is_answer() => {
             if mode.replicas() > 0 {
@@ -140,7 +141,7 @@ async fn stats(context: &Context, kept: &Kept, proxy: &Proxy) -> Result<ProxyAns
     match asked {
         Ok(full) => {
             context.polls.set_overloads(&proxy.token, full.overloads);
-            (context.polls).set_leases_reads(&proxy.token, full.leases_reads);
+            (context.polls).set_reads(&proxy.token, full.reads, full.leases_reads);
             (context.polls).set_client_ports(&proxy.token, full.client_ports);
             (context.polls).set_users_digest(&proxy.token, full.users_digest);
             (context.polls).set_proxy_version(&proxy.token, full.version);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use codis_core::api::{Blocked, Finding, Problem, ServerStats, SpareStatus, WriteAckSection};
 use codis_core::findings::LostWrites;
 use codis_core::model::Group;
+use codis_core::write_ack::WriteAck;
 use codis_topom::Cluster;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
@@ -250,7 +251,9 @@ pub fn sets(out: &mut DescriptorEncoder<'_>, section: &WriteAckSection) -> Encod
     let help = "1 if this configured value of proxy_write_ack is in force";
     let mut family = out.encode_descriptor("write_ack", help, None, MetricType::Gauge)?;
     let labels = [("mode", section.mode.to_string())];
-    gauge(section.pending.is_empty().into()).encode(family.encode_family(&labels)?)?;
+    let is_starting = section.mode == WriteAck::Sync && section.is_starting;
+    gauge((section.pending.is_empty() && !is_starting).into())
+        .encode(family.encode_family(&labels)?)?;
     let help = "1 for each member of the in-sync set";
     let mut family = out.encode_descriptor("server_in_sync", help, None, MetricType::Gauge)?;
     for (group, set) in &section.sets {

@@ -3,6 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use codis_topom::Cluster;
+use codis_topom::write_ack::ServerKind;
+
 use super::{Polls, held};
 
 /// What one process lacks.
@@ -10,6 +13,7 @@ use super::{Polls, held};
 pub struct Lacking {
     run_id: String,
     commands: Vec<String>,
+    kind: ServerKind,
 }
 
 impl Polls {
@@ -28,8 +32,35 @@ impl Polls {
     }
 
     /// The process at `addr` lacks these.
-    pub fn handle_lacking(&self, addr: &str, run_id: String, commands: Vec<String>) {
-        let lacking = Lacking { run_id, commands };
+    pub fn handle_lacking(
+        &self,
+        addr: &str,
+        run_id: String,
+        commands: Vec<String>,
+        kind: ServerKind,
+    ) {
+        let lacking = Lacking {
+            run_id,
+            commands,
+            kind,
+        };
         held(&self.lacking).insert(addr.to_owned(), lacking);
+    }
+
+    /// Returns the kind of each server. One whose present process has not been asked is absent.
+    pub fn server_kinds(&self, cluster: &Cluster) -> BTreeMap<String, ServerKind> {
+        let kind_of = |addr: &str| {
+            let servers = held(&self.servers);
+            let Some(info) = servers.newest(addr) else {
+                return servers.knows(addr).then_some(ServerKind::Silent);
+            };
+            let run_id = info.field("run_id")?.to_owned();
+            drop(servers);
+            let lacking = held(&self.lacking);
+            Some(lacking.get(addr).filter(|it| it.run_id == run_id)?.kind)
+        };
+        let servers = cluster.groups().flat_map(|it| &it.servers);
+        let known = servers.filter_map(|it| Some((it.addr.clone(), kind_of(&it.addr)?)));
+        known.collect()
     }
 }

@@ -19,7 +19,8 @@ pub(super) fn stats(cluster: &Cluster, finding: Finding) -> Stats {
                 .write_ack
                 .or(fence.sync.then_some(WriteAck::Sync))
                 .unwrap_or_default(),
-            stored: fence.write_ack.is_some(),
+            stored: fence.stored_mode().is_some(),
+            is_default: fence.is_default,
             ..WriteAckSection::default()
         },
         closed: false,

@@ -73,6 +73,7 @@ impl Coverage {
                 leases,
                 proxies,
                 write_ack: held.write_ack,
+                is_default: held.is_default,
                 // In-sync sets need leases.
                 sync: held.sync && leases,
             })])

@@ -169,7 +169,7 @@ impl Results {
 }
 
 /// Returns the jobs that run for a whole term. `write_ack` is the mode in the settings.
-pub fn periodic(write_ack: WriteAck, spares: Policy, seed: u64) -> Vec<Box<dyn Job>> {
+pub fn periodic(write_ack: Option<WriteAck>, spares: Policy, seed: u64) -> Vec<Box<dyn Job>> {
     vec![
         Box::new(reattach::Reattach::new(seed)),
         Box::new(min_replicas::MinReplicas::new(write_ack)),

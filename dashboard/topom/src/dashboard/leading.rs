@@ -63,7 +63,12 @@ impl Leading {
         (now, date): (Time, &str),
         term: Term,
         records: Records,
-        (settings, write_ack, new_id, spares): (&Settings, WriteAck, Option<ProductId>, Policy),
+        (settings, write_ack, new_id, spares): (
+            &Settings,
+            Option<WriteAck>,
+            Option<ProductId>,
+            Policy,
+        ),
         calls: Calls,
     ) -> Self {
         let records = Owner::new(term, records, settings.commit_max);

@@ -111,7 +111,7 @@ pub struct Settings {
 pub struct Dashboard {
     settings: Settings,
     /// The acknowledgement mode of a product that has none stored.
-    write_ack: WriteAck,
+    write_ack: Option<WriteAck>,
     /// The id for a product that has none.
     new_id: Option<ProductId>,
     /// When lost replicas are replaced.
@@ -137,7 +137,7 @@ impl Dashboard {
     pub fn new(now: Time, settings: Settings) -> Self {
         Self {
             settings,
-            write_ack: WriteAck::default(),
+            write_ack: None,
             new_id: None,
             spares: Policy::default(),
             now,
@@ -155,7 +155,7 @@ impl Dashboard {
 
     /// Sets the acknowledgement mode of a product that has none stored.
     #[must_use]
-    pub const fn with_write_ack(mut self, mode: WriteAck) -> Self {
+    pub const fn with_write_ack(mut self, mode: Option<WriteAck>) -> Self {
         self.write_ack = mode;
         self
     }

@@ -59,7 +59,7 @@ impl fmt::Debug for Runner {
 
 impl Runner {
     /// Creates a runner with the periodic jobs.
-    pub fn new(write_ack: WriteAck, spares: Policy, seed: u64) -> Self {
+    pub fn new(write_ack: Option<WriteAck>, spares: Policy, seed: u64) -> Self {
         let mut runner = Self {
             jobs: BTreeMap::new(),
             last: 0,

@@ -160,7 +160,7 @@ impl<'a> Attempt<'a> {
     pub fn finish(
         self,
         unread: &BTreeMap<u32, String>,
-        mode: WriteAck,
+        mode: Option<WriteAck>,
         at: String,
     ) -> Result<Decision, String> {
         let unknown = self.check_unread(unread)?;

@@ -1,17 +1,30 @@
+use std::collections::BTreeSet;
+
 use codis_core::api::{ProxyStats, SentinelMonitored};
 use codis_core::model::{GroupServer, Sentinel, SlotMapping};
 
 use super::*;
 use crate::Records;
 
-/// One group with a replica, two sentinels and a proxy.
+/// One group with a replica, two sentinels unless more are added, and a proxy.
 struct Product {
     fence: Fence,
     sentinels: BTreeMap<String, SentinelStats>,
     proxies: BTreeMap<String, ProxyReport>,
+    registered: BTreeSet<String>,
+    servers: BTreeMap<String, ServerKind>,
 }
 
+const OURS: &str = "write-ack-sync=no config-epoch=1";
+
 impl Product {
+    /// It meets all conditions of the default.
+    fn complete() -> Self {
+        let mut product = Self::new();
+        product.sentinel("s:3", OURS);
+        product
+    }
+
     fn new() -> Self {
         let mut product = Self {
             fence: Fence {
@@ -20,9 +33,13 @@ impl Product {
             },
             sentinels: BTreeMap::new(),
             proxies: BTreeMap::new(),
+            registered: BTreeSet::new(),
+            servers: ["a:1", "b:1"]
+                .map(|it| (it.to_owned(), ServerKind::Stock))
+                .into(),
         };
         for addr in ["s:1", "s:2"] {
-            product.sentinel(addr, "write-ack-sync=no config-epoch=1");
+            product.sentinel(addr, OURS);
         }
         product.proxy(Some(0));
         product
@@ -34,6 +51,7 @@ impl Product {
             master: fields.map(|(k, v)| (k.to_owned(), v.to_owned())).collect(),
             slaves: Vec::new(),
         };
+        self.registered.insert(addr.to_owned());
         let sentinel = [("p-1".to_owned(), monitor)].into();
         self.sentinels.insert(
             addr.to_owned(),
@@ -58,7 +76,7 @@ impl Product {
         );
     }
 
-    fn with<T>(&self, file: WriteAck, ask: impl FnOnce(Observed<'_>) -> T) -> T {
+    fn with<T>(&self, file: impl Into<Option<WriteAck>>, ask: impl FnOnce(Observed<'_>) -> T) -> T {
         let server = |addr: &str| GroupServer {
             addr: addr.to_owned(),
             ..GroupServer::default()
@@ -79,7 +97,7 @@ impl Product {
                 ..Proxy::default()
             }],
             sentinel: Sentinel {
-                servers: vec!["s:1".to_owned(), "s:2".to_owned()],
+                servers: self.registered.iter().cloned().collect(),
                 ..Sentinel::default()
             },
             fence: self.fence.clone(),
@@ -87,13 +105,20 @@ impl Product {
         });
         ask(Observed {
             product: "p",
-            file,
+            file: file.into(),
+            servers: &self.servers,
             has_leases: true,
             cluster: &cluster,
             sentinels: &self.sentinels,
             proxies: &self.proxies,
             aliases: &Aliases::default(),
         })
+    }
+
+    /// Makes the dashboard's next step, and returns what it then shows.
+    fn step(&mut self, file: Option<WriteAck>) -> WriteAckSection {
+        self.fence = self.with(file, |seen| seen.fence());
+        self.with(file, |seen| seen.section())
     }
 
     fn refusal(&self, mode: WriteAck) -> String {
@@ -170,4 +195,97 @@ fn silence_does_not_end_the_mode_and_the_highest_epoch_has_the_set() {
         "write-ack-sync=yes config-epoch=3 in-sync-set=0/a/h in-sync-empty-time=70",
     );
     assert_eq!(section(&product).sets["1"].single_copy_ms, Some(70));
+}
+
+type Fault = fn(&mut Product);
+
+/// What keeps the default from starting, and how the status names it.
+const OBSTACLES: [(Fault, &str); 9] = [
+    (|it| drop(it.registered.pop_last()), "has 2 of 3 sentinels"),
+    (|it| it.registered.clear(), "has no sentinels"),
+    (
+        |it| it.sentinel("s:3", "config-epoch=1"),
+        "[s:3] is redis-sentinel",
+    ),
+    (
+        |it| it.sentinels.get_mut("s:3").unwrap().timeout = true,
+        "[s:3] does not answer",
+    ),
+    (|it| it.proxy(None), "[p:1] is a Codis 3.2 proxy"),
+    (
+        |it| it.proxies.get_mut("t").unwrap().stats = None,
+        "[p:1] does not answer",
+    ),
+    (
+        |it| *it.servers.get_mut("b:1").unwrap() = ServerKind::Codis,
+        "[b:1] is codis-server 3.2",
+    ),
+    (
+        |it| *it.servers.get_mut("b:1").unwrap() = ServerKind::Silent,
+        "[b:1] does not answer",
+    ),
+    (|it| it.servers.clear(), "[a:1] does not answer"),
+];
+
+#[test]
+fn the_default_names_what_it_waits_for_and_is_no_warning() {
+    for (fault, named) in OBSTACLES {
+        let mut product = Product::complete();
+        fault(&mut product);
+        let section = product.step(None);
+        assert!(section.waits_for[0].contains(named), "{section:?}");
+        assert_eq!(
+            (section.mode, section.pending),
+            (WriteAck::Replicas(0), vec![])
+        );
+        assert_eq!(section.is_starting, product.servers.is_empty(), "{named}");
+        assert!(!product.fence.sync, "{named}");
+    }
+}
+
+#[test]
+fn the_default_outlasts_each_obstacle_and_warns_if_it_loses_its_leases() {
+    for (fault, named) in OBSTACLES {
+        let mut product = Product::complete();
+        let section = product.step(None);
+        assert!(section.is_default && !section.stored && section.pending.is_empty());
+        // An older dashboard knows only this field.
+        assert_eq!(product.fence.write_ack, Some(WriteAck::Sync));
+        fault(&mut product);
+        assert_eq!(product.step(None).mode, WriteAck::Sync, "{named}");
+        assert!(product.fence.sync, "{named}");
+        (product.fence.leases, product.fence.sync) = (false, false);
+        let section = product.step(None);
+        assert!(
+            section.mode == WriteAck::Sync && !section.pending.is_empty(),
+            "{named}"
+        );
+    }
+}
+
+#[test]
+fn a_written_mode_prevents_the_default_and_ends_it() {
+    let zero = Some(WriteAck::Replicas(0));
+    let mut product = Product::complete();
+    let before = product.fence.clone();
+    assert!(product.step(zero).waits_for.is_empty());
+    assert_eq!(product.fence, before);
+    product.step(None);
+    product.step(zero);
+    assert_eq!(product.fence, before);
+    product.fence.write_ack = zero;
+    assert!(product.step(None).stored && !product.fence.sync);
+}
+
+#[test]
+fn a_deleted_line_leaves_no_write_unprotected() {
+    let mut product = Product::new();
+    product.step(Some(WriteAck::Sync));
+    assert_eq!(product.step(None).mode, WriteAck::Sync);
+    assert!(product.fence.sync && product.fence.is_default);
+
+    let mut product = Product::complete();
+    product.proxy(Some(1));
+    product.servers.clear();
+    assert!(product.with(None, |seen| seen.outdated_proxies().is_empty()));
 }

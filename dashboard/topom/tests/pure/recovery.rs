@@ -42,7 +42,7 @@ fn held(peers: &[&str]) -> Evidence {
 
 fn recovered(evidence: &Evidence) -> (Cluster, Recovery) {
     let mut cluster = cluster();
-    let (changes, report) = recover::plan(&cluster, evidence, (WriteAck::Replicas(0), ""));
+    let (changes, report) = recover::plan(&cluster, evidence, (Some(WriteAck::Replicas(0)), ""));
     changes.iter().for_each(|it| cluster.apply(it));
     (cluster, report)
 }
@@ -166,7 +166,7 @@ fn a_slot_that_was_migrating_has_its_own_question() {
         copying: [1, 2].into(),
         ..Evidence::default()
     };
-    let (_, report) = recover::plan(&cluster, &evidence, (WriteAck::Sync, ""));
+    let (_, report) = recover::plan(&cluster, &evidence, (Some(WriteAck::Sync), ""));
     assert!(report.questions[0].contains("--owner 2-2=1"));
     assert!(report.questions[1].contains("were migrating to group 2"));
 }
@@ -205,6 +205,10 @@ fn without_the_sentinels_a_recovery_keeps_the_leases_and_the_version_of_its_witn
             .iter()
             .any(|it| it.contains("silent sentinels"))
     );
+    // The default write mode may have been in force.
+    let (changes, _) = recover::plan(&self::cluster(), &evidence, (None, ""));
+    let has_sets = |it: &Change| matches!(it, Change::PutFence(fence) if fence.sync);
+    assert!(changes.iter().any(has_sets) && !cluster.fence().sync);
 }
 
 #[test]
@@ -334,7 +338,7 @@ fn attempt(
     let attempt = Attempt::begin(&cluster, (Trust::Trusted, confirmation), request, evidence)?;
     attempt.masters(&[])?;
     let unread = unread.iter().map(|group| (*group, "down".to_owned()));
-    attempt.finish(&unread.collect(), WriteAck::Sync, String::new())
+    attempt.finish(&unread.collect(), Some(WriteAck::Sync), String::new())
 }
 
 #[test]

@@ -13,6 +13,9 @@ use super::oslock::OsLock;
 use super::staging::StagingDir;
 use super::{Error, commit, io_error, note, path};
 
+/// The directory of the records, below the root.
+const DATA: &str = "data";
+
 /// The maximum number of files that are synced in parallel.
 const SYNCS_MAX: usize = 8;
 
@@ -50,12 +53,17 @@ pub enum Look {
 }
 
 impl Tree {
+    /// Returns true if the store in `root` has anything at or below `path`. It creates nothing.
+    pub fn has(root: &Path, path: &str) -> bool {
+        root.join(DATA).join(path.trim_start_matches('/')).exists()
+    }
+
     /// Creates the directories, without locking the store.
     pub fn open(root: &Path, lease: Duration) -> Result<Self, Error> {
         let temp = root.join("temp");
         let tree = Self {
             root: root.to_owned(),
-            data: root.join("data"),
+            data: root.join(DATA),
             locks: root.join("locks"),
             lock_file: root.join("data.lck"),
             queue_file: root.join("queue.lck"),

@@ -75,12 +75,21 @@ pub struct Stats {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct WriteAckSection {
-    /// The configured mode.
+    /// The configured mode. Without one, 0 until the default has started.
     pub mode: WriteAck,
-    /// It is stored with the product, and overrides `dashboard.toml`.
+    /// An operator has stored it with the product, and it overrides `dashboard.toml`.
     pub stored: bool,
-    /// Why the mode is not in force yet; empty if it is.
+    /// No operator has written a mode.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub is_default: bool,
+    /// Why a written mode is not in force, or why the default no longer is.
     pub pending: Vec<String>,
+    /// What the default waits for; empty once it is in force.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub waits_for: Vec<String>,
+    /// The default waits only for the dashboard's next polls and steps.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub is_starting: bool,
     /// By group id, in decimal. Groups without a set are absent.
     pub sets: BTreeMap<String, GroupSet>,
 }

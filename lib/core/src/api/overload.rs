@@ -17,9 +17,12 @@ pub struct FullProxyStats {
     /// Its failed probes of new connections; `None` if it sends none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_probes: Option<Vec<crate::probes::Failure>>,
-    /// Whether its reads need a lease; `None` if it does not say.
+    /// Whether its reads need a lease under `"sync"`; `None` if it does not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leases_reads: Option<bool>,
+    /// Its settings for reads; `None` if it does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reads: Option<crate::defaults::ReadSettings>,
     /// How its clients reach it; `None` if it does not say.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Status, ZoneRole};
+use crate::defaults::ReadSettings;
 use crate::findings::Code;
+use crate::guard::Reads;
 
 const LAST_WRITES: &str = "a failover can lose the last acknowledged writes";
 
@@ -41,24 +43,18 @@ pub struct MissingProtection {
     pub summary: String,
     /// What can happen without it.
     pub effect: String,
+    /// What a default waits for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub waits_for: Vec<String>,
 }
 
 /// The protections of one proxy that answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ProxyProtections {
-    has_leases: bool,
-    leases_reads: Option<bool>,
-}
-
-impl ProxyProtections {
-    /// `leases_reads` is `None` if it is unknown whether the proxy's reads need a lease.
-    pub const fn new(has_leases: bool, leases_reads: Option<bool>) -> Self {
-        Self {
-            has_leases,
-            leases_reads,
-        }
-    }
+    /// It reports a lease.
+    pub has_leases: bool,
+    /// `None` if they are unknown.
+    pub reads: Option<ReadSettings>,
 }
 
 impl From<Status> for FullStatus {
@@ -90,10 +86,23 @@ impl TryFrom<Value> for FullStatus {
 
 impl MissingProtection {
     /// The names of all protections.
-    pub const PROTECTIONS: [&str; 5] = ["sync", "sentinels", "leases", "read-leases", "ids"];
+    pub const PROTECTIONS: [&str; 7] = [
+        "sync",
+        "sentinels",
+        "leases",
+        "read-leases",
+        "confirmed-reads",
+        "durable-writes",
+        "ids",
+    ];
 
     /// Returns those that are known to be missing; none while no group has slots.
-    pub fn all_of(status: &Status, proxies: &[ProxyProtections]) -> Vec<Self> {
+    /// `has_unsynced_master` is true if a master replies before a write is on its disk.
+    pub fn all_of(
+        status: &Status,
+        proxies: &[ProxyProtections],
+        has_unsynced_master: bool,
+    ) -> Vec<Self> {
         if status.groups.iter().all(|it| it.slots == 0) {
             return Vec::new();
         }
@@ -111,22 +120,38 @@ impl MissingProtection {
             "no leases",
             "a replaced master can acknowledge writes, which are lost",
         ));
-        let reads_unleased = proxies.iter().any(|it| it.leases_reads == Some(false));
-        let reads = reads_unleased.then_some((
+        let settings = proxies.iter().filter_map(|it| it.reads);
+        let promises = Vec::from_iter(settings.map(|it| it.promise(mode.is_none())));
+        let reads = promises.contains(&Reads::Unleased).then_some((
             "no read leases",
             "a proxy that is cut off can return old data",
+        ));
+        let confirmed = promises
+            .iter()
+            .any(|it| *it != Reads::Confirmed)
+            .then_some((
+                "unconfirmed reads",
+                "a failover can take back what a client has read",
+            ));
+        let durable = has_unsynced_master.then_some((
+            "a master does not sync each write",
+            "a power cut can lose the last acknowledged writes",
         ));
         let ids = (!status.without_ids.is_empty()).then_some((
             "missing ids",
             "another process at a server's address can replace its data",
         ));
         let all = Self::PROTECTIONS.into_iter();
-        all.zip([mode, sentinels, leases, reads, ids])
+        all.zip([mode, sentinels, leases, reads, confirmed, durable, ids])
             .filter_map(|(protection, texts)| {
                 texts.map(|(summary, effect)| Self {
                     protection: protection.to_owned(),
                     summary: summary.to_owned(),
                     effect: effect.to_owned(),
+                    waits_for: match protection {
+                        "sync" => status.sync_waits_for.clone(),
+                        _ => Vec::new(),
+                    },
                 })
             })
             .collect()
@@ -137,8 +162,10 @@ impl MissingProtection {
 fn weak_mode(status: &Status) -> Option<(&'static str, &'static str)> {
     let mut findings = status.findings.iter().flat_map(|it| it.with_consequences());
     let is_pending = findings.any(|it| it.code == Code::SyncPending.as_str());
+    if is_pending || !status.sync_waits_for.is_empty() {
+        return Some(("\"sync\" is not in force", LAST_WRITES));
+    }
     match status.write_ack.as_str() {
-        "sync" if is_pending => Some(("\"sync\" is not in force", LAST_WRITES)),
         "sync" => None,
         "0" => Some(("write mode 0", LAST_WRITES)),
         _ => Some(("a numeric write mode", "a lost replica can stop writes")),
@@ -152,8 +179,8 @@ mod tests {
     use super::*;
 
     /// Returns what a standard product with these changes lacks. Its second proxy is as described,
-    /// and its first one is standard.
-    fn missing(changes: &Value, leases_reads: Option<bool>, has_leases: bool) -> String {
+    /// and its first one does not say.
+    fn missing(changes: &Value, reads: Option<ReadSettings>, has_leases: bool) -> String {
         let mut status = json!({
             "write_ack": "sync",
             "groups": [{ "id": 1, "slots": 1024 }],
@@ -163,11 +190,16 @@ mod tests {
             status[name] = value.clone();
         }
         let proxies = [
-            ProxyProtections::new(true, Some(true)),
-            ProxyProtections::new(has_leases, leases_reads),
+            ProxyProtections {
+                has_leases: true,
+                reads: None,
+            },
+            ProxyProtections { has_leases, reads },
         ];
-        let found = MissingProtection::all_of(&serde_json::from_value(status).unwrap(), &proxies);
-        let summaries: Vec<_> = found.into_iter().map(|it| it.summary).collect();
+        let is_unsynced = status["unsynced"] == true;
+        let status = serde_json::from_value(status).unwrap();
+        let found = MissingProtection::all_of(&status, &proxies, is_unsynced).into_iter();
+        let summaries = Vec::from_iter(found.map(|it| it.summary + &it.waits_for.concat()));
         summaries.join(", ")
     }
 
@@ -184,7 +216,12 @@ mod tests {
 
     #[test]
     fn each_missing_protection_is_named() {
-        let (leased, unleased) = (Some(true), Some(false));
+        let written = |lease, ack| Some(ReadSettings { lease, ack });
+        let (default, unleased) = (written(None, None), written(Some(false), None));
+        let unconfirmed = written(None, Some(false));
+        let waiting = json!({ "write_ack": "0", "sync_waits_for": [": a server"] });
+        let unsynced = json!({ "unsynced": true });
+        let no_reads = "no read leases, unconfirmed reads";
         let (standard, zero) = (json!({}), json!({ "write_ack": "0" }));
         let one = json!({ "write_ack": "1" });
         let pending = json!({ "findings": [{ "includes": [{ "code": "sync-pending" }] }] });
@@ -193,17 +230,25 @@ mod tests {
         let unidentified = json!({ "without_ids": ["a:6379"] });
         let empty = json!({ "write_ack": "0", "groups": [{ "id": 1 }] });
         let cases = [
-            (&standard, leased, true, ""),
+            (&standard, default, true, ""),
             (&standard, None, true, ""),
-            (&standard, leased, false, ""),
-            (&standard, unleased, true, "no read leases"),
-            (&zero, unleased, true, "write mode 0, no read leases"),
-            (&zero, leased, false, "write mode 0, no leases"),
-            (&one, leased, true, "a numeric write mode"),
-            (&pending, leased, true, "\"sync\" is not in force"),
-            (&alone, leased, true, "write mode 0, no sentinels"),
-            (&two, leased, true, "fewer than three sentinels"),
-            (&unidentified, leased, true, "missing ids"),
+            (&standard, default, false, ""),
+            (&standard, unleased, true, no_reads),
+            (&standard, unconfirmed, true, "unconfirmed reads"),
+            (&zero, default, true, &format!("write mode 0, {no_reads}")),
+            (&zero, None, false, "write mode 0, no leases"),
+            (&one, None, true, "a numeric write mode"),
+            (&pending, None, true, "\"sync\" is not in force"),
+            (&waiting, None, true, "\"sync\" is not in force: a server"),
+            (&alone, None, true, "write mode 0, no sentinels"),
+            (&two, default, true, "fewer than three sentinels"),
+            (
+                &unsynced,
+                default,
+                true,
+                "a master does not sync each write",
+            ),
+            (&unidentified, default, true, "missing ids"),
             (&empty, unleased, false, ""),
         ];
         for (changes, reads, has_leases, expected) in cases {

@@ -31,6 +31,9 @@ pub struct Status {
     pub coordinator: String,
     /// `proxy_write_ack`.
     pub write_ack: String,
+    /// What the default write mode waits for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sync_waits_for: Vec<String>,
     /// Worst first.
     pub findings: Vec<Finding>,
     /// Sorted by id.
@@ -217,6 +220,7 @@ impl Status {
                 setting("coordinator_addr")
             ),
             write_ack: stats.write_ack.mode.to_string(),
+            sync_waits_for: stats.write_ack.waits_for.clone(),
             findings,
             groups: stats
                 .group

@@ -196,6 +196,11 @@ impl Document {
         });
     }
 
+    /// Reads `true` or `false`, for a key whose absence means something else than either.
+    pub fn optional_boolean(&mut self, key: &str, into: &mut Option<bool>) {
+        self.read(key, into, |raw| raw.boolean().map(Some));
+    }
+
     /// Reads `true` or `false`.
     pub fn boolean(&mut self, key: &str, into: &mut bool) {
         self.read(key, into, Raw::boolean);

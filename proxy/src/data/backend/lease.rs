@@ -168,11 +168,12 @@ impl Backends {
     #[inline]
     pub(crate) fn permit(&self, backend: BackendId) -> Permit {
         let table = self.table.borrow();
-        let lease = table.lease(backend);
-        Permit {
-            lease: lease.map_or(Lease::Held, |it| it.state(self.local.now())),
-            reads: self.settings().reads(),
-        }
+        let (held, settings) = (table.lease(backend), self.settings());
+        let lease = held.map_or(Lease::Held, |it| it.state(self.local.now()));
+        let was_sync =
+            !lease.lasts() && held.is_some_and(|it| it.was_sync(settings.ha_cache_alone));
+        let reads = settings.reads().under(lease, was_sync);
+        Permit { lease, reads }
     }
 
     /// Returns the reason if reads fail at a backend because its group has no in-sync set.

@@ -74,7 +74,7 @@ impl Conn {
     /// followed within the first `sent` bytes of the link. Reads that need no lease promise no
     /// order, and are always repeated.
     pub(super) fn note_overtaken_reads(&self, backends: &Backends, sent: u64) {
-        if backends.settings().reads() == Reads::Unleased {
+        if backends.permit(self.backend).reads == Reads::Unleased {
             return;
         }
         let mut written = HashSet::new();

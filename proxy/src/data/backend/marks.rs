@@ -5,7 +5,7 @@
 //! number of bytes that it has sent. A member delivers the mark to its subscriber only after it has
 //! applied those writes. A reply is released when all members have delivered a mark behind it, and
 //! only while a lease lasts. So a write that waits through an election is judged by the next set.
-//! Reads wait in the same way with `proxy_read_ack`, or if their lease has ended meanwhile.
+//! Confirmed reads wait in the same way, and so do others if their lease has ended meanwhile.
 //!
 //! With `ha_resend`, a mark also precedes each batch. That is the [`evidence`] after a failover.
 //!
@@ -303,6 +303,7 @@ impl Conn {
                 self.consult_sentinels(backends);
             }
             self.release_marked(backends);
+            self.release_unconfirmable_reads(backends);
         }
     }
 

@@ -284,7 +284,7 @@ impl Attempt<'_> {
             return Ok(task.send(to, Access::ReadMaster, request.clone()).await?);
         }
         let mut order = Order::transaction(runner.to(), Access::Write, &commands);
-        if is_read && task.router.local.settings.reads() == Reads::Unleased {
+        if is_read && task.backends().permit(runner.master).reads == Reads::Unleased {
             // The temporary keys are gone again, so the result counts without a confirmation.
             order.effect = Effect::Pop;
         }

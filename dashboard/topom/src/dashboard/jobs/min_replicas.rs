@@ -47,7 +47,7 @@ enum State {
 
 pub struct MinReplicas {
     /// The mode in the settings.
-    file: WriteAck,
+    file: Option<WriteAck>,
     needed: u32,
     state: State,
     /// The run id of each configured server. A later manual change of that process is kept.
@@ -56,7 +56,7 @@ pub struct MinReplicas {
 }
 
 impl MinReplicas {
-    pub const fn new(file: WriteAck) -> Self {
+    pub const fn new(file: Option<WriteAck>) -> Self {
         Self {
             file,
             needed: 0,

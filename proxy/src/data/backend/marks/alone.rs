@@ -7,6 +7,8 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use codis_core::guard::Effect;
+
 use crate::data::backend::conn::Conn;
 use crate::data::backend::pool::Backends;
 use crate::data::request::{Origin, Outcome, ReplyHandler, Request, raw};
@@ -40,6 +42,21 @@ impl ReplyHandler for Presence {
 }
 
 impl Conn {
+    /// Delivers the reads that were waiting when the set became too small to confirm anything,
+    /// unless the operator demands a confirmation.
+    pub(super) fn release_unconfirmable_reads(&self, backends: &Backends) {
+        let is_short = (self.marks.state.borrow().set.as_ref()).is_some_and(|it| it.is_short());
+        if !is_short || !backends.permit(self.backend).admits(Effect::Read) {
+            return;
+        }
+        let reads = self.marks.take_if(|it| it.request.effect() == Effect::Read);
+        reads.iter().for_each(|(_, it)| it.confirm(&self.address));
+        if !reads.is_empty() {
+            self.state.borrow_mut().resume();
+            backends.check_drained();
+        }
+    }
+
     /// Sends the question, if one is due. A lease must last.
     pub(super) fn ask_presence(self: &Rc<Self>, backends: &Backends) {
         let presence = self.marks.state.borrow().presence.clone();
