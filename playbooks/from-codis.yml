@@ -60,6 +60,21 @@
         seconds: 10
       when: not codis_is_bare
 
+    - name: Read the write mode
+      ansible.builtin.command: codis-admin --dashboard={{ codis_dashboard_addresses }} status --output=json
+      register: status
+      changed_when: false
+      failed_when: false
+      check_mode: false
+      when: not codis_is_bare and direction | default('forth') == 'back'
+
+    - name: Check that the old programs support the write mode
+      ansible.builtin.assert:
+        that: (status.stdout | default('{}', true) | from_json).write_ack | default('0') != 'sync'
+        fail_msg: Nothing was changed. The old programs do not support the write mode "sync", so run
+          `codis-admin write-ack 0` first. A failover can then lose the last writes.
+        quiet: true
+
     - name: Read the records
       ansible.builtin.command: >-
         codis-admin --config-dump --product={{ codis_product }}
