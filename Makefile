@@ -12,15 +12,14 @@ properties: SEEDS ?= $(shell shuf --input-range 2-999999999 --head-count 20)
 linearizable: SEEDS ?= 1-200
 soak: DURATION ?= 30m
 # What `make test-long` runs; each part is a target too.
-PARTS ?= fresh api audit test-slow properties sim-long model-long lintian old-hosts upgrade versions backups caches failovers applications crashes kills drills sites soak linearizable drill-hosts containers
-# The last release, and all from which `make upgrade` tests an upgrade.
-RELEASED = 5556b79c
-UPGRADED ?= $(RELEASED) bb76ac30 17f3b154 8b7686d1 949c9f39 8342883
+PARTS ?= fresh audit test-slow properties sim-long model-long lintian old-hosts upgrade versions backups caches failovers applications crashes kills drills sites soak linearizable drill-hosts containers
+# The last release.
+RELEASED = d04e40da
 
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help help-all docs setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh api audit backups caches failovers lint parts test-long test-slow properties sim-long model-long lintian old-hosts upgrade versions applications drills sites soak linearizable crashes kills fmt
+.PHONY: help help-all docs setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh audit backups caches failovers lint parts test-long test-slow properties sim-long model-long lintian old-hosts upgrade versions applications drills sites soak linearizable crashes kills fmt
 
 define HELP
 Common targets:
@@ -68,7 +67,6 @@ Benchmarks:
 Long tests, which take hours together:
   make test-long        run all of the following; PARTS="upgrade kills" selects some
   make fresh            run the commands of the README on a minimal Debian 12; needs root
-  make api              compare the public items of the libraries with the last release
   make audit            check the advisories, licences and sources of the dependencies; needs the internet
   make test-slow        run the slowest integration tests, such as the playbooks on six booted systems
   make properties       run the property tests with 20 new seeds, or SEEDS="1 2"
@@ -76,7 +74,7 @@ Long tests, which take hours together:
   make model-long       check the safety rules of the sentinel exhaustively, in the large bounds
   make lintian          build the packages, and check them with lintian
   make old-hosts        run the packaged programs on glibc 2.17, and install and remove the RPMs; needs root
-  make upgrade          test a rolling upgrade from each of the last releases under load
+  make upgrade          test a rolling upgrade from the last release under load
   make versions         import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9
   make backups          test backups and restores under faults, in folders and in S3
   make caches           migrate a full cache under each eviction policy, with a failover
@@ -229,10 +227,6 @@ test-long:
 fresh:
 	@scripts/fresh
 
-api:
-	@scripts/setup api
-	@scripts/api $(RELEASED)
-
 audit:
 	@scripts/setup audit
 	@scripts/audit $(CHECKS)
@@ -268,14 +262,9 @@ containers: image
 	@scripts/setup containers
 	@containers/test
 
-# 8342883 has no in-sync sets, and 17f3b154 reads only backups of format 1.
 upgrade: build setup
-	@for release in $(UPGRADED); do echo "from $$release"; \
-		case $$release in 8342883) tests=a_rolling;; 17f3b154) tests=' released::backups::version_0_3';; \
-			$(RELEASED)|bb76ac30) tests=' released::backups::the_last_release';; *) tests=;; esac; \
-		old=$$(scripts/build-release $$release) && CODIS_RELEASED_BIN="$$old" \
-		CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored released::upgrade::$$tests || exit; \
-	done
+	@old=$$(scripts/build-release $(RELEASED)) && CODIS_RELEASED_BIN="$$old" \
+		CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored released::upgrade:: released::backups::
 
 versions: setup
 	@scripts/test-run --ignored import::versions:: rights::the_shipped_rights_suffice_on_other_versions

@@ -41,7 +41,7 @@ CHART_STEPS = """memory metrics users autoscale-and-restart backup volumes atomi
     lose-etcd-volume sidecar delete-all lose-node"""
 # Versions of Kubernetes and Helm. The oldest is the minimum of the chart.
 NEWEST, OLDEST = ("1.34.3", "4.2.0"), ("1.29.4", "3.15.1")
-RELEASED = "5556b79c"
+RELEASED = "d04e40da"
 # Its chart accepts unknown values.
 WITHOUT_CHECKS = "17f3b154"
 # Its stateful sets replace their own pods.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Gives one description to a cluster of the last release, whose hosts were edited as its manual said.
+"""Gives one description to a cluster of version 0.5, whose hosts were edited as its manual said.
 
 `playbooks/test install_older` starts it. Arguments name the steps to run; the default is all.
 """
@@ -51,7 +51,7 @@ def restart(host: str, units: str) -> None:
 
 
 def create() -> None:
-    """the last release creates a cluster, and adds a host that the second one does not know"""
+    """version 0.5 creates a cluster, and adds a host that the second one does not know"""
     on_each(OLD, partial(install, version="released"))
     run(FIRST, f"codis-admin init shop {ADDRESSES} --tls")
     back_up(FIRST)

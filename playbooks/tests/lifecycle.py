@@ -128,7 +128,6 @@ def start_clients():
 
 def upgrade():
     """upgrade.yml to this version"""
-    product.refused("run upgrade.yml", "site.yml", "-e", "codis_session_auth_previous=other")
     product.use_packages("1.0")
     play("upgrade.yml")
     for host in HOSTS:

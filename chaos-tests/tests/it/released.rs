@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 /// The format versions of all releases.
-const RELEASES: [&str; 7] = ["1", "2", "3", "4", "5", "6", "7"];
+const RELEASES: [&str; 8] = ["1", "2", "3", "4", "5", "6", "7", "8"];
 /// What stands for the folder that a daemon worked in.
 const FOLDER: &str = "@DIR@";
 

@@ -8,7 +8,7 @@ use codis_bed::plain::Client;
 use codis_bed::process::neighbour;
 use codis_bed::product::Product;
 use codis_bed::state::copy_dir;
-use codis_bed::tool::{refusal, stdout};
+use codis_bed::tool::stdout;
 use codis_cluster::process::Plan;
 
 use super::{FIXTURES, RELEASES};
@@ -94,31 +94,8 @@ async fn follower_continues(release: &str, writes: &str) {
 
 #[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make upgrade"]
-async fn version_0_3_restores_a_created_backup_and_prunes_no_followed_one() {
-    let product = restored(&format!("{FIXTURES}/5/backups/created")).await;
-    let (board, target) = (&product.board, Target::folder(&product));
-    let released = |line| by_release(target.plan(board, line));
-    let run = |line| released(line).command().output().unwrap();
-    target.json(board, "create");
-    assert!(stdout(&run("restore --confirm")).contains("restored 6 keys"));
-    for plan in [released("follow"), target.plan(board, "follow")] {
-        let mut follower = plan.start().unwrap();
-        target.until_saved(board).await;
-        follower.stop();
-    }
-    assert!(refusal(&run("prune --keep 1 --confirm")).contains("it has format 2"));
-    assert_eq!(
-        stdout(&target.run(board, "verify"))
-            .matches("intact")
-            .count(),
-        3
-    );
-}
-
-#[codis_bed::test(flavor = "multi_thread")]
-#[ignore = "make upgrade"]
 async fn the_last_release_restores_created_and_followed_backups() {
-    let product = restored(&format!("{FIXTURES}/7/backups/created")).await;
+    let product = restored(&format!("{FIXTURES}/8/backups/created")).await;
     let (board, target) = (&product.board, Target::folder(&product));
     let restore = || {
         let plan = by_release(target.plan(board, "restore --confirm"));

@@ -11,6 +11,7 @@ use codis_bed::stores::{Kind, Store};
 use codis_bed::wait;
 use codis_cluster::query;
 use codis_core::addr::Addr;
+use codis_core::xauth;
 use serde_json::{Value, json};
 
 use super::{RELEASES, recorded};
@@ -272,6 +273,29 @@ async fn roles_of_zones_open() {
         let master = query::ask(&addr, &["SENTINEL", "MASTER", "released-1"]).await;
         let master: BTreeMap<String, String> = redis::from_redis_value(master.unwrap()).unwrap();
         assert_eq!(master["product-sites"], "127.0.77.3:6379=west");
+    }
+}
+
+#[codis_bed::test]
+async fn a_stored_description_opens() {
+    for release in &RELEASES[7..] {
+        let dir = tempfile::tempdir().unwrap();
+        // Its other records name servers that are not on this machine.
+        let path = "/data/codis3/shop/ha/description";
+        let text = &records(release, "described", dir.path())[path];
+        let root = dir.path().join("records");
+        let file = root.join(format!("data/codis3/{PRODUCT}/ha/description"));
+        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+        std::fs::write(file, text).unwrap();
+        let (_dashboard, admin) = dashboard("filesystem", root.to_str().unwrap(), dir.path()).await;
+        let route = format!("/api/topom/description/{}", xauth::dashboard(PRODUCT));
+        let answer = http::call(&admin, "GET", &route, "").await.unwrap();
+        let [shown, stored]: [Value; 2] =
+            [&answer.body, text].map(|it| serde_json::from_str(it).unwrap());
+        assert_eq!(stored["rotation"]["changing"], json!(["client"]));
+        for (field, value) in stored.as_object().unwrap() {
+            assert_eq!(shown[field], *value, "{field}");
+        }
     }
 }
 
