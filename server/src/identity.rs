@@ -7,9 +7,10 @@ use std::str::FromStr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, bail};
+use codis_core::fsync::SYNCED;
 use codis_core::identity::{
-    Binding, CRASHED, ID_PREFIX, NO_PASSWORD, REPLACES_PREFIX, REPLICATION_RIGHTS, Seal, ServerId,
-    Tail, WRITTEN_PREFIX,
+    Binding, CRASHED, ID_PREFIX, NO_PASSWORD, REPLACES_PREFIX, REPLICATION_RIGHTS,
+    REWRITTEN_PREFIX, Seal, ServerId, Tail, WRITTEN_PREFIX,
 };
 use codis_runtime::config::read_text;
 use codis_runtime::{host, identity};
@@ -131,6 +132,24 @@ impl Identity {
         self.dir.join(RUNNING).exists() && since.is_some_and(|it| marked == [it.as_millis()])
     }
 
+    /// Returns true if each write in the data files was synced before its reply. A run that has
+    /// written nothing changes nothing about that.
+    pub(crate) fn note_synced(&self, last: LastRun, is_outdated: bool) -> bool {
+        let flag = self.dir.join(SYNCED);
+        let has_synced = match self.has_failed_early(last) {
+            true => flag.exists(),
+            false => last.has_synced,
+        };
+        let is_synced = has_synced && last.written_at.is_some() && !is_outdated;
+        if !is_synced
+            && flag.exists()
+            && let Err(error) = fs::remove_dir(flag)
+        {
+            tracing::warn!("cannot write to {}: {error}", self.dir.display());
+        }
+        is_synced
+    }
+
     /// Records that the server runs, or that it has been asked to stop.
     pub(crate) fn set_running(&self, is_running: bool) {
         let file = self.dir.join(RUNNING);
@@ -152,9 +171,9 @@ impl Identity {
         fs::create_dir_all(self.dir.join(CRASHED)).map(|()| Some(CRASHED.to_owned()))
     }
 
-    /// Replaces the directories whose names show seals and tails.
+    /// Replaces the directories whose names show seals, tails and the last rewrite.
     fn mark_evidence(&self, names: &[String]) -> io::Result<()> {
-        for prefix in [Seal::PREFIX, Tail::PREFIX] {
+        for prefix in [Seal::PREFIX, Tail::PREFIX, REWRITTEN_PREFIX] {
             for earlier in suffixes_in::<String>(&self.dir, prefix)? {
                 fs::remove_dir(self.dir.join(format!("{prefix}{earlier}")))?;
             }

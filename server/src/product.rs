@@ -1,10 +1,12 @@
 //! The settings of the product: those that the dashboard has noted in the server's last
-//! `redis.conf`, and a limit for the buffers of replicas until the dashboard sets one.
+//! `redis.conf`, a limit for the buffers of replicas until the dashboard sets one, and the default
+//! of `appendfsync`.
 
 use std::path::Path;
 use std::process::Command;
 
 use codis_core::buffers::{LIMIT_SETTING, Limit, Memory, usable};
+use codis_core::fsync;
 use codis_core::lex::quote;
 use codis_core::server_settings::{
     FILE_PREFIX, FILE_SETTINGS, NOTE_SETTING, OWNER_PREFIX, PARKS_WORD, REPLICA_LIMIT,
@@ -45,7 +47,15 @@ pub(crate) fn lines(
     let output = (!noted.is_empty()).then(ask).flatten();
     let version = output.and_then(|it| version(&String::from_utf8_lossy(&it.stdout)));
     let settings = render(noted, &note, version.unwrap_or(VERSION_MIN));
-    limit.into_iter().chain(reads).chain([settings]).collect()
+    let fsync = supplies_fsync(operator).then(|| line(fsync::SETTING, fsync::ALWAYS));
+    // The cluster's settings come last, and so win.
+    let lines = [limit, reads, fsync, Some(settings)];
+    lines.into_iter().flatten().collect()
+}
+
+/// Returns true if the operator's file leaves `appendfsync` to this program.
+pub(crate) fn supplies_fsync(operator: &Operator) -> bool {
+    operator.value(&[fsync::SETTING]).is_none()
 }
 
 fn serves_stale_data(operator: &Operator) -> bool {

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_core::addr::Addr;
+use codis_core::fsync;
 use codis_core::topology::{CAN_PARK, PARKED_MASTER};
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
@@ -22,7 +23,7 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::runtime::Builder;
 
-use self::files::{evidence, keep_files, last_run, repair, replace_damaged};
+use self::files::{evidence, keep_files, last_run, repair, replace_damaged, rewritten, sync};
 use crate::args::{Arguments, HELP, Invocation, parse};
 use crate::ask::{Previous, Question, Settlement, Starting, settle_as};
 use crate::data::DataFiles;
@@ -138,6 +139,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     warn_of_settings(&state, &operator, &dir);
     let last = last_run(&state, &files);
     let is_outdated = repair(arguments, &operator, &dir, &files)?;
+    sync(&files)?;
     let before = state.before(&operator)?;
     let (identity, login) = (Identity::open(&dir)?, state.login(&operator));
     let disk = disk(&identity, &state, files.has_data() && before.is_saved);
@@ -178,10 +180,10 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
         block_on(replace_damaged(&mut files, &settled.role, &login))?;
     }
     check_start(&operator, &files, &settled.role, &permit)?;
+    let is_synced = identity.note_synced(last, is_outdated);
     let is_deposed = before.role == Role::Master && settled.role != Role::Master;
     let mut evidence = evidence(&dir, &files, is_outdated || is_deposed);
-    evidence.push(CAN_PARK.to_owned());
-    evidence.extend(settled.is_parked.then(|| PARKED_MASTER.to_owned()));
+    evidence.extend(flags(&operator, is_synced, settled.is_parked).chain(rewritten(&files)));
     let file = identity.record(&state.file(), settled.replaces, last, &evidence)?;
     let memory = crate::memory::measure(std::process::id(), budget).map(|it| it.0);
     let product = product::lines(&state, &operator, &program, memory, settled.is_parked);
@@ -189,6 +191,20 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     log.flush();
     start_companion(&operator, &identity, &dir, (lock, data_lock))?;
     execute(&program, &file)
+}
+
+/// Returns the names of the directories that show how this run starts.
+fn flags(operator: &Operator, is_synced: bool, is_parked: bool) -> impl Iterator<Item = String> {
+    let flags = [
+        (CAN_PARK, true),
+        (PARKED_MASTER, is_parked),
+        (fsync::SUPPLIED, product::supplies_fsync(operator)),
+        (fsync::SYNCED, is_synced),
+    ];
+    flags
+        .into_iter()
+        .filter(|it| it.1)
+        .map(|it| it.0.to_owned())
 }
 
 fn disk(identity: &Identity, state: &State, has_own_data: bool) -> Disk {

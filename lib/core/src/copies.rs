@@ -63,6 +63,8 @@ pub enum Proof {
 pub enum Hint {
     /// One server has come back with shorter or older files than it had, and the other has not.
     WholeFiles,
+    /// The master had each write on its disk before it replied, and nothing shows an old disk.
+    SyncedMaster,
     /// One server's files were written long after the other's.
     FileTimes,
     /// The key counts of the copy and of the master.
@@ -206,6 +208,7 @@ impl fmt::Display for Order {
                 "has its whole append-only file, the master has not"
             }
             (Reason::Hint(Hint::WholeFiles), false) => "has lost more of its files than the master",
+            (Reason::Hint(Hint::SyncedMaster), _) => "has no more than the master has synced",
             (Reason::Hint(Hint::FileTimes), true) => "has later files than the master",
             (Reason::Hint(Hint::FileTimes), false) => "has older files than the master",
         })

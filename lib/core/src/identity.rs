@@ -22,6 +22,8 @@ pub const REPLACES_PREFIX: &str = "replaces-";
 /// The start of the name of a directory in it, which has the time of the last write to the data
 /// files before this start. The time is in milliseconds since 1970, by the server's clock.
 pub const WRITTEN_PREFIX: &str = "written-";
+/// The same for the last rewrite of the append-only files.
+pub const REWRITTEN_PREFIX: &str = "rewritten-";
 /// The name of a directory in it, which shows that the previous run ended without a stop, and had
 /// not synced each write to the disk.
 pub const CRASHED: &str = "crashed";

@@ -21,6 +21,7 @@ pub mod epoch;
 pub mod escape;
 pub mod failovers;
 pub mod findings;
+pub mod fsync;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod glob;

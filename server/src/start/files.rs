@@ -1,9 +1,13 @@
 //! What a start does with the data files.
 
 use std::env;
+use std::fs::File;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use anyhow::Context as _;
+use codis_core::fsync;
+use codis_core::identity::REWRITTEN_PREFIX;
 use codis_runtime::peer::Login;
 
 use super::STATE_DIRECTORY;
@@ -30,7 +34,9 @@ pub(super) fn last_run(state: &State, files: &DataFiles) -> LastRun {
     };
     LastRun {
         written_at: files.written_at(),
-        has_synced: has("appendonly", "yes") && has("appendfsync", "always"),
+        has_synced: has("appendonly", "yes")
+            && has(fsync::SETTING, fsync::ALWAYS)
+            && !has(fsync::SKIPS_SETTING, "yes"),
     }
 }
 
@@ -73,6 +79,26 @@ fn remove_torn(operator: &Operator, dir: &Path, files: &DataFiles) -> anyhow::Re
         && let Err(error) = seal.renew(files, &seals)
     {
         tracing::warn!("the data files lose their proof of a clean stop: {error:#}");
+    }
+    Ok(())
+}
+
+/// Returns the name of the directory with the time of the last rewrite, which writes the base file.
+pub(super) fn rewritten(files: &DataFiles) -> Option<String> {
+    let parts = files.parts().ok().filter(|it| it.len() > 1)?;
+    let at = parts[0].metadata().and_then(|it| it.modified()).ok()?;
+    let millis = at.duration_since(UNIX_EPOCH).ok()?.as_millis();
+    Some(format!("{REWRITTEN_PREFIX}{millis}"))
+}
+
+/// Syncs what a crashed process has left in the page cache. The server would count that as synced.
+pub(super) fn sync(files: &DataFiles) -> anyhow::Result<()> {
+    // The server reports files that it cannot find or read.
+    for part in files.parts().unwrap_or_default() {
+        if let Ok(file) = File::open(&part) {
+            let synced = file.sync_data();
+            synced.with_context(|| format!("sync {}: check its disk", part.display()))?;
+        }
     }
     Ok(())
 }
