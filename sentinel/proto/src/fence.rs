@@ -47,6 +47,15 @@ pub enum Request {
     /// `SENTINEL MASTER <name>`, for the verdict on a restart.
     #[doc(hidden)]
     Verdict(String),
+    /// `CONFIG GET` of `appendfsync` and of the server's note.
+    ReadFsync,
+    /// `CONFIG SET appendfsync always`.
+    RestoreFsync {
+        /// `CONFIG REWRITE` follows, and may fail.
+        saves: bool,
+    },
+    /// Forms of `CONFIG GET` and `CONFIG SET` that have no effect.
+    ProbeFsync,
 }
 
 /// The result of a [`Request`].
@@ -68,4 +77,6 @@ pub enum Response {
     /// The answer to [`Request::Verdict`].
     #[doc(hidden)]
     Judged(Verdict),
+    /// The answer to [`Request::ReadFsync`] of a server that needs a restore.
+    Relaxed,
 }

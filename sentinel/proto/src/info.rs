@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::applies::{Abilities, Capacity, has_expected_errors};
-use codis_core::identity::{INFO_FIELD, ServerId, Shown, WRITTEN_PREFIX, find_in_path};
+use codis_core::fsync;
+use codis_core::identity::{
+    INFO_FIELD, REWRITTEN_PREFIX, ServerId, Shown, WRITTEN_PREFIX, find_in_path,
+};
 use codis_core::time::Time;
 
 /// A parsed INFO reply.
@@ -64,9 +67,13 @@ pub struct Info {
     pub clock: Option<Duration>,
     /// When the files that it has loaded were last written, by that clock.
     pub loaded_files: Option<Duration>,
+    /// When they were last rewritten.
+    pub rewritten_at: Option<Duration>,
     /// A rewrite of its append-only file runs or is scheduled. After a full sync, its disk has the
     /// old data until then.
     pub rewrites_aof: bool,
+    /// How it syncs its append-only file.
+    pub fsync: fsync::Shown,
     /// Conditions under which the server refuses writes.
     pub trouble: Trouble,
     /// `master_failover_state`.
@@ -217,15 +224,17 @@ impl Info {
     fn with_parts(text: &str, fields: &[(&str, &str)]) -> Self {
         let field = |name: &str| fields.iter().find(|it| it.0 == name).map(|it| it.1);
         let clock = field("server_time_usec").and_then(|it| it.parse().ok());
-        let written = field(INFO_FIELD).and_then(|it| find_in_path(it, WRITTEN_PREFIX));
+        let time = |prefix| find_in_path(field(INFO_FIELD)?, prefix).map(Duration::from_millis);
         Self {
             priority: PRIORITY_DEFAULT,
             announced: true,
             clock: clock.map(Duration::from_micros),
-            loaded_files: written.map(Duration::from_millis),
+            loaded_files: time(WRITTEN_PREFIX),
+            rewritten_at: time(REWRITTEN_PREFIX),
             abilities: Abilities::read(field),
             has_expected_errors: has_expected_errors(field),
             capacity: Capacity::read(field),
+            fsync: fsync::Shown::read(field),
             lacks_backlog: text.contains("repl_backlog_active:0"),
             data: Data::parse(text, fields),
             trouble: Trouble::parse(fields),

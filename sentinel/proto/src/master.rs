@@ -10,6 +10,7 @@ pub(crate) mod candidacy;
 pub(crate) mod config;
 pub(crate) mod course;
 pub(crate) mod data_age;
+pub(crate) mod fsync;
 pub(crate) mod in_sync;
 pub(crate) mod instance;
 pub(crate) mod joining;

@@ -85,6 +85,8 @@ pub enum Condition {
     InPlace,
     /// A master is reopened without a loss only with the process and the stream of its set.
     MasterIntact,
+    /// A leader names a master only after that has synced its file, and syncs each further write.
+    MasterSyncs,
 }
 
 impl Condition {
@@ -122,6 +124,7 @@ impl Condition {
         Self::LaterReport,
         Self::InPlace,
         Self::MasterIntact,
+        Self::MasterSyncs,
     ];
 
     const fn bit(self) -> u64 {
@@ -171,6 +174,6 @@ mod tests {
     #[test]
     fn the_list_has_each_condition_once() {
         let indexes = Condition::ALL.iter().map(|condition| *condition as u32);
-        assert!(indexes.eq(0..=Condition::MasterIntact as u32));
+        assert!(indexes.eq(0..=Condition::MasterSyncs as u32));
     }
 }

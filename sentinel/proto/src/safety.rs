@@ -4,9 +4,10 @@
 //! have every acknowledged write. `restart` and `unreplicated` detect missing data, and
 //! `loss` decides whether a promotion may proceed without it. These modules gather the evidence and
 //! keep the timers; [`crate::rules`] decides, and `invariants` checks the result. `fence` makes
-//! late orders to servers harmless.
+//! late orders to servers harmless, and `fsync` makes a new master sync its writes.
 
 mod fence;
+mod fsync;
 pub(crate) mod in_sync;
 pub(crate) mod invariants;
 pub(crate) mod leases;

@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use codis_core::api::MasterFields;
+use codis_core::buffers::LIMIT_SETTING;
 use codis_core::copies::Verdict;
 use codis_core::epoch::Epoch;
+use codis_core::fsync;
 use codis_core::orders::{MARK, Refusal, marked_ids};
 use codis_core::resp::{Value, encode_command};
+use codis_core::server_settings::NOTE_SETTING;
 use codis_sentinel_proto::fence::{Request, Response};
 use codis_sentinel_proto::ids::CommandId;
 use codis_sentinel_proto::machine::OrderError;
@@ -45,6 +48,21 @@ pub(super) fn encode(
         Request::Promise(master) => add("SENTINEL", &["PROMISE", master]),
         Request::Resign(master, epoch) => add("SENTINEL", &["RESIGN", master, &epoch.to_string()]),
         Request::Verdict(master) => add("SENTINEL", &["MASTER", master]),
+        Request::ReadFsync => {
+            add("CONFIG", &["GET", fsync::SETTING]);
+            add("CONFIG", &["GET", NOTE_SETTING]);
+        }
+        Request::RestoreFsync { saves } => {
+            add("CONFIG", &["SET", fsync::SETTING, fsync::ALWAYS]);
+            if *saves {
+                add("CONFIG", &["REWRITE"]);
+            }
+        }
+        Request::ProbeFsync => {
+            add("CONFIG", &["GET", fsync::SETTING]);
+            // It sets the limits of no class of clients.
+            add("CONFIG", &["SET", LIMIT_SETTING, ""]);
+        }
         _ => unreachable!("{request:?} has no encoding"),
     }
     let decoder = Decoder::Fence { request, replies };
@@ -53,7 +71,11 @@ pub(super) fn encode(
 
 /// Decodes the replies to a request. One of an unexpected form is a failure, never a success.
 pub(super) fn decode(request: &Request, values: &[Value]) -> Response {
-    if let Some(error) = values.iter().find_map(Value::as_error) {
+    let required = match request {
+        Request::RestoreFsync { .. } => 1,
+        _ => values.len(),
+    };
+    if let Some(error) = values.iter().take(required).find_map(Value::as_error) {
         return if let Some(refusal) = Refusal::of(&error) {
             match refusal {
                 Refusal::Denied => Response::Denied,
@@ -71,12 +93,20 @@ pub(super) fn decode(request: &Request, values: &[Value]) -> Response {
         }
         Request::Promise(_) => Some(Response::Promised(Epoch(value.as_int()?.try_into().ok()?))),
         Request::Verdict(_) => Some(Response::Judged(Verdict::of_any(&fields_in(value)?))),
+        Request::ReadFsync => {
+            let (own, note) = (fields_in(value)?, fields_in(values.get(1)?)?);
+            let note = note.get(NOTE_SETTING).map_or("", String::as_str);
+            Some(match fsync::is_relaxed(own.get(fsync::SETTING)?, note) {
+                true => Response::Relaxed,
+                false => Response::Done,
+            })
+        }
         _ => Some(Response::Done),
     });
     decoded.unwrap_or(Response::Failed)
 }
 
-/// Reads the names and values in a reply to `SENTINEL MASTER`.
+/// Reads the names and values in a reply to `SENTINEL MASTER` or `CONFIG GET`.
 fn fields_in(reply: &Value) -> Option<MasterFields> {
     let text = |word: &Value| Some(String::from_utf8_lossy(word.as_bytes()?).into_owned());
     let pairs = reply.as_array()?.chunks_exact(2);

@@ -242,7 +242,8 @@ impl Master {
                 .get(to)
                 .is_some_and(|it| self.is_fenced(core, &it.server));
             if first && has_answered && self.uses_fence(core) {
-                // The other sentinels have not cleared the order, which is no fault of the replica.
+                // The other sentinels have not cleared the order, or the replica is still syncing.
+                // Neither is a reason to bar it.
                 return self.resign(core);
             }
             return self.fail_candidate(core, to);
@@ -278,20 +279,22 @@ impl Master {
         Next::At(Some(until))
     }
 
-    /// Returns true once the fence allows the promotion of `to`. A switchover also waits for the
-    /// old master, whose order must precede the end of its pause.
+    /// Returns true once the fence allows the promotion of `to`, and `to` syncs each write. A
+    /// switchover also waits for the old master, whose order must precede the end of its pause.
     pub(crate) fn clear_promotion(&mut self, core: &mut Core, to: &Addr) -> bool {
         let is_paused = self.selection.paused_by().is_some() && !self.server.node.is_lost(core);
         let servers = [
             Some(Who::Replica(to.clone())),
             is_paused.then_some(Who::Master),
         ];
-        servers.iter().flatten().all(|who| {
+        let is_restored = self.restore_fsync(core, &Who::Replica(to.clone()));
+        let is_cleared = servers.iter().flatten().all(|who| {
             self.clear_order(core, who, self.order_epoch())
                 && self
                     .server_of(who)
                     .is_some_and(|it| self.is_fenced(core, it))
-        })
+        });
+        is_cleared && is_restored
     }
 
     /// Waits for the fence, or resigns if another sentinel may have a better path to the replica.
@@ -301,7 +304,11 @@ impl Master {
         };
         let is_unsent = matches!(failover.stage, Stage::SendSlaveofNoOne { .. });
         let patience = CLEARANCE_MAX + replica.server.node.round_trip(core) * CLEARANCE_ROUND_TRIPS;
-        let is_overdue = is_unsent && !failover.forced && core.age(failover.since) >= patience;
+        // Another leader would wait for the same disk.
+        let is_syncing =
+            self.is_fenced(core, &replica.server) && !self.is_restored(core, &replica.server);
+        let is_overdue =
+            is_unsent && !(failover.forced || is_syncing) && core.age(failover.since) >= patience;
         // If the next leaders fare no better, the replica is slow, and gets the whole time.
         if is_overdue && !self.candidacy.has_yielded_failover() {
             self.candidacy.yield_failover();

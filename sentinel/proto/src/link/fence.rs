@@ -27,6 +27,7 @@ pub(crate) enum Step {
     Promise(MasterId),
     Resign,
     Verdict(MasterId),
+    Fsync(MasterId),
 }
 
 #[derive(Debug, Default)]
@@ -103,9 +104,11 @@ impl Fence {
             return;
         };
         let next = match response {
-            Response::Failed | Response::Denied | Response::Promised(_) | Response::Judged(_) => {
-                None
-            }
+            Response::Failed
+            | Response::Denied
+            | Response::Promised(_)
+            | Response::Judged(_)
+            | Response::Relaxed => None,
             _ if id != last => return,
             Response::Marked(ids) if ids.len() > usize::from(self.is_listed) => {
                 Some(Closing::Found(ids.clone()))
@@ -220,7 +223,7 @@ impl Link {
                 fence.is_supported = Some(!is_denied && *response != Response::Unsupported);
                 fence.is_denied = is_denied;
             }
-            Step::Probe | Step::Promise(_) | Step::Verdict(_) | Step::Resign => {}
+            Step::Probe | Step::Promise(_) | Step::Verdict(_) | Step::Fsync(_) | Step::Resign => {}
         }
     }
 }

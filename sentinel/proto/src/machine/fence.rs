@@ -47,6 +47,12 @@ impl Machine {
                 }
                 core.touch(Key::Master(master));
             }
+            Step::Fsync(master) => {
+                if let Some(master) = self.masters.get_mut(&master) {
+                    master.note_fsync(core.now, id, response);
+                }
+                core.touch(Key::Master(master));
+            }
             Step::Mark | Step::Close => core.touch_users(link_id),
             Step::Unmark | Step::Probe | Step::Resign => {}
         }
@@ -79,6 +85,12 @@ impl Machine {
             master.note_resignation(&mut self.core, epoch);
         }
         self.settle();
+    }
+
+    /// Returns the run ids of the replicas at which this sentinel can restore `appendfsync`.
+    pub fn restorable(&self, name: &str) -> Vec<&str> {
+        let master = self.names.get(name).and_then(|id| self.masters.get(id));
+        master.map_or_else(Vec::new, |master| master.restorable(&self.core))
     }
 
     /// Returns the servers and sentinels of a master that lack or deny the commands of the fence;

@@ -34,6 +34,7 @@ impl Master {
             next = sooner(next, self.info_if_due(core, who));
             next = sooner(next, self.probe_orders_if_due(core, who));
             self.probe_fence(core, who);
+            self.probe_fsync(core, who);
         }
         next
     }

@@ -13,6 +13,9 @@ use crate::rules::copies::{Files, TIME_SLACK};
 /// unseen.
 const UNSEEN_MAX: Duration = Duration::from_secs(10);
 
+/// The kernel takes the times of files from a coarse clock.
+const FILE_TIME_LAG: Duration = Duration::from_millis(20);
+
 /// The append-only files of one server.
 #[derive(Debug, Default)]
 pub(crate) struct Aof {
@@ -23,7 +26,8 @@ pub(crate) struct Aof {
     clock: Option<Duration>,
     /// The files were written at this time or later, by the server's clock.
     written_at: Option<Duration>,
-    /// The bytes that it lost in the last restart; `None` if that is unknown.
+    /// The bytes that it lost in the last restart; `None` if that is unknown, as after a rewrite
+    /// since the last report.
     lost: Option<u64>,
     /// How much older the files became in the last restart. A sync resets it.
     setback: Duration,
@@ -51,6 +55,9 @@ impl Aof {
         let sizes = self.bytes.zip(info.aof_bytes);
         if !is_same_run {
             self.run_id.clone_from(&info.run_id);
+            let times = self.clock.zip(info.rewritten_at);
+            let is_rewritten = times.is_some_and(|(seen, at)| at + FILE_TIME_LAG >= seen);
+            let sizes = sizes.filter(|_| !is_rewritten);
             self.lost = sizes.map(|(before, now)| before.saturating_sub(now));
             let times = self.written_at.zip(info.loaded_files);
             self.setback = times.map_or(Duration::ZERO, |(before, now)| before.saturating_sub(now));

@@ -11,6 +11,7 @@ use crate::core::Core;
 use crate::ids::{CommandId, LinkId};
 use crate::info::{Data, Info, Role};
 use crate::master::aof::Aof;
+use crate::master::fsync::Fsync;
 use crate::master::joining::Joining;
 use crate::master::lag::Lag;
 use crate::master::loaded::Loaded;
@@ -102,6 +103,7 @@ pub(crate) struct Server {
     pub(crate) info: Option<(Time, Arc<Info>)>,
     pub(crate) aof: Aof,
     pub(crate) loaded: Loaded,
+    pub(crate) fsync: Fsync,
     /// The command that `info` answered.
     pub(crate) info_id: CommandId,
     /// When INFO was last sent on the current connection.
@@ -134,6 +136,7 @@ impl Server {
             info: None,
             aof: Aof::default(),
             loaded: Loaded::default(),
+            fsync: Fsync::default(),
             info_id: CommandId::default(),
             info_sent: None,
             info_command: None,

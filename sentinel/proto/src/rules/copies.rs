@@ -29,6 +29,10 @@ pub struct Restarted {
     pub is_sealed: bool,
     /// It has the files of a clean stop of an earlier run, so its disk is an old one.
     pub has_old_seal: bool,
+    /// Its previous run had each write on disk before it replied.
+    pub was_synced: bool,
+    /// Its append-only file has commands after its last snapshot.
+    pub has_tail: bool,
     /// It has no keys, and may have had some.
     pub is_empty: bool,
     /// What the restart has done to its files.
@@ -126,6 +130,13 @@ impl Restarted {
     pub fn is_ruined(&self) -> bool {
         self.is_empty || self.has_old_seal || self.files.is_older_than(Files::Whole)
     }
+
+    /// Returns true if it has synced each write, and nothing shows that its disk has lost any. One
+    /// that has no keys after some commands was emptied by its clients.
+    pub fn is_synced(&self) -> bool {
+        let is_emptied = self.is_empty && !self.has_tail;
+        self.was_synced && !(self.has_old_seal || self.is_cut() || is_emptied)
+    }
 }
 
 impl Files {
@@ -155,6 +166,7 @@ pub fn compare(master: &Restarted, copy: &Other) -> Order {
     );
     by_proof(master, copy)
         .or_else(|| by_tails(master, copy))
+        .or_else(|| by_sync(master, copy))
         .or_else(|| by_files(master, copy))
         .unwrap_or_else(|| by_keys(master, copy))
 }
@@ -208,6 +220,15 @@ fn by_tails(master: &Restarted, copy: &Other) -> Option<Order> {
     // operator decide.
     let is_trusted = copy.was_current || master.has_old_seal || copy.is_standby;
     (is_trusted && !copy.files.is_older_than(master.files)).then_some(Order::Newer(reason))
+}
+
+/// Prefers a master that has synced each write, unless its disk may be an old one.
+///
+/// A relaxed replica loses its last second in a power cut. If that had deletions, it has more keys
+/// than the master.
+fn by_sync(master: &Restarted, copy: &Other) -> Option<Order> {
+    let is_later = (copy.file_times).is_some_and(|(own, theirs)| own > theirs + SKEW_MAX);
+    (master.is_synced() && !is_later).then_some(Order::NotNewer(Reason::Hint(Hint::SyncedMaster)))
 }
 
 /// Orders two copies by what has happened to their files. This precedes the key counts, because an
@@ -295,6 +316,8 @@ pub fn hold(master: &Restarted, standby: Order) -> Hold {
     match standby {
         Order::NotNewer(Reason::Proof(Proof::Seal)) => Hold::None,
         Order::Newer(_) | Order::Unknown(Doubt::Contradictory) => Hold::Evidence,
+        // Another sentinel may know that this disk is an old one.
+        Order::NotNewer(Reason::Hint(Hint::SyncedMaster)) => Hold::Doubt,
         // The signs that call a standby older cannot be trusted beside such a master. A standby
         // cannot have synced with it either, since a parked master serves no sync.
         _ if master.is_ruined() => Hold::Evidence,

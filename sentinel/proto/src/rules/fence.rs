@@ -61,6 +61,16 @@ pub const fn may_name(has_closed_orders: bool, has_later_report: bool) -> Object
         .require(Condition::LaterReport, has_later_report)
 }
 
+/// Judges whether a leader may name a server as the master. After it has closed the other orders,
+/// it must have seen that the server syncs each write, and has no sync in progress.
+///
+/// A relaxed replica has the last acknowledged writes only in memory. The old master may never
+/// return, and a power cut can follow at once. An order to relax that ran later would expose each
+/// new write in the same way.
+pub const fn may_serve(has_synced: bool) -> Objections {
+    Objections::NONE.require(Condition::MasterSyncs, has_synced)
+}
+
 /// Judges whether a member's role lets it stay in a re-election. One that follows another server
 /// can lose its data at any time. [`super::sets::is_member`] judges the data that it has now.
 ///

@@ -7,6 +7,7 @@ mod epochs;
 mod failover;
 mod fence;
 mod forget;
+mod fsync;
 mod handover;
 mod hardened;
 mod history;

@@ -1,5 +1,6 @@
 //! Queries about masters, replicas and sentinels.
 
+use codis_core::fsync::RESTORES_FIELD;
 use codis_core::orders::{DENYING_FIELD, UNFENCED_FIELD};
 use codis_core::resp::Value;
 use codis_core::sites::{AGES_FIELD, REMOVED_OPTION, SITES_OPTION, format_ages};
@@ -23,6 +24,7 @@ fn entry(context: &Context<'_>, name: &str) -> Option<Value> {
     if let Some(unfenced) = context.machine.unfenced(name) {
         let addrs = Vec::from_iter(unfenced.iter().map(ToString::to_string));
         fields.text(UNFENCED_FIELD, addrs.join(","));
+        fields.text(RESTORES_FIELD, context.machine.restorable(name).join(","));
     }
     let denying = context.machine.denying_fence(name);
     if !denying.is_empty() {

@@ -219,6 +219,7 @@ impl Master {
         if self.uses_fence(core) && self.has_lost_master(core) {
             return self.resign(core);
         }
+        self.restore_fsync(core, &Who::Master);
         if let Some(next) = self.open_master(core, failover, probe) {
             return next;
         }
@@ -270,7 +271,7 @@ impl Master {
         let report = probe.report(&self.server);
         report
             .filter(|_| !has_lost_data && !self.must_yield(core))
-            .filter(|_| self.is_fenced(core, &self.server))
+            .filter(|_| self.is_fenced(core, &self.server) && self.is_restored(core, &self.server))
             .ok_or(Missing::Master)
     }
 

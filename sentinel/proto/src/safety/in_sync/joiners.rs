@@ -10,6 +10,7 @@ use codis_core::in_sync::is_id;
 use codis_core::time::Time;
 
 use crate::core::Core;
+use crate::info::Info;
 use crate::master::Master;
 use crate::master::instance::Replica;
 use crate::master::probe::{Probe, replicates};
@@ -69,8 +70,10 @@ impl Master {
 
     /// Returns true if members must have their data on disk, and a replica may not have it yet.
     pub(super) fn awaits_file(&self, replica: &Replica) -> bool {
-        self.settings.fsync_always
-            && replica.info().is_some_and(|it| it.rewrites_aof)
+        let must_sync = |it: &Info| self.settings.fsync_always || it.fsync.is_supplied;
+        replica
+            .info()
+            .is_some_and(|it| must_sync(it) && it.rewrites_aof)
             && !replica.server.aof.has_stream()
     }
 

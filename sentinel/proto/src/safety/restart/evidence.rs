@@ -55,10 +55,19 @@ impl Master {
         Some(Restarted {
             is_sealed,
             has_old_seal: self.has_old_disk() && !is_sealed,
+            was_synced: self.was_synced(),
+            has_tail: self.server.loaded.tail != Tail::default(),
             is_empty: self.restarts.open()?.has_emptied(&self.restarted_data()?),
             files: self.files_of(self.server.aof.files()),
             is_outdone: false,
         })
+    }
+
+    /// Returns true if the master's disk must have each acknowledged write. Without an in-sync set,
+    /// an earlier master may have acknowledged some that this one never had.
+    fn was_synced(&self) -> bool {
+        let mut reports = self.server.info.iter();
+        self.in_sync.set().is_some() && reports.any(|(_, info)| info.fsync.was_synced)
     }
 
     fn is_outdone(&self, core: &Core) -> bool {

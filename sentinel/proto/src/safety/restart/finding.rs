@@ -88,7 +88,10 @@ impl Master {
         // once it has its votes, and reports an old disk then.
         gone = gone.filter(|_| !self.has_old_disk());
         if self.policy().measures_lag() {
-            gone = gone.or_else(|| restart.shrinkage(&master, self.replicas.is_empty()));
+            // A synced master has fewer keys only after deletions.
+            let is_synced = self.restarted().is_some_and(|it| it.is_synced());
+            let shrinkage = restart.shrinkage(&master, self.replicas.is_empty());
+            gone = gone.or(shrinkage.filter(|_| !is_synced));
             gone = gone.or_else(|| self.aof_loss());
         }
         for addr in &unanswered {

@@ -146,7 +146,10 @@ impl Master {
         if !self.awaits_opening() {
             return self.restarts.record_doubt(core.now);
         }
-        let is_doubted = |standby: &&Replica| self.own_hold(core, standby) == Hold::Doubt;
+        let is_doubted = |standby: &&Replica| {
+            let is_ordered = matches!(self.order_of(core, standby), Some(Order::NotNewer(_)));
+            self.own_hold(core, standby) == Hold::Doubt && !is_ordered
+        };
         let doubted = self.standbys(core).filter(is_doubted);
         let addrs = doubted.map(|standby| standby.server.node.shown.clone());
         self.restarts.note_doubted(addrs.collect());

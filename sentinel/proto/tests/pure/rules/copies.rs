@@ -429,3 +429,34 @@ fn doubt_ends_only_with_a_majority_and_without_an_objection() {
         assert_eq!(may_act_in_doubt(answers, voters), expected, "{answers:?}");
     }
 }
+
+#[test]
+fn a_master_that_has_synced_never_outranks_a_sign_of_an_old_disk() {
+    let synced = Restarted {
+        was_synced: true,
+        ..Restarted::default()
+    };
+    let fuller = Other {
+        was_current: true,
+        past: Past::InSync,
+        stream: Stream::Earlier,
+        has_keys: true,
+        extra_keys: Some((2, 1)),
+        ..Other::default()
+    };
+    let expected = Order::NotNewer(Reason::Hint(Hint::SyncedMaster));
+    assert_eq!(compare(&synced, &fuller), expected);
+    let changes: [fn(&mut Restarted, &mut Other); 6] = [
+        |master, _| master.has_old_seal = true,
+        |master, _| master.is_empty = true,
+        |master, _| master.files = Files::Cut(STEP),
+        |_, copy| copy.file_times = Some((STEP * 3, STEP)),
+        |_, copy| copy.lead = Some(1),
+        |_, copy| copy.is_running_member = true,
+    ];
+    for change in changes {
+        let (mut master, mut copy) = (synced, fuller);
+        change(&mut master, &mut copy);
+        assert!(compare(&master, &copy).is_newer(), "{master:?} {copy:?}");
+    }
+}

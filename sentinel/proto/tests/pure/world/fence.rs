@@ -1,5 +1,7 @@
 //! The commands of the order fence, and a relay that holds an order back.
 
+use std::collections::BTreeSet;
+
 use codis_sentinel_proto::fence::{Request, Response};
 
 use super::*;
@@ -9,6 +11,10 @@ use super::*;
 pub struct Clients {
     /// Servers and sentinels that give this response to every request.
     pub refusing: BTreeMap<Addr, Response>,
+    /// Servers that give this response to every `CONFIG`.
+    pub refusing_config: BTreeMap<Addr, Response>,
+    /// Servers with `appendfsync everysec`.
+    pub relaxed: BTreeSet<Addr>,
     /// The next order to this server is held, with all that follows on its connection.
     pub hold_next: Option<Addr>,
     /// The connection of that order, its server, and the order.
@@ -100,6 +106,13 @@ impl World {
                 let machine = &self.sentinels[self.sentinel_at(&to)].machine;
                 return (machine.restart_verdict(&name)).map_or(Response::Failed, Response::Judged);
             }
+            Request::ReadFsync | Request::RestoreFsync { .. } | Request::ProbeFsync
+                if self.clients.refusing_config.contains_key(&to) =>
+            {
+                return self.clients.refusing_config[&to].clone();
+            }
+            Request::ReadFsync if self.clients.relaxed.contains(&to) => return Response::Relaxed,
+            Request::RestoreFsync { .. } => drop(self.clients.relaxed.remove(&to)),
             _ => {}
         }
         Response::Done
