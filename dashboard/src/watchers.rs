@@ -3,6 +3,7 @@
 //! The [`pollers`] only read. The others keep one property of the peers in line with the records.
 
 pub(crate) mod backups;
+pub(crate) mod fsync;
 pub mod health;
 pub(crate) mod membership;
 pub mod migrations;
@@ -14,3 +15,4 @@ pub(crate) mod replication;
 pub mod resync;
 pub(crate) mod sentinels;
 pub mod stats;
+mod visits;

@@ -85,6 +85,39 @@ async fn after_a_clean_stop_either_server_serves_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_the_master_waits_for_its_disk_unless_the_operator_says_so() {
+    let builder = Product::groups(&[1]).server_setting("appendonly", "yes");
+    let mut product = builder.proxies(1).start().await;
+    let until_value = async |server: &Redis, value: &str| {
+        until(value, async || {
+            setting(server, "appendfsync").await == value
+        })
+        .await;
+    };
+    until_members(&product.board, 1).await;
+    until_value(&product.groups[0][1], "everysec").await;
+    until_value(&product.groups[0][0], "always").await;
+
+    // No dashboard can do the leader's work.
+    product.board.process.kill();
+    product.groups[0][0].process.kill();
+    until_writes(product.data(), "promoted").await;
+    assert_eq!(
+        setting(&product.groups[0][1], "appendfsync").await,
+        "always"
+    );
+
+    product.board.process.restart().unwrap();
+    product.groups[0][0].process.restart().unwrap();
+    until_value(&product.groups[0][0], "everysec").await;
+    admin(&product.board, "server set appendfsync always");
+    assert_eq!(
+        setting(&product.groups[0][0], "appendfsync").await,
+        "always"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn after_a_power_cut_the_later_copy_wins_although_it_has_fewer_keys() {
     for later in [0, 1] {
         let mut product = after_deletions().await;

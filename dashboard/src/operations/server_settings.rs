@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::findings::SettingDiffers;
+use codis_core::fsync::SKIPS_SETTING;
 use codis_core::server_settings::{
     CLIENTS_LIMIT, FILE_SETTINGS, Invalid, NORMAL_LIMIT, NOTE_SETTING, Setting, Values, argument,
     parameter, parse, reported,
@@ -16,7 +17,7 @@ use codis_runtime::peer::{Error, Peer};
 use codis_topom::Cluster;
 use codis_topom::inquiry::ServerState;
 use codis_topom::judge::Promise;
-use codis_topom::server_settings::{self as rules, MAXMEMORY, Order, POLICY, SKIPS_FSYNC, Server};
+use codis_topom::server_settings::{self as rules, MAXMEMORY, Order, POLICY, Server};
 use futures_util::future::join_all;
 use redis::{Value, cmd};
 use tokio::time::Instant;
@@ -469,7 +470,7 @@ async fn read(context: &Context, addr: &str, wanted: &Values) -> Result<(Peer, S
     for name in wanted
         .keys()
         .map(String::as_str)
-        .chain([MAXMEMORY, POLICY, SKIPS_FSYNC])
+        .chain([MAXMEMORY, POLICY, SKIPS_SETTING])
     {
         let pair: Vec<String> = peer
             .call(cmd("CONFIG").arg("GET").arg(parameter(name)))

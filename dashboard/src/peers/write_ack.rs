@@ -88,7 +88,9 @@ pub async fn manage(context: Arc<Context>) {
             let outdated = seen.outdated_proxies().into_iter().cloned();
             (seen.fence(), outdated.collect::<Vec<_>>())
         });
-        if fence != *cluster.fence() {
+        // Without the sets, no leader would restore `appendfsync` at a relaxed replica.
+        let is_early = cluster.fence().sync && !fence.sync && context.polls.has_relaxed_server();
+        if fence != *cluster.fence() && !is_early {
             switch_sets(&context).await;
         }
         let mode = context.write_ack();

@@ -1,6 +1,7 @@
 //! What the servers, the proxies and the sentinels answered last.
 
 pub mod aged;
+pub(crate) mod fsync;
 pub(crate) mod identities;
 mod lacking;
 mod movers;
@@ -97,6 +98,8 @@ pub(crate) struct Notes {
     /// The servers whose pending sync action an operator has forced. The next leader does not know
     /// them, and checks those actions like any other.
     pub(crate) forced_syncs: BTreeSet<String>,
+    /// How each server has last been seen to sync, by address.
+    fsync: BTreeMap<String, fsync::Fsync>,
     /// The certificate that each server and sentinel has shown to its last probe.
     pub(crate) certificates: BTreeMap<String, CheckedCertificate>,
     /// The settings for reads of each proxy that reports them, by its token.
@@ -124,6 +127,7 @@ impl Polls {
         let servers = cluster.groups().flat_map(|group| &group.servers);
         let servers: BTreeSet<&str> = servers.map(|server| server.addr.as_str()).collect();
         held(&self.servers).retain(|addr| servers.contains(addr));
+        (self.notes().fsync).retain(|addr, _| servers.contains(addr.as_str()));
         held(&self.idle).retain(|addr, _| cluster.placement().idle().any(|it| it == addr));
         self.names.retain(|addr| servers.contains(addr));
         held(&self.lacking).retain(|addr, _| servers.contains(addr.as_str()));
@@ -338,6 +342,11 @@ impl Polls {
     pub fn server(&self, addr: &str) -> Option<Fields> {
         let servers = held(&self.servers);
         servers.newest(addr).map(Info::fields)
+    }
+
+    /// Like [`Self::server`], without a copy.
+    pub(crate) fn info(&self, addr: &str) -> Option<Arc<Info>> {
+        held(&self.servers).shared(addr)
     }
 
     /// Like [`Self::server`], but returns only the fields whose names have this prefix.

@@ -64,8 +64,9 @@ fn inventory(context: &Context, status: &Status) -> Inventory {
 
 /// Returns what the product lacks of the recommended configuration.
 pub(crate) fn missing_protections(context: &Context, status: &Status) -> Vec<MissingProtection> {
-    let is_unsynced = |group| context.polls.syncs_each_write(group) == Some(false);
-    let has_unsynced_master = status.groups.iter().any(|it| is_unsynced(it.id));
+    let cluster = context.state.cluster();
+    let mut masters = cluster.groups().filter_map(|group| group.servers.first());
+    let has_unsynced_master = masters.any(|it| context.polls.is_unsynced(&it.addr));
     let proxies = context.polls.proxy_protections();
     MissingProtection::all_of(status, &proxies, has_unsynced_master)
 }

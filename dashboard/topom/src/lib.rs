@@ -23,6 +23,7 @@ pub mod edit;
 pub mod forget;
 pub mod form;
 pub mod forms;
+pub mod fsync;
 pub mod goal;
 pub mod handover;
 pub mod hosts;

@@ -14,7 +14,7 @@ use codis_core::topology::parking;
 
 use crate::Cluster;
 
-/// A change of a server's role.
+/// A change of a server's role, or of a setting that depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Order {
@@ -28,6 +28,8 @@ pub enum Order {
     Lead,
     /// A retired server is parked or emptied.
     Leave,
+    /// A replica stops syncing each write.
+    Relax,
 }
 
 impl Order {
@@ -185,7 +187,7 @@ impl Clearance {
     pub const fn needs_master(&self, order: Order) -> bool {
         self.is_in_use
             && self.configuration.set.is_some()
-            && !matches!(order, Order::Lead | Order::Leave)
+            && !matches!(order, Order::Lead | Order::Leave | Order::Relax)
     }
 
     /// Judges an order by reports that are newer than this clearance. `master` is `None` if the
@@ -200,6 +202,10 @@ impl Clearance {
         master: Option<Report<'_>>,
     ) -> Result<(), Objection> {
         let require = |holds: bool, objection| holds.then_some(()).ok_or(objection);
+        // Only the leader of a group with a set restores the setting, and a group that is not in
+        // use is cleared without a majority.
+        let is_guarded = self.is_in_use && self.configuration.set.is_some();
+        require(is_guarded || order != Order::Relax, Objection::NoMajority)?;
         let Some(set) = &self.configuration.set else {
             return Ok(());
         };
@@ -221,6 +227,7 @@ impl Clearance {
             Order::Follow | Order::Attach => may_copy(server.history_before),
             Order::Resync => require(!is_member, Objection::Member).and(may_copy(None)),
             Order::Leave => require(!is_member, Objection::Member),
+            Order::Relax => require(!server.is_master, Objection::Outdated),
             Order::Lead => {
                 let is_only_copy = set.members.is_empty() && !server.is_parked;
                 require(server.is_master || is_only_copy, Objection::Closed)

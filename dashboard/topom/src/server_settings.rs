@@ -6,6 +6,7 @@
 mod tests;
 
 use codis_core::buffers::Memory;
+use codis_core::fsync::{ALWAYS, SETTING, SKIPS_SETTING};
 use codis_core::records::ServerSettings;
 use codis_core::server_settings::{
     CLIENTS_LIMIT, FILE_PREFIX, FILE_SETTINGS, NORMAL_LIMIT, NOTE_BYTES_MAX, Values, read_note,
@@ -24,8 +25,6 @@ pub const POLICY: &str = "maxmemory-policy";
 pub const MAXCLIENTS: &str = "maxclients";
 /// The start of the word in a server's note with the settings that no longer apply to it.
 const LEFT_PREFIX: &str = "codis-left:";
-/// The setting that suspends `appendfsync` during a rewrite.
-pub const SKIPS_FSYNC: &str = "no-appendfsync-on-rewrite";
 
 /// What a server has reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -88,14 +87,14 @@ fn changed(cluster: &Cluster, record: ServerSettings) -> Vec<Change> {
 
 /// Returns true if these values ask for a sync to disk after each write.
 pub fn asks_for_fsync(values: &Values) -> bool {
-    values.get("appendfsync").is_some_and(|it| it == "always")
+    values.get(SETTING).is_some_and(|it| it == ALWAYS)
 }
 
 /// Returns whether all servers of a group sync each write to disk; `None` if that depends on one
 /// that has not answered.
 pub fn syncs_each_write(servers: &[Option<Values>]) -> Option<bool> {
     let syncs =
-        |it: &Values| asks_for_fsync(it) && it.get(SKIPS_FSYNC).is_some_and(|it| it == "no");
+        |it: &Values| asks_for_fsync(it) && it.get(SKIPS_SETTING).is_some_and(|it| it == "no");
     if servers.iter().flatten().all(syncs) {
         servers.iter().all(Option::is_some).then_some(true)
     } else {

@@ -70,6 +70,7 @@ pub(crate) async fn open(
     let marked = mark(context, &mut peer).await;
     let Some(group) = guarded().or(group) else {
         return match marked {
+            _ if order == Some(Order::Relax) => Err(Objection::NoMajority.into()),
             Err(error) if !error.is_refusal() => Err(error.into()),
             _ => Ok(peer),
         };

@@ -145,3 +145,16 @@ fn an_order_that_contradicts_the_records_has_no_class() {
     assert_eq!(of("b:1"), [None, Some(Order::Follow), None]);
     assert_eq!(of("c:1"), [Some(Order::Leave), None, Some(Order::Leave)]);
 }
+
+#[test]
+fn only_a_replica_of_a_guarded_group_is_relaxed() {
+    let newest = reply(5, "a", &["b"]);
+    let relax = |it: &Clearance, server| it.check(Order::Relax, server, None).is_ok();
+    let clearance = cleared(newest.clone());
+    assert!(relax(&clearance, report("b", false)));
+    assert!(!relax(&clearance, report("b", true)));
+    // A parked or demoted master reports the role of a replica.
+    assert!(!relax(&clearance, report("a", false)));
+    let unused = clear(&cluster(false), 1, &[newest.clone(), newest]).unwrap();
+    assert!(!relax(&unused, report("b", false)));
+}
