@@ -242,6 +242,7 @@ sim-long:
 	@cargo run --profile quick -p codis-sim --bin sim -- run --seeds 20000
 	@cargo run --profile quick -p codis-sim --bin sim -- run --seeds 20000 --world in-sync
 	@cargo run --profile quick -p codis-sim --bin sim -- run --seeds 10000 --profile orders
+	@cargo run --profile quick -p codis-sim --bin sim -- run --seeds 10000 --profile durable
 	@scripts/test-run --ignored ::a_search_finds
 
 model-long: setup

@@ -13,7 +13,7 @@ pub enum Invariant {
     /// A master that serves clients has every acknowledged write, unless it has restarted and the
     /// set still names its earlier process.
     NoLoss,
-    /// A running server, or one that has stopped cleanly, has every acknowledged write.
+    /// A running server, or one that has stopped cleanly or lost its power, has every acknowledged write.
     LastCopy,
 }
 
@@ -53,10 +53,9 @@ fn has_one_configuration(_: &Check, state: &State) -> bool {
 
 fn has_last_copy(_: &Check, state: &State) -> bool {
     !matches!(state.write, Write::Acknowledged { .. })
-        || state
-            .servers
-            .iter()
-            .any(|it| (it.is_up() || it.kept_run() != 0) && it.has_write)
+        || (state.servers.iter().zip(state.fsyncs)).any(|(it, fsync)| {
+            (it.is_up() || it.kept_run() != 0 || fsync.has_lost_power()) && it.has_write
+        })
 }
 
 /// Returns each master that serves clients after the acknowledgement, and whether it has the write.

@@ -173,6 +173,7 @@ impl Check {
         }
         let (servers, epoch) = (members | 1 << master, state.sentinels[index].voted);
         self.fence(state, Closing { servers, epoch });
+        self.restore(state, master);
         decide(state, index, master, Some(next));
         Some(())
     }
@@ -189,13 +190,15 @@ impl Check {
         let master = state.report(sentinel.view.master);
         // While the master is down, `ha_unclean_after` may pass at any time.
         let is_gone = |set| master.is_none_or(|it| sets::has_master_changed(set, it));
-        let consent =
-            if set.is_some_and(is_gone) && !self.is_whole(state, index, sentinel.view.master) {
-                let has_holder = self.has_holder(state, index);
-                Consent::LastResort { has_holder }
-            } else {
-                Consent::None
-            };
+        let consent = if set.is_some_and(is_gone)
+            && !self.is_whole(state, index, sentinel.view.master)
+            && self.may_pass_over(state, sentinel.view.master, to)
+        {
+            let has_holder = self.has_holder(state, index);
+            Consent::LastResort { has_holder }
+        } else {
+            Consent::None
+        };
         let objections = sets::may_promote(Policy::InSyncSet, is_member, consent);
         let is_allowed = match is_forced {
             true => !is_member && sets::may_force(is_forced, true),
@@ -254,6 +257,7 @@ impl Check {
         state.excuse_if_forced(choice.is_forced);
         let (servers, epoch) = (kept | 1 << master, state.sentinels[index].voted);
         self.fence(state, Closing { servers, epoch });
+        self.restore(state, master);
         decide(state, index, master, Some(next));
         Some(())
     }

@@ -10,6 +10,7 @@ mod demotions;
 mod invariants;
 mod leaders;
 mod orders;
+mod power;
 mod seals;
 mod sentinels;
 mod servers;
@@ -49,10 +50,12 @@ pub enum Fault {
     CleanStop,
     /// A server gets the disk of its first clean stop back.
     OldDisk,
+    /// All hosts lose their power. Masters sync each write, and a dashboard relaxes the replicas.
+    PowerCut,
 }
 
 impl Fault {
-    /// All kinds, except those with seals. These have bounds of their own.
+    /// All kinds, except those with seals and the power cut. These have bounds of their own.
     pub const ALL: &[Self] = &[
         Self::ServerCrash,
         Self::SilentStart,
@@ -93,6 +96,8 @@ pub enum Safeguard {
     MasterParks,
     /// `group replicate` compares the master and the server with the set.
     DashboardCompares,
+    /// After a power cut, a master that has synced outranks a replica with more keys.
+    SyncedMasterWins,
 }
 
 /// A condition that the protocol needs, and that the product does not enforce.
@@ -215,6 +220,7 @@ impl Model for Check {
         }
         self.list_writes(state, steps);
         self.list_servers(state, steps);
+        self.list_power(state, steps);
         for sentinel in state::SENTINELS {
             self.list_sentinel(state, sentinel, steps);
             self.list_leader(state, sentinel, steps);
@@ -229,13 +235,20 @@ impl Model for Check {
             Step::Server(server, step) => self.serve(&mut next, server, step),
             Step::Sentinel(sentinel, step) => self.watch(&mut next, sentinel, step),
             Step::Leader(sentinel, step) => self.lead(&mut next, sentinel, step),
+            Step::PowerCut => {
+                self.cut_power(&mut next);
+                Some(())
+            }
             Step::Close(closing) => {
                 self.close(&mut next, closing);
                 Some(())
             }
         }?;
         // No other step changes a promise or closes a connection.
-        if matches!(step, Step::Sentinel(..) | Step::Leader(..) | Step::Close(_)) {
+        if matches!(
+            step,
+            Step::Sentinel(..) | Step::Leader(..) | Step::Close(_) | Step::PowerCut
+        ) {
             self.clear_connections(&mut next);
         }
         (next != *state).then(|| self.settle(next))

@@ -64,6 +64,11 @@ impl Inbox {
         epoch >= self.cleared && epoch > self.follow[master as usize]
     }
 
+    /// Returns true if one of the connections may carry an order of `epoch`.
+    pub(crate) const fn may_carry(&self, epoch: u8) -> bool {
+        epoch >= self.cleared
+    }
+
     /// Drops the orders that were decided up to `epoch`.
     pub(crate) fn drop_until(&mut self, epoch: u8) {
         self.follow = self.follow.map(|it| if it > epoch { it } else { 0 });

@@ -17,7 +17,8 @@ impl Check {
     /// lasts until a vote has to wait for it.
     pub(crate) fn settle(&self, mut state: State) -> State {
         // A write to disk is a step of its own only while a restart can tell the difference.
-        let stores_at_once = !self.can_inject(&state, Fault::SentinelRestart);
+        let stores_at_once = !self.can_inject(&state, Fault::SentinelRestart)
+            && !self.can_inject(&state, Fault::PowerCut);
         let decided: Epochs = state.decided().map(|(epoch, _)| 1 << epoch).sum();
         for sentinel in &mut state.sentinels {
             if stores_at_once {
@@ -297,7 +298,7 @@ pub(crate) fn install(state: &mut State, index: usize, view: View) {
     sentinel.view = view;
 }
 
-fn restart(state: &mut State, index: usize, stored: (View, u8), recovery: Recovery) {
+pub(crate) fn restart(state: &mut State, index: usize, stored: (View, u8), recovery: Recovery) {
     let before = state.sentinels[index];
     state.sentinels[index] = Sentinel {
         view: stored.0,

@@ -57,6 +57,10 @@ impl Check {
         match step {
             ServerStep::Sync => return self.sync(state, index),
             ServerStep::Obey(order, epoch) => return self.obey(state, index, order, epoch),
+            ServerStep::Relax(_) => {
+                state.fsyncs[usize::from(index)].relax();
+                return Some(());
+            }
             ServerStep::Start(answering) => return self.start(state, index, answering),
             ServerStep::Park => {
                 (server.life, server.run_id) = (Life::Up, server.run_id + 1);
@@ -89,6 +93,7 @@ impl Check {
         if !server.is_up() {
             state.inboxes[usize::from(index)].drop_until(state.led);
         }
+        state.fsyncs[usize::from(index)].strike();
         state.faults += 1;
         self.excuse_if_set_is_lost(state);
         Some(())
@@ -111,6 +116,9 @@ impl Check {
         (replica.history, replica.has_write) = (master.history, master.has_write);
         replica.life = Life::Up;
         replica.replace_files();
+        if master.has_write && !(is_partial && before.has_write) {
+            state.fsyncs[usize::from(index)].write();
+        }
         if let (Write::Executed { marks, .. }, true) = (&mut state.write, master.has_write) {
             *marks |= 1 << before.run_id;
         }
@@ -130,14 +138,18 @@ impl Check {
         is_struck: fn(Server, InSync) -> bool,
     ) {
         let has_survivor = |set: InSync| {
-            state.servers.iter().any(|it| {
-                let is_unpublished = |id: Id| id >= PROMOTED && id != set.history;
-                let is_renamed = is_unpublished(it.history) && is_unpublished(it.history_before);
-                let is_named = |run_id| run_id == set.master || set.contains(run_id);
-                ((it.life == Life::Up && is_named(it.run_id)) || is_named(it.kept_run()))
-                    && !is_struck(*it, set)
-                    && !(is_renamed && self.assumes(Assumption::OneAbortedPromotion))
-            })
+            // A power cut must take nothing from a master.
+            let is_cut = state.fsyncs.iter().any(|it| it.has_cut(set.master));
+            is_cut
+                || state.servers.iter().any(|it| {
+                    let is_unpublished = |id: Id| id >= PROMOTED && id != set.history;
+                    let is_renamed =
+                        is_unpublished(it.history) && is_unpublished(it.history_before);
+                    let is_named = |run_id| run_id == set.master || set.contains(run_id);
+                    ((it.life == Life::Up && is_named(it.run_id)) || is_named(it.kept_run()))
+                        && !is_struck(*it, set)
+                        && !(is_renamed && self.assumes(Assumption::OneAbortedPromotion))
+                })
         };
         let is_lost = |(epoch, decision): (u8, Decision)| {
             epoch >= state.in_force && decision.set.is_some_and(|set| !has_survivor(set))

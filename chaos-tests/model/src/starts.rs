@@ -85,6 +85,7 @@ impl Check {
         let server = &mut state.servers[usize::from(index)];
         (server.life, server.follows) = (Life::Up, follows);
         server.run_id += 1;
+        state.fsyncs[usize::from(index)].start();
         if server.is_sealed() {
             server.load_sealed(index, parks);
         } else if follows.is_none_or(|it| it == index) {

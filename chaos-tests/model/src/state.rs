@@ -9,6 +9,7 @@ use codis_sentinel_proto::rules::sets::{Report, Set};
 
 use crate::Bound;
 use crate::orders::{Closing, Inbox};
+use crate::power::Fsync;
 use crate::seals::Files;
 
 /// The indexes of the sentinels.
@@ -256,6 +257,7 @@ pub struct State {
     /// An unused one is always down.
     pub(crate) servers: [Server; 3],
     pub(crate) inboxes: [Inbox; 3],
+    pub(crate) fsyncs: [Fsync; 3],
     pub(crate) closing: Option<Closing>,
     pub(crate) decisions: [Option<Decision>; EPOCHS],
     pub(crate) write: Write,
@@ -281,6 +283,10 @@ impl Hash for State {
         self.inboxes.iter().for_each(|it| it.hash(hasher));
         (self.write, self.led, self.in_force, self.faults).hash(hasher);
         (self.is_split, self.has_unnoted_start).hash(hasher);
+        // Most bounds have no power cut, and need not pay for it.
+        if self.fsyncs != [Fsync::default(); 3] {
+            self.fsyncs.hash(hasher);
+        }
     }
 }
 
@@ -307,6 +313,7 @@ impl State {
             sentinels: [Sentinel::default(); 3],
             servers,
             inboxes: [Inbox::EMPTY; 3],
+            fsyncs: Default::default(),
             closing: None,
             decisions,
             write: Write::Unsent,

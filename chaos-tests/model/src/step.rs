@@ -20,6 +20,7 @@ pub enum Step {
     Leader(usize, LeaderStep),
     /// A step of its own only without the rule `LaterReport`.
     Close(Closing),
+    PowerCut,
 }
 
 /// A step of a proxy that follows this epoch.
@@ -42,6 +43,8 @@ pub enum ServerStep {
     Sync,
     /// It runs an order that was decided under this epoch.
     Obey(Order, u8),
+    /// It stops syncing each write, by an order that was decided under this epoch.
+    Relax(u8),
     Crash(Disk),
     /// These sentinels answer its query.
     Start(Subset),

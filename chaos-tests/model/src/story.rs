@@ -71,6 +71,7 @@ fn sentence(step: Step, before: &State, after: &State) -> String {
                 of_sentinel(index, step, after)
             )
         }
+        Step::PowerCut => "All hosts lose their power.".to_owned(),
         Step::Close(closing) => {
             let servers = list(indexes(closing.servers).map(server), "");
             format!("Only after its reports, that leader closes the connections of {servers}.")
@@ -117,6 +118,7 @@ fn of_server(index: u8, step: ServerStep, before: &State, after: &State) -> Stri
             };
             format!("{effect} by an order of epoch {epoch}")
         }
+        ServerStep::Relax(epoch) => format!("is relaxed by an order of epoch {epoch}"),
         ServerStep::Crash(Disk::Complete) => "crashes".to_owned(),
         ServerStep::Crash(Disk::WithoutWrite) => "crashes, and its disk lacks the write".to_owned(),
         ServerStep::Crash(Disk::Lost) => "crashes, and loses its disk".to_owned(),

@@ -65,6 +65,7 @@ impl Check {
                 let decision = state.decision(epoch)?;
                 let master = &mut state.servers[usize::from(decision.master)];
                 master.has_write = true;
+                state.fsyncs[usize::from(decision.master)].write();
                 state.write = Write::Executed { epoch, marks: 0 };
                 let is_named = decision.set.is_none_or(|it| it.master == master.run_id);
                 let is_allowed = is_named || !must_be_named;

@@ -1,7 +1,7 @@
 //! The keys of a server: in its memory, in its replication backlog and on its disk.
 //!
-//! The disk is an append-only file with `appendfsync everysec`. It has all that the process wrote,
-//! unless the host loses its power before the last changes are synced.
+//! The disk is an append-only file. It has all that the process wrote, unless the host loses its
+//! power before the last changes are synced.
 
 use std::collections::BTreeMap;
 

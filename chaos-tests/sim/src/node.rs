@@ -5,6 +5,7 @@
 //! writes of no particular key at each step, and a replica takes over the offset that its master
 //! had one step earlier.
 
+mod fsync;
 mod link;
 
 use std::time::Duration;
@@ -20,6 +21,7 @@ use crate::moment::Moment;
 use crate::plan::Refusal;
 use crate::rng::Rng;
 
+pub use fsync::Fsync;
 pub use link::{Link, Transfer, Upstream};
 
 /// How often replication moves.
@@ -60,6 +62,8 @@ pub struct Node {
     /// The other INFO fields about its data.
     pub data: Data,
     pub keys: Keyspace,
+    /// `None` if its operator has chosen `appendfsync everysec`.
+    pub fsync: Option<Fsync>,
     /// What its start has shown of its file.
     shown_tail: String,
     /// Its start has parked it as a master.
@@ -113,6 +117,7 @@ impl Node {
                 ..Data::default()
             },
             keys: Keyspace::default(),
+            fsync: None,
             shown_tail: String::new(),
             has_started_parked: false,
             has_clients: false,
@@ -168,6 +173,7 @@ impl Node {
             self.follows = None;
         }
         self.started = now;
+        self.fsync.iter_mut().for_each(Fsync::start);
         if self.has_clients {
             self.load_file(rng);
         } else {
@@ -406,6 +412,7 @@ impl Node {
                 out_of_memory: refuses && self.refusal == Refusal::Memory,
                 ..Trouble::default()
             },
+            fsync: self.fsync.map(|it| it.shown(now)).unwrap_or_default(),
             text: self.shown_tail.clone(),
             ..Info::default()
         }

@@ -122,6 +122,9 @@ pub enum Profile {
     /// With an in-sync set, a standby zone and a witness: an operator switches zones, or lets the
     /// standby take over.
     Sites,
+    /// With the default settings: all hosts lose their power, also directly after a failover, a
+    /// switchover or a late order. No disk is lost, so no write may be.
+    Durable,
 }
 
 impl Profile {
@@ -214,6 +217,7 @@ impl Profile {
             Self::Orders | Self::Unfenced => weights::PAIRS,
             Self::Fence => weights::FENCE,
             Self::Behind | Self::Members => weights::BEHIND,
+            Self::Durable => weights::DURABLE,
             Self::Power | Self::Outage => weights::POWER,
             Self::Runbook | Self::Repairs => weights::RUNBOOK,
             Self::Spares => weights::SPARES,
@@ -311,6 +315,7 @@ impl Parts {
                 Profile::Orders,
                 Profile::Unfenced,
                 Profile::Sites,
+                Profile::Durable,
             ],
         }
     }

@@ -161,6 +161,8 @@ pub enum Sabotage {
     UnfencedOrders,
     /// A server keeps the marked connections that a leader closes.
     NoKills,
+    /// A leader does not see that a server is relaxed.
+    NoRestore,
     /// A dashboard does not tell the sentinels which servers are in a standby zone.
     NoSites,
     /// The ages of replicas are computed as if each had the offset of its master.
@@ -171,7 +173,7 @@ pub enum Sabotage {
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 41] = [
+    pub const FIXES: [(&str, Self); 42] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("sweep-proof", Self::UnprovenSweep),
@@ -210,6 +212,7 @@ impl Sabotage {
         ("loss-agreement", Self::OwnEyes),
         ("order-fence", Self::UnfencedOrders),
         ("order-kills", Self::NoKills),
+        ("fsync-restore", Self::NoRestore),
         ("site-list", Self::NoSites),
         ("replica-ages", Self::LevelStandby),
         ("standby-lead", Self::HiddenStandby),

@@ -373,6 +373,13 @@ pub const POWER: Weights = &[
     (Kind::RefuseDisk, 1),
 ];
 
+pub const DURABLE: Weights = &[
+    (Kind::Blackout, 4),
+    (Kind::PowerOff, 2),
+    (Kind::KillServer, 2),
+    (Kind::CutReplication, 1),
+];
+
 pub const QUORUM: Weights = &[
     (Kind::CutReplication, 5),
     (Kind::KillServer, 4),

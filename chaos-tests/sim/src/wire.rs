@@ -256,6 +256,10 @@ pub enum ServerCall {
     Replicate(Addr),
     /// Become a master without keys.
     Empty,
+    /// Sync once a second.
+    Relax,
+    /// Sync each write.
+    Restore,
     /// Open a connection with the mark of the order fence.
     Mark,
     /// Return the fields of `INFO` by which an order is judged.

@@ -2,7 +2,7 @@
 
 use codis_model::Check;
 use codis_model::Fault::{
-    self, CleanStop, ForcedPromotion, OldDisk, ReplicaDamage, ServerCrash, SilentStart,
+    self, CleanStop, ForcedPromotion, OldDisk, PowerCut, ReplicaDamage, ServerCrash, SilentStart,
 };
 
 use crate::checks::{bound, holds, passes, unfenced};
@@ -28,6 +28,20 @@ fn two_elections_and_a_fault_of_a_server_break_no_invariant() {
 #[test]
 fn clean_stops_and_old_disks_break_no_invariant() {
     holds(bound(2, 1, 2, WITH_SEALS), 1);
+}
+
+#[test]
+fn a_power_cut_breaks_no_invariant() {
+    holds(bound(2, 1, 1, &[PowerCut]), 1);
+}
+
+#[test]
+#[ignore = "takes minutes: make model-long"]
+fn power_cuts_break_no_invariant_in_the_large_bounds() {
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    holds(bound(2, 1, 2, &[PowerCut, ServerCrash]), threads);
+    holds(bound(3, 1, 1, &[PowerCut]), threads);
+    holds(bound(2, 2, 1, &[PowerCut]), threads);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Without any one safeguard, some run breaks an invariant.
 
-use codis_model::Fault::{CleanStop, ReplicaDamage, SentinelLoss, SentinelRestart, ServerCrash};
+use codis_model::Fault::{
+    CleanStop, PowerCut, ReplicaDamage, SentinelLoss, SentinelRestart, ServerCrash,
+};
 use codis_model::{Bound, Check, Safeguard};
 use codis_sentinel_proto::rules::Condition;
 
@@ -15,7 +17,8 @@ const fn bound_for(rule: Condition) -> Option<Bound> {
         | Condition::OrdersClosed
         | Condition::LaterReport
         | Condition::InPlace
-        | Condition::MasterIntact => return None,
+        | Condition::MasterIntact
+        | Condition::MasterSyncs => return None,
         Condition::OneVote
         | Condition::VoteAfterLeases
         | Condition::Majority
@@ -74,4 +77,11 @@ fn a_master_without_members_must_answer_after_an_election() {
         Safeguard::MasterAnswers,
         bound(2, 2, 1, &[CleanStop]),
     ));
+}
+
+#[test]
+fn a_power_cut_loses_a_write_without_any_one_rule_for_syncs() {
+    let (rule, bound) = (Safeguard::Rule, bound(2, 1, 1, &[PowerCut]));
+    loses(rule(Condition::MasterSyncs), bound, "R is relaxed");
+    loses(Safeguard::SyncedMasterWins, bound, "A chooses R");
 }

@@ -58,14 +58,27 @@ impl Process {
             },
             _ => return None,
         };
+        let call = match &master {
+            Some(master) => ServerCall::Replicate(master.parse().ok()?),
+            None if is_emptied => ServerCall::Empty,
+            None => ServerCall::Follow(None),
+        };
+        self.begin_fenced(id, until, server, master, call)
+    }
+
+    /// Starts an order, which is repeated after an objection until `until`.
+    pub(super) fn begin_fenced(
+        &mut self,
+        id: u64,
+        until: Time,
+        server: &str,
+        master: Option<String>,
+        call: ServerCall,
+    ) -> Option<()> {
         let order = Pending {
             group: orders::guarded_group(&self.machine.view()?.cluster, server)?,
             server: Server::of(server)?,
-            call: match &master {
-                Some(master) => ServerCall::Replicate(master.parse().ok()?),
-                None if is_emptied => ServerCall::Empty,
-                None => ServerCall::Follow(None),
-            },
+            call,
             master,
             until,
             marked: None,
@@ -99,7 +112,10 @@ impl Process {
         let step = std::mem::take(&mut order.step);
         let cluster = self.machine.view()?.cluster.clone();
         let addr = order.server.addr();
-        let kind = Order::of(&cluster, &addr.to_string(), order.master.as_deref())?;
+        let kind = match order.call {
+            ServerCall::Relax => Order::Relax,
+            _ => Order::of(&cluster, &addr.to_string(), order.master.as_deref())?,
+        };
         order.step = match (step, answer) {
             (Step::Retry, _) => {
                 self.ask_server(id, order.server, ServerCall::Mark);

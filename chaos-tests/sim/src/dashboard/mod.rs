@@ -6,6 +6,7 @@
 
 mod answers;
 mod fence;
+mod fsync;
 mod lock;
 mod orders;
 pub mod polls;
@@ -38,6 +39,8 @@ use crate::plan::{PRODUCT, SLOTS};
 use crate::sabotage::Sabotage;
 use crate::wire::{Answer, Ask, Body, Server, TermRecord};
 
+pub use self::fsync::FsyncPoll;
+
 /// The id that the records get.
 pub const PRODUCT_ID: ProductId = ProductId(1);
 /// How long the client of the store waits.
@@ -65,6 +68,8 @@ pub enum Input {
     RemoveSentinel(String, bool),
     /// An operator's call to confirm the records.
     KeepRecords,
+    /// How a server syncs.
+    Fsync(FsyncPoll),
     /// A message of a sentinel.
     Said(Said),
     /// What the monitors of the sentinel at an address show of leases and records.
@@ -84,6 +89,7 @@ impl std::fmt::Debug for Input {
                 let (leasing, floor) = Leasing::of(seen);
                 write!(f, "{sentinel} is {leasing:?} at {floor}")
             }
+            Self::Fsync(poll) => write!(f, "{poll:?}"),
             Self::KeepRecords => f.write_str("an operator: keep the records"),
             Self::Operate(_) => f.write_str("an operator"),
             Self::Promote(server) => write!(f, "an operator: promote {}", server.addr()),
@@ -240,6 +246,7 @@ impl Process {
                 self.ask(now, Request::Run(operator(), task));
                 self.removal = self.term().map(|term| (self.tickets, term));
             }
+            Input::Fsync(poll) => drop(self.update_fsync(now, &poll)),
             Input::Promote(server) => self.ask(now, self.promotion(server)),
             Input::KeepRecords => {
                 let keep = |it: &_| Ok(vec![recover::keep(it, &Evidence::default())]);

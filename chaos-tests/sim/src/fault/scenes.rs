@@ -102,7 +102,7 @@ fn of_control(rng: &mut Rng, plan: &Plan, kind: Kind) -> Option<Fault> {
 /// A fault of whole sites, or of a server that its unit restarts.
 fn of_hosts(rng: &mut Rng, plan: &Plan, kind: Kind) -> Option<Fault> {
     let (site, group) = (rng.index(SITES), rng.index(plan.groups.len()));
-    let erased = rng.chance(400).then_some(site);
+    let erased = (rng.chance(400) && !plan.syncs()).then_some(site);
     let down = rng.millis(500..8_000);
     Some(match kind {
         Kind::PowerOff => Fault::PowerCut {

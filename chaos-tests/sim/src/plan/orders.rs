@@ -15,6 +15,11 @@ impl Plan {
         self.has_sets() && self.unfenced == 0
     }
 
+    /// Whether `codis-server-start` supplies `appendfsync always`. Otherwise it is `everysec`.
+    pub fn syncs(&self) -> bool {
+        self.profile == Profile::Durable
+    }
+
     /// Whether a sentinel permits the commands of the fence, or a server has them.
     pub const fn supports_fence(&self, host: Host) -> bool {
         self.unfenced >> host & 1 == 0
@@ -27,7 +32,10 @@ impl Plan {
 
     /// Whether the run has a series of failovers, switchovers and `group replicate` in one group.
     pub const fn provokes_orders(&self) -> bool {
-        matches!(self.profile, Profile::Orders | Profile::Unfenced)
+        matches!(
+            self.profile,
+            Profile::Orders | Profile::Unfenced | Profile::Durable
+        )
     }
 
     /// Adds the faults that cause and delay orders from `at` on.

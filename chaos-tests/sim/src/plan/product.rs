@@ -35,7 +35,7 @@ impl Plan {
         self.master_wait = self.down_after + Duration::from_secs(2);
         self.lease = Duration::from_millis([500, 1_000, 1_000][rng.index(3)]);
         self.reads = match (self.profile, rng.chance(500)) {
-            (Profile::Confirmed, _) => Reads::Confirmed,
+            (Profile::Confirmed | Profile::Durable, _) => Reads::Confirmed,
             (_, true) => Reads::Leased,
             (_, false) => Reads::Unleased,
         };
@@ -91,7 +91,7 @@ impl Plan {
         let last = self.faults.iter().map(|(at, _)| *at).max().unwrap_or(at);
         self.heal_at = last + rng.millis(2_000..9_000) + self.replace_after() * 2;
         self.draw_orders(rng, first);
-        if !self.changes_sentinels() {
+        if !(self.changes_sentinels() || self.syncs()) {
             self.draw_gone(rng);
         }
         self.draw_wishes(rng);

@@ -169,6 +169,7 @@ impl World {
                 self.groups[group].master = new;
                 self.check_member(group, new);
                 self.check_promotion(group, (old, new));
+                self.provoke_power_cut();
             }
         }
     }
@@ -275,6 +276,9 @@ impl World {
             }
         }
         self.check_zone(master, &lost);
+        if let Some(write) = lost.first().filter(|_| self.plan.syncs()) {
+            self.fail(Rule::LostWrite, format!("n{} lacks {write:?}", master + 1));
+        }
         self.stats.small_losses += u64::from(!lost.is_empty());
         let servers = Vec::from_iter(self.nodes.iter().filter(|it| it.node.group == group));
         let is_erased = servers.iter().any(|it| it.boot.was_erased);

@@ -133,6 +133,9 @@ impl World {
                 log!(self, "n{} closes connection {id} for a leader", node + 1);
                 self.kill_conn(ConnId(*id));
             }
+            Request::ReadFsync | Request::RestoreFsync { .. } | Request::ProbeFsync => {
+                return self.fsync_response(node, it);
+            }
             _ => unreachable!("{it:?} is not for a server"),
         }
         Response::Done

@@ -68,6 +68,12 @@ impl Sets {
         members.map(|it| &it.addr)
     }
 
+    /// Whether the latest set that a majority has stored has this process as its master.
+    pub(super) fn is_master(&self, group: usize, run_id: &str) -> bool {
+        let stored = self.binding(group).next().filter(|_| self.is_stored(group));
+        stored.is_some_and(|(_, set)| set.master == run_id)
+    }
+
     fn is_in_a_set(&self, group: usize, run_id: &str) -> bool {
         self.last_naming(group, run_id).is_some()
     }

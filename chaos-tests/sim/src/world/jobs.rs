@@ -248,7 +248,9 @@ impl World {
             ServerCall::Report => self.report_for_order(node),
             ServerCall::Fenced(conn, order) => {
                 self.marks.remove(&conn)?;
-                self.kill_others(node, conn);
+                if *order != ServerCall::Relax {
+                    self.kill_others(node, conn);
+                }
                 return self.run_order(node, (from, term), *order);
             }
             ServerCall::Close(conn) => {
@@ -257,6 +259,10 @@ impl World {
             }
             ServerCall::Describe => self.describe(node),
             ServerCall::Replicate(master) => self.redirect(node, &master),
+            ServerCall::Relax | ServerCall::Restore => {
+                self.set_fsync(node, call == ServerCall::Relax);
+                ServerAnswer::Done
+            }
             ServerCall::Empty => self.empty(node),
             ServerCall::Sweep { .. } | ServerCall::Copy { .. } | ServerCall::Confirm { .. } => {
                 return self.run_copy_order(node, (from, term), call);

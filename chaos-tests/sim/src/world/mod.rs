@@ -25,6 +25,7 @@ mod copy;
 mod dashboards;
 mod data;
 mod fence;
+mod fsync;
 mod happening;
 mod in_sync;
 mod jobs;

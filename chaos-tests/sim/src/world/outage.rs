@@ -105,11 +105,14 @@ impl World {
                 Tenant::Proxy(proxy) => self.crash_proxy(proxy, FOREVER),
                 Tenant::Board(board) => self.crash_board(board, FOREVER),
                 Tenant::Node(node) => {
+                    self.check_synced(node);
                     self.crash_node(node, Blow::PowerOff, None);
                     self.end_boot(node);
                     let unsynced = self.fault_rng.within(0..FSYNC_EVERY);
                     let synced = Moment(self.now.0.saturating_sub(unsynced));
-                    self.nodes[node].node.keys.lose_after(synced);
+                    let server = &mut self.nodes[node].node;
+                    let exposed = server.fsync.map(|it| it.exposed_after(self.now));
+                    (server.keys).lose_after(synced.max(exposed.unwrap_or_default()));
                     if erases {
                         self.erase(node);
                     }

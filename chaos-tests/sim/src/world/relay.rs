@@ -186,6 +186,7 @@ impl World {
         let Relay { node, load, .. } = self.relays.open.remove(&id).expect("it is open");
         log!(self, "the delay for n{} ends", node + 1);
         self.stats.overtaken += u64::from(is_named);
+        self.provoke_power_cut();
         match load {
             Load::Paused(resume) => self.undo(resume),
             Load::Job(job) => self.deliver_job(node, *job),

@@ -37,6 +37,7 @@ impl World {
             }
         }
         self.confirm_writes();
+        self.poll_fsync();
     }
 
     /// What a replica sees of its master; `None` is an address where no other server listens.

@@ -138,7 +138,7 @@ impl World {
             }
             attempt.evidence.copying.insert(group);
         }
-        attempt.finish(&unread, WriteAck::Sync, String::new())
+        attempt.finish(&unread, Some(WriteAck::Sync), String::new())
     }
 
     fn ask_proxy(&self, proxy: usize) -> Option<ProxyEvidence> {

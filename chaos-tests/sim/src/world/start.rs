@@ -225,6 +225,7 @@ fn nodes(plan: &Plan, rng: &mut Rng) -> Vec<Member> {
             let mut node = Node::new(group, addr(index), follows, rng);
             if plan.clients > 0 {
                 (node.has_clients, node.data.keys) = (true, Some(0));
+                node.fsync = plan.syncs().then(Default::default);
             }
             if plan.clients > 0 && index > 0 {
                 let master = &nodes[plan.first_node(group)].node;
@@ -276,6 +277,7 @@ pub(super) fn settings(plan: &Plan, sabotage: Sabotage) -> MasterSettings {
         // It stands in for the operator after a second fault.
         unclean_after: match sabotage {
             _ if !plan.has_sets() || plan.story() == Some(Story::Switch) => Duration::ZERO,
+            _ if plan.syncs() => Duration::ZERO,
             Sabotage::AnyMember => Duration::from_millis(1),
             _ => Duration::from_secs(6 + plan.seed % 15),
         },

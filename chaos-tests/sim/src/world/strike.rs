@@ -103,7 +103,7 @@ impl World {
         if let Some(node) = self.target(target) {
             self.nodes[node].node.comeback = comeback;
             self.crash_node(node, blow, Some(down));
-            if comeback.empty && self.plan.is_product() {
+            if comeback.empty && self.plan.is_product() && !self.plan.syncs() {
                 self.erase(node);
             }
         }

@@ -2,6 +2,7 @@
 
 mod checker;
 mod determinism;
+mod durable;
 mod guard;
 mod in_sync;
 mod orders;
