@@ -10,16 +10,18 @@ backups: SEEDS ?= $(shell seq 50)
 caches: SEEDS ?= $(shell seq 21)
 properties: SEEDS ?= $(shell shuf --input-range 2-999999999 --head-count 20)
 linearizable: SEEDS ?= 1-200
+power-cuts: SEEDS ?= 1-20
+power-cuts: JOBS ?= 4
 soak: DURATION ?= 30m
 # What `make test-long` runs; each part is a target too.
-PARTS ?= fresh audit test-slow properties sim-long model-long lintian old-hosts upgrade versions backups caches failovers applications crashes kills drills sites soak linearizable drill-hosts containers
+PARTS ?= fresh audit test-slow properties sim-long model-long lintian old-hosts upgrade versions backups caches failovers applications crashes kills drills power-cuts sites soak linearizable drill-hosts containers
 # The last release.
 RELEASED = d04e40da
 
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help help-all docs setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh audit backups caches failovers lint parts test-long test-slow properties sim-long model-long lintian old-hosts upgrade versions applications drills sites soak linearizable crashes kills fmt
+.PHONY: help help-all docs setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh audit backups caches failovers lint parts test-long test-slow properties sim-long model-long lintian old-hosts upgrade versions applications drills power-cuts sites soak linearizable crashes kills fmt
 
 define HELP
 Common targets:
@@ -83,6 +85,7 @@ Long tests, which take hours together:
   make crashes          kill a dashboard at each store write while sentinels are added, removed and promote a replica
   make kills            move all slots there and back under checked clients, and kill each kind of process, 20 times
   make drills           run each single fault and each combination of faults, random ones, crash loops, old disks and spares; needs root
+  make power-cuts       cut the power under 20 seeds with Redis 7.0, Redis 8 and Valkey, or SEEDS="1 2"; needs root
   make sites            measure a standby site 30 ms away, work beside it, switch to it, and take over after 20 losses; needs root
   make soak             check that groups stay redundant under a hard load for 30 minutes, or DURATION=2h; needs root
   make linearizable     check that confirmed reads are linearizable under 200 seeds of faults, or SEEDS="1 2"; needs root
@@ -300,13 +303,21 @@ drills: build setup
 	@$(DRILL) run pairs --seed 101-200 --jobs 8 --write-ack 1
 	@$(DRILL) run single-faults --times 10 --jobs 4
 	@$(DRILL) run pairs --seed 1-200 --jobs 8 --write-ack sync
-	@$(DRILL) run pairs --seed 1-200 --jobs 8 --write-ack sync --fsync-always
+	@$(DRILL) run pairs --seed 1-200 --jobs 8 --write-ack sync --fsync-everysec
 	@$(DRILL) run crash-loop --jobs 4
-	@$(DRILL) run crash-loop --jobs 4 --fsync-always
+	@$(DRILL) run crash-loop --jobs 4 --fsync-everysec
 	@$(DRILL) run old-disks --seed 1-100 --jobs 4
 	@$(DRILL) run advice --seed 1-50 --jobs 4
 	@$(DRILL) run replace-hosts --seed 1-12 --jobs 3
 	@$(DRILL) run replace-zone --seed 1-12 --jobs 3
+
+# The last command shows that the drill can lose writes.
+power-cuts: build setup
+	@for server in '' redis-8 valkey-9; do echo "server: $${server:-the one in PATH}"; \
+		PATH="$${server:+$(CURDIR)/target/peers/$$server/bin:}$$PATH" \
+		$(DRILL) run power-cut $(addprefix --seed=,$(SEEDS)) --jobs $(JOBS) || exit; done
+	@$(DRILL) run power-cut --jobs $(JOBS) --fsync-everysec --state run/everysec | grep 'P3: writes were lost' || \
+		{ echo 'power-cuts: no write was lost with appendfsync everysec' >&2; exit 1; }
 
 sites: build setup
 	@for seed in 1 2 3; do $(DRILL) run site-latency --seed $$seed || exit; done
@@ -322,7 +333,7 @@ soak: build setup
 linearizable: build setup
 	@$(DRILL) run linearizable $(addprefix --seed=,$(SEEDS)) --jobs 4
 	@$(DRILL) run linearizable --seed 1-8 --jobs 4 --no-read-ack --state run/no-read-ack | grep 'is not linearizable' || \
-		{ echo 'linearizable: the checker found no violation without proxy_read_ack' >&2; exit 1; }
+		{ echo 'linearizable: the checker found no violation with proxy_read_ack = false' >&2; exit 1; }
 
 crashes: setup
 	@scripts/test-run --ignored codis-dashboard::crash::

@@ -145,6 +145,7 @@ impl ClusterArgs {
         let settings = Settings {
             down_after: self.down_after.duration(),
             leader_lease: self.leader_lease.duration(),
+            states_defaults: programs.dir != Programs::beside_this()?.dir,
             ..Settings::default()
         };
         Ok(Options {

@@ -47,7 +47,7 @@ pub async fn enter(
         programs: linked,
         settings: Settings {
             down_after: DOWN_AFTER,
-            reads: Reads::Confirmed,
+            reads: Some(Reads::Confirmed),
             uses_server_start: false,
             ..Settings::default()
         },

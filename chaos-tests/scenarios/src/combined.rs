@@ -13,6 +13,7 @@ mod older;
 mod operator;
 mod orders;
 mod pairs;
+mod power;
 mod probe;
 mod reach;
 mod reboot;
@@ -29,7 +30,7 @@ use std::time::Duration;
 
 use burst::Burst;
 use codis_cluster::layout::Net;
-use codis_cluster::plans::Settings;
+use codis_cluster::plans::{Fsync, Settings};
 use codis_cluster::progress::Progress;
 use codis_cluster::{Cluster, Options};
 use codis_core::guard::Reads;
@@ -44,6 +45,7 @@ pub use named::named;
 pub use older::{ADVICE_ABOUT, CRASH_LOOP_ABOUT, OLD_DISKS_ABOUT, advice, crash_loop, old_disks};
 pub use orders::late_orders;
 pub use pairs::{LINEARIZABLE_ABOUT, PAIRS_ABOUT, linearizable, pairs, pairs_with_migration};
+pub use power::{POWER_CUT_ABOUT, POWER_CUT_SEEDS, power_cut};
 pub use reach::{PACKET_LOSS_ABOUT, packet_loss};
 pub use reboot::{REBOOT_ABOUT, reboot};
 pub use redundancy::redundancy;
@@ -70,8 +72,8 @@ pub struct Script {
     pub reads: Reads,
     /// Whether clients also read, and a stale read fails the run.
     has_readers: bool,
-    /// Whether the servers have `appendfsync always`. A power cut then excuses no loss.
-    pub syncs_each_write: bool,
+    /// The `appendfsync` in the servers' files, which decides what a power cut excuses.
+    pub fsync: Option<Fsync>,
     /// If set, the only client errors allowed are on one write in flight per client of this group.
     /// Group 0 has no clients.
     errors_only_in: Option<u32>,
@@ -98,18 +100,18 @@ pub struct Script {
 }
 
 impl Script {
-    /// Creates a script with only the writers, whose proxies read without a lease.
+    /// Creates a script with only the writers, and the default reads of its mode.
     fn new(name: &'static str, about: &str, write_ack: WriteAck, steps: &[Step]) -> Self {
         Self {
             name,
             about: about.to_owned(),
             write_ack,
             reads: match write_ack {
-                WriteAck::Sync => codis_cluster::standard::READS,
+                WriteAck::Sync => Reads::Confirmed,
                 WriteAck::Replicas(_) => Reads::Unleased,
             },
             has_readers: false,
-            syncs_each_write: false,
+            fsync: None,
             errors_only_in: None,
             applications: Vec::new(),
             forbids_silent_gaps: false,
@@ -225,7 +227,11 @@ pub async fn run(script: &Script, options: &Options) -> anyhow::Result<Verdict> 
     let mut options = options.clone();
     options.net = Net::ISOLATED;
     options.settings.write_ack = script.write_ack;
-    options.settings.reads = script.reads;
+    // Confirmed reads are the default of `"sync"`, but the objects need them from any release.
+    let is_needed = options.settings.states_defaults && !script.objects.is_empty();
+    let is_written = script.reads != Reads::Confirmed || is_needed;
+    options.settings.reads = is_written.then_some(script.reads);
+    options.settings.fsync = script.fsync;
     (script.adjust)(&mut options.settings);
     if let Some(drill) = &script.on_sites {
         return sites::run(drill, script, &options).await;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
-use codis_cluster::plans::Settings;
+use codis_cluster::plans::{Fsync, Settings};
 use codis_cluster::process::{Plan, Process};
 use codis_cluster::progress::Progress;
 use codis_cluster::table::table;
@@ -41,6 +41,7 @@ const CRASH_LOOP_SEEDS: u64 = 20;
 const OLD_DISKS: &str = "old-disks";
 const SICK: &str = "sick";
 const REBOOT: &str = "reboot";
+const POWER_CUT: &str = "power-cut";
 const ADVICE: &str = "advice";
 const REPLACE_HOSTS: &str = "replace-hosts";
 const REPLACE_ZONE: &str = "replace-zone";
@@ -60,18 +61,21 @@ const VERDICT_FILE: &str = "verdict.json";
 #[derive(Args, Clone, Default, PartialEq, Eq)]
 pub struct Selection {
     /// For the random scenarios, such as `pairs`: a seed, or a range such as 1-200; may be given
-    /// more than once [default: 1; for `crash-loop`, 1-20; for `sick`, 1-18].
+    /// more than once [default: 1; for `crash-loop`, 1-20; for `sick`, 1-18; for `power-cut`, 1-5].
     #[arg(long, value_parser = seeds, value_name = "N[-M]")]
     seed: Vec<RangeInclusive<u64>>,
     /// `proxy_write_ack` [default: sync, unless the scenario is about another mode].
     #[arg(long, value_parser = mode, value_name = "0|1|sync")]
     write_ack: Option<WriteAck>,
-    /// Replace `proxy_read_ack` with `ha_read_lease`, and keep the checks, which should then fail.
+    /// Turn confirmed reads off, and keep the checks, which should then fail.
     #[arg(long)]
     no_read_ack: bool,
-    /// Run the servers with `appendfsync always`, so that a power cut must lose nothing.
+    /// Set `appendfsync always`, so that the replicas sync each write too.
     #[arg(long)]
     fsync_always: bool,
+    /// Set `appendfsync everysec`, so that a power cut loses the last writes.
+    #[arg(long, conflicts_with = "fsync_always")]
+    fsync_everysec: bool,
     /// For `soak` and `packet-loss`: how long the load runs [default: 30m and 10m].
     #[arg(long, value_parser = duration)]
     duration: Option<Duration>,
@@ -110,6 +114,7 @@ pub fn list() -> Vec<(&'static str, String)> {
         (OLD_DISKS, combined::OLD_DISKS_ABOUT),
         (SICK, combined::SICK_ABOUT),
         (REBOOT, combined::REBOOT_ABOUT),
+        (POWER_CUT, combined::POWER_CUT_ABOUT),
         (ADVICE, combined::ADVICE_ABOUT),
         (REPLACE_HOSTS, combined::REPLACE_HOSTS_ABOUT),
         (REPLACE_ZONE, combined::REPLACE_ZONE_ABOUT),
@@ -172,8 +177,8 @@ impl Selection {
         }
         anyhow::ensure!(
             self == Self::default(),
-            "--seed, --no-read-ack, --fsync-always, --duration and --jobs apply only to scenarios \
-             that need root"
+            "--seed, --no-read-ack, --fsync-always, --fsync-everysec, --duration and --jobs apply \
+             only to scenarios that need root"
         );
         Ok(())
     }
@@ -191,6 +196,7 @@ impl Selection {
             OLD_DISKS => Some(combined::old_disks),
             SICK => Some(combined::sick),
             REBOOT => Some(combined::reboot),
+            POWER_CUT => Some(combined::power_cut),
             ADVICE => Some(combined::advice),
             REPLACE_HOSTS => Some(combined::replace_hosts),
             REPLACE_ZONE => Some(combined::replace_zone),
@@ -207,6 +213,7 @@ impl Selection {
                 let last = match name {
                     CRASH_LOOP => CRASH_LOOP_SEEDS,
                     SICK => combined::SICK_SEEDS,
+                    POWER_CUT => combined::POWER_CUT_SEEDS,
                     _ => 1,
                 };
                 seeds.extend(1..=last);
@@ -216,7 +223,7 @@ impl Selection {
             anyhow::ensure!(
                 self.seed.is_empty(),
                 "--seed applies only to `{PAIRS}`, `{LINEARIZABLE}`, `{CRASH_LOOP}`, \
-                 `{OLD_DISKS}`, `{SICK}`, `{REBOOT}`, `{ADVICE}`, \
+                 `{OLD_DISKS}`, `{SICK}`, `{REBOOT}`, `{POWER_CUT}`, `{ADVICE}`, \
                  `{REPLACE_HOSTS}`, `{REPLACE_ZONE}` and those of `site-`"
             );
             let of = |set, scripts: Vec<Script>| {
@@ -235,13 +242,21 @@ impl Selection {
             named.map(|it| (None, it)).collect()
         };
         for (_, script) in &mut scripts {
-            script.write_ack = self.write_ack.unwrap_or(script.write_ack);
-            script.syncs_each_write |= self.fsync_always;
-            if self.no_read_ack && script.reads == Reads::Confirmed {
-                script.reads = Reads::Leased;
-            }
+            self.apply(script);
         }
         Ok(scripts)
+    }
+
+    fn apply(&self, script: &mut Script) {
+        script.write_ack = self.write_ack.unwrap_or(script.write_ack);
+        if self.fsync_always {
+            script.fsync = Some(Fsync::Always);
+        } else if self.fsync_everysec {
+            script.fsync = Some(Fsync::Everysec);
+        }
+        if self.no_read_ack && script.reads == Reads::Confirmed {
+            script.reads = Reads::Leased;
+        }
     }
 
     /// Runs each selected script `times` times, each time in a new cluster.
@@ -325,6 +340,11 @@ impl Run {
         );
         args.extend(selection.no_read_ack.then(|| "--no-read-ack".to_owned()));
         args.extend(selection.fsync_always.then(|| "--fsync-always".to_owned()));
+        args.extend(
+            selection
+                .fsync_everysec
+                .then(|| "--fsync-everysec".to_owned()),
+        );
         let plan = Plan {
             program: std::env::current_exe()?,
             args,

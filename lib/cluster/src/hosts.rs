@@ -7,6 +7,7 @@
 
 mod disk;
 mod network;
+mod unsafe_shutdown;
 mod unsafe_tun;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -200,10 +201,12 @@ impl Hosts {
         self.disks.values().try_for_each(Disk::copy_out)
     }
 
-    /// Disconnects the hosts at the same moment, so that no peer sees their sockets close.
+    /// Disconnects the hosts at the same moment, so that no peer sees their sockets close. Then
+    /// stops their disks, whose errors no peer can see either.
     pub(crate) fn switch_off(&mut self, hosts: &[Host]) -> anyhow::Result<()> {
         self.off.extend(hosts);
-        self.network.disconnect(hosts)
+        self.network.disconnect(hosts)?;
+        hosts.iter().try_for_each(|host| self.disk(*host)?.stop())
     }
 
     /// Connects the host with a network stack that knows none of its former connections.

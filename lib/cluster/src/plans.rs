@@ -27,6 +27,15 @@ use crate::{etcd, hosts, standard};
 /// The variable that names the log file of the scripts.
 pub const SCRIPT_LOG: &str = "CODIS_SCRIPT_LOG";
 
+/// An `appendfsync` in the file of each server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fsync {
+    /// Replicas sync each write too.
+    Always,
+    /// A power cut loses the last writes.
+    Everysec,
+}
+
 /// The settings in which clusters differ. The default is the [`standard`] product.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -49,9 +58,14 @@ pub struct Settings {
     pub min_sync: usize,
     /// The size of each isolated host's disk.
     pub disk_bytes: u64,
-    /// `ha_read_lease` and `proxy_read_ack` of the proxies. A release without these keys ignores
-    /// them with a warning.
-    pub reads: Reads,
+    /// `ha_read_lease` and `proxy_read_ack` of the proxies. With `None`, `"sync"` has its default
+    /// reads, and the other modes have leases.
+    pub reads: Option<Reads>,
+    /// `None` leaves `appendfsync` to its default.
+    pub fsync: Option<Fsync>,
+    /// Whether the files select `"sync"`, leases and `always`, which another release may not have
+    /// as its defaults.
+    pub states_defaults: bool,
     /// `proxy_allow_flush`, `proxy_allow_monitor` and `proxy_allow_client_kill` of the proxies.
     pub allows_flush: bool,
     /// Whether a new product gets the pinned databases 1 to 15.
@@ -72,7 +86,9 @@ impl Default for Settings {
             write_ack: standard::WRITE_ACK,
             min_sync: 0,
             disk_bytes: 16 << 20,
-            reads: standard::READS,
+            reads: None,
+            fsync: None,
+            states_defaults: false,
             allows_flush: false,
             pins_databases: false,
             uses_server_start: standard::HAS_IDS,
@@ -173,7 +189,7 @@ impl Planner {
         let program = program.unwrap_or_else(|| self.programs.file(member.role.program()));
         let is_isolated = self.layout.net.is_isolated();
         let spec = match member.role {
-            Role::Redis { .. } => self.server(program, member).keep_config(),
+            Role::Redis { .. } => self.with_fsync(self.server(program, member)).keep_config(),
             Role::Sentinel if is_isolated => Spec::sentinel(program, dir, addr)
                 .unset("dir")
                 .state_dir(&self.data_dir(member))
@@ -216,6 +232,19 @@ impl Planner {
             .env("CODIS_SERVER_PROGRAM", program.display())
     }
 
+    fn with_fsync(&self, spec: Spec) -> Spec {
+        let stated = self.settings.states_defaults.then_some(Fsync::Always);
+        match self.settings.fsync.or(stated) {
+            Some(Fsync::Always) => spec.set("appendfsync", "always"),
+            Some(Fsync::Everysec) => spec.set("appendfsync", "everysec"),
+            None => spec,
+        }
+    }
+
+    const fn has_default_mode(&self) -> bool {
+        matches!(self.settings.write_ack, WriteAck::Sync) && !self.settings.states_defaults
+    }
+
     fn proxy(&self, program: PathBuf, member: &Member) -> Spec {
         let dir = self.dir(member);
         let mut spec = Spec::proxy(program, dir, PRODUCT, &member.addr, &member.admin)
@@ -228,8 +257,12 @@ impl Planner {
         if let Some(addr) = member.sentinel_port() {
             spec = spec.set("proxy_sentinel_addr", addr);
         }
-        let (key, value) = standard::flag_of(self.settings.reads);
-        spec = spec.set_flag("proxy_read_ack", false).set_flag(key, value);
+        let stated = (!self.has_default_mode()).then_some(Reads::Leased);
+        if let Some(reads) = self.settings.reads.or(stated) {
+            spec = spec
+                .set_flag("ha_read_lease", reads != Reads::Unleased)
+                .set_flag("proxy_read_ack", reads == Reads::Confirmed);
+        }
         if self.settings.allows_flush {
             spec = spec
                 .set_flag("proxy_allow_flush", true)
@@ -258,6 +291,7 @@ impl Planner {
         };
         let spec = match self.settings.write_ack {
             WriteAck::Replicas(count) => spec.set_number("proxy_write_ack", count.into()),
+            WriteAck::Sync if self.has_default_mode() && self.settings.min_sync == 0 => spec,
             WriteAck::Sync => spec
                 .set("proxy_write_ack", WriteAck::Sync)
                 .set_number("ha_min_sync", self.settings.min_sync),
@@ -288,17 +322,31 @@ mod tests {
     use crate::layout::Net;
 
     #[test]
-    fn reads_need_a_lease_by_default() {
-        let state = tempfile::tempdir().unwrap();
-        let (layout, programs) = (
-            Layout::six_hosts(Net::STANDARD),
-            Programs::in_dir("/nowhere"),
-        );
-        let proxy = layout.proxies().next().unwrap().clone();
-        let planner = Planner::new(layout, programs, state.path().into(), Settings::default());
-        planner.plan(&proxy).unwrap();
-        let text = fs::read_to_string(planner.dir(&proxy).join("proxy.toml")).unwrap();
-        assert!(text.lines().any(|line| line == "ha_read_lease = true"));
+    fn the_defaults_are_written_only_for_another_release() {
+        for states_defaults in [false, true] {
+            let state = tempfile::tempdir().unwrap();
+            let (layout, programs) = (Layout::six_hosts(Net::STANDARD), Programs::in_dir("/none"));
+            let settings = Settings {
+                states_defaults,
+                ..Settings::default()
+            };
+            let planner = Planner::new(layout.clone(), programs, state.path().into(), settings);
+            let mut text = String::new();
+            for member in &layout.members {
+                planner.plan(member).unwrap();
+                let file = planner.spec(member).config_file();
+                text.extend(file.map(|it| fs::read_to_string(it).unwrap()));
+            }
+            for key in [
+                "appendfsync ",
+                "proxy_write_ack = \"",
+                "ha_read_lease ",
+                "proxy_read_ack ",
+            ] {
+                let is_written = text.lines().any(|line| line.starts_with(key));
+                assert_eq!(is_written, states_defaults, "{key}");
+            }
+        }
     }
 
     #[test]

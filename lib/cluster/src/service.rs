@@ -151,7 +151,7 @@ impl Cluster {
             self.kill_all_on(*host)?;
         }
         for host in hosts {
-            self.hosts()?.disk(*host)?.lose_cache()?;
+            self.hosts()?.disk(*host)?.restart()?;
         }
         Ok(())
     }

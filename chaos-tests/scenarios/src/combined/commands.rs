@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use codis_cluster::hosts::Block::{self, Drop, Reject};
 use codis_cluster::layout::Role;
-use codis_core::guard::Reads;
 use codis_core::write_ack::WriteAck;
 
 use super::Condition::{Redundant, Replaced, SlotsIdle, WritesResume};
@@ -143,7 +142,6 @@ fn processes() -> Vec<Script> {
 
 fn reads() -> Vec<Script> {
     let confirmed = |name, about: &str, steps: &[Step]| Script {
-        reads: Reads::Confirmed,
         has_readers: true,
         objects: vec![1],
         ..script(name, about, steps)

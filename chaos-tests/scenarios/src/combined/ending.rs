@@ -50,7 +50,8 @@ impl Ending {
             (false, false) => Self::Clean,
         };
         let is_hit = |group: &u32| may_have_lost_data(facts, *group);
-        let has_restarted = |group| !facts.syncs_each_write && facts.disturbed.contains(group);
+        let has_restarted =
+            |group: &u32| facts.may_lose_tail(*group) && facts.disturbed.contains(group);
         let is_target_hit = facts.owners.values().flat_map(|it| &it[1..]).any(is_hit);
         for finding in findings.iter().flat_map(Finding::with_consequences) {
             let is = |code: Code| finding.code == code.as_str();
@@ -73,7 +74,7 @@ impl Ending {
 /// Whether a promotion was forced in `group`, or the faults damaged the disk of each copy.
 fn may_have_lost_data(facts: &Facts, group: u32) -> bool {
     let damages = facts.damages.iter();
-    let damages = damages.filter(|it| it.from.is_none() || !facts.syncs_each_write);
+    let damages = damages.filter(|it| it.from.is_none() || facts.may_lose_tail(group));
     let damaged: BTreeSet<_> = damages.map(|it| it.host).collect();
     let hosts = facts.hosts.get(&group).into_iter().flatten();
     let copies = if facts.single_copy.contains(&group) {
@@ -124,7 +125,7 @@ mod tests {
             of(&facts, Code::ServerReplaced),
             Some(Ending::ServerReplaced)
         );
-        facts.syncs_each_write = true;
+        facts.fsync = Some(codis_cluster::plans::Fsync::Always);
         facts.damages[1].from = Some(facts.began);
         assert_eq!(of(&facts, Code::DataLost), None);
     }

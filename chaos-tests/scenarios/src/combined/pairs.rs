@@ -9,6 +9,7 @@ use std::time::Duration;
 use codis_cluster::hosts::Block;
 use codis_cluster::layout::{Host, Member, PROXY_ADMIN_PORT, Role, SENTINEL_PORT};
 use codis_cluster::standard;
+use codis_core::guard::Reads;
 use codis_core::rng::SplitMix64;
 use codis_core::write_ack::WriteAck;
 
@@ -33,7 +34,7 @@ pub fn pairs_with_migration(seed: u64) -> Script {
     script.steps.insert(2, Step::Catch(Condition::SlotsBusy));
     Script {
         write_ack: standard::WRITE_ACK,
-        reads: standard::READS,
+        reads: Reads::Confirmed,
         ends_clean: true,
         ..script
     }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use codis_cluster::layout::{EAST, Host, Member, WEST, WITNESS};
+use codis_cluster::plans::Fsync;
 use codis_cluster::progress::Progress;
 use codis_cluster::{Cluster, Options};
 use codis_core::addr::Addr;
@@ -76,7 +77,7 @@ fn script(name: &'static str, about: &str, drill: Drill) -> Script {
 pub fn site_crash(seed: u64) -> Script {
     let (crash, about) = crash::Crash::draw(seed);
     Script {
-        syncs_each_write: crash == crash::Crash::Busy,
+        fsync: (crash == crash::Crash::LostEnds).then_some(Fsync::Everysec),
         ..script("site-crash", about, Drill::Crash(crash))
     }
 }
@@ -153,9 +154,6 @@ impl Sites {
             }
         }
         self.order(&WEST, "zone standby east").await?;
-        if self.facts.syncs_each_write {
-            self.order(&WEST, "server set appendfsync always").await?;
-        }
         let places = ZONES.map(|(_, hosts)| hosts);
         self.cluster.hosts()?.separate(&places, ROUND_TRIP)?;
         self.cluster.wait_for_leases(STEP_MAX).await;

@@ -206,10 +206,6 @@ impl<'a> Stage<'a> {
         let places = script.objects.iter();
         let places = places.map(|it| (it + MOVING, moving_key(&layout, *it, "objects")));
         let operator = Operator::new(&layout, programs);
-        if script.syncs_each_write {
-            let set = operator.run("server set appendfsync always").await;
-            anyhow::ensure!(set.is_ok, "cannot set appendfsync: {}", set.notes);
-        }
         let applications = prepare_applications(&layout, &operator, script).await?;
         let mut stage = Self {
             operator,

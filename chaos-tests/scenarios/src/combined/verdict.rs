@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use codis_cluster::layout::Host;
+use codis_cluster::plans::Fsync;
 use codis_core::addr::Addr;
 use codis_core::write_ack::WriteAck;
 use codis_peers::load::checker::{self, Gap};
@@ -104,8 +105,8 @@ pub struct Sample {
 #[derive(Clone, Debug)]
 pub struct Facts {
     pub write_ack: WriteAck,
-    /// The servers have `appendfsync always`.
-    pub syncs_each_write: bool,
+    /// The `appendfsync` in the servers' files.
+    pub fsync: Option<Fsync>,
     pub began: Instant,
     /// Writes acknowledged before this were on the disks of both servers before the first fault.
     pub durable_before: Instant,
@@ -149,7 +150,7 @@ impl Facts {
     pub fn new(script: &Script) -> Self {
         Self {
             write_ack: script.write_ack,
-            syncs_each_write: script.syncs_each_write,
+            fsync: script.fsync,
             began: Instant::now(),
             durable_before: Instant::now(),
             no_loss_from: None,
@@ -196,10 +197,21 @@ impl Facts {
         at.saturating_duration_since(self.began).as_secs_f64() - before.as_secs_f64()
     }
 
+    /// Whether a crash or a power cut can cost `group` its last writes. By default only the master
+    /// syncs each write, so that takes the loss of a disk too.
+    pub fn may_lose_tail(&self, group: u32) -> bool {
+        let hosts = self.hosts.get(&group).map_or(&[][..], Vec::as_slice);
+        let is_emptied = |it: &Damage| it.from.is_none() && hosts.contains(&it.host);
+        match self.fsync {
+            Some(fsync) => fsync == Fsync::Everysec,
+            None => self.damages.iter().any(is_emptied),
+        }
+    }
+
     /// On how many hosts of `group` the faults destroyed all writes of `gap`.
     fn destroyed(&self, group: u32, gap: &Gap) -> usize {
         let covers = |it: &&Damage| {
-            let is_unsynced = |from| !self.syncs_each_write && gap.first + TAIL >= from;
+            let is_unsynced = |from| self.may_lose_tail(group) && gap.first + TAIL >= from;
             it.from.is_none_or(is_unsynced) && gap.last_sent <= it.until
         };
         let hosts: BTreeSet<_> = self

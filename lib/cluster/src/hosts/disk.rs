@@ -1,5 +1,5 @@
-//! The disk of a host: ext4 in an image file. The image holds only what the file system has
-//! written out, so a copy of it is what a power cut leaves.
+//! The disk of a host: ext4 in an image file. A power cut stops the file system without a flush,
+//! so the image keeps only what was written out before.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::Context as _;
 
-use super::{run, text};
+use super::{run, text, unsafe_shutdown};
 
 const FILLER: &str = "filler";
 
@@ -70,8 +70,14 @@ impl Disk {
         self.mount()
     }
 
-    /// Discards what is only in the page cache.
-    pub fn lose_cache(&mut self) -> anyhow::Result<()> {
+    /// Discards what is only in the page cache, and fails all writes until [`Self::restart`].
+    pub fn stop(&self) -> anyhow::Result<()> {
+        unsafe_shutdown::without_flush(&self.dir).context("stop the file system")
+    }
+
+    /// Mounts a stopped disk again, which replays its journal. It mounts a copy, because the forked
+    /// child of a killed server may still hold the stopped file system on the old image.
+    pub fn restart(&mut self) -> anyhow::Result<()> {
         self.set_slow(false)?;
         let copy = self.image.with_extension("copy");
         let (from, to) = (text(&self.image), text(&copy));

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use codis_cluster::hosts::Block;
 use codis_cluster::layout::Role;
-use codis_core::guard::Reads;
 use codis_core::rng::SplitMix64;
 use codis_core::write_ack::WriteAck;
 
@@ -53,7 +52,6 @@ pub fn linearizable(seed: u64) -> Script {
     });
     let about = texts.collect::<Vec<_>>().join("; ");
     Script {
-        reads: Reads::Confirmed,
         has_readers: true,
         objects: objects.into_iter().collect(),
         ..Script::new("linearizable", &about, WriteAck::Sync, &steps)

@@ -29,9 +29,9 @@ const MARK: &str = "mark-";
 /// What crashes, and in which state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// All hosts, during writes, with `appendfsync always`.
+    /// All hosts, during writes.
     Busy,
-    /// All hosts, during writes, which costs the ends of their files.
+    /// All hosts, during writes with `appendfsync everysec`, which costs the ends of their files.
     LostEnds,
     /// All hosts. Nothing was written since the standby's hosts restarted.
     Quiet,

@@ -99,7 +99,7 @@ impl Stage<'_> {
         let Some(record) = self.kill_master(group, needs_member).await? else {
             return Ok(());
         };
-        if !self.facts.syncs_each_write
+        if self.facts.may_lose_tail(group)
             && let Some(excuses) = &mut self.facts.excuses
         {
             excuses.reportable.insert(group);

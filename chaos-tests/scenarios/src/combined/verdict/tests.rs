@@ -95,6 +95,7 @@ fn a_longer_loss_needs_a_report_and_the_old_files() {
 #[test]
 fn a_power_cut_excuses_the_last_moments_only_if_it_hit_both_hosts() {
     let mut case = Case::new(1, 10..12);
+    case.facts.fsync = Some(Fsync::Everysec);
     let cut = |number, at| Damage {
         host: host(number),
         from: Some(at),
@@ -105,6 +106,11 @@ fn a_power_cut_excuses_the_last_moments_only_if_it_hit_both_hosts() {
     case.facts.damages.push(cut(2, case.at(12)));
     case.breaks("P5");
     case.facts.doubted.insert(1);
+    assert_eq!(case.verdict().outcome, Outcome::AllCopiesDestroyed);
+    // By default it excuses nothing, unless a disk is lost too.
+    case.facts.fsync = None;
+    case.breaks("P3");
+    case.facts.damages[0].from = None;
     assert_eq!(case.verdict().outcome, Outcome::AllCopiesDestroyed);
 }
 
