@@ -38,7 +38,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// Interprets an error reply. One about the state, such as `BUSY` or `NOAUTH`, gives `None`.
+    /// Interprets an error reply. Returns `None` for one about the state, such as `BUSY`.
     pub fn of(error: &str) -> Option<Self> {
         let error = error.to_ascii_lowercase();
         // Before Redis 6, a replica that refuses stale reads refuses `CLIENT` too.
