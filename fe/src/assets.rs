@@ -52,6 +52,7 @@ const EMBEDDED: &[(&str, &[u8])] = embedded![
     "views/start.js",
     "views/traffic.js",
     "zh-findings.js",
+    "zh-protections.js",
     "zh-sharding.js",
     "zh-zones.js",
     "zh.js",
