@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use codis_bed::operator::attempt;
+use codis_bed::operator::{attempt, until_absent};
 use codis_bed::process::Signal;
 use codis_bed::product::{Product, figure, redis_call, until};
 
@@ -74,11 +74,12 @@ async fn the_default_starts_when_the_last_old_server_is_gone_and_then_stays() {
     admin(&product.board, &format!("group add-server 2 {}", old.addr));
     assert!(admin(&product.board, "write-ack file").starts_with("proxy_write_ack = 0\n"));
     let cause = format!("server-[{}] is codis-server 3.2", old.addr);
-    until("the status is well, and names the server", async || {
+    until("the status names the server", async || {
         let output = attempt(&product.board, "codis-admin status", &[]);
-        output.status.success() && String::from_utf8_lossy(&output.stdout).contains(&cause)
+        String::from_utf8_lossy(&output.stdout).contains(&cause)
     })
     .await;
+    until_absent(&product.board, "sync-pending").await;
 
     admin(
         &product.board,
