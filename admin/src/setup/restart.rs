@@ -201,7 +201,7 @@ impl<'a> Step<'a> {
     async fn release(&self) -> anyhow::Result<()> {
         let bundle = &self.survey.bundle;
         let login = Login::with_password(bundle.secrets.get(Secret::Server).unwrap_or_default());
-        copies::release(&login, &bundle.layout.cluster.live_values()).await
+        copies::release(&login).await
     }
 
     /// Returns false if the unit has needed no restart after all.
