@@ -3,6 +3,7 @@
 
 import os
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
@@ -35,6 +36,8 @@ SETTINGS = {
     "codis-dashboard": ["/etc/codis/dashboard.toml"],
     "codis-proxy": ["/etc/codis/proxy.toml"],
 }
+# A server's process is Redis. This program has supplied its defaults, and runs beside it.
+COMPANION = "/usr/bin/codis-server-start"
 
 
 def settings(unit):
@@ -50,13 +53,28 @@ def started_at(microseconds):
     return time.time() - (time.monotonic() - microseconds / 1e6)
 
 
+def has_old_companion(pid: str) -> bool:
+    """Returns true if a process of the same unit runs another version of COMPANION."""
+    for folder in Path("/proc").glob("[0-9]*"):
+        # A process can end at any time.
+        with suppress(OSError):
+            # A package manager may have renamed the file before it deleted it.
+            if (
+                os.readlink(folder / "exe").startswith(COMPANION)
+                and (folder / "cgroup").read_bytes() == Path(f"/proc/{pid}/cgroup").read_bytes()
+                and (folder / "exe").read_bytes() != Path(COMPANION).read_bytes()
+            ):
+                return True
+    return False
+
+
 def is_stale(unit, pid, started):
     try:
         program = os.readlink(f"/proc/{pid}/exe")
     except FileNotFoundError:
         # It has just ended: the next start has the new program and settings.
         return False
-    if program.endswith(" (deleted)"):
+    if program.endswith(" (deleted)") or (unit.startswith("codis-server@") and has_old_companion(pid)):
         return True
     return any(file.exists() and file.stat().st_mtime > started for file in settings(unit))
 
