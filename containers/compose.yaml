@@ -108,7 +108,6 @@ configs:
       sentinel_failover_timeout = "1m"
   proxy:
     content: |
-      ha_read_lease = true
       session_break_on_unready = true
       proxy_max_clients = 20000
       ha_cache = "/data/proxy.routes"

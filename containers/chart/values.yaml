@@ -104,7 +104,6 @@ proxy:
   terminationGracePeriodSeconds: 30
   # Keys of proxy.toml.
   settings:
-    ha_read_lease: true
     session_break_on_unready: true
     # The service needs a moment to stop sending new connections.
     drain_delay: 5s

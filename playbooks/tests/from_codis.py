@@ -42,6 +42,7 @@ MOVED = {
     "codis05": ["codis-proxy", "redis-sentinel"],
     "codis06": ["codis-dashboard", "codis-fe", "codis-ha", "codis-sentinel"],
 }
+ADMIN = "codis-admin --dashboard=127.0.0.1:18080"
 KEYS = 2000
 # Two proxies are replaced, one after the other, with four clients.
 ERRORS_MAX = 8
@@ -223,6 +224,11 @@ def move_under_writes(*arguments):
     return f"none of {load.count()} writes lost, longest pause {pause:.2f} s, {len(load.errors)} reconnections"
 
 
+def is_synchronous():
+    """Whether each group has a replica in its in-sync set."""
+    return ssh("codis06", f"{ADMIN} --group-status", check=False).count("[in sync]") == len(GROUPS)
+
+
 def check_first():
     """from-codis.yml --check changes nothing"""
     changed = move("--check")
@@ -266,6 +272,8 @@ def all_parts():
     """from-codis.yml replaces the others"""
     result = move_under_writes()
     expect_programs(is_new=True)
+    if is_synchronous():
+        raise Failed('"sync" has started beside servers of Codis 3.2')
     return result
 
 
@@ -283,5 +291,25 @@ def back():
     return result
 
 
+def last_program():
+    """the cluster gains "sync" with its last new program, and then goes back only after it has left that mode"""
+    move()
+    for port in (6380, 6379):
+        for host in ("codis01", "codis02"):
+            ssh(host, f"sed -i /SLOTSINFO/d /etc/redis/redis-{port}.conf; systemctl restart redis-server@{port}")
+    wait_until('"sync" is in force', is_synchronous)
+    try:
+        move("--extra-vars", "direction=back")
+    except Failed as error:
+        if "write-ack 0" not in str(error):
+            raise
+    else:
+        raise Failed("the play did not fail")
+    expect_programs(is_new=True)
+    ssh("codis06", f"{ADMIN} write-ack 0")
+    move("--extra-vars", "direction=back")
+    expect_programs(is_new=False)
+
+
 if __name__ == "__main__":
-    hosts.run([build_servers, build_programs, fill, check_first, one_part, bad_start, all_parts, again, back])
+    hosts.run([build_servers, build_programs, fill, check_first, one_part, bad_start, all_parts, again, back, last_program])

@@ -184,7 +184,7 @@ def upgrade() -> str:
         expect_not_in("shop is ready", process.communicate()[0])
     expect_in("shop is ready", do(commands))
     expect_no_errors()
-    expect("the settings", ["everysec"] * 6, fsync_settings())
+    eventually("only the masters sync each write", lambda: sorted(fsync_settings()) == ["always"] * 3 + ["everysec"] * 3)
     for host in FOUNDERS:
         expect_in("nothing is outdated", run(host, "sudo codis-admin restart --dry-run"))
         expect("old programs", "", run(host, "sudo find /proc -maxdepth 2 -name exe -lname '*codis*deleted*' 2>&- || :"))
@@ -223,7 +223,9 @@ def new_redis() -> None:
 
 def power_cut() -> None:
     """a host loses its power in the middle; the same run completes after its return"""
-    edit("[server]\ntimeout = 3600")
+    edit("[server]\nappendfsync = 'everysec'")
+    do(DEPLOY)
+    edit("timeout = 3600")
     process = start(DEPLOY)
     read_until(process, "restart codis-server@")
     expect("the copies that sync each write", 1, fsync_settings().count("always"))

@@ -4,6 +4,7 @@ The tests of codis-admin and codis-drill compare `init` and `make up`.
 """
 
 import json
+import math
 import os
 import re
 import subprocess
@@ -17,7 +18,7 @@ import yaml
 from local import PLAYBOOKS, ROOT, load_module
 from rendering import rendered_files
 
-# As in conf/recommended.toml: `write_ack`, and the tables `dashboard` and `proxy`.
+# The keys of the file for `apply`, the tables `dashboard` and `proxy`, and the text `server`.
 Recipe = dict[str, Any]
 
 # The value and the reason of each intended difference, by recipe and key.
@@ -26,6 +27,9 @@ INTENDED = {
     ("chart", "proxy_max_clients"): (1000, "the proxy requests only 256Mi, so raise both values together"),
     ("shipped", "proxy_max_clients"): (1000, "as in Codis 3.2, whose units may allow few file descriptors"),
 }
+# A written value would hide a change of the default. One for appendfsync also keeps the replicas syncing.
+DEFAULTS = ("appendfsync", "proxy_write_ack", "ha_read_lease", "proxy_read_ack")
+WRITTEN = {("playbooks", "ha_read_lease"): "an existing cluster may have another write mode, and its new proxies need leases too"}
 PAGES = {"dashboard": "docs/reference/dashboard.md", "proxy": "docs/reference/proxy-settings.md"}
 
 
@@ -41,10 +45,8 @@ def default(program: str, key: str) -> Any:
 
 def differences(recipe: Recipe) -> dict[str, Any]:
     """Returns the recipe's value for each key in which it differs."""
-    recommended = tomllib.loads(read("conf/recommended.toml"))
-    in_file = recipe["dashboard"].get("proxy_write_ack", default("dashboard", "proxy_write_ack"))
-    rows = [("write_ack", recommended.pop("write_ack"), recipe.get("write_ack", in_file))]
-    for program, table in recommended.items():
+    rows = []
+    for program, table in tomllib.loads(read("conf/recommended.toml")).items():
         rows += [(key, value, recipe[program].get(key, default(program, key))) for key, value in table.items()]
     # A duration of zero needs no unit.
     return {key: found for key, wanted, found in rows if found != wanted and {found, wanted} != {"0", "0s"}}
@@ -54,25 +56,27 @@ def playbooks() -> Recipe:
     module, _ = load_module("codis_product")
     params = {"groups": {}, "sentinels": ["s:1"], "spares": [], "zones": {}, "pin": True, "rebalance": False, "write_ack": None}
     product = tomllib.loads(module["describe_inventory"](params, {"slots": []}))
-    return product | {it: tomllib.loads(rendered_files()[it]) for it in PAGES}
+    return product | {it: tomllib.loads(rendered_files()[it]) for it in PAGES} | {"server": rendered_files()["new server"]}
 
 
 def compose() -> Recipe:
-    configs = yaml.safe_load(read("containers/compose.yaml"))["configs"]
-    return tomllib.loads(configs["product"]["content"]) | {it: tomllib.loads(configs[it]["content"]) for it in PAGES}
+    file = yaml.safe_load(read("containers/compose.yaml"))
+    tables = {it: tomllib.loads(file["configs"][it]["content"]) for it in (*PAGES, "product")}
+    # The image has the shipped file, and options would override it.
+    return tables.pop("product") | tables | {"server": "\n".join(it.lstrip("-") for it in file["x-server"]["command"])}
 
 
 def chart() -> Recipe:
     values, template = yaml.safe_load(read("containers/chart/values.yaml")), read("containers/chart/templates/_settings.tpl")
     recommended = tomllib.loads(read("conf/recommended.toml"))
-    hidden = [key for program in PAGES for key in recommended[program] if key in template]
+    hidden = [key for key in (*recommended["dashboard"], *recommended["proxy"], *DEFAULTS) if key in template]
     assert not hidden, f"set {hidden} in values.yaml, where this test and the user see them"
     (mode,) = re.findall(r"(?m)^write_ack = .*$", template)
-    return tomllib.loads(mode) | {it: values[it]["settings"] for it in PAGES}
+    return tomllib.loads(mode) | {it: values[it]["settings"] for it in (*PAGES, "server")}
 
 
 def shipped() -> Recipe:
-    return {it: tomllib.loads(read(f"conf/{it}.toml")) for it in PAGES}
+    return {it: tomllib.loads(read(f"conf/{it}.toml")) for it in PAGES} | {"server": read("conf/server.conf")}
 
 
 class Recipes(unittest.TestCase):
@@ -81,9 +85,20 @@ class Recipes(unittest.TestCase):
         found = {(it.__name__, key): value for it in recipes for key, value in differences(it()).items()}
         self.assertEqual(found, {place: value for place, (value, _) in INTENDED.items()})
 
+    def test_the_protections_are_left_to_the_programs(self) -> None:
+        found = set()
+        for recipe in (playbooks, compose, chart, shipped):
+            files = recipe()
+            keys = {*files["dashboard"], *files["proxy"], *re.findall(r"(?m)^\S+", files["server"])}
+            found |= {(recipe.__name__, key) for key in DEFAULTS if key in keys}
+        self.assertEqual(found, set(WRITTEN))
+
+    def test_a_new_cluster_waits_until_its_write_mode_is_in_force(self) -> None:
+        self.assertEqual([it()["write_ack"] for it in (playbooks, compose, chart)], ["sync"] * 3)
+
     def test_a_missing_key_has_the_default_of_the_program(self) -> None:
         found = differences({"dashboard": {}, "proxy": {}})
-        self.assertEqual((found["write_ack"], found["sentinel_down_after"]), (0, "30s"))
+        self.assertEqual(found["sentinel_down_after"], "30s")
         self.assertNotIn("drain_delay", found)
 
 
@@ -118,6 +133,18 @@ class Upgrades(unittest.TestCase):
                     (folder / f"{role}.toml").write_text(text)
                     local = f"systemctl() {{ {is_enabled}; }}\n{script.replace('/etc/codis', '.')}"
                     self.assertEqual(subprocess.run(["sh", "-c", local], cwd=folder, check=False).returncode == 0, is_old)
+
+    def test_a_server_restarts_for_another_version_of_its_companion(self) -> None:
+        module, _ = load_module("codis_stale")
+        program = Path(self.enterContext(tempfile.TemporaryDirectory())) / "codis-server-start"
+        module["COMPANION"] = str(program)
+        subprocess.run(["install", "/bin/sleep", program], check=True)
+        companion = self.enterContext(subprocess.Popen([program, "60"]))
+        self.addCleanup(companion.kill)
+        for installed, expected in (("/bin/sleep", [False, False]), ("/bin/true", [True, False])):
+            subprocess.run(["install", installed, program], check=True)
+            found = [module["is_stale"](unit, os.getpid(), math.inf) for unit in ("codis-server@1", "codis-proxy")]
+            self.assertEqual(found, expected)
 
 
 class OpenPorts(unittest.TestCase):

@@ -99,7 +99,9 @@ pub fn decide(from: Sources<'_>) -> Decision {
         .filter(|it| !from.wanted.contains_key(it.0));
     for (name, _) in deleted.filter(|it| from.stored.get(it.0) == Some(it.1)) {
         // A server keeps a value that is only unset.
-        let shipped = shipped_directives().filter_map(|it| parse(it.0, it.1).ok()?.remove(name));
+        let supplied = [("appendfsync", "always")];
+        let defaults = shipped_directives().chain(supplied);
+        let shipped = defaults.filter_map(|it| parse(it.0, it.1).ok()?.remove(name));
         let values = shipped.map(Some).chain([None]);
         decision.changes.extend(values.map(|value| Change {
             name: name.clone(),
@@ -158,10 +160,11 @@ mod tests {
             ("appendfsync", ["always", "", "no", ""], "refused"),
             (
                 "appendfsync",
-                ["", "always", "always", ""],
-                "everysec, unset",
+                ["", "everysec", "everysec", ""],
+                "always, unset",
             ),
             ("appendfsync", ["", "always", "no", ""], ""),
+            ("maxclients", ["", "500", "500", ""], "10000, unset"),
             ("hz", ["", "20", "20", ""], "unset"),
         ] {
             assert_eq!(outcome(name, values), expected, "{values:?}");

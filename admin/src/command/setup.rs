@@ -117,7 +117,8 @@ pub(crate) struct Init {
     /// The replicas of each group [default: 1, or 2 with --unsharded]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=5))]
     pub replicas: Option<u8>,
-    /// A full server evicts the least recently used keys, instead of refusing writes
+    /// A full server evicts the least recently used keys, instead of refusing writes. Writes do
+    /// not wait for the disk, and reads do not wait for the replicas
     #[arg(long)]
     pub cache: bool,
     /// Pin database 0 too. Unlike with --unsharded, it cannot be sharded while it has keys

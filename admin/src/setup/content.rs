@@ -99,6 +99,11 @@ impl Content {
         Ok(content)
     }
 
+    /// Returns the description that this folder needs, if it is from before the safe defaults.
+    pub(super) fn with_former_speed(&self) -> Option<Layout> {
+        (self.layout.with_former_speed()).filter(|_| !self.state.has_safe_defaults)
+    }
+
     fn file_digests(&self) -> anyhow::Result<BTreeMap<String, String>> {
         let passwords = Secret::of_passwords().filter(|_| self.secrets.has_rotated());
         let present = (Secret::EXTRAS.into_iter().chain(passwords))

@@ -116,6 +116,11 @@ impl<'a> Run<'a> {
             rounds::repair(&folder)?;
         }
         let content = Content::for_apply(&folder, &folder.layout()?)?;
+        ensure!(
+            content.with_former_speed().is_none(),
+            "this version has slower defaults than the folder: run `codis-admin init {}` first",
+            folder.word()
+        );
         let cluster = &content.layout.cluster;
         for host in &cluster.hosts {
             let bundle = Bundle::load(&folder.bundle(host));

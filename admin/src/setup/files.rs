@@ -4,8 +4,6 @@ mod programs;
 #[cfg(test)]
 mod tests;
 
-use anyhow::Context as _;
-use codis_core::write_ack::WriteAck;
 use serde_json::json;
 use toml::de::DeTable;
 
@@ -74,8 +72,7 @@ const PACKAGED: [(&str, &str); 9] = [
 ];
 
 /// `conf/recommended.toml`.
-pub struct Recommended {
-    pub write_ack: WriteAck,
+struct Recommended {
     dashboard: Vec<String>,
     proxy: Vec<String>,
 }
@@ -126,7 +123,7 @@ impl File {
 }
 
 impl Recommended {
-    pub fn read() -> anyhow::Result<Self> {
+    fn read() -> anyhow::Result<Self> {
         let root = DeTable::parse(RECOMMENDED)?.into_inner();
         let get = |key: &str| root.get(key).map(|it| it.get_ref());
         let lines = |name| {
@@ -134,9 +131,7 @@ impl Recommended {
             let spans = table.map(|(key, value)| key.span().start..value.span().end);
             spans.map(|it| RECOMMENDED[it].to_owned()).collect()
         };
-        let mode = get("write_ack").and_then(|it| it.as_str()?.parse().ok());
         Ok(Self {
-            write_ack: mode.context("no write mode is recommended")?,
             dashboard: lines("dashboard"),
             proxy: lines("proxy"),
         })

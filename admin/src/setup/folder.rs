@@ -68,6 +68,9 @@ pub struct State {
     /// `None` unless applications may lack the CA of `--recover`.
     pub unconfirmed_ca: Option<UnconfirmedCa>,
     pub rotation: Progress,
+    /// Its description counts on a syncing master and confirmed reads, unless it has lines for
+    /// them. False in a folder of version 0.6 or older.
+    pub has_safe_defaults: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,6 +23,10 @@ use crate::apply::cluster::Host;
 use crate::command::{Common, Init};
 use crate::output::Answer;
 
+const KEEPS_SPEED: &str = "this cluster may lose any key, so cluster.toml now has lines that keep \
+                           its speed. For a master that syncs each write and for confirmed reads, \
+                           delete `appendfsync` and `proxy_read_ack` there, and repeat this";
+
 pub async fn run(command: &Init, common: &Common) -> anyhow::Result<Answer> {
     let folder = Folder::at(&command.folder);
     let today = jiff::Timestamp::now().to_zoned(TimeZone::UTC).date();
@@ -51,7 +55,10 @@ pub async fn run(command: &Init, common: &Common) -> anyhow::Result<Answer> {
     let before = load(&folder, command).context(outcome)?;
     let is_edited = before.state.revision != folder.state()?.revision;
     let (mut after, mut lost) = (before.clone(), None);
+    let kept = before.with_former_speed();
     if exists && !command.recover {
+        after.layout = kept.clone().unwrap_or(after.layout);
+        after.state.has_safe_defaults = true;
         lost = options::change(command, &mut after.layout, &mut after.state).context(outcome)?;
     }
     extras::check_bucket(&after.layout, &after.secrets).context(outcome)?;
@@ -77,6 +84,9 @@ pub async fn run(command: &Init, common: &Common) -> anyhow::Result<Answer> {
     let in_use = running.and_then(|it: Running| it.in_use);
     let bundles = after.bundles(in_use, command.accept_loss)?;
     store(&folder, &before, &after, &bundles)?;
+    if kept.is_some() {
+        warn(KEEPS_SPEED);
+    }
     let next = next(command, [&before, &after], lost.as_ref(), is_edited);
     Report::new(&folder, &after, next, today).answer()
 }
@@ -144,6 +154,7 @@ fn created(command: &Init, folder: &Folder, today: Date) -> anyhow::Result<Conte
     }
     let state = State {
         data: command.data,
+        has_safe_defaults: true,
         ..State::default()
     };
     Ok(Content {
@@ -166,6 +177,7 @@ fn store(
     // A repetition after an interruption must make the same changes to the description.
     folder.store_state(&State {
         data: before.state.data,
+        has_safe_defaults: before.state.has_safe_defaults,
         unconfirmed_ca: after
             .state
             .unconfirmed_ca

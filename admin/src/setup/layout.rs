@@ -1,6 +1,7 @@
 //! Places the processes of a cluster on its hosts. Nothing here does I/O.
 
 mod removal;
+mod speed;
 #[cfg(test)]
 pub mod tests;
 
@@ -9,10 +10,10 @@ use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_core::addr::host_of;
+use codis_core::defaults;
 use codis_core::units::ByteSize;
 
 use super::description::port_of;
-use super::files::Recommended;
 use crate::apply::cluster::{Cluster, Host, Role};
 use crate::apply::file::{self, Description, Place, Roles};
 use crate::apply::list;
@@ -92,7 +93,8 @@ impl Layout {
             zones: machines[0].zone.as_ref().map(|_| BTreeMap::new()),
             roles: Roles::default(),
             pins: Some(databases.map(|db| (db, Place::Any)).collect()),
-            write_ack: Some(Recommended::read()?.write_ack),
+            // With a written mode, `apply` waits until it is in force.
+            write_ack: Some(defaults::WRITE_ACK),
             rebalance: true,
             returning: BTreeSet::new(),
             cluster: None,

@@ -116,6 +116,59 @@ fn a_repetition_keeps_the_secrets_and_the_placement_and_renews_the_bundles() {
 }
 
 #[codis_bed::test]
+fn a_cache_gives_up_two_protections_by_lines_that_the_operator_can_delete() {
+    const LINES: &str =
+        "\n[server]\nappendfsync = \"everysec\"\n\n[proxy]\nproxy_read_ack = false\n";
+    let cache = format!("{NEW} --cache");
+    for commands in [&[&*cache][..], &[NEW, &cache]] {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        for line in commands {
+            let output = run(folder, line);
+            assert!(!stderr(&output).contains("warning"), "{output:?}");
+            assert_eq!(
+                text(folder, "cluster.toml").ends_with(LINES),
+                **line == cache
+            );
+        }
+        let safe = text(folder, "cluster.toml").replace(LINES, "");
+        fs::write(folder.join("shop/cluster.toml"), &safe).unwrap();
+        done(folder, &cache);
+        assert_eq!(text(folder, "cluster.toml"), safe);
+    }
+}
+
+#[codis_bed::test]
+fn an_older_folder_in_the_write_mode_0_keeps_its_speed_and_deploy_waits_for_that() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    done(folder, NEW);
+    let edit = |name: &str, from, to| {
+        fs::write(
+            folder.join("shop").join(name),
+            text(folder, name).replace(from, to),
+        )
+        .unwrap();
+    };
+    edit("cluster.toml", "\"sync\"", "0");
+    done(folder, "init shop");
+    assert!(!text(folder, "cluster.toml").contains("appendfsync"));
+
+    edit("state.json", "has_safe_defaults", "unknown");
+    // Without bundles, no defect lets `deploy` connect to a host.
+    fs::remove_file(folder.join("shop/192.0.2.1.tar")).unwrap();
+    let mut deploy = Command::new(env!("CARGO_BIN_EXE_codis-admin"));
+    let deploy = deploy
+        .current_dir(folder)
+        .args(["deploy", "shop", "--dry-run"]);
+    let error = stderr(&deploy.output().unwrap());
+    assert!(error.contains("slower defaults"), "{error}");
+    assert!(stderr(&run(folder, "init shop")).contains("keep its speed"));
+    assert!(text(folder, "cluster.toml").contains("appendfsync = \"everysec\""));
+    assert!(!stderr(&run(folder, "init shop")).contains("keep its speed"));
+}
+
+#[codis_bed::test]
 fn an_unsharded_cluster_gets_groups_only_when_it_is_sharded() {
     let folder = tempfile::tempdir().unwrap();
     let (folder, new) = (folder.path(), &format!("{NEW} --unsharded"));

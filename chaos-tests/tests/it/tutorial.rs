@@ -137,8 +137,7 @@ fn names_its_differences(log: &str, state: &Path) {
     let folders = folders.map(|it| it.unwrap().path());
     let files = folders.flat_map(|it| ["dashboard.toml", "proxy.toml"].map(|name| it.join(name)));
     let text: String = files.flat_map(std::fs::read_to_string).collect();
-    let recommended =
-        include_str!("../../../conf/recommended.toml").replace("write_ack", "proxy_write_ack");
+    let recommended = include_str!("../../../conf/recommended.toml");
     let lacking = recommended
         .lines()
         .filter(|it| !it.starts_with('#') && !text.lines().any(|line| line == *it));

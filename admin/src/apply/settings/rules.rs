@@ -82,8 +82,8 @@ const PROTECTIONS: [(&str, &str, &str); 24] = [
     ),
     (
         "appendfsync",
-        "!no",
-        "a power cut can lose many seconds of writes",
+        "always",
+        "a power cut can lose acknowledged writes",
     ),
     (
         "no-appendfsync-on-rewrite",
@@ -312,6 +312,9 @@ pub fn risk(key: &str, value: &Value, is_cache: bool) -> Option<&'static str> {
         "maxmemory-policy" if value != "noeviction" && !is_cache => {
             "a full server deletes keys, although `cache` is false"
         }
+        // `init --cache` writes these.
+        "appendfsync" if value == "everysec" && is_cache => return None,
+        "proxy_read_ack" if is_cache => return None,
         "session_auth_timeout" if is_zero => "clients without a password can hold all connections",
         "trusted-proxies" if value.split(',').any(|it| it.ends_with("/0")) => {
             "any client of the page can claim to be any user"

@@ -83,7 +83,7 @@ fn only_a_value_that_removes_a_protection_is_named() {
     let risks = |tables: &str| parse(tables).unwrap().risks().join("\n");
     for (table, key, safe, other) in [
         ("server", "appendonly", "true", "'NO'"),
-        ("server", "appendfsync", "'always'", "'no'"),
+        ("server", "appendfsync", "'always'", "'everysec'"),
         (
             "server",
             "maxmemory-policy",

@@ -1,5 +1,7 @@
 //! The files and the units of our own programs on one host.
 
+use codis_core::write_ack::WriteAck;
+
 use super::{
     DASHBOARD_UNIT, FOLLOWER_UNIT, FOLLOWER_VARIABLES, PAGE_UNIT, PROXY_UNIT, PRUNE_TIMER,
     Recommended, SENTINEL_UNIT, SERVER_VARIABLES, Writer, etcd_address, setting,
@@ -203,6 +205,9 @@ impl Writer<'_> {
             wanted.all_sentinels().len() / 2 + 1
         ));
         lines.extend((cluster.is_cache).then(|| "migration_allow_eviction = true".to_owned()));
+        // Otherwise the default could start before `apply` has stored this mode.
+        let is_unacknowledged = wanted.write_ack == Some(WriteAck::Replicas(0));
+        lines.extend(is_unacknowledged.then(|| "proxy_write_ack = 0".to_owned()));
         lines.extend(Recommended::read()?.dashboard);
         let lines = self.with_table(Program::Dashboard, lines);
         self.settings("/etc/codis/dashboard.toml", Some(UNIT), &lines);
@@ -290,6 +295,9 @@ impl Writer<'_> {
         }
         let users = self.secrets.get(Secret::Users);
         lines.extend(users.map(|_| setting("proxy_acl_file", &Secret::Users.on_host())));
+        // Only "sync" has read leases by default.
+        let is_sync = self.layout.wanted.write_ack == Some(WriteAck::Sync);
+        lines.extend((!is_sync).then(|| "ha_read_lease = true".to_owned()));
         lines.extend(Recommended::read()?.proxy);
         let lines = self.with_table(Program::Proxy, lines);
         self.settings("/etc/codis/proxy.toml", Some(PROXY_UNIT), &lines);

@@ -1,3 +1,5 @@
+use codis_core::write_ack::WriteAck;
+
 use super::*;
 use crate::apply::cluster::Coordinator;
 use crate::setup::layout::tests::{bundle, ip, layout, machine};
@@ -47,6 +49,33 @@ fn the_files_have_the_recommended_settings_and_a_password_for_each_port() {
             .any(|key| it.starts_with(key))
     });
     assert_eq!(Vec::from_iter(own), ["port 6380", "maxmemory 5793382400"]);
+}
+
+#[test]
+fn the_files_leave_the_protections_to_the_defaults_unless_the_description_differs() {
+    const KEYS: [&str; 4] = [
+        "appendfsync",
+        "proxy_write_ack",
+        "ha_read_lease",
+        "proxy_read_ack",
+    ];
+    let written = |layout: &Layout| {
+        let files = rendered(layout, 1);
+        let all = ["/6379.conf", "/dashboard.toml", "/proxy.toml"].map(|it| text(&files, it));
+        let lines = all.into_iter().flat_map(str::lines);
+        Vec::from_iter(lines.filter(|it| KEYS.iter().any(|key| it.starts_with(key)))).join(", ")
+    };
+    let (mut cache, mut other) = (layout(3), layout(3));
+    assert_eq!(written(&cache), "");
+    cache.prefer_speed();
+    assert_eq!(
+        written(&cache),
+        "appendfsync everysec, proxy_read_ack = false"
+    );
+    other.wanted.write_ack = Some(WriteAck::Replicas(1));
+    assert_eq!(written(&other), "ha_read_lease = true");
+    other.wanted.write_ack = Some(WriteAck::Replicas(0));
+    assert_eq!(written(&other), "proxy_write_ack = 0, ha_read_lease = true");
 }
 
 #[test]

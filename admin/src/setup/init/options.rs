@@ -63,6 +63,9 @@ pub fn new_layout(command: &Init, folder: &Path) -> anyhow::Result<Layout> {
     let replicas = command.replicas.map_or(replicas, usize::from);
     layout.add_groups(command.groups.map_or(groups, usize::from), replicas)?;
     layout.size_for(data(command)?.unwrap_or(DATA_DEFAULT));
+    if command.cache {
+        layout.prefer_speed();
+    }
     refuse(&layout.wanted.problems(&layout.cluster))?;
     Ok(layout)
 }
@@ -84,7 +87,10 @@ pub fn change(
     let has_shrunk = has_shrunk.transpose()?.unwrap_or(false);
     let is_sharding = command.shard && layout.wanted.groups.len() == 1;
     add_groups(command, layout, added)?;
-    layout.cluster.is_cache |= command.cache;
+    if command.cache && !layout.cluster.is_cache {
+        layout.cluster.is_cache = true;
+        layout.prefer_speed();
+    }
     if !command.sentinel_masters.is_empty() {
         layout.cluster.sentinel_masters = sentinel_masters(command)?;
     }

@@ -73,6 +73,8 @@ pub async fn content(command: &Init, common: &Common, today: Date) -> anyhow::Re
     let mut state = State {
         is_created: true,
         has_new_authorities: true,
+        // The operator may have deleted the lines that give them up.
+        has_safe_defaults: true,
         rotation: progress,
         ..State::default()
     };

@@ -135,11 +135,13 @@ mod tests {
             ("", "", ""),
             ("", "#", "dashboard"),
             ("", "[server]\nhz = 20\nappendfsync = 'always'", ""),
-            ("[server]\nappendfsync = 'always'", "", ""),
+            ("[server]\nmaxclients = 500", "", ""),
+            // Only a start lets the cluster relax the replicas.
+            ("[server]\nappendfsync = 'always'", "", SERVERS),
             ("[server]\nhz = 20", "", SERVERS),
             ("", "[server]\nio-threads = 2", SERVERS),
             ("", "[server]\nprogram = 'valkey-server'", SERVERS),
-            ("", "[proxy]\nha_read_lease = true", ""),
+            ("", "[proxy]\nsession_break_on_unready = true", ""),
             (
                 "",
                 "[proxy]\nproxy_allow_monitor = true\n[page]\nncpu = 1",

@@ -20,6 +20,9 @@ const FOLDERS: [(&str, &str, &str); 2] = [
         "d=192.0.2.4@r1",
     ),
 ];
+/// The folder with TLS is a cache, which keeps its speed.
+const LINES_OF_CACHE: &str =
+    "\n[server]\nappendfsync = \"everysec\"\n\n[proxy]\nproxy_read_ack = false\n";
 
 #[codis_bed::test]
 fn a_folder_keeps_its_description_and_secrets_and_can_grow() {
@@ -35,7 +38,13 @@ fn a_folder_keeps_its_description_and_secrets_and_can_grow() {
                 (text("cluster.toml"), lasting_secrets(shop), serial());
 
             init(dir, "");
-            assert_eq!(text("cluster.toml"), description, "{kind}");
+            let added_lines = if kind == "tls" { LINES_OF_CACHE } else { "" };
+            let settings = |text: &str| Vec::from_iter(text.lines().skip(2)).join("\n");
+            assert_eq!(
+                settings(&text("cluster.toml")),
+                settings(&(description.clone() + added_lines)),
+                "{kind}"
+            );
             assert!(serial() > first && first.is_some(), "{kind}");
 
             init(dir, &format!("{hosts} {added}"));

@@ -10,7 +10,8 @@
   diff: false
   when: codis_proxy_acl_file | length > 0
 
-# Reads that need a lease fail without a majority of the sentinels, so an upgrade must not turn that on.
+# Under "sync", reads need a lease by default. The line turns that on in the other write modes too. Such
+# reads fail without a majority of the sentinels, so an upgrade does not add it.
 - name: Check whether the proxy has been set up without read leases
   ansible.builtin.shell: |
     ! grep -qs '^ha_read_lease *= *true' /etc/codis/proxy.toml &&
