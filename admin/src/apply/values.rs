@@ -1,5 +1,6 @@
 //! Decides which values of the description `apply` sets at the running servers (docs/design/0057).
 
+use codis_core::fsync;
 use codis_core::server_settings::{Values, parse};
 use codis_core::units::ByteSize;
 use codis_topom::server_settings::{MAXMEMORY, POLICY};
@@ -99,7 +100,7 @@ pub fn decide(from: Sources<'_>) -> Decision {
         .filter(|it| !from.wanted.contains_key(it.0));
     for (name, _) in deleted.filter(|it| from.stored.get(it.0) == Some(it.1)) {
         // A server keeps a value that is only unset.
-        let supplied = [("appendfsync", "always")];
+        let supplied = [(fsync::SETTING, fsync::ALWAYS)];
         let defaults = shipped_directives().chain(supplied);
         let shipped = defaults.filter_map(|it| parse(it.0, it.1).ok()?.remove(name));
         let values = shipped.map(Some).chain([None]);

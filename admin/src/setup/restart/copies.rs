@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Context as _;
+use codis_core::fsync::{ALWAYS, SETTING};
 use codis_core::server_settings::{NOTE_SETTING, read_note};
 use codis_runtime::peer::{Login, Peer};
 use redis::cmd;
@@ -17,8 +18,6 @@ use crate::setup::{Access, remove_file, warn, write_file};
 
 /// The changed servers with their earlier values, so that a later run can release them.
 const NOTE: &str = "/etc/codis/restart.json";
-const SETTING: &str = "appendfsync";
-const ALWAYS: &str = "always";
 
 type Note = BTreeMap<String, String>;
 
