@@ -1,10 +1,12 @@
-//! The small process that runs beside the server. It preserves the data files, reports the free
-//! memory and the state of the disk, loads renewed certificates, and carries out a stop.
+//! The small process that runs beside the server. It preserves the data files, keeps a reserve
+//! of disk space, reports the free memory and the state of the disk, loads renewed certificates,
+//! and carries out a stop.
 
 use std::convert::Infallible;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{env, thread};
 
@@ -18,16 +20,18 @@ use nix::sys::signal::{SigSet, Signal::SIGHUP};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::time::sleep;
 
-use crate::data::DataFiles;
+use crate::data::{self, DataFiles};
 use crate::identity::Identity;
 use crate::local::Local;
 use crate::memory;
 use crate::operator::Operator;
+use crate::reserve::Guard;
 use crate::seal::SealFile;
 use crate::start::{block_on, stop_wait, tls_options};
 use crate::state::State;
 use crate::stopper::{self, Stopper};
 use crate::tls::Directives;
+use crate::waits::Waits;
 use crate::{preserver, renewal};
 
 /// The first argument of the companion. The server's process id and state directory follow.
@@ -96,6 +100,7 @@ pub(crate) fn run(server: &str, state_dir: &Path) -> anyhow::Result<Infallible> 
             thread::Builder::new().spawn_scoped(scope, preserve)?;
             thread::Builder::new()
                 .spawn_scoped(scope, || block_on(settings.report_resources(pid)))?;
+            thread::Builder::new().spawn_scoped(scope, || block_on(settings.guard_disk(pid)))?;
             let renew = async {
                 renewal::run(|| settings.tls_files()).await;
                 Ok(())
@@ -156,6 +161,8 @@ struct Settings {
     in_force: Operator,
     /// The operator's file alone.
     file: Operator,
+    /// The disk has only its reserve left.
+    is_disk_full: AtomicBool,
 }
 
 impl Settings {
@@ -178,6 +185,7 @@ impl Settings {
             state_dir: state_dir.to_owned(),
             in_force,
             file,
+            is_disk_full: AtomicBool::new(false),
         })
     }
 
@@ -239,45 +247,64 @@ impl Settings {
         let budget = memory::budget()?;
         let (mut is_needed, mut server) = (false, None);
         usage::probe_disk(local.dir().to_owned());
-        // One bit for each recent look at the server.
-        let mut waits = 0_u64;
+        let (mut waits, mut is_ambiguous) = (Waits::default(), true);
         loop {
             for _ in 0..LOOKS {
                 sleep(MEASURE_EVERY / LOOKS).await;
-                waits = waits << 1 | u64::from(waits_for_disk(pid));
+                waits.look(pid).await;
             }
             let Some((memory, free)) = memory::measure(pid, budget) else {
                 continue;
             };
             let disk = usage::disk(local.dir());
+            is_ambiguous = is_ambiguous && data::has_ambiguous_set(local.dir());
             let report = Report {
                 memory,
                 disk: disk.map(|it| it.free()),
                 disk_size: disk.map(|it| it.limit),
                 sickness: self.sickness(waits),
+                is_ambiguous,
             };
-            is_needed |= report.sickness.is_some() || is_news(noted, (memory, free), report.disk);
+            is_needed |= report.sickness.is_some()
+                || is_ambiguous
+                || is_news(noted, (memory, free), report.disk);
             if is_needed && self.report(pid, &mut server, report).await.is_err() {
                 sleep(MEASURE_EVERY * 2).await;
             }
         }
     }
 
-    /// Returns what is wrong with the disk. A slow `fsync` alone delays no client.
-    fn sickness(&self, waits: u64) -> Option<Sickness> {
-        let syncs_each_write = || {
-            let saved = State::open(&self.state_dir)
-                .ok()
-                .and_then(|it| it.last_settings());
-            saved.is_some_and(|it| {
-                it.value(&["appendfsync"])
-                    .is_some_and(|it| it.eq_ignore_ascii_case("always"))
-            })
-        };
-        let is_slow = waits.count_ones() > u64::BITS / 2 && !syncs_each_write();
+    /// Returns what is wrong with the disk. A slow `fsync` in the background delays no client.
+    fn sickness(&self, waits: Waits) -> Option<Sickness> {
+        let is_full = self.is_disk_full.load(Ordering::Relaxed);
+        let is_slow = waits.are_slow(|| self.syncs_each_write());
         usage::disk_sickness()
             .filter(|it| it.disables())
+            .or(is_full.then_some(Sickness::DiskFull))
             .or(is_slow.then_some(Sickness::DiskSlow))
+    }
+
+    /// Returns true if the server may have `appendfsync always`. One that has started with it can
+    /// get it back at any time, without saving that.
+    fn syncs_each_write(&self) -> bool {
+        let syncs = |it: &Operator| {
+            let value = it.value(&["appendfsync"]);
+            appends(it) && value.is_some_and(|it| it.eq_ignore_ascii_case("always"))
+        };
+        let saved = || State::open(&self.state_dir).ok()?.last_settings();
+        syncs(&self.in_force) || saved().is_some_and(|it| syncs(&it))
+    }
+
+    async fn guard_disk(&self, pid: u32) -> anyhow::Result<()> {
+        let guard = Guard {
+            pid,
+            dir: self.in_force.data_dir(&self.state_dir),
+            syncs_each_write: &|| self.syncs_each_write(),
+            files: &|| self.appended_files(),
+            local: &|| self.local(),
+            is_full: &self.is_disk_full,
+        };
+        guard.run().await
     }
 
     /// Names a connection after the report. Every user may do that with `HELLO`.
@@ -297,13 +324,6 @@ impl Settings {
         *server = Some(peer);
         Ok(())
     }
-}
-
-/// Returns true if the server's main thread is in an uninterruptible wait.
-fn waits_for_disk(pid: u32) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat.rsplit_once(") ")
-        .is_some_and(|it| it.1.starts_with('D'))
 }
 
 /// Returns true if the disk may be too full, or the memory has changed enough to matter.

@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::Context as _;
 use crc::{CRC_64_REDIS, Crc, Table};
 
-pub(crate) use self::repair::RepairOptions;
+pub(crate) use self::repair::{RepairOptions, has_ambiguous_set};
 pub(crate) use self::tail::repaired_at;
 use crate::local::REWRITE_PREFIX;
 use crate::operator::{Operator, SNAPSHOT_DEFAULT};

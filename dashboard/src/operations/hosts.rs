@@ -8,6 +8,7 @@ use codis_core::addr::host_of;
 use codis_core::api::{Overview, Stats, Status, Switchover};
 use codis_core::model::Group;
 use codis_core::records::Drain;
+use codis_core::sickness::Sickness;
 use codis_core::topology::parking;
 use codis_runtime::peer::{Error, Fields};
 use codis_topom::edit::{self, Lent};
@@ -26,7 +27,7 @@ use crate::term::context::Context;
 use crate::term::polls::unixtime;
 use crate::term::state::Audit;
 use crate::watchers::placement::others;
-use crate::watchers::stats;
+use crate::watchers::{replication, stats};
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// The pause after a switchover has failed, since each attempt may hold writes.
@@ -276,7 +277,8 @@ pub(crate) async fn promote_all(
     Err(kind.failure(failure.to_string()).with_warnings(made))
 }
 
-/// Moves the masters off drained hosts, and to the zones with the best role, until the term ends.
+/// Moves the masters off drained hosts and full disks, and to the zones with the best role, until
+/// the term ends.
 pub async fn evacuate(context: Arc<Context>) {
     loop {
         sleep(CHECK_EVERY).await;
@@ -288,8 +290,13 @@ pub async fn evacuate(context: Arc<Context>) {
             let mut servers = group.servers.iter();
             servers.any(|it| cluster.role_at(&it.addr) < role)
         };
+        let has_full_disk = |group: &Group| {
+            replication::sickness(&context, cluster.master(group.id)) == Some(Sickness::DiskFull)
+        };
         let (what, warning) = if masters.any(|it| drained.contains_key(host_of(it))) {
             ("host/drain", "a master stays on a drained host")
+        } else if cluster.groups().any(has_full_disk) {
+            ("group/full-disk", "a master stays on its full disk")
         } else if cluster.groups().any(has_better_zone) {
             ("zone/switch", "a master stays in its zone")
         } else {

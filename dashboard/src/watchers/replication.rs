@@ -54,6 +54,11 @@ pub(crate) fn sickness(context: &Context, addr: &str) -> Option<Sickness> {
     machine(context).sickness(addr)
 }
 
+/// Returns true if a server keeps a copy of ambiguous files.
+pub(crate) fn has_ambiguous_files(context: &Context, addr: &str) -> bool {
+    machine(context).has_ambiguous_files(addr)
+}
+
 /// Returns for how long each replica that answers has failed to get a copy.
 pub(crate) fn failing(context: &Context) -> BTreeMap<String, Duration> {
     machine(context).failing()

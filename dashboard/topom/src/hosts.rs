@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use codis_core::addr::host_of;
 use codis_core::api::{GroupStatus, Health, HostStatus, Stats, Status, Switchover, ZoneStatus};
 use codis_core::applies::Abilities;
+use codis_core::sickness::Sickness;
 use codis_core::sites::Role;
 
 use crate::judge::{self, Harm, Process, Product};
@@ -110,10 +111,13 @@ impl<'a> Hosts<'a> {
         self.switchovers(|master| !self.stays(master), |_, _, _| true)
     }
 
-    /// Returns those, and the switchovers to zones with a better role.
+    /// Returns those, the switchovers from full disks, and those to zones with a better role.
     pub fn relocations(&self) -> Vec<Switchover> {
         let is_better = |group, master: &str, to: &str| {
             !self.stays(master)
+                || (self.stats.sickness(master) == Some(Sickness::DiskFull)
+                    && self.stats.sickness(to).is_none()
+                    && !self.is_harmful(master, to))
                 || (self.role(to) < self.role(master)
                     && !self.is_harmful(master, to)
                     && self.keeps_copies(group, master, to))

@@ -109,6 +109,8 @@ struct Server {
     is_unsaved: bool,
     /// When its syncs were last restarted for the sake of an active replica.
     preempted_at: Option<Time>,
+    /// When it has got `min-replicas-to-write`, as from its companion on a nearly full disk.
+    restricted_at: Option<Time>,
 }
 
 impl Server {
@@ -133,6 +135,9 @@ impl Server {
 
     fn is_short(&self) -> bool {
         self.reading.has_append_failed
+            || self
+                .restricted_at
+                .is_some_and(|at| self.read_at < at + CONFIG_AGE_MAX)
             || self.sickness().is_some()
             || self.usage().any(Usage::is_low)
     }
@@ -167,6 +172,9 @@ impl Replication {
         server.read_at = at;
         if has_restarted {
             (server.config_at, server.error, server.retry_at) = (None, None, at);
+        }
+        if server.reading.needs_replicas && !last.needs_replicas {
+            server.restricted_at = Some(at);
         }
         let was_unlinked = last.is_replica && !last.is_linked;
         if is_first || was_unlinked || (has_restarted && server.reading.is_replica) {
@@ -222,6 +230,13 @@ impl Replication {
     /// Returns what the companion of a server has found wrong with its disk.
     pub fn sickness(&self, addr: &str) -> Option<Sickness> {
         self.servers.get(addr)?.sickness()
+    }
+
+    /// Returns true if the companion of a server reports a copy of ambiguous files.
+    pub fn has_ambiguous_files(&self, addr: &str) -> bool {
+        let server = self.servers.get(addr);
+        let report = server.and_then(|it| it.config_at.and(it.config.report));
+        report.is_some_and(|it| it.is_ambiguous)
     }
 
     /// Returns the replicas that answer, each with the time for which it has had no usable copy

@@ -18,6 +18,8 @@ const CHOSEN_SECONDS: u64 = 7379;
 const LIMIT_MIN: u64 = 16 * MIB;
 const MEMORY_PREFIX: &str = "codis-memory:";
 const SICK_PREFIX: &str = ";sick:";
+/// It follows the sickness, so that a reader without it still finds the figures.
+const AMBIGUOUS_SUFFIX: &str = ";ambiguous";
 const DISK_PREFIX: &str = ";disk:";
 
 /// The limit of one class of clients. It displays as the server reports it.
@@ -153,6 +155,8 @@ pub struct Report {
     pub disk_size: Option<u64>,
     /// What is wrong with it.
     pub sickness: Option<Sickness>,
+    /// A start has kept a copy of files with a torn transaction whose end is ambiguous.
+    pub is_ambiguous: bool,
 }
 
 impl Report {
@@ -167,7 +171,8 @@ impl Report {
                 memory: Memory::read(memory)?,
                 disk: bytes(disk),
                 disk_size: bytes(size),
-                sickness: Sickness::named(sickness),
+                sickness: Sickness::named(sickness.trim_end_matches(AMBIGUOUS_SUFFIX)),
+                is_ambiguous: sickness.ends_with(AMBIGUOUS_SUFFIX),
             })
         };
         let names = clients
@@ -185,8 +190,12 @@ impl fmt::Display for Report {
             self.disk_size
                 .map_or(Ok(()), |it| write!(f, "/{}", it / MIB))?;
         }
-        self.sickness
-            .map_or(Ok(()), |it| write!(f, "{SICK_PREFIX}{}", it.as_str()))
+        let sickness = self.sickness.map_or("", Sickness::as_str);
+        match (sickness, self.is_ambiguous) {
+            ("", false) => Ok(()),
+            (_, false) => write!(f, "{SICK_PREFIX}{sickness}"),
+            (_, true) => write!(f, "{SICK_PREFIX}{sickness}{AMBIGUOUS_SUFFIX}"),
+        }
     }
 }
 
@@ -220,11 +229,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_note_is_read_or_ignored(word in "([0-9]{0,11},?){0,5}") {
+        fn any_note_is_read_or_ignored(word in "([0-9]{0,11},?){0,5}", flags: [bool; 2]) {
             if let Some(memory) = Memory::read(&format!("other {MEMORY_PREFIX}{word}")) {
                 prop_assert_eq!(Memory::read(&memory.write("codis-memory:1,2")), Some(memory));
                 let (disk, disk_size) = (Some(7 * MIB), Some(9 * MIB));
-                let report = Report { memory, disk, disk_size, sickness: Some(Sickness::DiskSlow) };
+                let (sickness, is_ambiguous) = (flags[0].then_some(Sickness::DiskSlow), flags[1]);
+                let report = Report { memory, disk, disk_size, sickness, is_ambiguous };
                 let clients = format!("id=1 name= age=1\nid=2 name={report} age=2\n");
                 prop_assert_eq!(Report::find(&clients), Some(report));
             }

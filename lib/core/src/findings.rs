@@ -329,6 +329,7 @@ impl Judge {
         symptoms.extend(self.requests.check(seen));
         resources::check(seen, &mut symptoms);
         sickness::check(seen, &mut symptoms);
+        sickness::ambiguous_files(seen, &mut symptoms);
         symptoms.extend(
             seen.facts
                 .unlisted_proxies

@@ -6,6 +6,11 @@ use crate::api::{ProxyReport, Stats};
 
 /// The field of `INFO` with the name of a [`Sickness`]. The dashboard adds it for a server.
 pub const FIELD: &str = "codis_sickness";
+/// The field of `INFO` that the dashboard adds for a server whose files had an ambiguous end of a
+/// torn transaction.
+pub const AMBIGUOUS_FIELD: &str = "codis_ambiguous_files";
+/// What the companion adds to `min-replicas-to-write` during [`Sickness::DiskFull`].
+pub const REFUSING_REPLICAS: u32 = 7_379_000;
 
 /// What is wrong with a process that answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,6 +20,8 @@ pub enum Sickness {
     DiskFails,
     /// Its disk does not answer.
     DiskHangs,
+    /// Its disk has only the reserve left, so it refuses writes as a master.
+    DiskFull,
     /// It spends most of its time waiting for its disk.
     DiskSlow,
     /// Its network loses packets.
@@ -26,9 +33,10 @@ pub enum Sickness {
 }
 
 impl Sickness {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::DiskFails,
         Self::DiskHangs,
+        Self::DiskFull,
         Self::DiskSlow,
         Self::LosesPackets,
         Self::Stalls,
@@ -40,6 +48,7 @@ impl Sickness {
         match self {
             Self::DiskFails => "disk-fails",
             Self::DiskHangs => "disk-hangs",
+            Self::DiskFull => "disk-full",
             Self::DiskSlow => "disk-slow",
             Self::LosesPackets => "loses-packets",
             Self::Stalls => "stalls",

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 
 use super::seams::{Seam, Transactions};
-use super::{ASIDE, DataFiles, commands, preamble};
+use super::{ASIDE, DataFiles, commands, names_in, preamble};
 
 /// The start of the name of a set with files that had a seam.
 const SEAM_SET: &str = "seam-";
@@ -111,6 +111,12 @@ impl DataFiles {
         let mut paths = (1..u32::MAX).map(path);
         paths.find(|it| !it.exists()).unwrap_or_else(|| path(0))
     }
+}
+
+/// Returns true if the originals of ambiguous files are still kept beside the data in `dir`.
+pub(crate) fn has_ambiguous_set(dir: &Path) -> bool {
+    let names = names_in(&dir.join(ASIDE)).unwrap_or_default();
+    names.iter().any(|it| it.starts_with(AMBIGUOUS_SET))
 }
 
 fn examine(part: &Path, repaired_at: Option<u64>) -> io::Result<Faults> {

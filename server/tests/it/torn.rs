@@ -8,6 +8,7 @@ use codis_bed::plain::Client;
 use codis_bed::process::{Process, Signal, peer};
 use codis_bed::redis::{call, info};
 use codis_bed::wait::until;
+use codis_core::buffers::Report;
 use redis::Value;
 
 use super::bed::Server;
@@ -15,7 +16,7 @@ use super::bed::Server;
 const SCRIPT: &str = "for _, key in ipairs({'half', 'rest'}) do redis.call('SET', key, 'torn') end";
 const WRITES: i64 = 20;
 
-fn programs() -> impl Iterator<Item = PathBuf> {
+pub fn programs() -> impl Iterator<Item = PathBuf> {
     let others = ["redis-6.2", "redis-8", "valkey-9"].into_iter();
     others.filter_map(peer).chain(["redis-server".into()])
 }
@@ -28,7 +29,7 @@ async fn await_data(server: &Server) {
     .await;
 }
 
-async fn start(server: &mut Server) {
+pub async fn start(server: &mut Server) {
     server.launch();
     await_data(server).await;
 }
@@ -146,4 +147,31 @@ async fn a_seal_outlasts_the_removal_of_a_seam() {
     assert_whole(&server).await;
     let path = info(&server.addr(), "config_file").await.unwrap();
     assert!(path.contains("/sealed-"), "{path}");
+}
+
+#[codis_bed::test]
+async fn an_ambiguous_file_is_reported_until_its_copy_is_deleted() {
+    let mut server = torn("redis-server".as_ref(), 0).await;
+    let mut plain = Command::new("redis-server");
+    plain.arg(state(&server).join("redis.conf"));
+    server.process = Some(Process::start(plain, &server.dir.path().join("log")));
+    await_data(&server).await;
+    let mut client = Client::connect(&server.addr());
+    assert_eq!(client.text(&["SELECT", "1"]), "OK");
+    assert_eq!(client.text(&["SET", "later", "v"]), "OK");
+    server.kill();
+    // As if no start had repaired the files yet.
+    fs::remove_file(state(&server).join("starts")).unwrap();
+    start(&mut server).await;
+    let mut client = Client::connect(&server.addr());
+    assert_eq!(client.text(&["SELECT", "1"]), "OK");
+    assert_eq!(client.text(&["GET", "later"]), "v");
+    let mut is_reported =
+        || Report::find(&client.text(&["CLIENT", "LIST"])).map(|it| it.is_ambiguous);
+    until("it is reported", async || is_reported() == Some(true)).await;
+    fs::remove_dir_all(state(&server).join("set-aside/ambiguous-1")).unwrap();
+    until("the report has ended", async || {
+        is_reported() == Some(false)
+    })
+    .await;
 }

@@ -170,6 +170,7 @@ async fn the_quota_of_etcd_is_reported_before_it_is_reached() {
 #[ignore = "make test-slow"]
 async fn each_full_disk_is_the_only_finding_and_reads_continue() {
     let product = Product::groups(&[1]).server_setting("appendonly", "yes");
+    let product = product.server_setting("appendfsync", "everysec");
     let mut product = product.proxies(1).start().await;
     let mut proxy = registered(&mut product, true).await;
     proxy.process.stop();
@@ -226,6 +227,7 @@ async fn each_full_disk_is_the_only_finding_and_reads_continue() {
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_with_a_full_disk_can_be_replaced_by_force() {
     let product = Product::groups(&[1]).server_setting("appendonly", "yes");
+    let product = product.server_setting("appendfsync", "everysec");
     let mut product = product.proxies(2).start().await;
     let dir = format!("redis-{}", product.groups[0][0].port());
     let [master, replica] = [0, 1].map(|it| product.groups[0][it].addr.clone());

@@ -68,6 +68,9 @@ pub async fn poll(context: Arc<Context>, addr: String) {
             if let Some(found) = of_disk.or(probed) {
                 info.push(sickness::FIELD, found.as_str());
             }
+            if crate::watchers::replication::has_ambiguous_files(&context, &addr) {
+                info.push(sickness::AMBIGUOUS_FIELD, "1");
+            }
             if context.settings.migration_allow_eviction {
                 info.push(EVICTION_FIELD, "1");
             }

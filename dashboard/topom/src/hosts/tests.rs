@@ -130,3 +130,26 @@ fn a_priority_is_raised_once_and_restored() {
         );
     }
 }
+
+#[test]
+fn a_master_with_a_full_disk_moves_only_to_a_replica_with_room() {
+    for (full, expected) in [
+        ("", ""),
+        ("b", ""),
+        ("a", "b:1"),
+        ("ab", "c:1"),
+        ("abc", ""),
+    ] {
+        let mut product = Product::new("abc");
+        for host in full.chars() {
+            let poll = product.1.group.stats.get_mut(&format!("{host}:1")).unwrap();
+            let field = codis_core::sickness::FIELD.to_owned();
+            poll.stats.insert(field, "disk-full".to_owned());
+        }
+        assert_eq!(
+            targets(&product.hosts("").relocations()),
+            expected,
+            "{full}"
+        );
+    }
+}

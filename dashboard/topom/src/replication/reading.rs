@@ -58,6 +58,8 @@ pub struct Reading {
     /// The names that it tracks for `CLIENT TRACKING`.
     pub(super) tracked: u64,
     pub(super) has_append_failed: bool,
+    /// It has `min-replicas-to-write`.
+    pub(super) needs_replicas: bool,
 }
 
 impl Reading {
@@ -114,6 +116,7 @@ impl Reading {
             host_memory: number("total_system_memory"),
             tracked: number("tracking_total_keys"),
             has_append_failed: text("aof_last_write_status") == "err",
+            needs_replicas: field("min_slaves_good_slaves").is_some(),
         }
     }
 

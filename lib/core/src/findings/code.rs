@@ -106,6 +106,7 @@ codes! {
     CrossSlot "cross-slot",
     DiskFails "disk-fails",
     ProcessSlow "process-slow",
+    TornTransaction "torn-transaction",
     OneDashboard "one-dashboard",
     ProxyUnlisted "proxy-unlisted",
     RecordsUnconfirmed "records-unconfirmed",
@@ -171,6 +172,7 @@ impl Code {
                 | Self::SharedZone
                 | Self::SlotsLost
                 | Self::SlotsOffline
+                | Self::TornTransaction
                 | Self::UsersDiffer
                 | Self::UsersNotLoaded
         )

@@ -50,7 +50,8 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
     };
     let copies = replicas_in_sync(seen, group, info);
     let required = usize::from(seen.stats.write_ack.mode.replicas());
-    if copies < required || info.text("min_slaves_good_slaves") == "0" {
+    let lacks_all = info.text("min_slaves_good_slaves") == "0" && !info.keeps_reserve();
+    if copies < required || lacks_all {
         out.push(too_few(format!(
             "Master {addr} has {copies} replicas in sync, too few to confirm writes."
         )));

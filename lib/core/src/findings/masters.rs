@@ -411,6 +411,14 @@ fn disk(gid: u32, addr: &str, info: Info<'_>) -> Option<Symptom> {
             .effect("It refuses writes (MISCONF).")
             .advice("Check its log and its free space.");
         Some(symptom.problem(Problem::WRITES_FAIL, "misconf"))
+    } else if info.keeps_reserve() {
+        let symptom = fails(Critical)
+            .summary(format!(
+                "Master {addr} refuses writes, because its disk is nearly full."
+            ))
+            .effect("Writes to the group fail (NOREPLICAS).")
+            .advice("Free some space on that disk, or enlarge it.");
+        Some(symptom.problem(Problem::WRITES_FAIL, "noreplicas"))
     } else if info.text("rdb_last_bgsave_status") == "err" {
         Some(retry("BGSAVE"))
     } else {

@@ -164,7 +164,9 @@ fn fails(seen: &Observed<'_>, quorum: &Quorum<'_>, proxy: &Proxy, problem: Probl
         symptom = match problem.reason.as_str() {
             "maxmemory" => symptom.caused_by(Code::MemoryFull, &master.addr),
             "misconf" => symptom.caused_by(Code::SaveFails, &master.addr),
-            "noreplicas" => symptom.caused_by(Code::TooFewReplicas, &group_name(gid)),
+            "noreplicas" => symptom
+                .caused_by(Code::TooFewReplicas, &group_name(gid))
+                .caused_by(Code::SaveFails, &master.addr),
             _ => symptom,
         };
     }

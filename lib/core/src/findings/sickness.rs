@@ -7,7 +7,7 @@ use super::symptom::quoted;
 use super::{Code, Symptom, sites};
 use crate::api::Severity::Warning;
 use crate::model::Group;
-use crate::sickness::Sickness;
+use crate::sickness::{AMBIGUOUS_FIELD, Sickness};
 
 /// What the sickness of a process explains.
 const CONSEQUENCES: [Code; 4] = [
@@ -42,6 +42,10 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             continue;
         };
         let symptom = describe(addr, found);
+        if found == Sickness::DiskFull {
+            out.push(symptom);
+            continue;
+        }
         for other in out
             .iter_mut()
             .filter(|it| it.finding.object == addr && CONSEQUENCES.contains(&it.code))
@@ -49,13 +53,8 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             other.causes.push(symptom.finding.id.clone());
         }
         let mut groups = seen.stats.group.models.iter();
-        let is_sentinel = seen
-            .stats
-            .sentinels
-            .model
-            .servers
-            .iter()
-            .any(|it| it == addr);
+        let sentinels = &seen.stats.sentinels.model.servers;
+        let is_sentinel = sentinels.iter().any(|it| it == addr);
         let mut symptom = match groups.find(|it| it.servers.iter().any(|it| it.addr == addr)) {
             Some(_) if found == Sickness::LosesPackets && sites::is_standby(seen, addr) => symptom
                 .effect("Its standby zone falls behind.")
@@ -86,6 +85,25 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     }
 }
 
+pub(super) fn ambiguous_files(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    for group in &seen.stats.group.models {
+        for addr in group.servers.iter().map(|it| it.addr.as_str()) {
+            let info = seen.stats.server_poll(addr).up();
+            if info.is_none_or(|it| it.number(AMBIGUOUS_FIELD) == 0) {
+                continue;
+            }
+            let symptom = Symptom::new(Warning, Code::TornTransaction, addr)
+                .group(group.id)
+                .summary(format!(
+                    "The files of {addr} had a torn transaction with an ambiguous end."
+                ))
+                .effect("A part of that transaction may be applied.")
+                .advice("Check its keys, and then delete set-aside/ambiguous-* beside the data.");
+            out.push(symptom);
+        }
+    }
+}
+
 /// Returns the leading dashboard if it sees one sickness at most other hosts, and so is the cause.
 fn sick_dashboard<'a>(seen: &Observed<'a>) -> Option<(&'a str, Sickness)> {
     let own = seen.facts.dashboards.first()?;
@@ -105,6 +123,9 @@ fn sick_dashboard<'a>(seen: &Observed<'a>) -> Option<(&'a str, Sickness)> {
 
 fn describe(addr: &str, sickness: Sickness) -> Symptom {
     let symptom = match sickness.disables() {
+        _ if sickness == Sickness::DiskFull => Symptom::new(Warning, Code::DiskFull, host(addr))
+            .effect("On a full disk a server refuses writes, and a sentinel cannot vote.")
+            .advice("Free some space on that disk, or enlarge it."),
         true => Symptom::new(Warning, Code::DiskFails, addr).caused_by(Code::DiskFull, host(addr)),
         false => Symptom::new(Warning, Code::ProcessSlow, addr),
     };
@@ -114,6 +135,7 @@ fn describe(addr: &str, sickness: Sickness) -> Symptom {
             Sickness::DiskFails => format!("The disk of {addr} refuses writes."),
             Sickness::NoInodes => format!("The disk of {addr} has no free inode."),
             Sickness::DiskHangs => format!("The disk of {addr} does not answer."),
+            Sickness::DiskFull => format!("The disk of {addr} has only its reserve left."),
             Sickness::DiskSlow => format!("{addr} is slow, because it waits for its disk."),
             Sickness::LosesPackets => format!("{addr} is slow, because its network loses packets."),
             Sickness::Stalls => format!(

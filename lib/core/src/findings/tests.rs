@@ -1,4 +1,5 @@
 mod busy;
+mod disks;
 mod doubts;
 mod kinds;
 mod sentinels;

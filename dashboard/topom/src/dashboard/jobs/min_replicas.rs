@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use codis_core::sickness::REFUSING_REPLICAS;
 use codis_core::time::Time;
 use codis_core::write_ack::WriteAck;
 
@@ -191,6 +192,10 @@ impl Configure {
     }
 
     fn compare(&mut self, cx: &Scope<'_>, present: u32) -> Step {
+        if present >= REFUSING_REPLICAS {
+            let why = "the server uses that setting to refuse writes on its nearly full disk";
+            return self.finish(cx, Err(why.to_owned()));
+        }
         let wanted = self.duty.needed.max(self.duty.had.unwrap_or(present));
         if wanted == present {
             return self.finish(cx, Ok(()));

@@ -71,6 +71,7 @@ fn a_file_needs_an_append_only_file_room_and_a_name_of_its_own() {
             disk: free_mib.map(|it| it * MIB),
             disk_size: None,
             sickness: None,
+            is_ambiguous: false,
         });
         config.values.insert(changed.0.into(), changed.1.into());
         machine.handle_config(machine.now, ADDRS[0], config);

@@ -71,3 +71,16 @@ fn a_server_that_refuses_min_replicas_is_retried_after_ten_seconds() {
     product.run(25_000, servers("a", Err("NOPERM")));
     assert_eq!(product.times("m:1 Get"), [1000, 11_000, 21_000]);
 }
+
+#[test]
+fn min_replicas_waits_for_the_end_of_a_refusal_on_a_full_disk() {
+    let mut product = Product::new(&[], |_| {});
+    set_mode(&mut product, 1);
+    product.run(
+        5000,
+        servers("a", Ok(codis_core::sickness::REFUSING_REPLICAS)),
+    );
+    assert_eq!(product.times("m:1 Set"), [0; 0]);
+    product.run(10_000, servers("a", Ok(0)));
+    assert_eq!(product.times("m:1 Set").len(), 1);
+}
