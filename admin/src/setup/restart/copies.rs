@@ -1,7 +1,7 @@
 //! Asks the other copies of a group right before a server stops, and protects a last one.
 //!
-//! A last copy confirms writes alone. If the operator has chosen `appendfsync everysec`, a power cut
-//! would lose some of them, so it syncs each write until the server is back.
+//! A last copy confirms writes alone. If the operator has chosen `appendfsync everysec`, a power
+//! cut would lose some of them, so it syncs each write until the server is back.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -93,7 +93,7 @@ pub async fn secure(copies: &[String], login: &Login) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Gives the operator's value back to the servers that this run or an interrupted one has changed.
+/// Restores the operator's value at the servers that this run or an interrupted one has changed.
 pub async fn release(login: &Login) -> anyhow::Result<()> {
     for addr in load()?.into_keys() {
         let restore = async {
