@@ -3,6 +3,7 @@
 
 pub(crate) mod answered;
 mod backlog;
+pub(crate) mod companions;
 pub mod conn;
 mod deadlines;
 mod delays;

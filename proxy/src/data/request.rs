@@ -28,6 +28,8 @@ use crate::route::{BackendId, Route, Table};
 pub struct Lane {
     /// One of several parallel connections.
     pub number: u16,
+    /// One of the links that share its sessions while a master syncs.
+    pub companion: u8,
     /// The protocol of the connection.
     pub protocol: Protocol,
     /// The connection has `CLIENT NO-TOUCH ON`.

@@ -132,6 +132,8 @@ struct State {
     ending: bool,
     /// The last reply has been delivered.
     last: bool,
+    /// A request has failed, whose outcome may be unknown.
+    has_failed: bool,
 }
 
 impl Session {
@@ -156,6 +158,7 @@ impl Session {
                 reply_bytes: EXPECTED_BYTES_FIRST,
                 ending: false,
                 last: false,
+                has_failed: false,
             }),
             peer_id: Cell::new(None),
             woken: Cell::new(false),
@@ -379,6 +382,11 @@ impl Session {
         state.busy.as_ref().is_none_or(|busy| busy.ring.is_empty())
     }
 
+    /// Returns true if any request of the session has failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.state.borrow().has_failed
+    }
+
     /// Returns true if replies wait that would leave sooner than those of the requests behind them.
     pub(crate) fn is_partly_answered(&self) -> bool {
         let state = self.state.borrow();
@@ -439,7 +447,8 @@ impl State {
     }
 
     #[cold]
-    fn count_failure(&self, local: &Local, place: u64) {
+    fn count_failure(&mut self, local: &Local, place: u64) {
+        self.has_failed = true;
         let counters = local.counters();
         counters.fails.add(1);
         let meta = self.busy.as_ref().and_then(|busy| busy.ring.meta(place));

@@ -1,6 +1,7 @@
 //! One thread of the data path: its event loop, its timers, and its reaction to the control side.
 
-pub mod drive;
+pub mod alarm;
+mod drive;
 pub mod sweep;
 pub mod unsafe_memory;
 mod yields;

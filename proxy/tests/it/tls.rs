@@ -1,6 +1,7 @@
 //! TLS from clients and to servers. The policy belongs to the process, so each proxy is a daemon.
 
 mod clients;
+mod group_commit;
 mod handshakes;
 mod lifecycle;
 mod port;

@@ -260,6 +260,12 @@ impl State {
         !self.stalled || self.backlog.turns.has_pinned()
     }
 
+    /// Returns true if a waiting request must reach its server before later ones of other links.
+    pub(super) fn must_keep_place(&self) -> bool {
+        self.backlog.turns.has_pinned()
+            || (self.local.hung_up.get() > 0 && self.queue.iter().any(keeps_place))
+    }
+
     /// Removes the request whose turn it is, if the window has room for it.
     #[inline(always)]
     pub(super) fn take_due(&mut self, gate: Gate) -> Option<Due> {

@@ -355,6 +355,13 @@ impl State {
         }
     }
 
+    /// Schedules the link for a later time.
+    pub(crate) fn wake_at(&self, time: u64) {
+        if let Some(id) = self.peer_id {
+            self.local.ready_set.link_at(id, time);
+        }
+    }
+
     /// Returns true if a request in flight may be what blocks the server.
     pub(crate) fn may_have_blocked(&self) -> bool {
         let oldest = self
@@ -412,6 +419,7 @@ impl State {
     /// Appends a request to the queue.
     #[inline]
     pub(crate) fn enqueue(&mut self, request: Request) {
+        self.note_queued(&request);
         self.queue.push(request);
         self.wake();
     }

@@ -175,7 +175,7 @@ impl Backends {
     pub(crate) fn resume_backlogs(&self) {
         for conn in self.conns() {
             let mut state = conn.state.borrow_mut();
-            if !state.backlog.is_empty() {
+            if !state.backlog.is_empty() || state.flow.batches.collects() {
                 state.resume();
             }
         }

@@ -3,17 +3,22 @@
 //!
 //! This module has no I/O and reads no clock. Times are microseconds. [`costs`] predicts what a
 //! request costs, [`window`] limits the sum of those in flight, and [`turns`] orders the others,
-//! within an [`allowance`].
+//! within an [`allowance`]. For a master that syncs, [`batches`] decides when a link sends, and
+//! [`spread`] how many links there are.
 
 mod allowance;
+mod batches;
 mod costs;
+mod spread;
 #[cfg(test)]
 mod tests;
 mod turns;
 mod window;
 
+pub(crate) use self::batches::{Batches, Plan, Writes};
 use self::costs::{Cost, Costs, Subject};
 pub(crate) use self::costs::{Estimate, next_word};
+pub(crate) use self::spread::{Load, Spread, WIDTH_MAX};
 pub(crate) use self::turns::Turns;
 use self::window::Window;
 use super::retry;
@@ -46,6 +51,7 @@ pub(crate) enum Charge {
 pub(crate) struct Flow {
     pub costs: Costs,
     pub window: Window,
+    pub batches: Batches,
     /// The expected execution time of all requests in flight. The window counts less of slow ones.
     work: u64,
     /// The server's clock before the request that is being timed.
@@ -92,6 +98,18 @@ impl Flow {
         self.work += u64::from(estimate.cost.micros);
         let cost = self.window.launch(estimate.cost, estimate.is_steady);
         Charge::Request { estimate, cost }
+    }
+
+    /// Describes a link that has just sent `writes`, if its master syncs.
+    #[inline]
+    pub fn load(&self, unanswered: usize, writes: Writes) -> Option<Load> {
+        Some(Load {
+            sync: self.batches.sync()?,
+            bytes: unanswered,
+            work: self.work,
+            has_writes: !writes.is_empty(),
+            has_several_writers: self.batches.has_several_writers(),
+        })
     }
 
     /// Handles the next reply. `raw` is its request, or empty if that was abandoned.

@@ -1,5 +1,6 @@
 //! The socket of a connection to a backend: writes what is queued, reads replies.
 
+mod collect;
 mod gather;
 
 use std::io;
@@ -234,6 +235,7 @@ impl Link {
             replied |= self.read()?;
         }
         if replied {
+            self.note_replies();
             self.conn.confirm_marked(&self.backends);
             self.backends.check_drained();
         }

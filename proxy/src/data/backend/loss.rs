@@ -40,12 +40,16 @@ impl Flight {
         })
     }
 
+    /// Returns the link's count of sent bytes at the start of this request.
+    pub(super) fn start(&self) -> u64 {
+        self.end - self.request.as_ref().map_or(0, |it| it.raw.len() as u64)
+    }
+
     /// Returns how much of the request was sent, given the link's count of sent bytes.
     pub(crate) fn reached(&self, sent: u64) -> Sent {
-        let len = self.request.as_ref().map_or(0, |r| r.raw.len() as u64);
         if self.end <= sent {
             Sent::Whole
-        } else if self.end - len < sent {
+        } else if self.start() < sent {
             Sent::Partly
         } else {
             Sent::Nothing

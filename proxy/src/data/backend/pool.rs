@@ -7,8 +7,10 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
+use super::companions::Companions;
 use super::conn::{self, Conn};
 use super::exclusive;
+use super::flow::WIDTH_MAX;
 use super::notices::Tracker;
 use super::refused::Refused;
 use super::scripts::KnownScripts;
@@ -37,6 +39,7 @@ pub struct Backends {
     pub(crate) shared: Arc<Shared>,
     pub(crate) table: RefCell<Arc<Table>>,
     pub(super) lanes: RefCell<Vec<Lanes>>,
+    pub(crate) companions: Companions,
     pub(super) refused: RefCell<WaitQueue<Refused>>,
     pub(super) undecided: RefCell<Vec<Undecided>>,
     pub(super) known_scripts: RefCell<KnownScripts>,
@@ -63,6 +66,7 @@ impl Backends {
             table: RefCell::new(local.shared.table.load_full()),
             local,
             lanes: RefCell::default(),
+            companions: Companions::new(),
             refused: RefCell::default(),
             undecided: RefCell::default(),
             known_scripts: RefCell::default(),
@@ -132,6 +136,7 @@ impl Backends {
     fn place(&self, db: u16, lane: Lane) -> usize {
         let lanes = usize::from(self.settings().lanes());
         let number = usize::from(db) * lanes + usize::from(lane.number);
+        let number = number * usize::from(WIDTH_MAX) + usize::from(lane.companion);
         1 + 4 * number + 2 * usize::from(lane.is_no_touch) + usize::from(lane.is_resp3())
     }
 

@@ -45,6 +45,9 @@ impl Io {
         {
             return is_answered;
         }
+        if self.width != self.router.backends.companions.width() {
+            self.change_companion();
+        }
         let (command, action) = commands::interpret(Call {
             bytes: &self.buf,
             places: self.scanner.args(),
@@ -98,8 +101,17 @@ impl Io {
     const fn lane_of(&self, client: &ClientState) -> Lane {
         Lane {
             number: self.lane,
+            companion: self.companion,
             protocol: client.protocol,
             is_no_touch: client.is_no_touch,
+        }
+    }
+
+    #[cold]
+    fn change_companion(&mut self) {
+        let backends = &self.router.backends;
+        if let Some(companion) = backends.assign_companion(&self.session, self.companion) {
+            (self.companion, self.width) = (companion, backends.companions.width());
         }
     }
 

@@ -56,6 +56,9 @@ pub(super) struct Io {
     pub counted_place: std::cell::Cell<Option<u64>>,
     /// Which of the parallel connections to a backend the session uses.
     pub lane: u16,
+    /// Which of that connection's companions it uses, and how many there were when it got that one.
+    pub companion: u8,
+    pub width: u8,
     /// When the client connected, in microseconds of the worker's clock.
     pub connected_at: u64,
     /// The bytes that have been read.
@@ -94,6 +97,8 @@ impl Io {
     pub fn new(router: Rc<Router>, session: Rc<Session>, stream: Stream) -> Self {
         Self {
             lane: (session.id % u64::from(router.local.settings.lanes())) as u16,
+            companion: 0,
+            width: 1,
             connected_at: router.local.now(),
             router,
             session,

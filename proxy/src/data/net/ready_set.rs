@@ -12,6 +12,8 @@ use super::poller::PeerId;
 pub struct ReadySet {
     sessions: RefCell<VecDeque<PeerId>>,
     links: RefCell<VecDeque<PeerId>>,
+    /// The links that want a turn at a later time.
+    timed: RefCell<Vec<(PeerId, u64)>>,
     /// Whether the driver is running and reads the set anyway.
     pub(crate) driving: Cell<bool>,
     filled: Notify,
@@ -28,6 +30,26 @@ impl ReadySet {
     pub fn link(&self, id: PeerId) {
         self.links.borrow_mut().push_back(id);
         self.tell();
+    }
+
+    /// Schedules a link for `time`, instead of an earlier such call. Call it during its turn.
+    pub(crate) fn link_at(&self, id: PeerId, time: u64) {
+        let mut timed = self.timed.borrow_mut();
+        timed.retain(|(other, _)| *other != id);
+        timed.push((id, time));
+    }
+
+    /// Returns the earliest time for which a link is scheduled.
+    pub(crate) fn next_time(&self) -> Option<u64> {
+        self.timed.borrow().iter().map(|(_, time)| *time).min()
+    }
+
+    /// Adds the links whose time has come.
+    pub(crate) fn add_due(&self, now: u64) {
+        let mut timed = self.timed.borrow_mut();
+        for (id, _) in timed.extract_if(.., |(_, time)| *time <= now) {
+            self.links.borrow_mut().push_back(id);
+        }
     }
 
     fn tell(&self) {

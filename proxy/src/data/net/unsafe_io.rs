@@ -48,6 +48,11 @@ pub(crate) fn round_trip_micros(socket: &impl AsRawFd) -> Option<u32> {
     tcp_info(socket).map(|info| info.tcpi_rtt)
 }
 
+/// Returns the shortest round trip that the kernel has seen, which no busy server has lengthened.
+pub(crate) fn least_round_trip_micros(socket: &impl AsRawFd) -> Option<u32> {
+    tcp_info(socket).map(|info| info.tcpi_min_rtt.min(info.tcpi_rtt))
+}
+
 /// Returns true if the peer is known to have room for more bytes. Linux reports that since 5.4.
 pub(crate) fn has_open_window(socket: &impl AsRawFd) -> bool {
     tcp_info(socket).is_some_and(|info| info.tcpi_snd_wnd > 0)

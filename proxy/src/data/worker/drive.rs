@@ -3,13 +3,15 @@
 //! One task polls all sockets and runs each session and link that has an event. Requests collect in
 //! the queues of links, and replies in the output of sessions. Replies are written at the end of a
 //! round. Requests are written when another poll finds nothing new, or after a few polls. So all
-//! requests that arrive together share one write to their backend, and none waits for a timer.
+//! requests that arrive together share one write to their backend. They wait for more only if that
+//! is a master that syncs.
 
 use std::time::Instant;
 
 use rustix::event::epoll::Event;
 use tokio::task::yield_now;
 
+use super::alarm::Alarm;
 use super::yields::Yields;
 use crate::data::backend::pool::Backends;
 use crate::data::net::poller::{self, PeerId, Ready};
@@ -38,7 +40,7 @@ struct Driver {
 pub(super) async fn run(backends: &Backends) -> std::io::Result<()> {
     let local = &backends.local;
     let sockets = watch(local.peers.poller.handle()?)?;
-    let mut driver = Driver::default();
+    let (mut driver, mut alarm) = (Driver::default(), Alarm::new()?);
     loop {
         if driver.round(local, backends) {
             yield_now().await;
@@ -47,6 +49,7 @@ pub(super) async fn run(backends: &Backends) -> std::io::Result<()> {
         tokio::select! {
             ready = sockets.readable() => ready?.clear_ready(),
             () = local.ready_set.filled() => {}
+            rung = alarm.wait(local.now(), local.ready_set.next_time()) => rung?,
         }
     }
 }
@@ -87,6 +90,7 @@ impl Driver {
         // A stall since the last poll must be detected before any request is written.
         local.tick();
         backends.ask_replicas();
+        ready_set.add_due(local.now());
         for _ in 0..ready_set.links() {
             if let Some(id) = ready_set.take_link() {
                 peers.run(id, Ready::default());

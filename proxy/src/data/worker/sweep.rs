@@ -92,6 +92,7 @@ impl Sweeper {
             links += u64::from(conn.is_up());
         }
         self.sweep_held(&conns);
+        backends.sweep_companions(&conns);
         let counters = local.counters();
         counters.links.set(links);
         counters.ack_waiting.set(unconfirmed as u64);

@@ -8,9 +8,10 @@ use std::time::Duration;
 use codis_core::backoff::Backoff;
 
 use super::{Conn, LinkState};
+use crate::data::backend::flow::Batches;
 use crate::data::backend::pool::Backends;
 use crate::data::backend::{dial, link};
-use crate::data::net::unsafe_io::round_trip_micros;
+use crate::data::net::unsafe_io::{least_round_trip_micros, round_trip_micros};
 use crate::data::reply::{self, Reply};
 use crate::data::request::Outcome;
 
@@ -33,10 +34,10 @@ pub(crate) async fn run(backends: Rc<Backends>, conn: Rc<Conn>) {
         let now = backends.local.now();
         if let Ok((stream, _)) = &opened {
             let distance = round_trip_micros(stream).unwrap_or(0);
-            conn.state
-                .borrow_mut()
-                .flow
-                .restart(now - started, distance.into(), now);
+            let flow = &mut conn.state.borrow_mut().flow;
+            flow.restart(now - started, distance.into(), now);
+            let least = least_round_trip_micros(stream).unwrap_or(0);
+            flow.batches = Batches::new(stream.is_tls(), least.into());
         }
         if opened.is_ok()
             && let Err(reason) = conn.may_open().await

@@ -1,16 +1,18 @@
 //! Moves requests from the queue of a connection into the buffer of its link, between marks.
 
 use bytes::Bytes;
+use codis_core::command::Access;
 use codis_core::guard::Effect;
 
 use super::Link;
 use crate::data::backend::backlog::{Due, Gate};
 use crate::data::backend::conn::State;
 use crate::data::backend::deadlines::PROBE;
-use crate::data::backend::flow::{CLOCK, Charge};
+use crate::data::backend::flow::{CLOCK, Charge, Writes};
 use crate::data::backend::isolation::Isolation;
 use crate::data::backend::lease::Admitted;
 use crate::data::backend::loss::Flight;
+use crate::data::backend::marks::Mark;
 use crate::data::net::outgoing::{Outgoing, SHARE_BYTES_MIN};
 use crate::data::reply::{self, Reply};
 use crate::data::request::{Outcome, Request};
@@ -65,6 +67,10 @@ impl Link {
         if std::mem::take(&mut state.is_probe_due) {
             launch_probe(out, state, gate);
         }
+        let Some(limit) = state.batch_limit(now) else {
+            return Vec::new();
+        };
+        let mut writes = Writes::default();
         let (before, resends) = (state.taken, rules.has_set && local.settings.ha_resend);
         let (mut needs_opening, mut needs_closing, mut vetoed) = (resends, false, Vec::new());
         while state.may_send() && out.len() < gathered_max && state.flight.len() < max {
@@ -80,7 +86,18 @@ impl Link {
                     mark(out, state, true);
                 }
                 needs_closing = needs_closing || rules.awaits_set(request);
+                let (len, writer) = (request.raw.len(), writer_of(request));
+                let start = state.taken;
                 launch(out, state, admitted, gate);
+                if let Some(writer) = writer.filter(|_| state.taken > start) {
+                    writes.add(writer, state.taken);
+                }
+                // A request from the backlog is assumed to be like this one.
+                let next = || state.queue.front().map_or(len, |it| it.raw.len());
+                let used = (state.taken - before) as usize + size_of::<Mark>();
+                if limit < usize::MAX && used + next() > limit {
+                    break;
+                }
             }
         }
         let is_due =
@@ -88,12 +105,22 @@ impl Link {
         mark(out, state, is_due);
         if state.taken > before {
             state.flow.window.end_write(was_idle, now);
+            state.note_batch(&self.backends, conn, writes);
         }
         if !state.waiters.is_empty() {
             state.wake_waiters();
         }
         vetoed
     }
+}
+
+/// Returns the session of a client's write.
+#[inline]
+fn writer_of(request: &Request) -> Option<u64> {
+    let session = request
+        .session()
+        .filter(|_| request.access == Access::Write);
+    session.map(|own| own.id)
 }
 
 /// Puts a request into the buffer. From now on it is in flight.
