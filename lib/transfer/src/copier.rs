@@ -49,6 +49,9 @@ use pass::Loading;
 /// How often connections are kept alive, and the memory of the targets is checked.
 const TICK: Duration = Duration::from_secs(1);
 
+/// How often a target is checked for the replies that its queued commands wait for.
+const COLLECT: Duration = Duration::from_millis(1);
+
 /// Copies the slots of one source.
 #[derive(Debug)]
 pub struct Copier {
@@ -232,10 +235,12 @@ impl Copier {
             if has_read || self.has_doubts(None) {
                 continue;
             }
+            let (mut idle, may_search) = (self.idle(), self.may_search());
             for target in &mut self.targets {
-                target.send(true).await;
+                if target.send_if_idle().await {
+                    idle = idle.min(COLLECT);
+                }
             }
-            let (idle, may_search) = (self.idle(), self.may_search());
             tokio::select! {
                 request = requests.recv() => match request {
                     Some(request) => self.handle(vec![request]).await?,

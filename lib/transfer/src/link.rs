@@ -1,5 +1,7 @@
 //! A pipelined [`Connection`] with the limits, the errors and the commands of this crate.
 
+use std::pin::pin;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -76,6 +78,12 @@ impl Link {
     /// Sends the queued commands.
     pub async fn flush(&mut self) -> Result<(), Error> {
         self.0.flush().await.map_err(|it| self.failed(it))
+    }
+
+    /// Returns true if the next reply has arrived, or the connection has failed.
+    pub fn has_reply(&mut self) -> bool {
+        let mut context = Context::from_waker(Waker::noop());
+        pin!(self.0.wait_for_reply()).poll(&mut context).is_ready()
     }
 
     /// Returns the next reply.

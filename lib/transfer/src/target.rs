@@ -1,5 +1,6 @@
 //! The connection to a server that receives copies.
 
+mod batches;
 mod cache;
 mod canaries;
 mod clients;
@@ -26,6 +27,7 @@ use crate::receipt;
 use crate::replicas;
 use crate::request::Failure;
 use crate::witness::{self, Records, Witness};
+use batches::Transactions;
 pub use cache::Write;
 use canaries::Canaries;
 
@@ -78,6 +80,7 @@ pub struct Target {
     /// Only a cache has them.
     guards: Option<cache::Guards>,
     canaries: Canaries,
+    transactions: Transactions,
     staging: Option<keys::Staging>,
     /// When the blocking reads of proxies were last recalled.
     recalled: Option<Instant>,
@@ -110,6 +113,7 @@ impl Target {
             features: Features::of(&info),
             databases: count_databases(&mut link).await?,
             canaries: Canaries::new(&mut link).await?,
+            transactions: Transactions::new(&mut link, &info).await?,
             staging: None,
             recalled: None,
             libraries: Vec::new(),
@@ -266,12 +270,12 @@ impl Target {
         }
         let is_ahead = self.awaited > AWAITED_MAX;
         if is_ahead || all || self.link.output().len() >= SENT_TOGETHER {
-            let answers = if is_ahead {
-                self.awaited - AWAITED_MAX / 2
+            let left = if is_ahead {
+                AWAITED_MAX / 2
             } else {
-                0
+                usize::MAX
             };
-            self.exchange(answers).await;
+            self.exchange(left).await;
         }
     }
 
@@ -285,22 +289,22 @@ impl Target {
 
     /// Waits until the server has executed all commands.
     pub async fn settle(&mut self) {
-        self.exchange(self.awaited).await;
+        self.exchange(0).await;
         // A reply may have caused the deletion of a staged key.
         if self.awaited > 0 {
-            self.exchange(self.awaited).await;
+            self.exchange(0).await;
         }
         self.wait_for_room().await;
     }
 
-    /// Sends what is queued, and reads this many answers.
-    async fn exchange(&mut self, answers: usize) {
+    /// Sends what is queued, and reads answers until at most `left` are outstanding.
+    async fn exchange(&mut self, left: usize) {
         if self.failure.is_some() {
             return;
         }
-        self.sent = self.awaited;
+        self.end_batch();
         match self.link.flush().await {
-            Ok(()) => self.expect(answers).await,
+            Ok(()) => self.expect(self.sent.saturating_sub(left)).await,
             Err(error) => self.note(Err(error)),
         }
     }

@@ -230,11 +230,16 @@ impl Target {
         Ok(())
     }
 
+    /// Returns true if replies say more than whether the commands have succeeded.
+    pub(super) fn needs_each_reply(&self) -> bool {
+        self.keeps_existing() || self.is_cache()
+    }
+
     /// Reads and checks replies. An error reply is an error, unless it is for a key that is kept.
     pub(super) async fn read_replies(&mut self, replies: usize) -> Result<(), Error> {
-        if !self.keeps_existing() && !self.is_cache() {
+        if !self.needs_each_reply() {
             self.awaited -= replies;
-            return self.link.expect(replies).await;
+            return self.transactions.expect(&mut self.link, replies).await;
         }
         for _ in 0..replies {
             self.awaited -= 1;

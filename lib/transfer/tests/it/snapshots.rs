@@ -50,6 +50,14 @@ async fn a_snapshot_of_a_replica_and_its_log_have_all_that_clients_write() {
     assert!(!was_scanned(&source) && !was_scanned(&replica));
 }
 
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_target_that_syncs_gets_its_batches_as_transactions() {
+    let source = fill(Server::start(&SETTINGS));
+    let target = Server::start(&["--appendonly", "yes", "--appendfsync", "always"]);
+    follows_within(limits(), &source, None, &target).await;
+    assert!(calls(&target, "exec") > 0);
+}
+
 /// Redis 7.0 does not replicate how many entries a group has read.
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_consumer_group_keeps_its_lag_although_it_is_read_from_a_replica() {
