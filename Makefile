@@ -21,7 +21,7 @@ RELEASED = d04e40da
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build packages bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help help-all docs setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh audit backups caches failovers lint parts test-long test-slow properties sim-long model-long lintian old-hosts upgrade versions applications drills power-cuts sites soak linearizable crashes kills fmt
+.PHONY: help help-all docs setup build build-dev packages image chart containers release install up drill drill-hosts bench bench-page bench-quick bench-cluster bench-compare bench-durable bench-overload bench-size bench-large bench-backups bench-dashboard bench-slots quorums sim check test test-all test-rest fresh audit backups caches failovers lint parts test-long test-slow properties sim-long model-long lintian old-hosts upgrade versions applications drills power-cuts sites soak linearizable crashes kills fmt
 
 define HELP
 Common targets:
@@ -58,6 +58,7 @@ Benchmarks:
   make bench-page       measure all figures of docs/reference/benchmarks.md; it continues after an interruption
   make bench-cluster    measure failovers and CPU time beside Redis Cluster, with 3 and 30 groups
   make bench-compare    compare CPU time and pauses with the last release and Redis Cluster, in alternating rounds
+  make bench-durable    measure the defaults beside one Redis that syncs each write; OPTIONS=--quick takes two minutes
   make bench-overload   measure how a hot key and a batch delay other clients, beside one Redis and twemproxy
   make bench-size       measure 200 groups with 100 simulated proxies
   make bench-large      measure how long a group of 3 GB under load has one copy after a fault
@@ -159,6 +160,9 @@ bench-cluster: build setup
 
 bench-compare: build setup
 	@old=$$(scripts/build-release $(RELEASED)) && chaos-tests/bench/cluster/compare.py "$$old" cluster $(OPTIONS)
+
+bench-durable: build setup
+	@chaos-tests/bench/cluster/durable.py $(OPTIONS)
 
 bench-overload: build
 	@scripts/setup figures

@@ -1,6 +1,7 @@
 """A minimal blocking Redis client, and waiting."""
 
 import socket
+import ssl
 import time
 from collections.abc import Callable
 from typing import Any
@@ -33,10 +34,15 @@ def read(file: Any) -> Any:
 
 
 class Client:
+    # Set by a benchmark whose processes all speak TLS.
+    tls: ssl.SSLContext | None = None
+
     def __init__(self, addr: str, timeout: float = WAIT_MAX, source: str = "") -> None:
         host, port = addr.split(":")
         self.socket = socket.create_connection((host, int(port)), timeout, (source, 0) if source else None)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if self.tls:
+            self.socket = self.tls.wrap_socket(self.socket, server_hostname=host)
         self.file = self.socket.makefile("rb")
 
     def call(self, *words: object) -> Any:

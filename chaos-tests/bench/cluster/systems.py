@@ -21,6 +21,9 @@ BIN = Path(os.environ.get("BIN", ROOT / "target" / "release")).resolve()
 SENTINELS = [f"127.2.0.{number + 1}:26379" for number in range(3)]
 DASHBOARD = "127.0.0.1:18080"
 PRODUCT = "bench"
+# All benchmarks but durable.py wait for no disk and confirm no reads, like the systems beside them.
+UNSYNCED = "appendfsync everysec\n"
+UNCONFIRMED_READS = {"ha_read_lease": False, "proxy_read_ack": False}
 
 
 def output(*command: object, given: str = "") -> str:
@@ -88,7 +91,7 @@ class System(abc.ABC):
         return self.state / name / "conf"
 
     def start_servers(self, more: str) -> None:
-        text = (ROOT / "conf/server.conf").read_text()
+        text = (ROOT / "conf/server.conf").read_text() + UNSYNCED
         for addr in itertools.chain(*self.pairs):
             own = ("bind-source-addr {host}\n" + more).format(host=host_of(addr))
             self.spawn(addr, "redis-server", self.write(addr, bound_to(addr, text) + own))
@@ -154,10 +157,12 @@ class Product(System):
         self.sentinels = SENTINELS
         self.proxies = [f"127.3.0.{number + 1}:19000" for number in range(proxies)]
         self.server_settings = server_settings
-        self.dashboard_settings = {"product_name": PRODUCT, "admin_addr": DASHBOARD}
-        self.proxy_settings: dict[str, object] = {"product_name": PRODUCT}
+        self.description = 'write_ack = "sync"\n'
+        self.dashboard_settings: dict[str, object] = {"product_name": PRODUCT, "admin_addr": DASHBOARD}
+        self.proxy_settings: dict[str, object] = {"product_name": PRODUCT, **UNCONFIRMED_READS}
         self.owners: dict[int, int] = {}
-        # The proxy for measurements; only the second one has two workers.
+        self.workers = [2 if number == 1 else 1 for number in range(proxies)]
+        # The proxy for measurements.
         self.proxy = self.proxies[0]
 
     @staticmethod
@@ -169,19 +174,18 @@ class Product(System):
         return json.loads(subprocess.run(command, capture_output=True, check=False).stdout or "{}")
 
     def start(self) -> None:
-        self.start_servers("replica-announce-ip {host}\n" + self.server_settings)
         self.start_sentinels()
+        self.start_servers("replica-announce-ip {host}\n" + self.server_settings)
         store = self.state / "dashboard" / "store"
         settings = shipped("dashboard.toml", coordinator_addr=store, **self.dashboard_settings)
         self.spawn("dashboard", BIN / "codis-dashboard", "-c", self.write("dashboard", settings))
         until("the dashboard runs", self.status)
-        for addr in self.proxies:
+        for addr, workers in zip(self.proxies, self.workers, strict=True):
             settings = shipped("proxy.toml", proxy_addr=addr, admin_addr=f"{host_of(addr)}:11080", **self.proxy_settings)
-            workers = 2 if addr in self.proxies[1:2] else 1
             flags = [f"--dashboard={DASHBOARD}", f"--ncpu={workers}", f"--max-ncpu={workers}"]
             self.spawn(f"proxy-{addr}", BIN / "codis-proxy", "-c", self.write(f"proxy-{addr}", settings), *flags)
         groups = [f"[[groups]]\nid = {n + 1}\nservers = {json.dumps(it)}\n" for n, it in enumerate(self.pairs)]
-        description = f'write_ack = "sync"\nsentinels = {json.dumps(self.sentinels)}\n' + "".join(groups)
+        description = f"{self.description}sentinels = {json.dumps(self.sentinels)}\n" + "".join(groups)
         self.admin("apply", "-", "--wait=5m", given=description)
         for it in self.status()["slots"]:
             self.owners |= dict.fromkeys(range(it["begin"], it["end"] + 1), it["group_id"] - 1)

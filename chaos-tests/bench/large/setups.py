@@ -14,7 +14,7 @@ import cgroup
 from probes import info, is_loaded
 from resp import call, until
 from seed import Seed
-from systems import BIN, DASHBOARD, Product, bound_to, host_of, shipped
+from systems import BIN, DASHBOARD, UNCONFIRMED_READS, UNSYNCED, Product, bound_to, host_of, shipped
 
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
@@ -28,9 +28,10 @@ class Setup(Product):
         self.data = state.parent / "data" / state.name
         for addr in self.servers:
             # With its own source address, a packet filter can cut off a server.
-            self.write(addr, bound_to(addr, given.server_text) + f"bind-source-addr {host_of(addr)}\n")
+            self.write(addr, bound_to(addr, UNSYNCED + given.server_text) + f"bind-source-addr {host_of(addr)}\n")
             (self.data / addr).mkdir(parents=True)
-        self.write("proxy", shipped("proxy.toml", proxy_addr=self.proxy, admin_addr=f"{host_of(self.proxy)}:11080"))
+        addrs = {"proxy_addr": self.proxy, "admin_addr": f"{host_of(self.proxy)}:11080"}
+        self.write("proxy", shipped("proxy.toml", **addrs, **UNCONFIRMED_READS))
 
     def close(self) -> None:
         for name in self.processes:

@@ -10,6 +10,7 @@ from systems import BIN
 CLUSTER = "chaos-tests/bench/cluster/main.py"
 COMPARE = "chaos-tests/bench/cluster/compare.py"
 OVERLOAD = "chaos-tests/bench/cluster/overload.py"
+DURABLE = "chaos-tests/bench/cluster/durable.py"
 LARGE = "chaos-tests/bench/large"
 
 
@@ -35,6 +36,7 @@ def of_page(released: Path, plot: Path) -> list[Run]:
     backups = "--size 1GB --rows create pause follow restore"
     return [
         Run("failover", words(f"{CLUSTER} --groups 3 --parts kills hosts --with-sentinel --plot", plot)),
+        Run("durable", words(DURABLE)),
         Run("compared", words(f"{COMPARE} --rounds 15", released, "cluster"), tables.compared),
         Run("30-groups", words(f"{CLUSTER} --groups 30 --parts idle requests kills")),
         Run("200-groups", words(f"{CLUSTER} {size}")),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use codis_cluster::layout::Net;
-use codis_cluster::plans::Settings;
+use codis_cluster::plans::{Fsync, Settings};
 use codis_cluster::programs::Programs;
 use codis_cluster::progress::Progress;
 use codis_cluster::{Cluster, Options};
@@ -48,6 +48,7 @@ pub async fn enter(
         settings: Settings {
             down_after: DOWN_AFTER,
             reads: Some(Reads::Confirmed),
+            fsync: Some(Fsync::Everysec),
             uses_server_start: false,
             ..Settings::default()
         },
