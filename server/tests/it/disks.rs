@@ -129,7 +129,7 @@ async fn a_group_serves_reads_on_full_disks_and_writes_once_one_of_them_has_room
     for index in [1, 0] {
         let server = &mut product.groups[0][index];
         server.process.stop();
-        disks.push(Disk::under(&product.bed.redis_dir(server)));
+        disks.push(Disk::under(&product.bed.redis_dir(server).join("state")));
         server.process.restart().unwrap();
         let [server, other] = [index, 1 - index].map(|it| &product.groups[0][it]);
         until("it has its copy", async || server.follows(other).await).await;
