@@ -270,6 +270,17 @@ pub fn sets_aside(
     *role != Role::Master && !(before.role == *role && is_same_run)
 }
 
+/// Returns the epoch by which a server starts as a replica of `group`. Sentinels that later learn of
+/// its promotion at a higher epoch open it.
+pub fn replica_epoch(role: &Role, group: Option<&str>, answers: &[Vec<Group>]) -> Option<Epoch> {
+    let listed = answers
+        .iter()
+        .flatten()
+        .filter(|it| Some(&*it.name) == group);
+    let epoch = listed.filter_map(|it| it.epoch).max();
+    epoch.filter(|_| *role != Role::Master)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

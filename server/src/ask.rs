@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::epoch::Epoch;
 use codis_core::identity::{Binding, ID_PREFIX, Seal, ServerId};
 use codis_core::topology::parking;
 use codis_runtime::peer::Login;
@@ -16,7 +17,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::admit::{
     Facts, Offer, SetKnowledge, admit, awaits_member, is_set_unknown, is_unconfirmed, is_unwatched,
-    must_park, resumed_group, sets_aside, starts_parked, to_probe,
+    must_park, replica_epoch, resumed_group, sets_aside, starts_parked, to_probe,
 };
 use crate::decide::{Before, Decision, Group, Role, is_majority};
 use crate::endpoint::{Endpoint, resolve};
@@ -73,6 +74,8 @@ pub(crate) struct Settlement {
     pub(crate) replaces: Option<ServerId>,
     /// It is a master that follows [`parking`] until a leader opens it.
     pub(crate) is_parked: bool,
+    /// See [`replica_epoch`].
+    pub(crate) replica_at: Option<Epoch>,
 }
 
 /// What the previous run has left on the disk.
@@ -98,6 +101,7 @@ impl Settlement {
             binding: disk.binding,
             replaces: None,
             is_parked: false,
+            replica_at: None,
         }
     }
 }
@@ -235,6 +239,7 @@ impl Round<'_> {
             );
         }
         Ok(Settlement {
+            replica_at: replica_epoch(&role, group.as_deref(), &place.answers),
             role,
             group: group.or_else(|| server.before.master_of.clone()),
             binding: place.binding,

@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, bail};
 use codis_core::fsync::SYNCED;
 use codis_core::identity::{
-    Binding, CRASHED, ID_PREFIX, NO_PASSWORD, REPLACES_PREFIX, REPLICATION_RIGHTS,
+    Binding, CRASHED, ID_PREFIX, NO_PASSWORD, REPLACES_PREFIX, REPLICA_PREFIX, REPLICATION_RIGHTS,
     REWRITTEN_PREFIX, Seal, ServerId, Tail, WRITTEN_PREFIX,
 };
 use codis_runtime::config::read_text;
@@ -171,9 +171,9 @@ impl Identity {
         fs::create_dir_all(self.dir.join(CRASHED)).map(|()| Some(CRASHED.to_owned()))
     }
 
-    /// Replaces the directories whose names show seals, tails and the last rewrite.
+    /// Replaces the directories whose names have values of this start.
     fn mark_evidence(&self, names: &[String]) -> io::Result<()> {
-        for prefix in [Seal::PREFIX, Tail::PREFIX, REWRITTEN_PREFIX] {
+        for prefix in [Seal::PREFIX, Tail::PREFIX, REWRITTEN_PREFIX, REPLICA_PREFIX] {
             for earlier in suffixes_in::<String>(&self.dir, prefix)? {
                 fs::remove_dir(self.dir.join(format!("{prefix}{earlier}")))?;
             }

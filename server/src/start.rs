@@ -15,6 +15,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_core::addr::Addr;
 use codis_core::fsync;
+use codis_core::identity::REPLICA_PREFIX;
 use codis_core::topology::{CAN_PARK, PARKED_MASTER};
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
@@ -183,7 +184,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let is_synced = identity.note_synced(last, is_outdated);
     let is_deposed = before.role == Role::Master && settled.role != Role::Master;
     let mut evidence = evidence(&dir, &files, is_outdated || is_deposed);
-    evidence.extend(flags(&operator, is_synced, settled.is_parked).chain(rewritten(&files)));
+    evidence.extend(flags(&operator, is_synced, &settled).chain(rewritten(&files)));
     let file = identity.record(&state.file(), settled.replaces, last, &evidence)?;
     let memory = crate::memory::measure(std::process::id(), budget).map(|it| it.0);
     let product = product::lines(&state, &operator, &program, memory, settled.is_parked);
@@ -194,17 +195,22 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
 }
 
 /// Returns the names of the directories that show how this run starts.
-fn flags(operator: &Operator, is_synced: bool, is_parked: bool) -> impl Iterator<Item = String> {
+fn flags(
+    operator: &Operator,
+    is_synced: bool,
+    settled: &Settlement,
+) -> impl Iterator<Item = String> {
     let flags = [
         (CAN_PARK, true),
-        (PARKED_MASTER, is_parked),
+        (PARKED_MASTER, settled.is_parked),
         (fsync::SUPPLIED, product::supplies_fsync(operator)),
         (fsync::SYNCED, is_synced),
     ];
-    flags
-        .into_iter()
-        .filter(|it| it.1)
-        .map(|it| it.0.to_owned())
+    let set = flags.into_iter().filter(|it| it.1);
+    let epoch = settled
+        .replica_at
+        .map(|it| format!("{REPLICA_PREFIX}{}", it.0));
+    set.map(|it| it.0.to_owned()).chain(epoch)
 }
 
 fn disk(identity: &Identity, state: &State, has_own_data: bool) -> Disk {

@@ -11,6 +11,8 @@ mod link;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::epoch::Epoch;
+use codis_core::identity::REPLICA_PREFIX;
 use codis_core::topology::{PARKED_MASTER, parking};
 use codis_sentinel_proto::info::{Data, Info, Role, Trouble};
 use codis_sentinel_proto::{PingReply, WriteProbe, WriteRefusal};
@@ -68,6 +70,8 @@ pub struct Node {
     shown_tail: String,
     /// Its start has parked it as a master.
     pub has_started_parked: bool,
+    /// The epoch by which its start has made it a replica.
+    pub replica_at: Option<Epoch>,
     /// Whether clients write keys to it. It then restarts from an append-only file.
     pub has_clients: bool,
     /// The offset that it last reported to its master.
@@ -120,6 +124,7 @@ impl Node {
             fsync: None,
             shown_tail: String::new(),
             has_started_parked: false,
+            replica_at: None,
             has_clients: false,
             confirmed: 1,
             started: start,
@@ -196,6 +201,9 @@ impl Node {
         self.shown_tail = self.keys.shown_tail();
         if self.has_started_parked {
             self.shown_tail += &format!("/{PARKED_MASTER}");
+        }
+        if let Some(epoch) = self.replica_at {
+            self.shown_tail += &format!("/{REPLICA_PREFIX}{}", epoch.0);
         }
         self.data = Data {
             history: rng.hex_id(),

@@ -24,6 +24,9 @@ pub const REPLACES_PREFIX: &str = "replaces-";
 pub const WRITTEN_PREFIX: &str = "written-";
 /// The same for the last rewrite of the append-only files.
 pub const REWRITTEN_PREFIX: &str = "rewritten-";
+/// The start of the name of a directory in it, which has the epoch by which this start has made the
+/// server a replica.
+pub const REPLICA_PREFIX: &str = "replica-at-";
 /// The name of a directory in it, which shows that the previous run ended without a stop, and had
 /// not synced each write to the disk.
 pub const CRASHED: &str = "crashed";

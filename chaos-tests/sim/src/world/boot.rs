@@ -6,7 +6,7 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::identity::Binding;
 use codis_core::topology::{Topology, parking};
-use codis_server::admit::{Facts, Probed, admit, sets_aside, starts_parked};
+use codis_server::admit::{Facts, Probed, admit, replica_epoch, sets_aside, starts_parked};
 use codis_server::decide::{Before, Decision, Group, Role};
 
 use super::letters::Letter;
@@ -197,6 +197,7 @@ impl World {
             self.nodes[node].node.keys.set_aside();
         }
         let member = &mut self.nodes[node];
+        member.node.replica_at = replica_epoch(&role, group.as_deref(), &place.answers);
         (member.node.follows, member.boot.master_of) = match role {
             Role::Master => (parks.then(parking), group.or(before.master_of)),
             Role::ReplicaOf(master) => (Some(master), None),

@@ -30,3 +30,8 @@ fn a_write_is_lost_if_a_leader_does_not_restore_its_master() {
     let violation = (0..20).find_map(|seed| run(seed).violation);
     assert_eq!(violation.map(|it| it.rule), Some(Rule::LostWrite));
 }
+
+#[test]
+fn a_promotion_that_only_the_dashboard_has_stored_needs_no_operator() {
+    runs::reaches(40, Profile::Durable, "recorded-master 8@");
+}

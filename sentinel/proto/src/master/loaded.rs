@@ -1,6 +1,7 @@
 //! What a server's path shows of the files that it has loaded, and whether it still has their data.
 
-use codis_core::identity::{INFO_FIELD, Seal, Tail};
+use codis_core::epoch::Epoch;
+use codis_core::identity::{INFO_FIELD, REPLICA_PREFIX, Seal, Tail, find_in_path};
 use codis_core::in_sync::InSyncSet;
 use codis_core::topology::{PARKED_MASTER, parking};
 
@@ -14,6 +15,8 @@ pub(crate) struct Loaded {
     seals: Vec<Seal>,
     pub(crate) tail: Tail,
     is_of_parked_master: bool,
+    /// The epoch by which its start has made it a replica.
+    replica_at: Option<Epoch>,
     /// Its replication id in the last report from before any sync.
     history: Option<String>,
     /// Whether it then had any keys, and keys without an expiry.
@@ -23,9 +26,12 @@ pub(crate) struct Loaded {
 impl Info {
     /// Returns true if it has followed no server since its start.
     pub(crate) fn is_parked_since_start(&self) -> bool {
-        self.master_link_down_ms < 0
-            && self.data.history_before.is_empty()
-            && self.master == Some(parking())
+        self.is_unlinked_since_start() && self.master == Some(parking())
+    }
+
+    /// Returns true if it has been a replica without a link since its start.
+    pub(crate) const fn is_unlinked_since_start(&self) -> bool {
+        self.master_link_down_ms < 0 && self.data.history_before.is_empty()
     }
 
     /// Returns a master's data for a comparison. A parked one still has the replication id of its
@@ -54,6 +60,7 @@ impl Loaded {
                 seals: Seal::all_in(path),
                 tail: Tail::of_path(path),
                 is_of_parked_master: path.split('/').any(|name| name == PARKED_MASTER),
+                replica_at: find_in_path(path, REPLICA_PREFIX).map(Epoch),
                 ..Self::default()
             };
         }
@@ -67,6 +74,11 @@ impl Loaded {
     /// Returns true if its start has parked it as a master.
     pub(crate) const fn is_of_parked_master(&self) -> bool {
         self.is_of_parked_master
+    }
+
+    /// Returns true if its start has made it a replica by an epoch before `epoch`.
+    pub(crate) fn has_started_before(&self, epoch: Epoch) -> bool {
+        self.replica_at.is_some_and(|it| it < epoch)
     }
 
     pub(crate) const fn is_sealed(&self) -> bool {

@@ -24,15 +24,19 @@ impl Master {
         set.map(|it| it.master.as_str())
     }
 
-    /// Returns true if the master has started parked, and waits for a leader's order.
+    /// Returns true if the master has not served since its start, and waits for a leader's order.
     pub(crate) fn awaits_opening(&self) -> bool {
+        let (loaded, Some((_, info))) = (&self.server.loaded, &self.server.info) else {
+            return false;
+        };
         // Without a set, no rule would keep a parked replica from replacing its true master.
-        (self.in_sync.set().is_some() || self.server.loaded.is_of_parked_master())
-            && self
-                .server
-                .info
-                .as_ref()
-                .is_some_and(|it| it.1.is_parked_since_start())
+        let is_parked = (self.in_sync.set().is_some() || loaded.is_of_parked_master())
+            && info.is_parked_since_start();
+        // A power cut has followed its promotion, before a majority had stored that.
+        let is_misled = self.policy().uses_set()
+            && loaded.has_started_before(self.config.epoch())
+            && info.is_unlinked_since_start();
+        is_parked || is_misled
     }
 
     /// Returns true if the master's files are from an earlier stop than its last one.
