@@ -270,8 +270,8 @@ pub fn sets_aside(
     *role != Role::Master && !(before.role == *role && is_same_run)
 }
 
-/// Returns the epoch by which a server starts as a replica of `group`. Sentinels that later learn of
-/// its promotion at a higher epoch open it.
+/// Returns the epoch by which a server starts as a replica of `group`. Sentinels that later learn
+/// of its promotion at a higher epoch open it.
 pub fn replica_epoch(role: &Role, group: Option<&str>, answers: &[Vec<Group>]) -> Option<Epoch> {
     let listed = answers
         .iter()

@@ -13,7 +13,8 @@ pub enum Invariant {
     /// A master that serves clients has every acknowledged write, unless it has restarted and the
     /// set still names its earlier process.
     NoLoss,
-    /// A running server, or one that has stopped cleanly or lost its power, has every acknowledged write.
+    /// A running server, or one that has stopped cleanly or lost its power, has every acknowledged
+    /// write.
     LastCopy,
 }
 

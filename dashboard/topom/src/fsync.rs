@@ -55,9 +55,9 @@ impl Goal {
 /// Returns the goal of the server at `addr`, in a cluster whose write mode is to be `mode`.
 ///
 /// `restorable` has an entry for each sentinel on record: the value of its field
-/// [`RESTORES_FIELD`](codis_core::fsync::RESTORES_FIELD), which is empty if it lacks that, or `None`
-/// if it does not answer. Silence permits nothing, but it ends no permission either: the loss of
-/// one sentinel would slow down all groups.
+/// [`RESTORES_FIELD`](codis_core::fsync::RESTORES_FIELD), which is empty if it lacks that, or
+/// `None` if it does not answer. Silence permits nothing, but it ends no permission either: the
+/// loss of one sentinel would slow down all groups.
 pub fn goal(
     cluster: &Cluster,
     mode: WriteAck,
