@@ -389,7 +389,8 @@ async fn the_operator_decides_about_a_failover_that_only_the_new_master_shows() 
 
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_that_restarts_from_its_files_after_a_crash_is_reported() {
-    let mut product = Product::groups(&[0]).proxies(1).start().await;
+    let builder = Product::groups(&[0]).server_setting("appendfsync", "everysec");
+    let mut product = builder.proxies(1).start().await;
     let is_reported = async |product: &Product| {
         let findings = product.board.status().await.findings;
         let mut all = findings.iter().flat_map(|it| it.with_consequences());
