@@ -54,7 +54,13 @@ impl Peers {
     pub(crate) fn note_promise(&mut self, link: LinkId, question: CommandId, response: &Response) {
         let promise = match response {
             Response::Promised(epoch) => Promise::Epoch(*epoch),
-            _ => Promise::Unknown,
+            Response::Done
+            | Response::Marked(_)
+            | Response::Unsupported
+            | Response::Denied
+            | Response::Failed
+            | Response::Judged(_)
+            | Response::Relaxed => Promise::Unknown,
         };
         if let Some(peer) = self.known.values_mut().find(|peer| peer.node.link == link) {
             peer.promises.answered = Some((question, promise));
