@@ -113,7 +113,7 @@ impl Target {
             features: Features::of(&info),
             databases: count_databases(&mut link).await?,
             canaries: Canaries::new(&mut link).await?,
-            transactions: Transactions::new(&mut link, &info).await?,
+            transactions: Transactions::new(&info),
             staging: None,
             recalled: None,
             libraries: Vec::new(),

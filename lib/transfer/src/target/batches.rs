@@ -28,19 +28,13 @@ pub struct Transactions {
 }
 
 impl Transactions {
-    /// Asks a server with an append-only file whether it syncs. The user of an import may not ask,
-    /// and assumes the default of a master.
-    pub async fn new(link: &mut Link, info: &str) -> Result<Self, Error> {
-        let is_always = |reply: Value| reply.as_array()?.get(1)?.as_str().map(|it| it == "always");
-        let syncs = field(info, "aof_enabled") == Some("1")
-            && match link.call(&["CONFIG", "GET", "appendfsync"]).await {
-                Err(Error::Refused { .. }) => true,
-                reply => is_always(reply?) == Some(true),
-            };
-        Ok(Self {
-            syncs,
+    /// Assumes that a server with an append-only file syncs each write, as a master does by
+    /// default. The user of an import may not read that setting.
+    pub fn new(info: &str) -> Self {
+        Self {
+            syncs: field(info, "aof_enabled") == Some("1"),
             ..Self::default()
-        })
+        }
     }
 
     /// Makes `batch` a transaction if that saves syncs. `awaited` counts the outstanding replies,
@@ -127,7 +121,7 @@ mod tests {
         let server = Server::start(&["--appendonly", "yes", "--appendfsync", "always"]);
         let mut link = Link::open(&server.addr(), &Login::default()).await.unwrap();
         let info = link.info("default").await.unwrap();
-        let mut transactions = Transactions::new(&mut link, &info).await.unwrap();
+        let mut transactions = Transactions::new(&info);
         let mut awaited = 0;
         for last in ["STRLEN", "INCR"] {
             link.push(&["SET", "key", &"v".repeat(20_000)]);
