@@ -221,7 +221,7 @@ async fn an_append_only_file_with_an_unwritten_end_is_loaded() {
         call(&addr, &["DBSIZE"]).await.ok() == Some(Value::Int(1))
     })
     .await;
-    assert!(server.log().contains("last 5000 bytes"), "{}", server.log());
+    assert!(server.log().contains("last 5010 bytes"), "{}", server.log());
 }
 
 /// Returns the append-only file that a server writes to.
