@@ -439,6 +439,8 @@ async fn the_better_file_wins_when_the_sentinels_return_after_the_servers() {
     for server in group.servers.iter_mut().rev() {
         // A dashboard sets this user, which shows that the group has one.
         server.call(&format!("CONFIG SET masteruser {user}")).await;
+        // Only a master that does not sync each write can lose its last one.
+        server.call("CONFIG SET appendfsync everysec").await;
         server.call("CONFIG REWRITE").await;
         server.kill();
         server.set("CODIS_SENTINEL_WAIT", "0");
