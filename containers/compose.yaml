@@ -2,7 +2,7 @@
 name: codis
 
 x-common: &common
-  image: codis-ha:0.6.0
+  image: codis-ha:0.7.0
   pull_policy: never
   restart: unless-stopped
   cap_drop: [ALL]
