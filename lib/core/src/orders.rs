@@ -12,9 +12,12 @@ pub const MARK: &str = "+codis-order";
 /// fence, separated by commas. It is absent without an in-sync set, and before version 0.5.
 pub const UNFENCED_FIELD: &str = "unfenced";
 
-/// The field of `SENTINEL MASTER` that lists those of [`UNFENCED_FIELD`] that deny a right. It is
-/// absent if none does.
+/// The field of `SENTINEL MASTER` that lists the servers and sentinels that deny a right of the
+/// fence. It is absent if none does.
 pub const DENYING_FIELD: &str = "fence-denied";
+
+/// The field of `SENTINEL MASTER` that is `yes` once [`DENYING_FIELD`] is complete.
+pub const TESTED_FIELD: &str = "fence-tested";
 
 /// The loss that a sentinel reports if an order outside the fence has replaced a master's data.
 pub const REPLACED: &str = "possibly any write, because it has copied another server";

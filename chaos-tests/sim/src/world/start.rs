@@ -195,7 +195,8 @@ impl World {
             Brain::Ours(Box::new(Machine::new(local, settings, snapshot)))
         });
         process.last_persist = PersistId(0);
-        if !self.has_fence()
+        // Without sets, a sentinel would only test its rights.
+        if !(self.has_fence() && self.plan.has_sets())
             && let Some(machine) = self.machine_mut(who)
         {
             machine.disable_fence();

@@ -3,7 +3,12 @@
 //! The conditions decide only the start. The mode is then in the records, and only an operator
 //! ends it.
 
+use std::collections::BTreeSet;
+
+use codis_core::api::MasterFields;
 use codis_core::defaults::{SENTINELS_MIN, WRITE_ACK};
+use codis_core::orders::{DENYING_FIELD, TESTED_FIELD};
+use codis_core::paths::monitored_group;
 use codis_core::records::Fence;
 use codis_core::write_ack::WriteAck;
 
@@ -56,6 +61,7 @@ impl Observed<'_> {
         self.may_start_default()
             && self.cluster.groups().any(|it| !it.servers.is_empty())
             && self.unsupported().is_empty()
+            && self.fence_obstacles().is_empty()
             && !self.cluster.sentinel().servers.iter().any(is_silent)
             && polled.all(|it| self.replicas_of(it).is_some())
     }
@@ -78,7 +84,45 @@ impl Observed<'_> {
             )),
         });
         let others = too_few.into_iter().chain(self.not_ready());
-        others.chain(servers).collect()
+        let mut obstacles = Vec::from_iter(others.chain(servers));
+        if obstacles.is_empty() {
+            obstacles = self.fence_obstacles();
+        }
+        let is_untested =
+            |(_, it): (_, &MasterFields)| it.get(TESTED_FIELD).is_none_or(|it| it != "yes");
+        if obstacles.is_empty() && self.all_monitors().any(is_untested) {
+            obstacles.push("the sentinels have not tested their rights yet".to_owned());
+        }
+        obstacles
+    }
+
+    /// Returns why the sentinels could not fail over under `"sync"`, or cannot tell.
+    fn fence_obstacles(&self) -> Vec<String> {
+        let mut obstacles = BTreeSet::new();
+        for (sentinel, monitor) in self.all_monitors() {
+            if !monitor.contains_key(TESTED_FIELD) {
+                obstacles.insert(format!(
+                    "sentinel-[{sentinel}] is older than 0.7: upgrade it"
+                ));
+            }
+            let denying = monitor.get(DENYING_FIELD).into_iter();
+            obstacles.extend(denying.flat_map(|it| it.split(',')).map(|addr| {
+                format!(
+                    "{addr} denies the sentinels a right of the order fence: allow client|setname, \
+                     client|list and client|kill at a server, and sentinel|promise at a sentinel"
+                )
+            }));
+        }
+        Vec::from_iter(obstacles)
+    }
+
+    /// Iterates over the monitors of the product's groups, each with its sentinel.
+    fn all_monitors(&self) -> impl Iterator<Item = (&String, &MasterFields)> {
+        self.cluster.sentinel().servers.iter().flat_map(|addr| {
+            let all = self.answer_of(addr).into_iter().flat_map(|it| &it.sentinel);
+            let own = all.filter(|(name, _)| monitored_group(self.product, name).is_some());
+            own.map(move |(_, it)| (addr, &it.master))
+        })
     }
 
     /// Like [`Self::default_obstacles`], but never empty.

@@ -15,7 +15,7 @@ struct Product {
     servers: BTreeMap<String, ServerKind>,
 }
 
-const OURS: &str = "write-ack-sync=no config-epoch=1";
+const OURS: &str = "write-ack-sync=no config-epoch=1 fence-tested=yes";
 
 impl Product {
     /// It meets all conditions of the default.
@@ -288,4 +288,24 @@ fn a_deleted_line_leaves_no_write_unprotected() {
     product.proxy(Some(1));
     product.servers.clear();
     assert!(product.with(None, |seen| seen.outdated_proxies().is_empty()));
+}
+
+#[test]
+fn the_default_waits_until_each_sentinel_has_the_rights_of_the_fence() {
+    for (fields, named, is_starting) in [
+        ("fence-tested=yes fence-denied=b:1", "b:1 denies", false),
+        ("fence-tested=no", "have not tested", true),
+        ("", "older than 0.7", false),
+    ] {
+        let mut product = Product::complete();
+        product.sentinel("s:2", &format!("write-ack-sync=no {fields}"));
+        let section = product.step(None);
+        assert!(section.waits_for[0].contains(named), "{section:?}");
+        assert_eq!(
+            (product.fence.sync, section.is_starting),
+            (false, is_starting)
+        );
+        product.sentinel("s:2", OURS);
+        assert_eq!(product.step(None).mode, WriteAck::Sync);
+    }
 }

@@ -30,8 +30,9 @@ pub(super) fn check(
         let (mut older, mut refusing, mut has_set) = (BTreeSet::new(), BTreeSet::new(), false);
         let mut denying = BTreeSet::new();
         for (addr, monitor) in monitors {
-            // A denial also keeps a group from its first set.
-            let denials = monitor.get(DENYING_FIELD).into_iter();
+            // A denial also keeps a group from its first set. In other modes it does no harm.
+            let is_fenced = monitor.contains_key(UNFENCED_FIELD);
+            let denials = monitor.get(DENYING_FIELD).filter(|_| is_fenced).into_iter();
             denying.extend(denials.flat_map(|it| it.split(',')));
             if !monitor.contains_key("in-sync-set") {
                 continue;

@@ -105,10 +105,16 @@ impl Machine {
             .then(|| refusing.map(|node| node.shown.clone()).collect())
     }
 
-    /// Returns those of [`Self::unfenced`] that deny a right.
+    /// Returns true if [`Self::denying_fence`] is complete.
+    pub fn has_tested_fence(&self, name: &str) -> bool {
+        let master = self.names.get(name).and_then(|id| self.masters.get(id));
+        master.is_some_and(|it| it.has_tested_fence(&self.core))
+    }
+
+    /// Returns the servers and sentinels of a master that deny a right of the fence.
     pub fn denying_fence(&self, name: &str) -> Vec<Addr> {
         let master = self.names.get(name).and_then(|id| self.masters.get(id));
-        let master = master.filter(|it| it.uses_fence(&self.core));
+        let master = master.filter(|it| it.tests_fence(&self.core));
         let nodes = master.into_iter().flat_map(|it| it.nodes());
         let denying = nodes.filter(|node| node.denies_fence(&self.core));
         denying.map(|node| node.shown.clone()).collect()

@@ -22,6 +22,19 @@ impl Master {
         core.has_fence && self.policy().uses_set()
     }
 
+    /// Returns true if it tests the rights of the fence. A group with leases may get a set next.
+    pub(crate) const fn tests_fence(&self, core: &Core) -> bool {
+        self.uses_fence(core) || (core.has_fence && !self.settings.lease.is_zero())
+    }
+
+    /// Returns true if it knows all sentinels, and has tested each process that it reaches.
+    pub(crate) fn has_tested_fence(&self, core: &Core) -> bool {
+        let mut reached = self.nodes().filter(|node| core.link_is_up(node.link));
+        self.tests_fence(core)
+            && self.peers.voters() >= self.settings.product_sentinels as usize
+            && reached.all(|node| node.supports_fence(core).is_some())
+    }
+
     /// Returns the epoch under which this sentinel decides an order now.
     pub(crate) fn order_epoch(&self) -> Epoch {
         self.course.leading_epoch().unwrap_or(self.config.epoch())
@@ -162,7 +175,7 @@ impl Master {
 
     /// Tests whether an instance supports the fence, if that is due.
     pub(crate) fn probe_fence(&self, core: &mut Core, who: &Who) {
-        if self.uses_fence(core)
+        if self.tests_fence(core)
             && let Some(link) = self
                 .node(who)
                 .and_then(|node| core.links.get_mut(&node.link))

@@ -372,3 +372,16 @@ fn a_shell_that_polls_only_effects_gets_no_request_and_has_no_fence() {
     assert!(machine.poll_output().is_none());
     assert_eq!(machine.unfenced(NAME), None);
 }
+
+#[test]
+fn a_denial_is_known_before_a_group_with_leases_has_a_set() {
+    let mut world = World::with(3, 2, 1, |settings| settings.lease = ms(500));
+    world.clients.refusing.insert(server(2), Response::Denied);
+    world.settle();
+    world.run(ms(12_000));
+    let machine = &world.sentinels[0].machine;
+    assert!(machine.has_tested_fence(NAME));
+    assert_eq!(machine.denying_fence(NAME), [server(2)]);
+    world.kill(1);
+    world.until(ms(30_000), "a failover", |it| it.all_say(&server(2)));
+}

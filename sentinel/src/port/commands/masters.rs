@@ -1,7 +1,7 @@
 //! Queries about masters, replicas and sentinels.
 
 use codis_core::fsync::RESTORES_FIELD;
-use codis_core::orders::{DENYING_FIELD, UNFENCED_FIELD};
+use codis_core::orders::{DENYING_FIELD, TESTED_FIELD, UNFENCED_FIELD};
 use codis_core::resp::Value;
 use codis_core::sites::{AGES_FIELD, REMOVED_OPTION, SITES_OPTION, format_ages};
 use codis_sentinel_proto::machine::OrderError;
@@ -26,6 +26,8 @@ fn entry(context: &Context<'_>, name: &str) -> Option<Value> {
         fields.text(UNFENCED_FIELD, addrs.join(","));
         fields.text(RESTORES_FIELD, context.machine.restorable(name).join(","));
     }
+    let is_tested = context.machine.has_tested_fence(name);
+    fields.text(TESTED_FIELD, if is_tested { "yes" } else { "no" });
     let denying = context.machine.denying_fence(name);
     if !denying.is_empty() {
         let addrs = Vec::from_iter(denying.iter().map(ToString::to_string));

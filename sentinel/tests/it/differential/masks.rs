@@ -42,6 +42,7 @@ const OWN_FIELDS: &[&str] = &[
     "restart-loss-time",
     "restart-verdict",
     "servers-fsync-always",
+    "fence-tested",
     "unclean-after-milliseconds",
     "unreachable-after-milliseconds",
     "write-ack-replicas",
