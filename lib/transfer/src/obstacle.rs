@@ -50,7 +50,10 @@ pub enum Obstacle {
     )]
     TooLong(String),
     /// A target has fewer replicas than its `min-replicas-to-write`.
-    #[error("{0} refuses writes for lack of replicas (NOREPLICAS): start or add its replicas")]
+    #[error(
+        "{0} refuses writes for lack of replicas (NOREPLICAS): start or add its replicas, or \
+         free its disk if the status shows disk-full"
+    )]
     NoReplicas(String),
     /// A server is in a state in which it refuses the reads or writes of a copy.
     #[error("{server} refuses what the copy needs ({code}): {}", advice(.code))]

@@ -121,7 +121,9 @@ impl Refusal {
         match self {
             Self::Memory => "is at maxmemory (OOM): raise the limit, or move slots away",
             Self::Disk => "cannot write to its disk (MISCONF): check its log and free space",
-            Self::Replicas => "has too few replicas in sync (NOREPLICAS): start or add replicas",
+            Self::Replicas => {
+                "has too few replicas in sync (NOREPLICAS): start or add replicas, or free its disk"
+            }
             Self::Busy => "is blocked by a script (BUSY)",
             Self::SlotLocked => "slots stay locked or migrating for longer than requests may wait",
         }
