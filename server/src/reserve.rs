@@ -59,18 +59,15 @@ impl Guard<'_> {
         loop {
             // Closing a deleted file can take long, so the new reserve comes first.
             let replaced = self.follow(&mut reserve);
-            let Some(disk) = usage::disk(self.dir) else {
+            let allocation = self.room(reserve.as_ref()).and_then(Room::allocation);
+            if let Some((reserve, bytes)) = reserve.as_mut().zip(allocation) {
+                reserve.extend(bytes);
+            }
+            // Only the allocation finds the blocks that the previous run has left.
+            let Some(room) = self.room(reserve.as_ref()) else {
                 sleep(CHECK_EVERY).await;
                 continue;
             };
-            let room = Room {
-                size: disk.limit,
-                free: disk.free(),
-                held: reserve.as_ref().map_or(0, Reserve::held),
-            };
-            if let Some((reserve, bytes)) = reserve.as_mut().zip(room.allocation()) {
-                reserve.extend(bytes);
-            }
             let was_full = self.is_full.load(Ordering::Relaxed);
             let is_full = room.is_full(was_full);
             self.is_full.store(is_full, Ordering::Relaxed);
@@ -80,6 +77,14 @@ impl Guard<'_> {
             drop(replaced);
             sleep(room.pause()).await;
         }
+    }
+
+    fn room(&self, reserve: Option<&Reserve>) -> Option<Room> {
+        usage::disk(self.dir).map(|disk| Room {
+            size: disk.limit,
+            free: disk.free(),
+            held: reserve.map_or(0, Reserve::held),
+        })
     }
 
     /// Moves the reserve to the file that the server appends to. Returns the previous one.

@@ -83,6 +83,19 @@ async fn a_full_disk_refuses_writes_until_it_has_room_and_a_rewrite_leaves_the_r
 }
 
 #[codis_bed::test]
+async fn a_restart_counts_the_reserve_of_the_previous_run() {
+    let (mut server, disk) = on_small_disk("redis-server".as_ref()).await;
+    until_reserved(&disk).await;
+    server.kill();
+    // That is enough to go on, but too little to end a refusal.
+    let free = codis_runtime::usage::disk(disk.path()).unwrap().free();
+    let ballast = vec![1; (free - RESERVE * 7 / 4) as usize];
+    fs::write(disk.path().join("fill.ballast"), ballast).unwrap();
+    start(&mut server).await;
+    assert!(write_until_refused(&server.addr()).await > 100);
+}
+
+#[codis_bed::test]
 async fn keys_expire_on_a_disk_that_another_process_has_filled() {
     let (mut server, disk) = on_small_disk("redis-server".as_ref()).await;
     server.call("SET k v").await;
