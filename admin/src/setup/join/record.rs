@@ -73,8 +73,14 @@ impl Record {
             .iter()
             .filter(|it| self.files.contains_key(&it.path))
         {
+            // That version also wrote these lines, which are now left to the defaults.
+            let line = match file.path.as_str() {
+                "/etc/codis/proxy.toml" => "ha_read_lease = true",
+                path if path.starts_with("/etc/codis/server/") => "appendfsync everysec",
+                _ => "",
+            };
             (self.settings.entry(file.path.clone()))
-                .or_insert_with(|| digests(&file.path, &file.text));
+                .or_insert_with(|| &digests(&file.path, &file.text) | &digests(&file.path, line));
         }
     }
 

@@ -122,6 +122,23 @@ fn a_file_is_adopted_once_the_folder_has_its_edits() {
 }
 
 #[test]
+fn the_defaults_that_an_older_host_has_as_lines_are_no_edits() {
+    let bundle = bundle(&layout(3), 1);
+    let mut record = joined(&Record::default(), &bundle, Action::Write);
+    record.settings.clear();
+    record.learn(&installation(&bundle));
+    for (path, line) in [
+        (PROXY, "ha_read_lease = true"),
+        ("/etc/codis/server/6379.conf", "appendfsync everysec"),
+    ] {
+        let file = file(&bundle, path);
+        let older = format!("{}{line}\n", file.text);
+        let keys = edited_keys(&file, older.as_bytes(), &record, &bundle.secrets);
+        assert_eq!(keys, BTreeSet::new());
+    }
+}
+
+#[test]
 fn the_alerts_of_an_older_host_stay_until_the_folder_has_them() {
     let mut first = bundle(&layout(3), 1);
     let mut record = joined(&Record::default(), &first, Action::Write);
