@@ -89,7 +89,8 @@ pub async fn manage(context: Arc<Context>) {
             (seen.fence(), outdated.collect::<Vec<_>>())
         });
         // Without the sets, no leader would restore `appendfsync` at a relaxed replica.
-        let is_early = cluster.fence().sync && !fence.sync && context.polls.has_relaxed_server();
+        let is_early =
+            cluster.fence().sync && !fence.sync && context.polls.may_have_relaxed_server(&cluster);
         if fence != *cluster.fence() && !is_early {
             switch_sets(&context).await;
         }

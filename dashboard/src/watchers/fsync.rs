@@ -95,6 +95,7 @@ async fn inspect(context: &Context, peer: &mut Peer) -> Result<Option<&'static s
         return Ok(None);
     }
     let Some(value) = setting(peer, SETTING).await? else {
+        context.polls.set_fsync(&addr, Fsync::Hidden);
         return Ok(None);
     };
     let skips = setting(peer, SKIPS_SETTING).await?;

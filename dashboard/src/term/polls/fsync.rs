@@ -1,6 +1,9 @@
 //! How the servers sync their writes.
 
-use super::Polls;
+use codis_core::fsync::Shown;
+use codis_topom::Cluster;
+
+use super::{Polls, held};
 
 /// How one server syncs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,6 +14,8 @@ pub(crate) enum Fsync {
     Relaxed,
     /// Its operator has chosen less.
     Weaker,
+    /// It does not show the setting to a dashboard, so none relaxes it.
+    Hidden,
 }
 
 impl Polls {
@@ -23,10 +28,16 @@ impl Polls {
         self.notes().fsync.get(addr) == Some(&Fsync::Weaker)
     }
 
-    /// Returns true if a server that answers is still relaxed.
-    pub(crate) fn has_relaxed_server(&self) -> bool {
-        let all = self.notes().fsync.clone();
-        all.iter()
-            .any(|(addr, fsync)| *fsync == Fsync::Relaxed && self.info(addr).is_some())
+    /// Returns true if a server that answers is still relaxed, or this term does not know yet.
+    pub(crate) fn may_have_relaxed_server(&self, cluster: &Cluster) -> bool {
+        let mut servers = cluster.groups().flat_map(|group| &group.servers);
+        servers.any(|server| {
+            let fsync = self.notes().fsync.get(&server.addr).copied();
+            match (self.info(&server.addr), fsync) {
+                (None, _) => !held(&self.servers).knows(&server.addr),
+                (Some(info), None) => Shown::read(|it| info.field(it)).is_supplied,
+                (Some(_), Some(fsync)) => fsync == Fsync::Relaxed,
+            }
+        })
     }
 }
