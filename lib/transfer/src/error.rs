@@ -170,6 +170,8 @@ pub enum Refusal {
 impl Refusal {
     /// Classifies the text of an error reply.
     pub fn of(reply: &str) -> Self {
+        let cause = reply.strip_prefix("EXECABORT Transaction discarded because of: ");
+        let reply = cause.unwrap_or(reply);
         let has = |text| reply.contains(text);
         match reply.split(' ').next().unwrap_or_default() {
             "NOPERM" if has("to access") && has("key") => Self::ForbiddenKey,

@@ -113,7 +113,7 @@ impl Target {
             features: Features::of(&info),
             databases: count_databases(&mut link).await?,
             canaries: Canaries::new(&mut link).await?,
-            transactions: Transactions::new(&info),
+            transactions: Transactions::new(&mut link, login, &info).await?,
             staging: None,
             recalled: None,
             libraries: Vec::new(),
