@@ -64,7 +64,8 @@ impl Backends {
                 && self.is_master(conn.backend)
         };
         let firsts = Vec::from_iter(conns.iter().filter(is_first));
-        let wanted = wanted.min((LINKS_MAX / firsts.len().max(1)).max(1) as u8);
+        let most = LINKS_MAX.checked_div(firsts.len()).unwrap_or(0);
+        let wanted = wanted.min(most.max(1) as u8);
         let mut open = wanted;
         for first in firsts {
             for companion in 1..wanted {

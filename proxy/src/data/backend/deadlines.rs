@@ -55,6 +55,8 @@ impl Conn {
         let metrics = &self.metrics;
         let is_silent = self.is_silent(backends, &state);
         metrics.set_failure(match &state.link {
+            // A server that refuses a companion still serves the other links.
+            LinkState::Down(..) if self.lane.companion > 0 => None,
             LinkState::Down(_, reason) if self.is_useful(&backends.shared) => Some(&**reason),
             LinkState::Up if is_silent => Some(Problem::UNANSWERED),
             LinkState::Fresh | LinkState::Dialled(_) | LinkState::Up | LinkState::Down(..) => None,

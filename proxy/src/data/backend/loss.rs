@@ -122,7 +122,12 @@ impl Conn {
             let mut state = self.state.borrow_mut();
             state.release_backlog();
             state.release_unleased();
-            is_first = !matches!(state.link, LinkState::Down(..));
+            is_first = match state.link {
+                LinkState::Up => true,
+                // A companion that cannot connect says nothing about its master.
+                LinkState::Fresh | LinkState::Dialled(_) => self.lane.companion == 0,
+                LinkState::Down(..) => false,
+            };
             let since = match state.link {
                 LinkState::Down(since, _) => since,
                 LinkState::Fresh | LinkState::Dialled(_) | LinkState::Up => now,

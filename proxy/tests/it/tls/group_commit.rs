@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use codis_bed::plain::Client;
 use codis_bed::process::Signal;
 
 use super::{HOST, TlsProxy};
@@ -64,31 +65,75 @@ fn writes_that_arrive_during_a_sync_share_one_record() {
     assert!(records <= 7, "{records}");
 }
 
+/// Clients whose pipelines fill several records, and check their order.
+struct Writers {
+    clients: [Client; 16],
+    written: usize,
+}
+
+impl Writers {
+    fn value(number: usize) -> String {
+        format!("{number:01000}")
+    }
+
+    fn new(site: &TlsProxy) -> Self {
+        let mut clients = [(); 16].map(|()| site.place.client());
+        for (key, client) in clients.iter_mut().enumerate() {
+            let reply = client.text(&["SET", &key.to_string(), &Self::value(0)]);
+            assert_eq!(reply, "OK");
+        }
+        Self {
+            clients,
+            written: 0,
+        }
+    }
+
+    fn write(&mut self) {
+        const PIPELINE: usize = 16;
+        for _ in 0..4 {
+            let numbers = self.written..self.written + PIPELINE;
+            for (key, client) in self.clients.iter_mut().enumerate() {
+                for number in numbers.clone() {
+                    client.send(&["SET", &key.to_string(), &Self::value(number + 1), "GET"]);
+                }
+            }
+            for client in &mut self.clients {
+                for number in numbers.clone() {
+                    assert_eq!(client.read().text(), Self::value(number));
+                }
+            }
+            self.written += PIPELINE;
+        }
+    }
+}
+
 #[codis_bed::test]
 fn pipelines_of_several_clients_spread_over_links_and_stay_in_order() {
-    const PIPELINE: usize = 16;
     let (site, server, _proxy) = start();
-    let mut clients = [(); 16].map(|()| site.place.client());
-    let value = |number: usize| format!("{number:01000}");
-    for (key, client) in clients.iter_mut().enumerate() {
-        assert_eq!(client.text(&["SET", &key.to_string(), &value(0)]), "OK");
-    }
-    let mut written = 0;
+    let mut writers = Writers::new(&site);
     wait_for("four links carry writes", || {
-        for _ in 0..4 {
-            for (key, client) in clients.iter_mut().enumerate() {
-                for number in written..written + PIPELINE {
-                    client.send(&["SET", &key.to_string(), &value(number + 1), "GET"]);
-                }
-            }
-            for client in &mut clients {
-                for number in written..written + PIPELINE {
-                    assert_eq!(client.read().text(), value(number));
-                }
-            }
-            written += PIPELINE;
-        }
+        writers.write();
         let links = server.run(&["CLIENT", "LIST"]).text();
         links.matches(" cmd=set ").count() >= 4
     });
+}
+
+#[codis_bed::test]
+fn a_master_that_refuses_more_links_leaves_the_proxy_ready() {
+    let (site, server, _proxy) = start();
+    let mut writers = Writers::new(&site);
+    assert_eq!(
+        server.run(&["CONFIG", "SET", "maxclients", "1"]).text(),
+        "OK"
+    );
+    wait_for("a companion is refused", || {
+        writers.write();
+        site.place.said().contains("backend link lost")
+    });
+    // Two checks of the master would end the readiness.
+    for _ in 0..7 {
+        std::thread::sleep(Duration::from_millis(500));
+        writers.write();
+        assert_eq!(site.place.status("/ready"), 200);
+    }
 }
