@@ -111,6 +111,7 @@ def build_servers():
     for master, replica in GROUPS.values():
         host, port = replica.split(":")
         ssh("codis01", f"redis-cli -h {host} -p {port} -a secret replicaof {master.replace(':', ' ')}")
+        ssh("codis01", f"redis-cli -h {host} -p {port} -a secret config rewrite")
     ssh("codis01", "systemctl start zookeeper")
     wait_until("ZooKeeper answers", lambda: ZooKeeper(STORE).names("/"))
     with ZooKeeper(STORE) as store:

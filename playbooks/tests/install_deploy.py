@@ -235,6 +235,10 @@ def power_cut() -> None:
     expect_in("shop is ready", finish(process))
     returning.join()
     expect("the settings", ["everysec"] * 6, fsync_settings())
+    description = BACKUP / "cluster.toml"
+    description.write_text(re.sub(r"appendfsync = .*\n", "", description.read_text()))
+    edit("")
+    do(DEPLOY)
 
 
 def host_down() -> None:
