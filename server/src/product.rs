@@ -6,13 +6,13 @@ use std::path::Path;
 use std::process::Command;
 
 use codis_core::buffers::{LIMIT_SETTING, Limit, Memory, usable};
-use codis_core::fsync;
 use codis_core::lex::quote;
 use codis_core::server_settings::{
     FILE_PREFIX, FILE_SETTINGS, NOTE_SETTING, OWNER_PREFIX, PARKS_WORD, REPLICA_LIMIT,
     STALE_SETTING, STALE_WORD, Setting, Values, argument, parameter, parse, replace_word,
     write_note, write_pairs,
 };
+use codis_core::{defaults, fsync};
 
 use crate::operator::Operator;
 use crate::state::State;
@@ -47,7 +47,7 @@ pub(crate) fn lines(
     let output = (!noted.is_empty()).then(ask).flatten();
     let version = output.and_then(|it| version(&String::from_utf8_lossy(&it.stdout)));
     let settings = render(noted, &note, version.unwrap_or(VERSION_MIN));
-    let fsync = supplies_fsync(operator).then(|| line(fsync::SETTING, fsync::ALWAYS));
+    let fsync = supplies_fsync(operator).then(|| line(fsync::SETTING, defaults::APPENDFSYNC));
     // The cluster's settings come last, and so win.
     let lines = [limit, reads, fsync, Some(settings)];
     lines.into_iter().flatten().collect()

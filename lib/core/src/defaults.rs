@@ -1,5 +1,5 @@
-//! The write mode and the reads of a cluster whose operator has written no value for them
-//! (`docs/design/0063-sync-by-default.md`).
+//! The write mode, the syncs and the reads of a cluster whose operator has written no value for
+//! them (`docs/design/0063-sync-by-default.md`).
 
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +11,8 @@ pub const WRITE_ACK: WriteAck = WriteAck::Sync;
 /// The number of codis-sentinels that [`WRITE_ACK`] waits for. With fewer, the loss of one would
 /// stop all requests.
 pub const SENTINELS_MIN: usize = 3;
+/// The `appendfsync` with which each server starts, and which each master has.
+pub const APPENDFSYNC: &str = crate::fsync::ALWAYS;
 
 /// The settings of a proxy for reads. Each is `None` unless the operator has written it, and is
 /// then on whenever `"sync"` is in force.

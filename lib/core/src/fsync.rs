@@ -9,7 +9,7 @@ use crate::server_settings::read_note;
 
 /// The setting of a server.
 pub const SETTING: &str = "appendfsync";
-/// Its default, and its value at each master.
+/// Its value at a server that has each write on disk before it replies.
 pub const ALWAYS: &str = "always";
 /// Its value at a relaxed replica.
 pub const RELAXED: &str = "everysec";

@@ -64,13 +64,13 @@ impl<'a> Info<'a> {
         self.text(name).parse().unwrap_or(0)
     }
 
-    /// Returns true if the server is receiving or loading a full copy of its master.
     /// Returns true if the companion makes it refuse writes, because its disk is nearly full.
     pub fn keeps_reserve(self) -> bool {
         self.text(crate::sickness::FIELD) == crate::sickness::Sickness::DiskFull.as_str()
             && !self.text("min_slaves_good_slaves").is_empty()
     }
 
+    /// Returns true if the server is receiving or loading a full copy of its master.
     pub fn is_syncing(self) -> bool {
         self.text("master_sync_in_progress") == "1" || self.text("loading") == "1"
     }
