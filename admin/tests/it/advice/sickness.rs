@@ -116,6 +116,36 @@ async fn a_disk_without_room_for_a_rewrite_is_reported() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
+async fn an_ambiguous_file_is_reported_until_its_copy_is_deleted() {
+    let builder = Product::groups(&[1]).server_setting("appendonly", "yes");
+    let mut product = builder.start().await;
+    let replica = &mut product.groups[0][1];
+    until("it has its file", async || {
+        replica.info("master_link_status").await.as_deref() == Some("up")
+            && replica.info("aof_rewrite_in_progress").await.unwrap() == "0"
+            && replica.info("aof_rewrite_scheduled").await.unwrap() == "0"
+    })
+    .await;
+    replica.process.kill();
+    // Redis itself has loaded a torn transaction, and appended a write to another database.
+    let state = product.bed.redis_dir(replica).join("state");
+    let parts = std::fs::read_dir(state.join("appendonlydir")).unwrap();
+    let mut parts = parts.map(|it| it.unwrap().path());
+    let part = parts.find(|it| it.to_string_lossy().ends_with(".incr.aof"));
+    let mut bytes = Vec::new();
+    for line in ["SELECT 0", "MULTI", "SET half v", "SELECT 1", "SET later v"] {
+        codis_core::resp::encode_command(&mut bytes, &Vec::from_iter(line.split(' ')));
+    }
+    std::fs::write(part.unwrap(), bytes).unwrap();
+    std::fs::remove_file(state.join("starts")).unwrap();
+    replica.process.restart().unwrap();
+    let finding = product.board.finding("torn-transaction").await;
+    assert_eq!(finding.object, replica.addr);
+    std::fs::remove_dir_all(state.join("set-aside/ambiguous-1")).unwrap();
+    until_absent(&product.board, "torn-transaction").await;
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
 async fn a_frozen_member_of_etcd_and_a_hidden_quota_are_reported() {
     let etcd = Store::start(Kind::Etcd);
     let (relay, frozen) = (

@@ -111,9 +111,19 @@ fn starter(spec: &Spec, flag: &str) -> bool {
 
 /// Returns a product with `"sync"`, and the settings with which its two servers restart.
 async fn product() -> (Product, [Spec; 2]) {
+    product_with(|spec| spec).await
+}
+
+/// Only with this value can a replica join the set before it has written its file.
+fn everysec(spec: Spec) -> Spec {
+    spec.set("appendfsync", "everysec")
+}
+
+async fn product_with(change: fn(Spec) -> Spec) -> (Product, [Spec; 2]) {
     let builder = Product::groups(&[]).without_sentinels().slots(&[]);
     let mut product = builder.settings("proxy_write_ack = \"sync\"").start().await;
-    let (bed, board, specs) = (&product.bed, &product.board, specs(&product.bed));
+    let (bed, board) = (&product.bed, &product.board);
+    let specs = specs(bed).map(change);
     let servers = vec![Redis::up(&specs[0]).await, Redis::up(&specs[1]).await];
     board.fill_group(1, &servers).await;
     admin(board, &format!("group replicate {}", servers[1].addr));
@@ -196,7 +206,7 @@ async fn each_crash_and_restart_costs_one_sync_and_no_write() {
 
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_drain_and_readiness_wait_for_the_file_of_the_other_copy() {
-    let (mut product, specs) = product().await;
+    let (mut product, specs) = product_with(everysec).await;
     let (board, [master, replica]) = (&product.board, &mut product.groups[0][..]) else {
         panic!("a group of two");
     };
@@ -299,7 +309,7 @@ async fn hold_first_file(board: &Dashboard, replica: &mut Redis, spec: &Spec) {
 
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_master_with_files_from_before_its_sync_does_not_erase_the_other_copy() {
-    let (mut product, specs) = product().await;
+    let (mut product, specs) = product_with(everysec).await;
     let data = product.data().to_owned();
     let (board, [first, second]) = (&product.board, &mut product.groups[0][..]) else {
         panic!("a group of two");
