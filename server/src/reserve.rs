@@ -32,6 +32,8 @@ const SETTING: &str = "min-replicas-to-write";
 const LAG_SETTING: &str = "min-replicas-max-lag";
 /// How often a refusal is checked, because an operator or the dashboard may change the setting.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// A server that starts on a full disk uses up its reserve until the next connection succeeds.
+const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// How often a server that does not sync each write is checked for a change of that.
 const IDLE_PAUSE: Duration = Duration::from_secs(10);
 
@@ -162,7 +164,12 @@ struct Refusal {
 
 impl Refusal {
     async fn apply(&mut self, guard: &Guard<'_>, is_full: bool) {
-        let (outcome, dir) = (Self::set(guard, is_full).await, guard.dir.display());
+        let connect = async { anyhow::Ok((guard.local)()?.connect(Some(guard.pid)).await?.0) };
+        let (outcome, pause) = match connect.await {
+            Ok(peer) => (Self::set(peer, is_full).await, CHECK_EVERY),
+            Err(error) => (Err(error), CONNECT_PAUSE),
+        };
+        let dir = guard.dir.display();
         match &outcome {
             Ok(false) => {}
             Ok(true) if is_full => tracing::error!(
@@ -177,12 +184,11 @@ impl Refusal {
             ),
         }
         self.has_failed = outcome.is_err();
-        self.check_at = (is_full || self.has_failed).then(|| Instant::now() + CHECK_EVERY);
+        self.check_at = (is_full || self.has_failed).then(|| Instant::now() + pause);
     }
 
     /// Returns true if it has changed the setting. That keeps the previous value as a summand.
-    async fn set(guard: &Guard<'_>, is_full: bool) -> anyhow::Result<bool> {
-        let (mut peer, _) = (guard.local)()?.connect(Some(guard.pid)).await?;
+    async fn set(mut peer: Peer, is_full: bool) -> anyhow::Result<bool> {
         let present = setting(&mut peer, SETTING).await?;
         let own = present.checked_sub(REFUSING_REPLICAS).unwrap_or(present);
         let wanted = own + if is_full { REFUSING_REPLICAS } else { 0 };

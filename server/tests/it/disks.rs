@@ -85,9 +85,11 @@ async fn a_full_disk_refuses_writes_until_it_has_room_and_a_rewrite_leaves_the_r
 #[codis_bed::test]
 async fn a_restart_counts_the_reserve_of_the_previous_run() {
     let (mut server, disk) = on_small_disk("redis-server".as_ref()).await;
-    until_reserved(&disk).await;
+    let is_whole = async || appended(&disk).blocks() * 512 >= RESERVE;
+    until("the whole reserve is allocated", is_whole).await;
     server.kill();
-    // That is enough to go on, but too little to end a refusal.
+    assert!(is_whole().await);
+    // That is enough to continue, but too little to end a refusal.
     let free = codis_runtime::usage::disk(disk.path()).unwrap().free();
     let ballast = vec![1; (free - RESERVE * 7 / 4) as usize];
     fs::write(disk.path().join("fill.ballast"), ballast).unwrap();
