@@ -98,6 +98,12 @@ impl Rendering {
         self
     }
 
+    /// Replaces the line of `key` with a comment.
+    #[must_use]
+    pub fn omit(self, key: &str) -> Self {
+        self.put(key, format!("# {key} has its default."))
+    }
+
     /// Appends lines as they are, even if they repeat a key.
     #[must_use]
     pub fn append(mut self, lines: &str) -> Self {

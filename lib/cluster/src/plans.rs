@@ -224,7 +224,7 @@ impl Planner {
             }
             // The settings and the data are where a plain server has them, so a state directory
             // of plain servers stays usable.
-            plain.program(starter).state_dir(&dir)
+            plain.omit("appendfsync").program(starter).state_dir(&dir)
         };
         let sentinels = self.layout.sentinels();
         let sentinels: Vec<_> = sentinels.map(|it| it.addr.to_string()).collect();

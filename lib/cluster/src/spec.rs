@@ -180,6 +180,11 @@ impl Spec {
         self.edit(|config| config.unset(key))
     }
 
+    /// Leaves `key` to its default, even if the shipped file sets it.
+    pub fn omit(self, key: &str) -> Self {
+        self.edit(|config| config.omit(key))
+    }
+
     /// Appends lines to the config file, after all settings.
     pub fn lines(self, lines: &str) -> Self {
         self.edit(|config| config.append(lines))
