@@ -64,7 +64,8 @@
       ansible.builtin.command: codis-admin --dashboard={{ codis_dashboard_addresses }} status --output=json
       register: status
       changed_when: false
-      failed_when: false
+      # A warning changes the exit code, but only a missing answer leaves the mode unknown.
+      failed_when: "'write_ack' not in status.stdout"
       check_mode: false
       when: not codis_is_bare and direction | default('forth') == 'back'
 
