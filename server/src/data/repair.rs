@@ -140,7 +140,7 @@ fn examine(part: &Path, repaired_at: Option<u64>) -> io::Result<Faults> {
             ..Faults::default()
         });
     };
-    let (seams, open) = transactions.finish(repaired_at);
+    let (seams, open) = transactions.finish(repaired_at, complete < len);
     let torn = open.unwrap_or(complete)..written;
     Ok(Faults { seams, torn })
 }

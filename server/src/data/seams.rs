@@ -36,6 +36,8 @@ struct Open {
     /// It begins with a `SELECT` that only a new run can have written, in it or behind it.
     begins_run: bool,
     has_write_after_select: bool,
+    /// It has left the database that the file had selected.
+    switches: bool,
     /// The offset of a `SELECT` that only a new run can have written.
     restart: Option<u64>,
 }
@@ -80,6 +82,7 @@ impl Transactions {
                     has_commands: false,
                     begins_run: false,
                     has_write_after_select: false,
+                    switches: false,
                     restart: None,
                 });
             }
@@ -96,14 +99,22 @@ impl Transactions {
 
     /// Returns the seams, and the offset of a transaction that is torn at the end of the file.
     /// `repaired_at` is the size of the last file at the last start, if that has repaired it.
-    pub(super) fn finish(mut self, repaired_at: Option<u64>) -> (Vec<Seam>, Option<u64>) {
+    /// `is_cut` is true if the file does not end with a whole command.
+    pub(super) fn finish(
+        mut self,
+        repaired_at: Option<u64>,
+        is_cut: bool,
+    ) -> (Vec<Seam>, Option<u64>) {
         self.locate_seam(None);
         let Some(open) = self.open else {
             return (self.seams, None);
         };
-        // A plain server may have run since that start.
+        // A plain server may have run since that start. Its last command is whole, but a power cut
+        // hardly ever ends a file between two commands.
         let is_last_start = |at| !open.begins_run || (open.after..=open.multi.start).contains(&at);
-        let is_one_run = self.seams.is_empty() && repaired_at.is_some_and(is_last_start);
+        let is_one_run = self.seams.is_empty()
+            && repaired_at.is_some_and(is_last_start)
+            && (is_cut || !open.switches);
         let may_be_seam = open.has_write_after_select && !is_one_run;
         match (open.restart, open.first_select) {
             (Some(at), _) => self.seams.push(open.seam(at, true)),
@@ -114,7 +125,8 @@ impl Transactions {
     }
 
     fn select(&mut self, at: u64, database: u64) {
-        let is_repeated = self.database.replace(database) == Some(database);
+        let before = self.database.replace(database);
+        let is_repeated = before == Some(database);
         if is_repeated {
             // A later run has loaded these halves, and its writes may depend on them.
             for seam in &mut self.seams[..self.closed] {
@@ -127,6 +139,7 @@ impl Transactions {
                 open.restart.get_or_insert(at);
             }
             open.begins_run |= is_repeated && !open.has_commands;
+            open.switches |= before.is_some() && !is_repeated;
             open.first_select.get_or_insert(at);
             (open.selects, open.has_commands) = (open.selects + 1, true);
         }

@@ -160,8 +160,6 @@ async fn an_ambiguous_file_is_reported_until_its_copy_is_deleted() {
     assert_eq!(client.text(&["SELECT", "1"]), "OK");
     assert_eq!(client.text(&["SET", "later", "v"]), "OK");
     server.kill();
-    // As if no start had repaired the files yet.
-    fs::remove_file(state(&server).join("starts")).unwrap();
     start(&mut server).await;
     let mut client = Client::connect(&server.addr());
     assert_eq!(client.text(&["SELECT", "1"]), "OK");

@@ -137,7 +137,6 @@ async fn an_ambiguous_file_is_reported_until_its_copy_is_deleted() {
         codis_core::resp::encode_command(&mut bytes, &Vec::from_iter(line.split(' ')));
     }
     std::fs::write(part.unwrap(), bytes).unwrap();
-    std::fs::remove_file(state.join("starts")).unwrap();
     replica.process.restart().unwrap();
     let finding = product.board.finding("torn-transaction").await;
     assert_eq!(finding.object, replica.addr);

@@ -142,8 +142,16 @@ proptest! {
         let start = (head.len() + if cut > first { first } else { 0 }) as u64;
         let repaired = repair(&[&head, &whole[..cut], &vec![0; zeros]].concat(), Some(start));
         let commands = repaired.contents[0].strip_prefix(&head[..]).unwrap();
-        prop_assert!(whole.starts_with(commands) && repaired.sets.is_empty());
-        prop_assert_eq!(load(commands), load(&whole[..complete]));
+        let read = commands::read(io::Cursor::new(&whole), 0..cut as u64, |_, _| ()).unwrap();
+        let has_one_database = runs.iter().flatten().flatten().all(|it| it.0 == runs[0][0][0].0);
+        // A plain server leaves the same file if it continues in another database.
+        let may_be_seam = read == Some(cut as u64) && zeros == 0 && !has_one_database;
+        if may_be_seam && repaired.sets == ["ambiguous-1"] {
+            prop_assert!(load(commands).starts_with(&load(&whole[..complete])));
+        } else {
+            prop_assert!(whole.starts_with(commands) && repaired.sets.is_empty());
+            prop_assert_eq!(load(commands), load(&whole[..complete]));
+        }
     }
 
     #[test]
@@ -218,8 +226,8 @@ fn the_original_of_a_seam_and_the_bytes_of_a_torn_end_are_kept() {
     let kept = |repaired: Repaired, name| fs::read(repaired.dir.path().join(name)).unwrap();
     assert_eq!(kept(repair(&file, None), "set-aside/ambiguous-1/a"), file);
     assert_eq!(
-        kept(repair(&file, Some(0)), "torn"),
-        encode("MULTI; A; SELECT 1; B")
+        kept(repair(&[&file[..], b"*1"].concat(), Some(0)), "torn"),
+        [&encode("MULTI; A; SELECT 1; B")[..], b"*1"].concat()
     );
 }
 
@@ -234,6 +242,11 @@ fn a_run_that_no_start_has_recorded_keeps_its_writes() {
         [encode("SELECT 0; A; SELECT 0; B")]
     );
     assert_eq!(repair(&file, Some(before.len() as u64)).contents, [before]);
+    for torn in ["MULTI", "MULTI; A"] {
+        let repaired = repair(&encode(&format!("SELECT 0; {torn}; SELECT 2; B")), Some(0));
+        assert_eq!(repaired.contents, [encode("SELECT 0; SELECT 2; B")]);
+        assert_eq!(repaired.sets, ["ambiguous-1"]);
+    }
 }
 
 #[test]
