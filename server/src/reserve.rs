@@ -36,6 +36,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// How often a server that does not sync each write is checked for a change of that.
 const IDLE_PAUSE: Duration = Duration::from_secs(10);
+/// More than a start writes.
+const START_BYTES: u64 = 256 * 1024;
 
 /// A running server.
 pub(crate) struct Guard<'a> {
@@ -96,14 +98,21 @@ impl Guard<'_> {
         if reserve.as_ref().is_some_and(|it| it.inode == inode) {
             return None;
         }
-        let file = File::options().write(true).open(path).ok()?;
-        let inode = file.metadata().ok()?.ino();
-        let end = 0;
-        let replaced = reserve.replace(Reserve { file, inode, end })?;
+        let replaced = reserve.replace(Reserve::open(&path).ok()?)?;
         if let Err(error) = replaced.release() {
             tracing::warn!("an earlier append-only file keeps its reserve: {error}");
         }
         Some(replaced)
+    }
+}
+
+/// Frees the reserve of the previous run if the disk has no room for the files of a start.
+pub(crate) fn release_if_needed(dir: &Path, files: &DataFiles) {
+    if usage::disk(dir).is_some_and(|it| it.free() < START_BYTES)
+        && let Some(path) = files.appended_parts().ok().and_then(|mut it| it.pop())
+        && let Err(error) = Reserve::open(&path).and_then(|it| it.release())
+    {
+        tracing::warn!("cannot free the reserve of {}: {error}", path.display());
     }
 }
 
@@ -116,6 +125,12 @@ struct Reserve {
 }
 
 impl Reserve {
+    fn open(path: &Path) -> io::Result<Self> {
+        let file = File::options().write(true).open(path)?;
+        let (inode, end) = (file.metadata()?.ino(), 0);
+        Ok(Self { file, inode, end })
+    }
+
     fn held(&self) -> u64 {
         let len = self.file.metadata().map_or(self.end, |it| it.len());
         self.end.saturating_sub(len)

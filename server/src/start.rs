@@ -138,6 +138,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let permit = dir.join(START_EMPTY);
     let mut files = DataFiles::of_form(&operator, &dir, state.is_appending(&operator))?;
     warn_of_settings(&state, &operator, &dir);
+    crate::reserve::release_if_needed(operator.data_dir(&dir), &files);
     let last = last_run(&state, &files);
     let is_outdated = repair(arguments, &operator, &dir, &files)?;
     sync(&files)?;

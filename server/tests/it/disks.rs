@@ -133,6 +133,22 @@ async fn keys_expire_on_a_disk_that_another_process_has_filled() {
     until("the operator's value is back", async || is("1").await).await;
 }
 
+#[codis_bed::test]
+async fn a_server_starts_on_a_disk_that_has_only_its_reserve_left() {
+    let (mut server, disk) = on_small_disk("redis-server".as_ref()).await;
+    server.call("SET k v").await;
+    let is_whole = async || appended(&disk).blocks() * 512 >= RESERVE;
+    until("the whole reserve is allocated", is_whole).await;
+    disk.fill();
+    server.kill();
+    start(&mut server).await;
+    assert_eq!(server.call("GET k").await, Value::BulkString("v".into()));
+    until("writes are refused", async || {
+        server.setting("min-replicas-to-write").await == "7379000"
+    })
+    .await;
+}
+
 #[codis_bed::test(flavor = "multi_thread")]
 #[ignore = "make test-slow"]
 async fn a_group_serves_reads_on_full_disks_and_writes_once_one_of_them_has_room() {
