@@ -115,6 +115,15 @@ async fn only_the_master_waits_for_its_disk_unless_the_operator_says_so() {
         setting(&product.groups[0][0], "appendfsync").await,
         "always"
     );
+
+    admin(&product.board, "server set appendfsync everysec");
+    admin(&product.board, "server unset appendfsync");
+    until_value(&product.groups[0][1], "always").await;
+    // This reads the settings of the group again.
+    admin(&product.board, "server set hz 11");
+    let findings = product.board.status().await.findings;
+    let differs = findings.iter().find(|it| it.code == "setting-differs");
+    assert!(differs.is_none(), "{differs:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

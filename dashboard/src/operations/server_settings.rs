@@ -231,7 +231,8 @@ async fn unset_one(
     let store = move |it: &Cluster| rules::store(it, group, name, None);
     let view = context.state.edit(audit.clone(), store).await?;
     warnings.extend(apply_all(context, &audit, &groups, Order { name, is_forced }).await?);
-    if !view.cluster.server_settings().all.contains_key(name) {
+    let is_reset = left::all_follow_roles(context, &view.cluster, name);
+    if !is_reset && !view.cluster.server_settings().all.contains_key(name) {
         warnings.push(format!(
             "servers keep their {name} until a restart reads their file"
         ));
@@ -341,8 +342,10 @@ async fn apply(
         Err(error) => matches!(error, Error::Broken { .. }),
     });
     let master = master(&servers).cloned();
-    let (mut warnings, mut differences) =
-        (Vec::new(), left_over(group, &wanted, &mut servers).await);
+    let (mut warnings, mut differences) = (
+        Vec::new(),
+        left_over(context, group, &wanted, &mut servers).await,
+    );
     let mut values = vec![None; servers.len()];
     for ((addr, answer), values) in servers.into_iter().zip(&mut values) {
         let (mut peer, mut server) = match answer {

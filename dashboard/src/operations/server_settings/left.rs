@@ -3,15 +3,31 @@
 use std::collections::BTreeSet;
 
 use codis_core::findings::SettingDiffers;
+use codis_core::fsync::{SETTING, Shown};
 use codis_core::server_settings::{Values, parameter, reported};
+use codis_topom::Cluster;
 use codis_topom::replication::is_temporary;
 use codis_topom::server_settings as rules;
 
 use super::Group;
 use crate::peers::identities::setting;
+use crate::term::context::Context;
+
+/// Returns true if the dashboard gives the server the value of its role, unless one is stored.
+fn follows_role(context: &Context, addr: &str, name: &str) -> bool {
+    let info = context.polls.info(addr).filter(|_| name == SETTING);
+    info.is_some_and(|info| Shown::read(|it| info.field(it)).is_supplied)
+}
+
+/// Returns true if no server keeps its value of `name` after `server unset`.
+pub(super) fn all_follow_roles(context: &Context, cluster: &Cluster, name: &str) -> bool {
+    let mut servers = cluster.groups().flat_map(|group| &group.servers);
+    name == SETTING && servers.all(|it| follows_role(context, &it.addr, name))
+}
 
 /// Returns the values from earlier records in which a server differs from another of its group.
 pub(super) async fn left_over(
+    context: &Context,
     group: u32,
     wanted: &Values,
     servers: &mut Group,
@@ -29,7 +45,7 @@ pub(super) async fn left_over(
     for name in names {
         let mut values = Vec::new();
         for (addr, peer, left, note) in &mut answering {
-            if is_temporary(note, &name) {
+            if is_temporary(note, &name) || follows_role(context, addr, &name) {
                 continue;
             }
             let value = setting(peer, parameter(&name)).await.ok().flatten();
