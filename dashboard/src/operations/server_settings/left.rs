@@ -13,7 +13,7 @@ use super::Group;
 use crate::peers::identities::setting;
 use crate::term::context::Context;
 
-/// Returns true if the dashboard gives the server the value of its role, unless one is stored.
+/// Returns true if the dashboard sets this value by the role of the server, unless one is stored.
 fn follows_role(context: &Context, addr: &str, name: &str) -> bool {
     let info = context.polls.info(addr).filter(|_| name == SETTING);
     info.is_some_and(|info| Shown::read(|it| info.field(it)).is_supplied)
