@@ -172,6 +172,9 @@ def refusals() -> None:
 def upgrade() -> str:
     """the manual's upgrade, interrupted at each kind of step and repeated; no request fails"""
     commands = blocks("Upgrade", 2)[1]
+    # This version changes nothing of etcd, so a newer program stands for an update of its package.
+    for host in FOUNDERS:
+        run(host, as_root("cd /usr/bin; cp -p etcd etcd.new; echo >>etcd.new; mv etcd.new etcd"))
     began = time.monotonic()
     for step in [
         f"{ADDRESS[SECOND]}: install the packages", ": joined", "restart codis-sentinel", "restart codis-server@",
