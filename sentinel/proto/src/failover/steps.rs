@@ -34,6 +34,8 @@ const PROMOTION_RESERVE: Duration = Duration::from_secs(1);
 const FRESH_INFO_MAX: Duration = Duration::from_millis(100);
 /// The same where a late replica may have acknowledged writes, so that no other can be chosen.
 const FINAL_OFFSETS_MAX: Duration = Duration::from_millis(500);
+/// How much longer it waits for the connection to a replica that an operator has named.
+const RECONNECT_MAX: Duration = Duration::from_millis(500);
 /// With leases, the leader of a switchover waits this long after the last promotion. Proxies need
 /// the time to subscribe at the replicas, and cannot delay the votes until they have a lease.
 const TENURE_MIN: Duration = Duration::from_millis(300);
@@ -169,6 +171,19 @@ impl Master {
         }
     }
 
+    /// Returns true if the ordered successor of a master that is down has just lost its connection.
+    /// The fence of a rival leader closes that, and nothing would repeat the order.
+    fn awaits_target(&self, core: &Core, failover: &Failover) -> bool {
+        let target = failover
+            .target
+            .as_ref()
+            .and_then(|it| self.replicas.get(it));
+        let node = target.map(|it| &it.server.node);
+        failover.forced
+            && self.server.node.s_down.is_some()
+            && node.is_some_and(|it| it.s_down.is_none() && !core.link_is_up(it.link))
+    }
+
     fn select(&mut self, core: &mut Core, failover: &Failover, fresh_by: Time) -> Next {
         let since = match self.in_sync.set() {
             Some(_) => failover.since,
@@ -179,6 +194,9 @@ impl Master {
         }
         if core.now < fresh_by && !self.replicas.are_fresh(core, since) {
             return Next::At(Some(fresh_by));
+        }
+        if core.now < fresh_by + RECONNECT_MAX && self.awaits_target(core, failover) {
+            return Next::At(Some(fresh_by + RECONNECT_MAX));
         }
         let Some(to) = self.choose(core, failover.target.as_ref()) else {
             let inst = self.describe(&Who::Master);

@@ -120,6 +120,20 @@ fn after_a_power_cut_the_replica_that_was_in_sync_is_promoted() {
 }
 
 #[test]
+fn a_forced_promotion_survives_a_connection_that_closes_during_its_election() {
+    let mut world = guarded(2, 0);
+    power_cut(&mut world, 0);
+    world.run(ms(30_000));
+    let (now, machine) = (world.now, &mut world.sentinels[0].machine);
+    machine.force_failover(now, NAME, &server(2)).unwrap();
+    world.refuse(0, &server(2));
+    world.until(ms(1000), "a leader", |it| it.count("+elected-leader") > 0);
+    world.run(ms(50));
+    world.refused.clear();
+    world.until(ms(5000), "a switch", |it| it.all_say(&server(2)));
+}
+
+#[test]
 fn an_empty_replica_needs_force() {
     let mut world = guarded(2, 0);
     power_cut(&mut world, 0);
