@@ -40,7 +40,16 @@ impl Marks {
             let slots = view.cluster.slot_ids(group);
             let is_settled = !sentinels.contradict(group) && !view.cluster.drifted(group);
             if is_settled && cx.proxies.agree(&slots, view.revision) {
-                let mark = move |cluster: &Cluster| edit::mark_synced(cluster, group);
+                // Another change may be stored first. That schedules a check of its own.
+                let checked = view.cluster.group(group).ok().cloned();
+                let mark = move |cluster: &Cluster| {
+                    if cluster.group(group).ok() != checked.as_ref()
+                        || cluster.slot_ids(group) != slots
+                    {
+                        return Ok(Vec::new());
+                    }
+                    edit::mark_synced(cluster, group)
+                };
                 let audit = format!("group/in-sync {group}");
                 cx.records.note("group not marked as in sync", audit, mark);
             }

@@ -37,6 +37,26 @@ fn what_arrives_together_is_stored_together() {
     assert_eq!(view.cluster.groups().count(), 3);
 }
 
+#[test]
+fn a_check_of_an_older_group_does_not_mark_it_as_in_sync() {
+    let mut records = records();
+    records.proxies.clear();
+    records.groups[0].out_of_sync = true;
+    let mut changed = records.groups[0].clone();
+    changed.servers[1].replica_group = true;
+    let mut driver = Driver::leading_with(records);
+    driver.edit(|_| Ok(vec![codis_topom::Change::PutGroup(changed)]));
+    // The check runs while that change is being stored.
+    for is_out_of_sync in [true, false] {
+        driver.pass(Duration::from_millis(200));
+        while let Some((id, _)) = driver.call(is_commit) {
+            driver.answer(id, Answer::Stored(Ok(())));
+        }
+        let group = driver.machine.view().unwrap().cluster.group(1).unwrap();
+        assert_eq!(group.out_of_sync, is_out_of_sync);
+    }
+}
+
 /// It is not known what a store has that did not answer.
 #[test]
 fn after_a_store_that_failed_all_records_are_read_anew() {
