@@ -15,6 +15,8 @@ use super::{ASIDE, DataFiles, commands, names_in, preamble};
 const SEAM_SET: &str = "seam-";
 /// The same, if the seam was ambiguous.
 const AMBIGUOUS_SET: &str = "ambiguous-";
+/// A power cut keeps whole sectors of an unfinished write.
+const SECTOR_BYTES: u64 = 512;
 
 /// What a start knows about the files, and may do with them.
 #[derive(Clone, Copy, Debug)]
@@ -140,7 +142,8 @@ fn examine(part: &Path, repaired_at: Option<u64>) -> io::Result<Faults> {
             ..Faults::default()
         });
     };
-    let (seams, open) = transactions.finish(repaired_at, complete < len);
+    let is_cut = complete < len || len.is_multiple_of(SECTOR_BYTES);
+    let (seams, open) = transactions.finish(repaired_at, is_cut);
     let torn = open.unwrap_or(complete)..written;
     Ok(Faults { seams, torn })
 }

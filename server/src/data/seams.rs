@@ -99,7 +99,7 @@ impl Transactions {
 
     /// Returns the seams, and the offset of a transaction that is torn at the end of the file.
     /// `repaired_at` is the size of the last file at the last start, if that has repaired it.
-    /// `is_cut` is true if the file does not end with a whole command.
+    /// `is_cut` is true if the file ends within a command, or at the end of a sector.
     pub(super) fn finish(
         mut self,
         repaired_at: Option<u64>,
@@ -109,8 +109,7 @@ impl Transactions {
         let Some(open) = self.open else {
             return (self.seams, None);
         };
-        // A plain server may have run since that start. Its last command is whole, but a power cut
-        // hardly ever ends a file between two commands.
+        // A plain server may have run since that start. Unlike a power cut, it leaves no cut file.
         let is_last_start = |at| !open.begins_run || (open.after..=open.multi.start).contains(&at);
         let is_one_run = self.seams.is_empty()
             && repaired_at.is_some_and(is_last_start)

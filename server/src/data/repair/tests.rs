@@ -145,7 +145,8 @@ proptest! {
         let read = commands::read(io::Cursor::new(&whole), 0..cut as u64, |_, _| ()).unwrap();
         let has_one_database = runs.iter().flatten().flatten().all(|it| it.0 == runs[0][0][0].0);
         // A plain server leaves the same file if it continues in another database.
-        let may_be_seam = read == Some(cut as u64) && zeros == 0 && !has_one_database;
+        let may_be_seam = read == Some(cut as u64) && zeros == 0 && !has_one_database
+            && !(head.len() + cut).is_multiple_of(512);
         if may_be_seam && repaired.sets == ["ambiguous-1"] {
             prop_assert!(load(commands).starts_with(&load(&whole[..complete])));
         } else {
@@ -246,6 +247,18 @@ fn a_run_that_no_start_has_recorded_keeps_its_writes() {
         let repaired = repair(&encode(&format!("SELECT 0; {torn}; SELECT 2; B")), Some(0));
         assert_eq!(repaired.contents, [encode("SELECT 0; SELECT 2; B")]);
         assert_eq!(repaired.sets, ["ambiguous-1"]);
+    }
+}
+
+#[test]
+fn a_transaction_that_is_cut_between_two_commands_at_a_sector_is_removed() {
+    let before = encode("SELECT 0; A");
+    for torn in ["MULTI; SELECT 1", "MULTI; B; SELECT 1"] {
+        let file = |size| encode(&format!("SELECT 0; A; {torn}; C {}", "v".repeat(size)));
+        let file = (1..4096).map(file).find(|it| it.len() == 4096).unwrap();
+        let repaired = repair(&file, Some(0));
+        assert_eq!(repaired.contents[0], before);
+        assert!(repaired.sets.is_empty());
     }
 }
 
