@@ -40,7 +40,8 @@ impl Marks {
             let slots = view.cluster.slot_ids(group);
             let is_settled = !sentinels.contradict(group) && !view.cluster.drifted(group);
             if is_settled && cx.proxies.agree(&slots, view.revision) {
-                // Another change may be stored first. That schedules a check of its own.
+                // Another edit may change the group before this one is stored. The mark then stays
+                // until the next check.
                 let checked = view.cluster.group(group).ok().cloned();
                 let mark = move |cluster: &Cluster| {
                     if cluster.group(group).ok() != checked.as_ref()

@@ -34,7 +34,7 @@ const PROMOTION_RESERVE: Duration = Duration::from_secs(1);
 const FRESH_INFO_MAX: Duration = Duration::from_millis(100);
 /// The same where a late replica may have acknowledged writes, so that no other can be chosen.
 const FINAL_OFFSETS_MAX: Duration = Duration::from_millis(500);
-/// How much longer it waits for the connection to a replica that an operator has named.
+/// How much longer a leader waits to reconnect to the replica that an operator has named.
 const RECONNECT_MAX: Duration = Duration::from_millis(500);
 /// With leases, the leader of a switchover waits this long after the last promotion. Proxies need
 /// the time to subscribe at the replicas, and cannot delay the votes until they have a lease.
@@ -171,8 +171,9 @@ impl Master {
         }
     }
 
-    /// Returns true if the ordered successor of a master that is down has just lost its connection.
-    /// The fence of a rival leader closes that, and nothing would repeat the order.
+    /// Returns true if the master is down, and the replica that an operator has named is
+    /// disconnected. A rival leader's fence can close that connection during the election. An
+    /// operator's failover is not retried, so the leader waits for the connection.
     fn awaits_target(&self, core: &Core, failover: &Failover) -> bool {
         let target = failover
             .target
