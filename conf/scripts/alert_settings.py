@@ -1,10 +1,9 @@
 """Reads the settings of the alert hook.
 
 A line is `key = value`, as in a shell file or an INI file: quotes, `export`, comments and sections
-are accepted (`to = x` below `[mail]` is `mail_to = x`), and every encoding of usual editors.
+are accepted (`to = x` below `[mail]` is `mail_to = x`). The file is in UTF-8.
 """
 
-import codecs
 import os
 import re
 import stat
@@ -81,6 +80,8 @@ def load(path):
         raise Unusable(
             f"{path} cannot be read ({error.strerror}); create it with `codis-alert "
             "--default-config`, and let the user of the sentinel read it") from error
+    except ValueError as error:
+        raise Unusable(f"{path} {error}") from error
     settings = {key: default for key, default, _ in KEYS}
     given, problems = parse(text)
     settings.update(given)
@@ -94,18 +95,16 @@ def load(path):
     return settings, problems
 
 
-def decode(data):
-    """The text of a file in UTF-8, UTF-16 or an 8-bit encoding, with or without a mark."""
-    for mark, encoding in ((codecs.BOM_UTF8, "utf-8-sig"), (codecs.BOM_UTF16_LE, "utf-16"),
-                           (codecs.BOM_UTF16_BE, "utf-16")):
-        if data.startswith(mark):
-            return data.decode(encoding, "replace")
-    if b"\0" in data[:64]:
-        return data.decode("utf-16-be" if data[:1] == b"\0" else "utf-16-le", "replace")
+def decode(data: bytes) -> str:
+    """The text of a file in UTF-8. The message of its ValueError follows the name of the file."""
+    # UTF-16 without a byte order mark can be valid UTF-8.
+    if b"\0" in data:
+        raise ValueError("has null bytes, so it is in UTF-16 or damaged: save it as UTF-8")
     try:
-        return data.decode("utf-8")
-    except UnicodeDecodeError:
-        return data.decode("cp1252", "replace")
+        return data.decode("utf-8-sig")
+    except UnicodeDecodeError as error:
+        line = error.object.count(b"\n", 0, error.start) + 1
+        raise ValueError(f"is not valid UTF-8 in line {line}: save it as UTF-8") from None
 
 
 def parse(text):
@@ -214,6 +213,8 @@ def inherit_login(settings: "dict[str, str]") -> "list[str]":
         except OSError as error:
             # The variable may have the password itself by mistake.
             return [f"the file of CODIS_SENTINEL_AUTH_FILE cannot be read ({error.strerror})"]
+        except ValueError as error:
+            return [f"the file of CODIS_SENTINEL_AUTH_FILE {error}"]
     # Blank lines around a password are ignored, but spaces on its line are part of it.
     found = re.search(r"[^\r\n]*\S(?:.*\S)?[^\r\n]*", password, re.DOTALL)
     if found:

@@ -176,6 +176,8 @@ def alert_value(value: Any, may_be_quoted: bool = False) -> str:
 
 
 def pem_blocks(source: str, kind: str) -> list[str]:
+    if "B\0E\0G\0I\0N" in str(source):
+        raise AnsibleFilterError("codis_tls_ca_file, codis_tls_cert_file or codis_tls_key_file is in UTF-16: save it as UTF-8")
     blocks = re.findall(rf"-----BEGIN {kind}-----.*?-----END {kind}-----", str(source), re.DOTALL)
     return [block.replace("\r", "") + "\n" for block in blocks]
 

@@ -8,7 +8,7 @@
     empty_words: ["", '""', "''"]
     # A file of users disables the default user, unless it has a line for it.
     needs_login: "{{ codis_proxy_acl_file is truthy and lookup('ansible.builtin.file', codis_proxy_acl_file
-      | expanduser | realpath, errors='ignore') | default('', true) is not search('(?m)^ *user +default (?!.* ?off( |$)).*nopass') }}"
+      | expanduser | realpath, errors='ignore') | default('', true) is not search('(?m)^\uFEFF? *user +default (?!.* ?off( |$)).*nopass') }}"
     admin_text: The HTTP ports 18080, 11080 and 18090 need no password, so a caller can change the cluster and delete
       its data. Set codis_admin_auth.
     ports:

@@ -174,7 +174,7 @@ class OpenPorts(unittest.TestCase):
 
     def test_each_open_port_is_named_once_with_its_variable(self) -> None:
         users = self.folder / "users.acl"
-        users.write_text("user default on nopass ~* &* +@all\n")
+        users.write_text("user default on nopass ~* &* +@all\r\n", encoding="utf-8-sig")
         others = {"codis_session_auth": "a", "codis_proxy_sentinel_masters": ["a"], "codis_coordinator": "zookeeper"}
         found = self.warnings({"codis_proxy_acl_file": str(users)}, others)
         expected = (

@@ -16,6 +16,7 @@ from pathlib import Path
 from unittest import mock
 
 import yaml
+from alert_files import AlertFiles
 from awkward_text import AwkwardText
 from creation import Creation
 from local import PLAYBOOKS, ROOT, load_module, run
@@ -27,7 +28,8 @@ from standby import Standby
 
 # unittest finds the imported tests too.
 __all__ = [
-    "AwkwardText", "Creation", "Inventory", "OpenPorts", "Persistence", "Recipes", "Replacements", "Standby", "Upgrades", "Waits",
+    "AlertFiles", "AwkwardText", "Creation", "Inventory", "OpenPorts", "Persistence", "Recipes", "Replacements", "Standby",
+    "Upgrades", "Waits",
 ]
 
 FILTERS = runpy.run_path(str(PLAYBOOKS / "filter_plugins/codis.py"))
@@ -45,7 +47,7 @@ class Templates(unittest.TestCase):
         settings = tomllib.loads(self.files["proxy"])
         self.assertEqual((settings["product_auth"], settings["session_auth"]), (AWKWARD, "123456"))
 
-    def test_an_old_proxy_gets_no_setting_for_a_second_password(self):
+    def test_a_proxy_has_no_second_password_by_default(self):
         self.assertNotIn("session_auth_previous", self.files["proxy"])
 
     def test_only_master_names_open_the_sentinel_port(self):
@@ -151,6 +153,11 @@ class Certificates(unittest.TestCase):
         self.assertEqual(FILTERS["private_key"](key) + FILTERS["certificates"](chain), self.pem.partition("\n")[2])
         with self.assertRaisesRegex(FILTERS["AnsibleFilterError"], "has a password"):
             FILTERS["private_key"](run("openssl", "pkey", "-in", file, "-aes128", "-passout", "pass:word"))
+        for encoding in ("utf-16", "utf-16-le", "utf-16-be"):
+            # As Ansible reads a file.
+            wide = self.pem.encode(encoding).decode(errors="surrogateescape")
+            for name in ("private_key", "certificates"):
+                self.assertRaisesRegex(FILTERS["AnsibleFilterError"], "UTF-16: save it as UTF-8", FILTERS[name], wide)
 
     def test_a_running_server_switches_reloads_and_switches_back(self):
         module, shared = load_module("codis_tls")
