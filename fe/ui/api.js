@@ -55,7 +55,7 @@ function call(method, path, body, limit = method === "GET" ? READ_MAX_MS : CHANG
 /** Returns the text of an error. @param {number} status @param {string} body */
 export function reason(status, body) {
   if (status === 403 && !body.trim()) return t("codis-fe does not list this cluster.");
-  if (status === 404) return t("This dashboard is too old for that.");
+  if (status === 404) return t("The dashboard of Codis 3.2 does not support that.");
   try {
     const { Cause } = JSON.parse(body);
     if (Cause) return String(Cause);

@@ -97,7 +97,7 @@ export const ZH = {
   "codis-fe does not answer.": "codis-fe 无响应。",
   "There was no answer in time.": "响应超时。",
   "codis-fe does not list this cluster.": "codis-fe 的列表中没有该集群。",
-  "This dashboard is too old for that.": "该 dashboard 版本过旧，不支持此功能。",
+  "The dashboard of Codis 3.2 does not support that.": "Codis 3.2 的 dashboard 不支持此功能。",
   "Enter the password": "输入密码",
   "Loading…": "加载中…",
   "This is the state as of {time}.": "以下是 {time} 的状态。",

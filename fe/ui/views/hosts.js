@@ -76,20 +76,16 @@ export function zoneActions({ product, status }, { zone, role, replicas }) {
   return [role === "preferred" ? unprefer(zone) : prefer(zone), makeStandby(zone), ...mayTakeOver ? [takeOver(product, zone)] : []];
 }
 
-/** An older dashboard reports no roles. @param {View} view */
+/** @param {View} view */
 function zones(view) {
   const { status, action } = view;
   const harms = new Map((status.zones ?? []).map((it) => [it.zone, it.if_lost]));
-  const roles = new Map((status.zone_roles ?? []).map((it) => [it.zone, it]));
   /** @type {Record<string, string>} */
   const names = { preferred: t("Preferred"), active: t("Active"), standby: t("Standby") };
-  const rows = [...new Set([...roles.keys(), ...harms.keys()])].map((zone) => {
-    const row = roles.get(zone);
-    return { key: zone, cells: [
-      zone, row && (names[row.role] ?? row.role), row && behind(row), (status.hosts ?? []).filter((it) => it.zone === zone).length,
-      row?.masters, row?.replicas, h("div", {}, ifLost(harms.get(zone))),
-      h("div", { class: "tools" }, row && zoneActions(view, row).map((one) => action(one)))] };
-  });
+  const rows = (status.zone_roles ?? []).map((row) => ({ key: row.zone, cells: [
+    row.zone, names[row.role] ?? row.role, behind(row), (status.hosts ?? []).filter((it) => it.zone === row.zone).length,
+    row.masters, row.replicas, h("div", {}, ifLost(harms.get(row.zone))),
+    h("div", { class: "tools" }, zoneActions(view, row).map((one) => action(one)))] }));
   return rows.length > 0 && section("zones", t("Zones"), [], table(
     [t("Zone"), t("Role"), t("Behind"), ...[t("Hosts"), t("Masters"), t("Replicas")].map(numeric), t("If it is lost"), ""], rows));
 }
