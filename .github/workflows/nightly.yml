@@ -36,7 +36,7 @@ jobs:
       image: rust:1.95-bookworm
       options: --privileged --init --shm-size 4g
     steps:
-      # The upgrade tests build earlier releases from their commits.
+      # The upgrade tests build the last release from its commit.
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
