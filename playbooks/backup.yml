@@ -10,17 +10,6 @@
   vars:
     backup_taken: "{{ backup_created.stdout | from_json }}"
   tasks:
-    - name: Check that codis-admin takes backups
-      codis_run: {cmd: codis-admin backup --help, reads_only: true}
-      register: backup_help
-      failed_when: false
-
-    - name: Refuse an older codis-admin
-      ansible.builtin.assert:
-        that: backup_help.rc | default(1) == 0
-        fail_msg: The installed codis-admin has no `backup`. Use the playbooks of its version, or run upgrade.yml first.
-        quiet: true
-
     - name: Check that the dashboard answers
       codis_groups: {require: nothing, seconds: 10, env: "{{ codis_environment }}"}
 
@@ -96,6 +85,6 @@
           codis_run:
             cmd: codis-admin backup forget {{ backup_remote.path | quote }}
             env: "{{ codis_environment }}"
-          # It is not there after a failed backup, or with an older version.
+          # It is not there after a failed backup.
           failed_when: false
           when: backup_remote.path is defined

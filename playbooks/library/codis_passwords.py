@@ -24,8 +24,7 @@ module: codis_passwords
 short_description: Compares the passwords of running processes with the wanted ones, and prepares a rotation
 description:
   - C(compare) returns the running C(units), the names of the passwords that C(differ), those whose change
-    clients would have C(noticed), whether slots are C(moving), and whether the proxy is too C(old) for two
-    passwords. It reads the files that the plays wrote.
+    clients would have C(noticed), and whether slots are C(moving). It reads the files that the plays wrote.
   - C(accept) makes the servers and the sentinel of this host accept the new password too, until they restart.
   - C(replicate) makes the servers use the new password for replication.
 options:
@@ -115,12 +114,6 @@ def is_noticed(process: Process, setting: str) -> bool:
     return setting == "session_auth" and current not in (wanted, process.wanted["session_auth_previous"] or wanted)
 
 
-def is_old_proxy(module: Any, process: Process) -> bool:
-    if process.kind != "proxy" or not process.wanted["session_auth_previous"]:
-        return False
-    return "session_auth_previous" not in module.run_command(["codis-proxy", "--default-config"])[1]
-
-
 def compare(module: Any, processes: list[Process]) -> dict[str, Any]:
     differ, noticed = set(), set()
     for process in processes:
@@ -131,8 +124,7 @@ def compare(module: Any, processes: list[Process]) -> dict[str, Any]:
                 noticed.add(variable)
     dashboards = [process for process in processes if process.kind == "dashboard"]
     moving = bool(differ) and any(are_slots_moving(module, process) for process in dashboards)
-    old = any(is_old_proxy(module, process) for process in processes)
-    return {"differ": sorted(differ), "noticed": sorted(noticed), "moving": moving, "old": old}
+    return {"differ": sorted(differ), "noticed": sorted(noticed), "moving": moving}
 
 
 def prepare(module: Any, process: Process) -> None:

@@ -89,7 +89,7 @@ def describe_inventory(params: dict[str, Any], stats: dict[str, Any], is_unfinis
         params["pin"] and is_new,
         params["zones"],
         sentinels=sentinels,
-        # An older codis-admin refuses these keys, even with an empty list.
+        # Without its key, `apply` leaves that part of the cluster alone.
         spares=params["spares"] or None,
         standby=params.get("standby") or None,
         preferred=params.get("preferred") or None,
@@ -136,11 +136,6 @@ def converge(module: Any, admin: Admin, acts: list[str]) -> None:
         )
     missing = missing_from(stats, params)
     text = describe_inventory(params, stats, UNFINISHED.exists())
-    if not admin.can_apply():
-        if missing or params["rebalance"] or params["remove_host"]:
-            raise CodisError("These packages are too old to change the cluster: run upgrade.yml first")
-        module.warn("These packages are too old to compare the cluster with the inventory. Run upgrade.yml.")
-        return
     # First, so that a dead sentinel does not count towards the majority when the new one joins.
     for command in removals(admin, stats, params["remove_host"]) if params["remove_host"] else []:
         acts.append(" ".join(command))

@@ -18,7 +18,7 @@ short_description: Applies settings through codis-admin server set
 description:
   - A setting is stored for a group if it is on the allow-list, and all hosts of the group have the same value.
   - A setting that this module has stored is removed once that is no longer so. Those of operators stay.
-  - Without a dashboard that supports settings, it changes nothing and returns no names.
+  - If no dashboard answers, it changes nothing and returns no names.
 options:
   lines: {description: The lines for redis.conf that the inventory has for each host., type: dict, required: true}
   groups: {description: The servers of each group as HOST:PORT., type: dict, required: true}
@@ -103,7 +103,7 @@ def plan(wanted: dict[str, Values], stored: dict[str, Values], owned: dict[str, 
 
 
 def apply(module: Any, admin: Admin, lines: dict[str, list[str]]) -> tuple[list[str], dict[str, list[str]]]:
-    if admin.run("server", "settings").returncode or admin.run("group", "balance", "--dry-run").returncode:
+    if admin.run("server", "settings").returncode:
         return [], {}
     allowed, record = admin("server", "settings", "--allowed"), admin("server", "settings")
     existing = {str(group["id"]): [it["server"] for it in group["servers"]] for group in admin("--list-group")}

@@ -164,13 +164,8 @@ class Admin:
             raise CodisError(f"codis-admin {' '.join(arguments)}: {done.stderr.decode(errors='replace').strip()}")
         return json.loads(done.stdout)
 
-    def can_apply(self) -> bool:
-        return self.run("apply", "--help").returncode == 0
-
     def apply(self, text: str, *flags: str) -> list[str]:
         """Runs `codis-admin apply` on the text of a product file, and returns the changes."""
-        if not self.can_apply():
-            raise CodisError("the installed codis-admin has no `apply`: run upgrade.yml first")
         report = self("apply", "-", *flags, text=text)
         for note in report.get("notes", []):
             if self.warn and note.startswith("the roles of the zones stay"):
@@ -190,12 +185,12 @@ class Admin:
 
     def findings(self) -> list[Finding]:
         """Returns the findings of `codis-admin status`, each followed by its consequences."""
-        if output := self.run("status").stdout:
-            causes = json.loads(output)["findings"]
-            return [finding for cause in causes for finding in [cause, *cause.get("includes", [])]]
-        # A codis-admin without `status` is installed until an upgrade has reached its host.
-        lines = self("--group-status") + self("--proxy-status")
-        return [finding for line in lines for finding in findings_in(line)]
+        # A finding changes the exit code.
+        done = self.run("status")
+        if not done.stdout:
+            raise CodisError(f"codis-admin status: {done.stderr.decode(errors='replace').strip()}")
+        causes = json.loads(done.stdout)["findings"]
+        return [finding for cause in causes for finding in [cause, *cause.get("includes", [])]]
 
 
 class Redis:
@@ -371,7 +366,7 @@ def is_copying(info: dict[str, str]) -> bool:
 
 
 class Copies:
-    """Asks the servers about their data, since older dashboards do not report that. It serves one poll."""
+    """Asks the servers about their data, since a dashboard's report can be a poll behind. It serves one poll."""
 
     def __init__(self, admin: Admin, lines: list[dict[str, Any]]) -> None:
         """`lines` are those of `codis-admin --group-status`."""
@@ -470,16 +465,6 @@ def wait_for(module: Any, what: str, find_faults: Callable[[], list[str]]) -> No
         if sync_seconds and all(isinstance(it, InProgress) for it in faults):
             what += ". Data is still being copied: see `codis-admin status`, or raise codis_sync_seconds"
         module.fail_json(msg=what, faults=[str(it) for it in faults])
-
-
-def findings_in(line: dict[str, Any]) -> list[Finding]:
-    """Converts a line of `--group-status` or `--proxy-status`."""
-    address = line.get("server") or line["admin_addr"]
-    down = "proxy-down" if "admin_addr" in line else "replica-down" if line["index"] else "master-down"
-    found = [("no-failover", reason["text"]) for reason in line.get("blocked", [])]
-    found += [(down, f"[{line['mark']}] {address}")] if line["mark"] != " " else []
-    common = {"severity": "warning", "object": address, "groups": [line["group"]] if "group" in line else []}
-    return [common | {"code": code, "summary": text} for code, text in found]
 
 
 def stops_writes(finding: Finding) -> bool:

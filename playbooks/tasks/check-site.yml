@@ -57,13 +57,10 @@
       codis_sentinel_auth, codis_proxy_sentinel_auth, codis_coordinator_auth] }}"
   run_once: true
 
-- name: Check that the proxies can accept a second password
+- name: Check that a second password has a first one
   ansible.builtin.assert:
-    that:
-      - codis_passwords.proxy.session_auth | codis_text | length > 0
-      - not passwords_old_proxy
-    fail_msg: Nothing was changed. codis_session_auth_previous needs a codis_session_auth, and proxies that
-      have the setting session_auth_previous. For older proxies run upgrade.yml with the old passwords first.
+    that: codis_passwords.proxy.session_auth | codis_text | length > 0
+    fail_msg: Nothing was changed. codis_session_auth_previous needs a codis_session_auth.
     quiet: true
   run_once: true
   when: codis_passwords.proxy.session_auth_previous | codis_text | length > 0

@@ -161,12 +161,11 @@ def join(host: str, label: str, options: str = "") -> str:
 
 
 def restart_as_told(host: str, printed: str, options: str = "") -> None:
-    """Runs the restart that `join` has printed: its own command, or `systemctl` in version 0.5."""
-    command = re.search(r"^ *(sudo (codis-admin|systemctl) restart.*)$", printed, re.MULTILINE)
+    """Runs the restart that `join` has printed."""
+    command = re.search(r"^ *(sudo codis-admin restart.*)$", printed, re.MULTILINE)
     if not command:
         raise Failed(f"{host}: join names no restart:\n{printed}")
-    limit = "--wait 2m" if command[2] == "codis-admin" else ""
-    run(host, f"{command[1]} {limit} {options}", seconds=LONG_SECONDS)
+    run(host, f"{command[1]} --wait 2m {options}", seconds=LONG_SECONDS)
 
 
 def main(steps: list[Callable[[], str | None]], others: Iterable[Callable[[], None]] = ()) -> None:

@@ -107,13 +107,7 @@ def install(packages="released", **values):
     }
     product.prepare(members, codis_groups=GROUPS, **values)
     product.use_packages(packages)
-    # Version 0.1 has no `apply`, so the product is created by the present codis-admin.
-    stand_in = "/usr/local/bin/codis-admin"
-    if packages == "released":
-        program = os.path.join(hosts.PLAYBOOKS.parent, os.environ.get("BIN", "target/release"), "codis-admin")
-        subprocess.run(["scp", "-q", "-F", hosts.SSH, program, f"codis03:{stand_in}"], check=True)
     play("site.yml")
-    ssh("codis03", f"rm -f {stand_in}")
 
 
 def install_tls():

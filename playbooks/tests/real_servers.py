@@ -183,7 +183,7 @@ class Persistence(unittest.TestCase):
 
 
 class Waits(unittest.TestCase):
-    """The dashboard is a stub that lists the servers and has no finding, as an older one during a first rewrite."""
+    """The dashboard is a stub that lists the servers and has no finding, as before its next poll."""
 
     # With 100 keys, a rewrite takes 100 s.
     # Valkey 9 needs no rewrite after a sync through its disk.

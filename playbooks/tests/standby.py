@@ -52,7 +52,6 @@ class Standby(unittest.TestCase):
         _, shared = load_module("codis_product")
         note, warnings = "the roles of the zones stay unchanged", []
         self.assertIn(note, (ROOT / "admin/src/apply/plan/roles.rs").read_text())
-        shared.Admin.can_apply = lambda _: True
         shared.Admin.__call__ = lambda *_, text: {"changes": [], "notes": ["a:1 does not answer", note]}
         self.assertEqual(shared.Admin({}, warnings.append).apply(""), [])
         self.assertEqual(warnings, [f"codis_standby_zones and codis_preferred_zones: {note}"])

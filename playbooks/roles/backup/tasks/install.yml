@@ -20,9 +20,6 @@
   diff: false
   register: backup_copied
 
-- name: Delete the module of an earlier version
-  ansible.builtin.file: {path: "{{ backup_program }}/codis_snapshots.py", state: absent}
-
 - name: Check whether the backup folder exists
   ansible.builtin.stat: {path: "{{ codis_backup_directory }}", follow: true}
   register: backup_directory

@@ -63,17 +63,9 @@
       when: not ansible_check_mode
 
     # All at once, as they need each other in the same version: the module takes one file.
-    # Packages of version 0.1.0 stop the services when they replace others.
     - name: Install the packages
-      ansible.builtin.shell: |
-        set -o pipefail
-        running=$(systemctl list-units --plain --no-legend --state=active 'codis-*.service' 'codis-*.socket' | cut -d ' ' -f 1)
-        apt-get install --yes --quiet --no-install-recommends --allow-downgrades --option Dpkg::Options::=--force-confold {{
-          package_arguments | join(' ') }}
-        status=$?
-        [ -z "$running" ] || systemctl start $running || status=$?
-        exit $status
-      args: {executable: /bin/bash}
+      ansible.builtin.command:
+        argv: "{{ package_apt + package_arguments }}"
       environment: {DEBIAN_FRONTEND: noninteractive}
       changed_when: true
       when: package_family == 'debian'

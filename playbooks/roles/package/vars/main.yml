@@ -21,6 +21,8 @@ package_formats:
     query: rpm --query --all --queryformat 'installed %{NAME}_%{VERSION}\n' codis-*
     file: ^(codis-[a-z]+)-(.*)-[^-]*$
     server: "{{ codis_redhat_server }}"
+package_apt: [apt-get, install, --yes, --quiet, --no-install-recommends, --allow-downgrades,
+  --option, "Dpkg::Options::=--force-confold"]
 package_dnf: [dnf, install, --assumeyes, --setopt=install_weak_deps=False]
 # Files of the folder `codis_packages`.
 package_files: "{{ query('ansible.builtin.fileglob',

@@ -66,15 +66,8 @@
     state: "{{ 'stopped' if codis_tls_stage == 'off' else omit }}"
   when: codis_tls_stage != 'off' or tls_host.has_folder
 
-# Packages before 0.5.0 lack this unit, so it is touched only if it is wanted or enabled.
-- name: Look for the socket of the Sentinel port
-  ansible.builtin.stat:
-    path: /etc/systemd/system/sockets.target.wants/codis-proxy-sentinel.socket
-  register: proxy_sentinel_socket
-
 - name: Switch the socket of the Sentinel port
   ansible.builtin.systemd:
     name: codis-proxy-sentinel.socket
     enabled: "{{ codis_proxy_sentinel_masters is truthy }}"
     state: "{{ omit if codis_proxy_sentinel_masters else 'stopped' }}"
-  when: codis_proxy_sentinel_masters is truthy or proxy_sentinel_socket.stat.exists
