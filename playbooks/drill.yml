@@ -12,6 +12,9 @@
   vars_files: [vars/drill.yml]
   roles: [codis]
   tasks:
+    - name: Refuse an older cluster
+      ansible.builtin.import_tasks: tasks/refuse-older.yml
+
     - name: Check that the cluster is healthy
       codis_groups: {require: healthy, seconds: 0, env: "{{ codis_environment }}"}
       register: drill_status

@@ -33,6 +33,9 @@
       failed_when: false
       check_mode: false
 
+    - name: Refuse an older cluster
+      ansible.builtin.import_tasks: tasks/refuse-older.yml
+
     - name: Stop if an old program would be overwritten
       ansible.builtin.assert:
         that: own_programs.rc == 0

@@ -14,6 +14,9 @@
     - name: Refuse the hosts of `init`
       ansible.builtin.import_tasks: tasks/refuse-joined.yml
 
+    - name: Refuse an older cluster
+      ansible.builtin.import_tasks: tasks/refuse-older.yml
+
     - name: Check the argument
       ansible.builtin.assert:
         that: group | default('') | string is match('[0-9]+$') and ansible_limit is not defined

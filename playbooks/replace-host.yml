@@ -37,6 +37,11 @@
     - name: Refuse the hosts of `init`
       ansible.builtin.import_tasks: tasks/refuse-joined.yml
 
+    # site.yml does that too, but after the next task.
+    - name: Refuse an older cluster
+      ansible.builtin.import_tasks: tasks/refuse-older.yml
+      when: codis_coordinator == 'etcd' and host in groups.coordinators
+
     - name: Replace the member of etcd
       codis_etcd_member:
         etcd: "{{ codis_address }}"

@@ -7,6 +7,9 @@
     - name: Refuse the hosts of `init`
       ansible.builtin.import_tasks: tasks/refuse-joined.yml
 
+    - name: Refuse an older cluster
+      ansible.builtin.import_tasks: tasks/refuse-older.yml
+
     - name: Compare processes with programs and settings
       codis_stale:
       register: stale

@@ -17,6 +17,9 @@
         fail_msg: Run it with -e what=records or -e what=data. backup_host must be a name of the inventory.
         quiet: true
 
+    - name: Refuse an older cluster
+      ansible.builtin.import_tasks: tasks/refuse-older.yml
+
     - name: Find the backup and verify its checksums
       codis_backup_find: {path: "{{ codis_backup_folder }}", what: "{{ what }}"}
       register: restore_found

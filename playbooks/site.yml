@@ -12,6 +12,9 @@
     - name: Refuse the hosts of `init`
       ansible.builtin.import_tasks: tasks/refuse-joined.yml
 
+    - name: Refuse an older cluster
+      ansible.builtin.import_tasks: tasks/refuse-older.yml
+
     - name: Compare the passwords
       ansible.builtin.import_tasks: tasks/compare-passwords.yml
 

@@ -13,6 +13,9 @@
     - name: Refuse the hosts of `init`
       ansible.builtin.import_tasks: tasks/refuse-joined.yml
 
+    - name: Refuse an older cluster
+      ansible.builtin.import_tasks: tasks/refuse-older.yml
+
     - name: Check the state of all groups
       codis_groups: {require: failover, seconds: 10, env: "{{ codis_environment }}"}
 

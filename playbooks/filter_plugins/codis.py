@@ -118,6 +118,19 @@ def merge(defaults: Mapping[str, Any], settings: Mapping[str, Any] | None) -> di
     return kept | {name: value for name, value in own.items() if value is not None or str(name).lower() not in defaults}
 
 
+def older_than(items: Iterable[str], release: str) -> list[str]:
+    """Selects among `NAME VERSION` or `NAME_VERSION`. A build before a tag, such as 0.6.0~git1, counts as that version.
+
+    The version of Codis 3.2 starts with a date, and is never selected.
+    """
+
+    def numbers(version: str) -> list[int]:
+        return [int(it) for it in f"{version}.0".split(".")[:3]]
+
+    found = {it: re.match(r"[a-z-]+[ _](\d+\.\d+(?:\.\d+)?)", it) for it in items}
+    return [it for it, version in found.items() if version and numbers(version[1]) < numbers(release)]
+
+
 def redis_word(value: Any) -> str:
     """Quotes one argument for redis.conf or sentinel.conf."""
     escaped = re.sub(r'["\\]', r"\\\g<0>", text(value))
@@ -235,6 +248,7 @@ class FilterModule:
             "codis_is_network": is_network,
             "codis_is_ports": is_ports,
             "codis_merge": merge,
+            "codis_older_than": older_than,
             "codis_private_key": private_key,
             "codis_redis_arguments": redis_arguments,
             "codis_redis_lines": redis_lines,

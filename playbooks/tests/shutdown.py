@@ -66,24 +66,44 @@ def at_once() -> str:
     return survive(lambda: shut_down(*HOSTS))
 
 
-def planned() -> str:
-    """the commands of the runbook, and then one host after the other, with the replica first"""
+def stop_daemons() -> None:
+    """Runs the commands of the runbook, which leave the servers and the coordinators running."""
     page = (hosts.PLAYBOOKS.parent / "docs/changes.md").read_text()
     section = page.partition("\n## Stop the whole cluster\n")[2].partition("\n## ")[0]
     commands = re.findall(r"(?m)^ +(systemctl .+)$", section)
     expect("the commands of the runbook", 2, len(commands))
+    for command in commands:
+        for host in HOSTS:
+            ssh(host, command)
+
+
+def planned() -> str:
+    """the commands of the runbook, and then one host after the other, with the replica first"""
 
     def stop() -> None:
-        for command in commands:
-            for host in HOSTS:
-                ssh(host, command)
+        stop_daemons()
         for host in ("codis02", "codis03", "codis01"):
             shut_down(host)
 
     return survive(stop)
 
 
-STEPS = [install, at_once, planned]
+def upgrade_while_stopped() -> str:
+    """the commands of the runbook, and then upgrade.yml, which starts the cluster with new packages"""
+    await_redundancy()
+    with Load(PROXIES, clients=2, pause=0.02) as load:
+        wait_until("the clients write", lambda: load.count() > 100)
+        stop_daemons()
+    product.use_packages("1.1")
+    play("upgrade.yml")
+    for host in HOSTS:
+        expect("versions", {"1.1"}, set(ssh(host, "dpkg-query -W -f '${Version} ' 'codis-*'").split()))
+    expect("all groups accept writes", True, accepts_writes())
+    expect("lost writes", [], load.lost()[:5])
+    return f"{load.count()} writes"
+
+
+STEPS = [install, at_once, planned, upgrade_while_stopped]
 
 if __name__ == "__main__":
     product.set_environment()

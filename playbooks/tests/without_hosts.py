@@ -20,6 +20,7 @@ from alert_files import AlertFiles
 from awkward_text import AwkwardText
 from creation import Creation
 from local import PLAYBOOKS, ROOT, load_module, run
+from older import OlderCluster
 from real_servers import Persistence, Waits
 from recipes import OpenPorts, Recipes, Upgrades
 from rendering import AWKWARD, rendered_files
@@ -28,8 +29,8 @@ from standby import Standby
 
 # unittest finds the imported tests too.
 __all__ = [
-    "AlertFiles", "AwkwardText", "Creation", "Inventory", "OpenPorts", "Persistence", "Recipes", "Replacements", "Standby",
-    "Upgrades", "Waits",
+    "AlertFiles", "AwkwardText", "Creation", "Inventory", "OlderCluster", "OpenPorts", "Persistence", "Recipes",
+    "Replacements", "Standby", "Upgrades", "Waits",
 ]
 
 FILTERS = runpy.run_path(str(PLAYBOOKS / "filter_plugins/codis.py"))

@@ -13,9 +13,6 @@
   ansible.builtin.set_fact:
     package_missing: "{{ (package_wanted or package_names)
       | difference(package_now if package_wanted else package_now | map('regex_replace', '_.*', '')) }}"
-  vars:
-    package_now: "{{ package_installed.stdout_lines | select('match', 'installed ')
-      | map('regex_replace', '^installed ', '') }}"
 
 - name: Check that each package is available
   ansible.builtin.assert:
@@ -25,6 +22,11 @@
       there, or set codis_packages"
     quiet: true
   when: codis_packages | length > 0
+
+# Without a folder, the installed packages stay.
+- name: Refuse older packages
+  ansible.builtin.import_tasks: refuse-older.yml
+  vars: {package_versions: "{{ package_wanted or package_now }}"}
 
 - name: Install the dependencies
   ansible.builtin.include_tasks: "{{ package_family }}.yml"
@@ -44,6 +46,21 @@
       ansible.builtin.apt:
         update_cache: true
       when: package_family == 'debian' and codis_packages | length == 0 and not ansible_check_mode
+
+    - name: Read the version that the repositories offer
+      ansible.builtin.command: "{{ package_format.offered }}"
+      register: package_offered
+      changed_when: false
+      check_mode: false
+      # The installation reports a missing package.
+      failed_when: false
+      when: codis_packages | length == 0
+
+    - name: Refuse older packages of a repository
+      ansible.builtin.import_tasks: refuse-older.yml
+      vars:
+        package_versions: "{{ package_offered.stdout_lines | default([]) | select('match', 'Version: ')
+          | map('replace', 'Version: ', 'codis-common_') | list }}"
 
     - name: Create a folder for the packages
       ansible.builtin.file:
