@@ -82,6 +82,13 @@ class Chart:
         else:
             self._run("rollback", RELEASE, *self._waiting(waits))
 
+    def stop(self) -> None:
+        """Deletes all stateful sets, in an order that keeps every copy complete. Volumes stay."""
+        own = f"app.kubernetes.io/name=codis-ha,{INSTANCE}={RELEASE}"
+        component = ",app.kubernetes.io/component"
+        for part in (f"{component}=proxy", f"{component} in (dashboard,sentinel)", ""):
+            self.cluster.kubectl("delete", "statefulset", "--cascade=foreground", f"-l{own}{part}")
+
     def attempt(self, changes: Json, *options: str) -> tuple[int, str]:
         """Runs an upgrade whose values do not last."""
         return self.helm(*self._upgrading(self.values | changes), *options)
@@ -158,9 +165,10 @@ class Chart:
         return ["upgrade", "--install", RELEASE, str(self.folder), *_options(values)]
 
     def _waiting(self, waits: bool) -> list[str]:
-        # Charts before 0.4 have no toolbox.
-        jobs = [] if self.folder == CONTAINERS / "chart" else ["--wait-for-jobs"]
-        return ["--wait", "--timeout=1h", *jobs] if waits else []
+        if not self.cluster.has_nodes:
+            # No pod starts, so a hook would never end.
+            return ["--no-hooks"]
+        return ["--wait", "--timeout=1h"] if waits else []
 
     def _apply(self, waits: bool) -> None:
         """Like a tool that prunes nothing."""

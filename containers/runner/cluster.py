@@ -15,6 +15,7 @@ class Cluster:
     def __init__(self, host: Host, version: str, archives: list[Path], dns_cache: int) -> None:
         """The first archive is the image under test. Without one, the cluster has no nodes."""
         self.host, self.dns_cache = host, dns_cache
+        self.has_nodes = bool(archives)
         self.api = ControlPlane(host, version, dns_cache)
         if archives:
             derived, self.image = images.derive(archives[0], host.folder / "images")

@@ -9,8 +9,6 @@ from pathlib import Path
 from common import Json, run
 
 PAUSE = "localhost/pause:1"
-# The same files under a tag for which the chart uses no option of a newer codis-admin.
-OLD_TAG = "0.3.99"
 DAEMONS = ["dashboard", "etcd-start", "fe", "proxy", "sentinel", "server-start"]
 
 
@@ -36,7 +34,7 @@ def derive(archive: Path, folder: Path) -> tuple[Path, str]:
         return {"Config": file, "RepoTags": tags, "Layers": layers}
 
     manifest = [
-        variant([name, "codis-ha:next", f"codis-ha:{OLD_TAG}"]),
+        variant([name, "codis-ha:next"]),
         variant(["codis-ha:broken"], layer=_failing_daemons()),
         variant([PAUSE], command=["sleep", "infinity"]),
     ]

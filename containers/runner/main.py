@@ -30,6 +30,7 @@ STEPS: dict[str, Callable[[Story], None]] = {
         updates.broken_revisions, updates.lose_master_while_broken, updates.drain,
         updates.update_from_release, updates.lose_master_of_small_replica, updates.atomic,
         updates.autoscale_and_restart, updates.uninstall_and_drain, updates.rename,
+        updates.upgrade_while_stopped,
         sizes.groups, sizes.replicas, sizes.roll_back_a_growth, sizes.volumes,
         surroundings.lose_etcd_volume, surroundings.sidecar, surroundings.backup,
         surroundings.users, surroundings.memory, surroundings.metrics, surroundings.lose_node,
@@ -42,10 +43,6 @@ CHART_STEPS = """memory metrics users autoscale-and-restart backup volumes atomi
 # Versions of Kubernetes and Helm. The oldest is the minimum of the chart.
 NEWEST, OLDEST = ("1.34.3", "4.2.0"), ("1.29.4", "3.15.1")
 RELEASED = "d04e40da"
-# Its chart accepts unknown values.
-WITHOUT_CHECKS = "17f3b154"
-# Its stateful sets replace their own pods.
-WITHOUT_JOB = "8b7686d1"
 
 
 @dataclass(frozen=True)
@@ -68,11 +65,11 @@ STACKS = {
     "chart-tls": Stack(OLDEST, CHART_STEPS, has_tls=True),
     "rendered": Stack(
         OLDEST, "update-from-release roll-back-an-update broken-revisions groups replicas",
-        is_rendered=True, released=WITHOUT_JOB,
+        is_rendered=True, released=RELEASED,
     ),
     "synced": Stack(NEWEST, "rename add-group", has_tls=True, is_rendered=True, is_synced=True),
-    "released": Stack(NEWEST, "update-from-release", released=RELEASED),
-    "released-tls": Stack(OLDEST, "update-from-release", has_tls=True, released=WITHOUT_CHECKS),
+    "released": Stack(NEWEST, "update-from-release upgrade-while-stopped", released=RELEASED),
+    "released-tls": Stack(OLDEST, "update-from-release", has_tls=True, released=RELEASED),
 }
 
 
@@ -97,7 +94,7 @@ def take_steps(name: str, host: Host, arguments: argparse.Namespace) -> None:
     kubernetes, helm = stack.versions
     if not stack.has_nodes:
         empty = Cluster(host, kubernetes, [], arguments.dns_cache)
-        rendering.check(name, Chart(empty, helm, False, False), arguments.released or WITHOUT_CHECKS)
+        rendering.check(name, Chart(empty, helm, False, False), arguments.released or RELEASED)
         return
     archives = [path.resolve() for path in (arguments.image, arguments.released_image) if path]
     cluster = Cluster(host, kubernetes, archives, arguments.dns_cache)

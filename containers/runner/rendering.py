@@ -49,6 +49,13 @@ def _succeeded(outcome: tuple[int, str]) -> str:
     return outcome[1]
 
 
+def _missing_pods(chart: Chart) -> str | None:
+    sets = chart.cluster.get("statefulset", f"-l{INSTANCE}={RELEASE}")["items"]
+    owners = [pod.set for pod in chart.cluster.pods.all()]
+    wanted = {it["metadata"]["name"]: it["spec"]["replicas"] for it in sets}
+    return next((f"{it} lacks a pod" for it in wanted if owners.count(it) < wanted[it]), None)
+
+
 def follow_advice_to_grow(chart: Chart, changes: Json) -> None:
     code, output = chart.attempt(changes)
     expect("the exit code", code, 1)
@@ -178,7 +185,7 @@ def aliases(chart: Chart) -> None:
     both = [{"name": "codis-ha", "version": "*", "alias": it} for it in ("cache", "queue")]
     description = {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": both}
     (parent / "Chart.yaml").write_text(json.dumps(description))
-    install = ["upgrade", "--install", "shop", str(parent)]
+    install = ["upgrade", "--install", "--no-hooks", "shop", str(parent)]
     expect_in(chart.helm(*install)[1], "set nameOverride")
     for _ in range(2):
         _succeeded(chart.helm(*install, "--set=queue.nameOverride=queue"))
@@ -190,8 +197,53 @@ def aliases(chart: Chart) -> None:
         expect_in(chart.helm(*install, f"--set={names}")[1], "cannot be renamed")
 
 
+def older_images(chart: Chart) -> None:
+    for tag in ("0.5.0", "v0.1.0", "0.5", "0.5.12-own"):
+        file = _file(chart, {"image": {"tag": tag}})
+        chart.expect_refusal(file, f"image.tag {tag} is older than 0.6.0")
+    for tag in ("0.6.0", "0.6.0-rc1", "0.10.0", "0.50", "1.0", "2027.01.08", "latest"):
+        _succeeded(chart.dry_run(_file(chart, {"image": {"tag": tag}})))
+
+
+def older_cluster(chart: Chart) -> None:
+    """The last release is installed, and its pods still have the image of the one before it."""
+    kubectl, pods = chart.cluster.kubectl, chart.cluster.pods
+
+    def daemons() -> list[str]:
+        sets = [f"{RELEASE}-{it}" for it in ("dashboard", "proxy", "sentinel")]
+        return [it.name for it in pods.all() if it.set in sets and it.image.endswith(":0.5.0")]
+
+    def refusal() -> str:
+        code, output = chart.attempt({}, "--no-hooks")
+        expect("the exit code", code, 1)
+        expect_in(output, "to 0.6.0 first", 'stop the cluster: see "An older cluster" in docs/')
+        return output
+
+    revisions = chart.helm("history", RELEASE)
+    first, *others = daemons()
+    expect_in(refusal(), *(f"the pod {it} runs 0.5.0" for it in (first, *others)))
+    kubectl("delete", "pod", *others)
+    expect_in(refusal(), f"older than 0.6.0: the pod {first} runs 0.5.0. ")
+    kubectl("delete", "pod", first)
+    # Servers do not count.
+    _succeeded(chart.dry_run({}))
+    kubectl("annotate", "statefulset", f"{RELEASE}-proxy", "codis-ha/origin-")
+    expect_in(refusal(), f"the stateful set {RELEASE}-proxy is of an older chart")
+    chart.expect_refusal({"nameOverride": "other"}, "is of an older chart")
+    expect("revisions", chart.helm("history", RELEASE), revisions)
+    origin = f"codis-ha/origin={RELEASE}/codis-ha"
+    kubectl("annotate", "statefulset", f"{RELEASE}-proxy", origin)
+
+
+def hook_of_each_upgrade(chart: Chart) -> None:
+    """It has nothing to remove, but asks the dashboard for the versions."""
+    documents = _succeeded(chart.dry_run({})).split("\n---\n")
+    [hook] = [it for it in documents if "- --prepare" in it]
+    expect_in(hook, "helm.sh/hook: pre-upgrade,pre-rollback")
+
+
 def upgrade_in_place(chart: Chart) -> None:
-    """Chart 0.3 is installed, and has accepted an unknown value."""
+    """The last release is installed, and has accepted an unknown value."""
 
     def identities() -> Json:
         kinds = "statefulset,deployment,service,pdb,secret"
@@ -205,7 +257,7 @@ def upgrade_in_place(chart: Chart) -> None:
     before = identities()
     chart.expect_refusal({"fullnameOverride": "other"}, "cannot be renamed")
     for option in ("--reuse-values", "--reset-then-reuse-values"):
-        notes = _succeeded(chart.helm("upgrade", RELEASE, str(chart.folder), option))
+        notes = _succeeded(chart.helm("upgrade", RELEASE, str(chart.folder), "--no-hooks", option))
         expect_in(notes, 'WARNING: the value "tls.enabled"')
         after = identities()
         expect("objects", {uid: after.get(uid) for uid in before}, before)
@@ -227,7 +279,8 @@ def rights(chart: Chart) -> None:
                 expect(f"{rule['verbs']} of {rule['resources']}", others, [])
     # A failed upgrade leaves the job of the revision before it.
     jobs = chart.cluster.kubectl("get", "job", f"-l{INSTANCE}={RELEASE}", "-o=name").split()
-    expect("the exit code", chart.attempt({"fe.serviceAnnotations.no name": "x"})[0], 1)
+    code, _ = chart.attempt({"fe.serviceAnnotations.no name": "x"}, "--no-hooks")
+    expect("the exit code", code, 1)
     expect("may delete the earlier job", [may("delete", it) for it in jobs], [True])
     for shrinks in (True, False):
         chart.upgrade({"allowShrink": str(shrinks).lower()}, waits=False)
@@ -279,12 +332,16 @@ def clean_up(chart: Chart) -> None:
 def check(name: str, chart: Chart, released: str) -> None:
     def install_released(chart: Chart) -> None:
         chart.use_commit(released)
-        chart.upgrade({"tls.enabled": "true"}, waits=False)
+        chart.upgrade({"image.tag": "0.5.0"})
+        wait_for(lambda: _missing_pods(chart))
+        # Only an upgrade accepts an unknown value.
+        chart.upgrade({"image.tag": "", "tls.enabled": "true"})
         chart.folder = CONTAINERS / "chart"
 
     steps: list[Callable[[Chart], None]] = [
-        unknown_values, texts, settings, mistakes, resources, usual_values, aliases,
-        install_released, upgrade_in_place, rights, storage, clean_up,
+        unknown_values, texts, settings, mistakes, resources, usual_values, aliases, older_images,
+        install_released, older_cluster, upgrade_in_place, hook_of_each_upgrade, rights, storage,
+        clean_up,
     ]
     for step in steps:
         step(chart)

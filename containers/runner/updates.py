@@ -4,7 +4,6 @@ from collections import Counter
 
 from chart import RELEASE, Chart, documented
 from common import CONTAINERS, Failure, expect, expect_in, hold, wait_for
-from images import OLD_TAG
 from node import ZONES
 from pods import Pod
 from story import Story
@@ -46,10 +45,18 @@ def update_from_release(story: Story[Chart]) -> None:
     story.stack.expect_refusal({"clusterDomain": "other"}, "clusterDomain cannot change")
     story.stack.create_secret("other", dict.fromkeys(("product", "sentinel", "admin"), "x"))
     story.stack.expect_refusal({"existingSecret": "other"}, "password product cannot change")
-    # Of the two stacks with Helm, one covers each way in which the toolbox waits.
-    has_tls = "tls.existingSecret" in story.stack.values
-    story.stack.upgrade({"image.tag": OLD_TAG if has_tls else "next"})
+    story.stack.upgrade({"image.tag": "next"})
     _expect_replaced(before)
+
+
+def upgrade_while_stopped(story: Story[Chart]) -> None:
+    """The way for a cluster that is too old for a rolling upgrade."""
+    before = _members(story)
+    with story.fault():
+        story.stack.stop()
+        story.cluster.wait_until_gone(before)
+        story.stack.upgrade(_new_tag(story))
+        story.wait_until_whole()
 
 
 def update_while_unready(story: Story[Chart]) -> None:
@@ -91,7 +98,20 @@ def broken_revisions(story: Story[Chart]) -> None:
     # The first wait is longer than the job's, after which a pod counts as stuck.
     _break(story, {"image.tag": "broken"}, sets - servers, 70)
     _break(story, {"server.settings": "no-such-setting 1"}, servers, 15)
-    _break(story, {"image.tag": "missing"}, set(), 10)
+    if story.stack.is_rendered:
+        _break(story, {"image.tag": "missing"}, set(), 10)
+    else:
+        _fail_in_hook(story, {"image.tag": "missing"})
+
+
+def _fail_in_hook(story: Story[Chart], changes: dict[str, str]) -> None:
+    """The changes must stop no pod, and the next upgrade must work."""
+    before = _members(story)
+    code, output = story.stack.attempt(changes, "--timeout=20s")
+    expect("the exit code", code, 1)
+    expect_in(output, "pre-upgrade hooks failed")
+    story.stack.upgrade({})
+    expect(f"pods that {changes} has stopped", [it.name for it in before if it.is_stopping], [])
 
 
 def _break(story: Story[Chart], changes: dict[str, str], sets: set[str], seconds: int) -> None:

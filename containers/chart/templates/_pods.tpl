@@ -13,9 +13,8 @@ The templates of this file take a dictionary:
 */}}
 
 {{- define "codis.container" -}}
-{{- $image := .root.Values.image }}
-{{- $tag := include "codis.text" (list "image.tag" ($image.tag | default .root.Chart.AppVersion)) -}}
-image: {{ printf "%s:%s" $image.repository $tag | quote }}
+{{- $image := .root.Values.image -}}
+image: {{ printf "%s:%s" $image.repository (include "codis.tag" .root) | quote }}
 imagePullPolicy: {{ $image.pullPolicy }}
 {{- $context := dict
   "allowPrivilegeEscalation" false
@@ -195,7 +194,7 @@ spec:
   # A member that waits for the others must not block their creation.
   podManagementPolicy: Parallel
   # The job replaces the pods. The controller would ask no disruption budget.
-  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {{- include "codis.selector" . | nindent 6 }}
   template: {{- include "codis.pod" . | nindent 4 }}

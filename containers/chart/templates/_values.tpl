@@ -9,6 +9,10 @@
 {{- $text }}
 {{- end }}
 
+{{- define "codis.tag" -}}
+{{ include "codis.text" (list "image.tag" (.Values.image.tag | default .Chart.AppVersion)) }}
+{{- end }}
+
 {{/* Merges a list of maps of labels or annotations. Later ones override earlier ones. */}}
 {{- define "codis.texts" -}}
 {{- $all := dict }}

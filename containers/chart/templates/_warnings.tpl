@@ -52,11 +52,6 @@ the value {{ join "." $path | quote }} is unknown, and has no effect
 {{- include "codis.unknownBelow" (dict "values" .Values "known" $known "path" list) }}
 {{- end }}
 
-{{/* Not empty if the tag names a version whose codis-admin cannot watch the job. */}}
-{{- define "codis.hasOldImage" -}}
-{{ toString .Values.image.tag | regexFind "^v?0\\.[0-3]\\.[0-9]+" }}
-{{- end }}
-
 {{/* One line for each warning. Helm prints them, and so does the job. */}}
 {{- define "codis.warnings" -}}
 {{- include "codis.unknownValues" . }}
@@ -78,8 +73,5 @@ backup.follow has no effect without backup.target
 {{- if include "codis.directive" (list $ .) }}
 server.settings overrides {{ . }}, so the other pods may not reach the servers: remove that line
 {{- end }}
-{{- end }}
-{{- if include "codis.hasOldImage" . }}
-image.tag names an older version, with which --wait ignores a job that you start yourself: use an image of {{ .Chart.AppVersion }}
 {{- end }}
 {{- end }}

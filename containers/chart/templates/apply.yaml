@@ -30,7 +30,7 @@ options of the command, and optionally a script that receives the command as its
 {{- toYaml $pod }}
 {{- end }}
 
-{{- /* Argo CD runs the hook before its first sync creates the secrets. Only a shrink needs them. */}}
+{{- /* Argo CD runs the hook before its first sync creates the secrets. No cluster runs then. */}}
 {{- define "codis.withoutSecrets" -}}
 if [ ! -e "$CODIS_ADMIN_AUTH_FILE" ] || [ ! -e "${CODIS_TLS_KEY_FILE:-/}" ]; then
   echo "a secret does not exist yet, so this hook cannot log in" >&2
@@ -96,7 +96,8 @@ spec:
       {{- $_ := set (set $pod "options" (without $options "--allow-shrink")) "restart" "Never" }}
       template: {{- include "codis.rollOutPod" $pod | nindent 8 }}
 ---
-# With fewer replicas the controller stops pods at once. So they leave the product first.
+# Refuses a cluster that is too old. With fewer replicas the controller stops pods at once, so they
+# also leave the product first.
 apiVersion: batch/v1
 kind: Job
 metadata:

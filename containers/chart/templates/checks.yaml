@@ -5,6 +5,8 @@
 {{- fail (printf "the name %q must be a DNS label of at most 40 characters, starting with a letter: set fullnameOverride" $name) }}
 {{- end }}
 
+{{- include "codis.refuseOlder" . }}
+
 {{- /* All dependencies of a parent chart share the map `.Release`. */}}
 {{- with get .Release (print "codis-ha/" $name) }}
 {{- fail (printf "%s and %s would both be named %s: set nameOverride in the values of the new one" (base .) (base $origin) $name) }}
@@ -33,8 +35,6 @@
 {{- $_ := set $sets $component . }}
 {{- /* An uninstall keeps only the servers, and these have no set while their volumes grow. */}}
 {{- else if not (has $component (list "server-1" "proxy")) }}
-{{- else if and (not $its) (eq $instance $.Release.Name) }}
-{{- fail (printf "the release %s cannot be renamed to %s: upgrade without nameOverride and fullnameOverride, which its chart ignored, and add aliases only afterwards" $instance $name) }}
 {{- else if and (hasPrefix (print $.Release.Name "/") $its) (or (eq $its $origin) (not (hasPrefix $top $its))) }}
 {{- fail (printf "the release is named %s, and cannot be renamed to %s: restore nameOverride and fullnameOverride" $instance $name) }}
 {{- end }}
@@ -62,8 +62,6 @@
 {{- $advice = and (not .metadata.ownerReferences) "upgrade with the present numbers first" }}
 {{- end }}
 {{- else if le (int $set.spec.replicas) (int $count) }}
-{{- else if not (dig "metadata" "annotations" "codis-ha/job" "" $set) }}
-{{- $advice = "upgrade to this chart with the present numbers first" }}
 {{- else if not $.Values.allowShrink }}
 {{- $advice = "raise the numbers, or set allowShrink=true to remove them from the cluster" }}
 {{- end }}

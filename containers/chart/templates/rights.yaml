@@ -1,20 +1,8 @@
 {{- /* What the jobs and the toolbox may do. Each verb that changes something names its objects. */}}
 
-{{- /* Helm 3 cannot roll back after a failed hook, so an upgrade has none if it needs none. */}}
+{{- /* Before every upgrade, since only the dashboard knows the versions behind the tags. */}}
 {{- define "codis.hook" -}}
-{{- $isNeeded := false }}
-{{- $counts := dict
-  "sentinel" .Values.sentinel.replicas
-  "server-1" .Values.server.replicas
-  "proxy" (include "codis.proxies" .) }}
-{{- range $name, $count := $counts }}
-{{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace (print (include "codis.name" $) "-" $name) }}
-{{- $isRolling := ne (dig "spec" "updateStrategy" "type" "" $set) "OnDelete" }}
-{{- if or $isRolling (gt (int $set.spec.replicas) (int $count)) }}
-{{- $isNeeded = true }}
-{{- end }}
-{{- end -}}
-helm.sh/hook: {{ if $isNeeded }}pre-upgrade,{{ end }}pre-rollback
+helm.sh/hook: pre-upgrade,pre-rollback
 helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}
 
@@ -49,10 +37,9 @@ helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- define "codis.prepareRules" -}}
 {{ include "codis.toolboxRules" . }}
 {{ include "codis.jobRules" . }}
-- apiGroups: [apps]
-  resources: [statefulsets]
-  verbs: [patch]
-  resourceNames: {{ concat .sets .surplus | toJson }}
+{{- if .surplus }}
+- {apiGroups: [apps], resources: [statefulsets], verbs: [patch], resourceNames: {{ toJson .surplus }}}
+{{- end }}
 {{- end }}
 
 {{- /* Takes root, metadata, rules and the names of the accounts. */}}
@@ -121,9 +108,7 @@ subjects:
 {{- end }}
 {{- end }}
 
-{{- $names := dict
-  "jobs" $jobs
-  "sets" (keys $counts | sortAlpha) "groups" $groups "pods" $pods "surplus" $surplus "claims" $claims }}
+{{- $names := dict "jobs" $jobs "groups" $groups "pods" $pods "surplus" $surplus "claims" $claims }}
 {{- $labels := include "codis.labels" . | fromYaml }}
 {{- range $user := list "apply" "prepare" "toolbox" }}
 {{- $metadata := dict "name" (print $name "-" $user) "labels" $labels }}

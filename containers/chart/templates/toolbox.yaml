@@ -5,27 +5,11 @@ pod, which becomes ready when the job is complete. Operators run restores in it.
 {{- define "codis.toolbox" -}}
 trap 'exit 0' TERM
 {
-  {{- if include "codis.hasOldImage" . }}
-  {{- include "codis.observeWithOpenssl" . | nindent 2 }}
-  {{- end }}
   until "$@"; do sleep 5; done
   touch /run/codis/rolled-out
 } &
 sleep infinity &
 wait
-{{- end }}
-
-{{- /* An old image lacks `roll-out --observe`, and openssl is its only client for HTTPS. */}}
-{{- define "codis.observeWithOpenssl" -}}
-account=/var/run/secrets/kubernetes.io/serviceaccount
-is_complete() {
-  printf 'GET /apis/batch/v1/namespaces/%s/jobs?%s HTTP/1.0\r\nAuthorization: Bearer %s\r\n\r\n' \
-    "$(<$account/namespace)" fieldSelector=metadata.name={{ include "codis.job" . }} "$(<$account/token)" |
-    timeout 10 openssl s_client -quiet -verify_quiet -verify_return_error -CAfile $account/ca.crt \
-      -verify_ip "$KUBERNETES_SERVICE_HOST" -connect "$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT" |
-    grep -q '"completionTime":'
-}
-set -- is_complete
 {{- end }}
 
 {{- $name := print (include "codis.name" .) "-toolbox" }}
