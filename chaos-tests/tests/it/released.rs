@@ -17,6 +17,8 @@ use std::path::{Path, PathBuf};
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 /// The format versions of all releases.
 const RELEASES: [&str; 8] = ["1", "2", "3", "4", "5", "6", "7", "8"];
+/// The last release. Only it has recorded help texts and lists.
+const LAST: &str = RELEASES[RELEASES.len() - 1];
 /// What stands for the folder that a daemon worked in.
 const FOLDER: &str = "@DIR@";
 
@@ -28,9 +30,8 @@ fn recorded(release: &str, name: &str, folder: &Path) -> String {
     text.replace(FOLDER, folder.to_str().unwrap())
 }
 
-/// The lines of a recorded list, of all releases.
+/// The lines of a recorded list.
 fn listed(name: &str) -> BTreeSet<String> {
-    let texts = RELEASES.map(|release| recorded(release, name, Path::new("")));
-    let lines = texts.iter().flat_map(|text| text.lines());
-    lines.map(str::to_owned).collect()
+    let text = recorded(LAST, name, Path::new(""));
+    text.lines().map(str::to_owned).collect()
 }

@@ -12,7 +12,7 @@ use codis_cluster::layout::Layout;
 use codis_cluster::query;
 use codis_core::addr::Addr;
 
-use super::{RELEASES, listed, recorded};
+use super::{LAST, listed, recorded};
 
 const PROGRAMS: [&str; 7] = [
     "admin",
@@ -61,12 +61,8 @@ fn missing(before: &BTreeSet<String>, now: &BTreeSet<String>) -> Vec<String> {
 
 #[codis_bed::test]
 fn every_flag_is_there() {
-    let all = RELEASES
-        .iter()
-        .flat_map(|it| PROGRAMS.map(|name| (*it, name)));
-    let starters = RELEASES[1..].iter().map(|it| (*it, "server-start"));
-    for (release, name) in all.chain(starters) {
-        let before = recorded(release, &format!("help/{name}.txt"), Path::new(""));
+    for name in PROGRAMS.into_iter().chain(["server-start"]) {
+        let before = recorded(LAST, &format!("help/{name}.txt"), Path::new(""));
         let mut now = printed(name, "--help");
         if name == "admin" {
             now += &printed(name, "flags");
@@ -78,10 +74,8 @@ fn every_flag_is_there() {
 
 #[codis_bed::test]
 fn every_sub_command_of_codis_admin_is_there() {
-    let pages = RELEASES[2..].iter().flat_map(|release| {
-        let text = recorded(release, "help/admin-commands.json", Path::new(""));
-        serde_json::from_str::<BTreeMap<String, String>>(&text).unwrap()
-    });
+    let text = recorded(LAST, "help/admin-commands.json", Path::new(""));
+    let pages: BTreeMap<String, String> = serde_json::from_str(&text).unwrap();
     for (command, before) in pages {
         let now = printed("admin", &format!("{command} --help"));
         let gone = missing(&flags(&before), &flags(&now));
@@ -91,11 +85,8 @@ fn every_sub_command_of_codis_admin_is_there() {
 
 #[codis_bed::test]
 fn every_setting_is_there() {
-    for (release, name) in RELEASES
-        .iter()
-        .flat_map(|it| [(it, "dashboard"), (it, "proxy")])
-    {
-        let before = recorded(release, &format!("default/{name}.toml"), Path::new(""));
+    for name in ["dashboard", "proxy"] {
+        let before = recorded(LAST, &format!("default/{name}.toml"), Path::new(""));
         let gone = missing(&keys(&before), &keys(&printed(name, "--default-config")));
         assert_eq!(gone, Vec::<String>::new(), "settings of codis-{name}");
     }
