@@ -48,9 +48,7 @@ pub async fn run(
     let unfinished = match command {
         BackupCommand::Create(_) => Some(create::FAILED),
         BackupCommand::Follow { .. } => Some(follow::UNSAVED),
-        BackupCommand::Restore(released) => {
-            return restore(&connect().await?, &released.into()).await;
-        }
+        BackupCommand::Restore(wanted) => return restore(&connect().await?, wanted).await,
         _ => None,
     };
     until_signal(unfinished, async |stop| {

@@ -8,7 +8,7 @@ use codis_runtime::http::ClientError;
 use codis_runtime::http::change::{Change, Code, Outcome, ProxyBehind};
 use serde::Serialize;
 
-use crate::command::{Command, DashboardCommand, RecordsCommand};
+use crate::command::{Command, DashboardCommand, DbCheck, DbCommand, RecordsCommand, ZoneCommand};
 use crate::output::printable;
 
 /// The error of one change.
@@ -187,7 +187,15 @@ impl Command {
             matches!(command, Cmd::Backup(_) | Cmd::Import(_) | Cmd::RollOut(_));
         let only_reads = matches!(
             command,
-            Cmd::Keys(_) | Cmd::Listing(_) | Cmd::Monitor(_) | Cmd::Overview(_)
+            Cmd::Keys(_)
+                | Cmd::Listing(_)
+                | Cmd::Monitor(_)
+                | Cmd::Overview(_)
+                | Cmd::Db(DbCommand::Check(DbCheck { reset: false }))
+                | Cmd::Zone(
+                    ZoneCommand::Takeover { confirm: false, .. }
+                        | ZoneCommand::Continue { confirm: false, .. }
+                )
         );
         !(has_other_effects || only_reads || self.can_be_watched())
     }

@@ -13,7 +13,7 @@ use clap::parser::ValueSource;
 use codis_coordinator::{FlagError, Flags, Named};
 
 use crate::actions::{self, Action};
-use crate::command::{BackupCommand, Command, CommandLine, DashboardCommand, Line, Request};
+use crate::command::{Command, Request};
 
 /// The environment variable that names the dashboard if no option does.
 pub const DASHBOARD_VARIABLE: &str = "CODIS_DASHBOARD";
@@ -53,31 +53,11 @@ pub enum Refusal {
 /// # Errors
 /// See [`Refusal`].
 pub fn read(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Refusal> {
-    let unsupported = |what| Refusal::Pattern(format!("this program does not support {what}"));
-    match read_line(words, dashboard)?.0 {
-        Line::Request(request) => Ok(request),
-        Line::Restore(wanted, common) => {
-            let restore = BackupCommand::Restore(wanted.try_into().map_err(unsupported)?);
-            let command = Command::Dashboard(DashboardCommand::Backup(restore));
-            Ok(Request { command, common })
-        }
-        Line::Check(..) => Err(unsupported("db check")),
-        Line::Setup(..) => Err(unsupported("init and join")),
-        Line::Zone(..) => Err(unsupported("zone")),
-    }
-}
-
-/// Like [`read`], and accepts all flags.
-///
-/// # Errors
-/// See [`Refusal`].
-pub fn read_line(words: Vec<String>, dashboard: Option<String>) -> Result<CommandLine, Refusal> {
     if subcommands::is_meant(words.get(1..).unwrap_or_default()) {
         return subcommands::parse(words, dashboard);
     }
     let request = parse(words, dashboard)?.request();
-    let request = request.map_err(|error| Refusal::Pattern(format!("{error:#}")))?;
-    Ok(CommandLine(Line::Request(request)))
+    request.map_err(|error| Refusal::Pattern(format!("{error:#}")))
 }
 
 /// Returns true for a sub-command that can use a dashboard, if the line names none.
@@ -85,12 +65,7 @@ pub(crate) fn lacks_dashboard(words: Vec<String>) -> bool {
     subcommands::is_meant(words.get(1..).unwrap_or_default())
         && matches!(
             subcommands::parse(words, Some(DASHBOARD_VARIABLE.to_owned())),
-            Ok(CommandLine(
-                Line::Request(Request { command: Command::Dashboard(_), common })
-                | Line::Check(_, common)
-                | Line::Restore(_, common)
-                | Line::Zone(_, common)
-            )) if common.dashboard.as_deref() == Some(DASHBOARD_VARIABLE)
+            Ok(Request { command: Command::Dashboard(_), common }) if common.dashboard.as_deref() == Some(DASHBOARD_VARIABLE)
         )
 }
 

@@ -12,9 +12,9 @@ use clap::{Arg, Args, Subcommand, ValueEnum};
 use codis_coordinator::Named;
 use codis_runtime::tls;
 
-pub(crate) use backup::BackupRestore;
+pub use backup::BackupRestore;
 pub use backup::{BackupCommand, Keep, Writing};
-pub(crate) use objects::DbCheck;
+pub use objects::DbCheck;
 pub use objects::{
     DbCommand, GroupCommand, ImportCommand, ProxyCommand, SentinelCommand, SlotsCommand, Source,
 };
@@ -22,11 +22,9 @@ pub use operations::{
     Big, ClientCommand, Clients, HostCommand, KeysCommand, Monitor, RecordsCommand, ServerCommand,
     SpareCommand,
 };
-pub(crate) use setup::{Deploy, Init, Join, Restart, SetupCommand};
+pub use setup::{Deploy, Init, Join, Restart, SetupCommand};
 pub use values::{Databases, ProxyName, Slots};
-pub(crate) use zones::{ZoneCommand, ZoneRoot};
-
-pub use crate::released::Restoring;
+pub use zones::ZoneCommand;
 
 const APPLY_HELP: &str = r#"The file is TOML. Only the groups are required:
   write_ack = "sync"      # or a number of replicas
@@ -72,20 +70,6 @@ pub struct Request {
     /// The options of all commands.
     #[command(flatten)]
     pub common: Common,
-}
-
-/// Any command line. The types of a [`Request`] cannot grow, so a command that needs more is
-/// here as a whole.
-#[derive(Debug)]
-pub struct CommandLine(pub(crate) Line);
-
-#[derive(Debug)]
-pub(crate) enum Line {
-    Request(Request),
-    Check(DbCheck, Common),
-    Restore(BackupRestore, Common),
-    Setup(SetupCommand, Common),
-    Zone(ZoneCommand, Common),
 }
 
 /// The options of all commands.
@@ -156,6 +140,9 @@ pub enum Command {
     /// A command for the dashboard.
     #[command(flatten)]
     Dashboard(DashboardCommand),
+    /// A command that installs a cluster.
+    #[command(flatten)]
+    Setup(SetupCommand),
     /// Print the completion script for a shell
     #[command(after_help = "Example:\n  source <(codis-admin completions bash)")]
     Completions {
@@ -233,6 +220,9 @@ pub enum DashboardCommand {
     /// List, drain and resume hosts, and name their zones
     #[command(subcommand, alias = "hosts", after_help = operations::HOST_EXAMPLES)]
     Host(HostCommand),
+    /// Keep a standby at another site, and switch to it
+    #[command(subcommand, after_help = zones::HELP)]
+    Zone(ZoneCommand),
     /// List, add and remove the servers that replace lost ones
     #[command(subcommand, alias = "spares", after_help = operations::SPARE_EXAMPLES)]
     Spare(SpareCommand),
@@ -455,6 +445,7 @@ impl Command {
                     | Cmd::Keys(KeysCommand::Hot { .. } | KeysCommand::Find { .. })
                     | Cmd::Client(ClientCommand::List { .. })
                     | Cmd::Host(HostCommand::List)
+                    | Cmd::Zone(ZoneCommand::List)
                     | Cmd::Spare(SpareCommand::List)
                     | Cmd::Group(GroupCommand::List)
                     | Cmd::Slots(SlotsCommand::List)

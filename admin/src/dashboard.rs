@@ -15,6 +15,7 @@ mod problems;
 pub(crate) mod proxies;
 mod rebalance;
 pub(crate) mod records;
+pub(crate) mod releases;
 pub(crate) mod sentinels;
 pub(crate) mod servers;
 pub(crate) mod sharding;
@@ -220,7 +221,7 @@ impl Dashboard {
     pub(crate) async fn await_proxies(&self) -> anyhow::Result<Vec<ProxyBehind>> {
         let path = format!("{}?wait={WAIT_SECONDS_MAX}", self.path("confirm", &[]));
         let Confirmation { behind, .. } = match self.get_path(&path).await {
-            // Only the statistics of an older dashboard show its proxies.
+            // Codis 3.2 lacks the route.
             Err(ClientError::Status { code: 404, .. }) => return Ok(Vec::new()),
             answer => answer.context("cannot check the proxies")?,
         };
@@ -372,9 +373,9 @@ fn advised(advice: Option<&'static str>, error: impl Into<anyhow::Error>) -> any
 
 const fn advice(error: &ClientError) -> Option<&'static str> {
     match error {
-        ClientError::Status { code: 404, .. } => Some(
-            "the dashboard does not support this call; it may be Codis 3.2 or an older version",
-        ),
+        ClientError::Status { code: 404, .. } => {
+            Some("the dashboard does not support this call; it may be Codis 3.2")
+        }
         ClientError::Timeout { .. } | ClientError::Broken { .. } => {
             Some("no answer received, the change may have been applied: check before you try again")
         }

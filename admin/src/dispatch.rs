@@ -5,7 +5,7 @@ use crate::command::{
 };
 use crate::dashboard::{
     Dashboard, addresses, clients, databases, failovers, groups, hosts, keys, listings, logs,
-    proxies, records, sentinels, servers, sharding, slots, spares, status, write_ack,
+    proxies, records, sentinels, servers, sharding, slots, spares, status, write_ack, zones,
 };
 use crate::output::Answer;
 use crate::verbose_client::VerboseClient;
@@ -59,6 +59,7 @@ pub async fn run(
         Cmd::Monitor(command) => clients::monitor(&connected?, command, as_json).await,
         Cmd::Server(command) => servers::run(connected, command).await,
         Cmd::Host(command) => hosts::run(&connected?, command).await,
+        Cmd::Zone(command) => zones::run(&connected?, command).await,
         Cmd::Spare(command) => spares::run(&connected?, command).await,
         Cmd::Group(command) => groups::run(&connected?, command, as_json).await,
         Cmd::Slots(command) => slots::run(&connected?, command, as_json).await,

@@ -22,8 +22,9 @@ const FILE: &str = "/etc/environment";
 /// The program cannot be executed.
 pub fn adopt() -> anyhow::Result<()> {
     // A login skips a missing or unreadable file too.
-    let read =
-        |file: &str| String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
+    let read = |file: &str| {
+        codis_runtime::config::Text::decode(&fs::read(file).unwrap_or_default()).lossy()
+    };
     let (text, joined) = (read(FILE), read(ADMIN_VARIABLES));
     let mut variables = parse(&text);
     let bucket = bucket_variables(&read(&Secret::Bucket.on_host())).unwrap_or_default();
@@ -58,7 +59,6 @@ fn applies(name: &str, value: &str, is_set: impl Fn(&str) -> bool) -> bool {
 
 /// Reads lines as `pam_env` does: `#` starts a comment, and the last value of a name counts.
 fn parse(text: &str) -> BTreeMap<&str, &str> {
-    let text = text.trim_start_matches('\u{feff}');
     let assignments = text.lines().filter_map(|line| {
         let line = line.split('#').next()?.trim();
         let line = line.strip_prefix("export ").unwrap_or(line);
@@ -86,7 +86,6 @@ mod tests {
             ("CODIS_TLS_HTTP", "on"),
         ];
         assert_eq!(parse(text), expected.into());
-        assert_eq!(parse("\u{feff}CODIS_A=1"), [("CODIS_A", "1")].into());
     }
 
     #[test]

@@ -31,6 +31,7 @@ use crate::apply::plan::Permits;
 use crate::apply::{Run, Waiting, lines, note_line};
 use crate::command::RollOut;
 use crate::dashboard::Dashboard;
+use crate::dashboard::releases::TooOld;
 use crate::output::{self, Answer};
 use crate::verbose_client::VerboseClient;
 
@@ -44,7 +45,6 @@ const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The annotation of each set that names its Helm release and its chart, as `RELEASE/PATH`.
 const ORIGIN: &str = "codis-ha/origin";
 
-// The chart passes these as variables, which the program of an older image ignores.
 /// The value of [`ORIGIN`] in this revision.
 const ORIGIN_VARIABLE: &str = "CHART_ORIGIN";
 /// The name of the job that runs this process.
@@ -102,6 +102,7 @@ pub async fn run(
                 command.release
             );
         }
+        job.check_releases().await?;
         let prepared = job.retry(async || job.prepare().await).await;
         prepared.context(
             "the release cannot change to this revision: repair the cluster, or keep the present \
@@ -116,6 +117,10 @@ pub async fn run(
         done = job.configure(created) => done.map(|()| Answer::Done),
         Err(error) = job.update_pods() => Err(error),
     }
+}
+
+fn variable(name: &str) -> anyhow::Result<String> {
+    env::var(name).with_context(|| format!("{name} is not set: use the chart of this version"))
 }
 
 fn say(text: &str) -> anyhow::Result<()> {
@@ -142,6 +147,15 @@ impl Job<'_> {
 
     async fn dashboard(&self) -> anyhow::Result<Dashboard> {
         Dashboard::connect(self.client.clone(), self.addrs.clone()).await
+    }
+
+    /// An upgrade may have to repair the dashboards, or start a cluster that was stopped for it.
+    async fn check_releases(&self) -> anyhow::Result<()> {
+        let checked = async { self.dashboard().await?.check_releases().await };
+        match timeout(STATUS_MAX, checked).await {
+            Ok(Err(error)) if error.is::<TooOld>() => Err(error),
+            _ => Ok(()),
+        }
     }
 
     async fn status(&self) -> anyhow::Result<Status> {
@@ -182,7 +196,7 @@ impl Job<'_> {
     /// It deletes the jobs of earlier revisions. A tool that does not prune would otherwise find
     /// such a job complete, and not run it again.
     async fn take_over(&self) -> anyhow::Result<Option<Timestamp>> {
-        let name = env::var(JOB_VARIABLE).unwrap_or_else(|_| self.command.job.clone());
+        let name = variable(JOB_VARIABLE)?;
         let (all, release) = (self.turns().await?, self.release().await?);
         let own = all.iter().find(|it| it.id.name == name);
         let own = own.context("this job has been deleted")?;
@@ -195,7 +209,7 @@ impl Job<'_> {
         }
         let is_earlier = |it: &&Turn| it.revision != own.revision && it.created < own.created;
         for job in all.iter().filter(is_earlier).filter(|it| !it.is_manual()) {
-            // No role names the job of an older chart. It has stopped acting anyway.
+            // A revision that was rendered without the cluster has no role for it.
             if let Err(error) = self.api.delete(Kind::Job, &job.id).await {
                 output::note(&note_line(&format!(
                     "{error:#}; delete it before you return to its revision"
@@ -208,10 +222,6 @@ impl Job<'_> {
     /// Makes the budgets of the groups end with the release. Helm keeps them, and without
     /// sentinels they would refuse each drain.
     async fn tie_budgets(&self) -> anyhow::Result<()> {
-        // The role of an older chart does not allow it.
-        if env::var_os(ORIGIN_VARIABLE).is_none() {
-            return Ok(());
-        }
         let (release, budgets) = (self.release().await?, self.api.list(Kind::Budget).await?);
         let sets = self.own_sets(&release)?.into_iter();
         let (groups, others): (Vec<_>, Vec<_>) = sets.partition(|it| it.group().is_some());
@@ -226,15 +236,9 @@ impl Job<'_> {
 
     /// Returns the name under which this release runs, if that is not the name in this revision.
     async fn other_name(&self) -> anyhow::Result<Option<String>> {
-        let Ok(origin) = env::var(ORIGIN_VARIABLE) else {
-            return Ok(None);
-        };
+        let origin = variable(ORIGIN_VARIABLE)?;
         let sets = self.api.of_all_releases(Kind::StatefulSet).await?;
-        let is_own = |set: &&release::Object| match set.metadata.annotation(ORIGIN) {
-            Some(its) => its == origin,
-            // An older chart names its objects after the Helm release.
-            None => origin.split('/').next() == Some(set.instance()),
-        };
+        let is_own = |set: &&release::Object| set.metadata.annotation(ORIGIN) == Some(&origin);
         // An uninstall keeps only the servers, and these have no set while their volumes grow.
         let sets = sets
             .iter()

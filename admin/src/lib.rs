@@ -20,7 +20,6 @@ mod kubernetes;
 mod output;
 mod progress;
 mod proxy;
-mod released;
 mod setup;
 mod spare;
 mod store;
@@ -37,12 +36,7 @@ use codis_runtime::secret::{Secret, check_address};
 use codis_runtime::tls::Role;
 
 use crate::changes::Changes;
-use crate::cli::Invocation;
-use crate::command::{
-    Command, CommandLine, Common, DashboardCommand, Format, Line, Request, SetupCommand,
-    ZoneCommand,
-};
-use crate::dashboard::{Dashboard, addresses, sharding, zones};
+use crate::command::{Command, Common, DashboardCommand, Format, Request, SetupCommand};
 use crate::output::Answer;
 use crate::setup::Folder;
 use crate::verbose_client::VerboseClient;
@@ -52,55 +46,21 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for an answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs a command line in the syntax of Codis 3.2, and prints its result.
-///
-/// # Errors
-/// The command was refused or failed; the message includes advice if there is any.
-pub async fn run(invocation: &Invocation) -> anyhow::Result<()> {
-    execute(&invocation.request()?).await.map(drop)
-}
-
-/// Runs a request and prints its result. The exit code is a failure if `status` has found something
-/// wrong.
-///
-/// # Errors
-/// The command was refused or failed; the message includes advice if there is any.
-pub async fn execute(request: &Request) -> anyhow::Result<ExitCode> {
-    execute_with(request, &Changes::default()).await
-}
-
-/// Like [`execute`], but also prints an error, with what the command has changed before it.
-pub async fn execute_and_report(line: &CommandLine) -> ExitCode {
-    let changes = Changes::default();
-    match &line.0 {
-        Line::Request(request) => {
-            let work = Box::pin(execute_with(request, &changes));
-            let has_outcome = request.command.has_outcome();
-            report(work, has_outcome, &request.common, &changes).await
-        }
-        Line::Check(command, common) => {
-            let check = async |dashboard: &Dashboard| sharding::run(dashboard, command).await;
-            let work = Box::pin(at_dashboard(check, common, &changes));
-            report(work, command.reset, common, &changes).await
-        }
-        Line::Restore(wanted, common) => {
-            let restore = async |dashboard: &Dashboard| backup::restore(dashboard, wanted).await;
-            let work = Box::pin(at_dashboard(restore, common, &changes));
-            report(work, false, common, &changes).await
-        }
-        Line::Zone(command, common) => {
-            let change = async |dashboard: &Dashboard| zones::run(dashboard, command).await;
-            let work = Box::pin(at_dashboard(change, common, &changes));
-            let only_reads = matches!(
-                command,
-                ZoneCommand::List
-                    | ZoneCommand::Takeover { confirm: false, .. }
-                    | ZoneCommand::Continue { confirm: false, .. }
-            );
-            report(work, !only_reads, common, &changes).await
-        }
-        Line::Setup(command, common) => Box::pin(set_up(command, common)).await,
+/// Runs a request, and prints its result or its error, with what it has changed before that. The
+/// exit code is also a failure if `status` has found something wrong.
+pub async fn execute(request: &Request) -> ExitCode {
+    if let Command::Setup(command) = &request.command {
+        return Box::pin(set_up(command, &request.common)).await;
     }
+    let changes = Changes::default();
+    let work = Box::pin(run(request, &changes));
+    report(
+        work,
+        request.command.has_outcome(),
+        &request.common,
+        &changes,
+    )
+    .await
 }
 
 /// Runs `work`, and prints its error and what it has changed.
@@ -161,7 +121,7 @@ async fn interruption(changes: &Changes) -> Option<i32> {
     Some(import::stop_signals().ok()?.next().await)
 }
 
-async fn execute_with(request: &Request, changes: &Changes) -> anyhow::Result<ExitCode> {
+async fn run(request: &Request, changes: &Changes) -> anyhow::Result<ExitCode> {
     let common = &request.common;
     let folder = match &request.command {
         Command::Dashboard(DashboardCommand::Apply(it)) => Folder::of_description(&it.file),
@@ -174,21 +134,6 @@ async fn execute_with(request: &Request, changes: &Changes) -> anyhow::Result<Ex
     let client = client(&password, common, changes);
     let ask = async || answer(request, client.clone()).await;
     show(ask, request.command.prints_outcome(), common, changes).await
-}
-
-/// Runs a command that needs only a dashboard, and prints its result.
-async fn at_dashboard(
-    command: impl AsyncFn(&Dashboard) -> anyhow::Result<Answer>,
-    common: &Common,
-    changes: &Changes,
-) -> anyhow::Result<ExitCode> {
-    let addrs = common.dashboard.as_deref().unwrap_or_default();
-    let client = client(&log_in(Some(addrs), common)?, common, changes);
-    let ask = async || {
-        let connected = Dashboard::connect(client.clone(), addresses::parse(addrs)?).await?;
-        command(&connected).await
-    };
-    show(ask, false, common, changes).await
 }
 
 /// Prints the answer once, or repeatedly for `--watch`.
@@ -231,7 +176,9 @@ fn urls(request: &Request) -> Option<&str> {
         Command::Dashboard(_) => Some(request.common.dashboard.as_deref().unwrap_or_default()),
         Command::Proxy(call) => Some(&call.addr),
         Command::Store(..) => Some(""),
-        Command::Convert(_) | Command::Completions { .. } | Command::Flags => None,
+        Command::Setup(_) | Command::Convert(_) | Command::Completions { .. } | Command::Flags => {
+            None
+        }
     }
 }
 
@@ -255,6 +202,7 @@ async fn answer(request: &Request, client: VerboseClient) -> anyhow::Result<Answ
         Command::Store(named, action) => {
             store::run(client, named, action, request.common.verbose).await
         }
+        Command::Setup(_) => unreachable!("it logs in by itself"),
         Command::Convert(file) => store::convert(file),
         Command::Completions { shell } => printed(&cli::completions(*shell)),
         Command::Flags => printed(cli::command().render_help().to_string().as_bytes()),

@@ -21,7 +21,7 @@ fn main() -> ExitCode {
         eprintln!("codis-admin: an argument is not UTF-8: check the encoding of the terminal");
         return ExitCode::FAILURE;
     };
-    let request = match cli::read_line(words.clone(), dashboard) {
+    let request = match cli::read(words.clone(), dashboard) {
         Ok(request) => request,
         Err(Refusal::Grammar(error)) => {
             let error = codis_runtime::secret::usage_error(error, &words);
@@ -42,7 +42,7 @@ fn main() -> ExitCode {
         .enable_all()
         .build()
     {
-        Ok(runtime) => runtime.block_on(codis_admin::execute_and_report(&request)),
+        Ok(runtime) => runtime.block_on(codis_admin::execute(&request)),
         Err(error) => {
             eprintln!("codis-admin: cannot start: {error}");
             ExitCode::FAILURE

@@ -22,12 +22,12 @@ mod rotation;
 mod running;
 mod secrets;
 
-use std::fs::{self, File};
-use std::io::Write as _;
+use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, fchown};
 use std::path::Path;
 
 use anyhow::Context as _;
+use codis_runtime::file;
 
 pub use content::{Content, missed_change};
 pub use deploy::run as deploy;
@@ -60,19 +60,15 @@ impl Access {
 
 /// Replaces a file atomically and durably. No other user can read it before it has its owner.
 fn write_file(path: &Path, content: &[u8], access: Access) -> anyhow::Result<()> {
-    let folder = path.parent().unwrap_or(Path::new("/"));
-    let write = || -> anyhow::Result<()> {
-        let mut file = tempfile::NamedTempFile::new_in(folder)?;
-        file.write_all(content)?;
+    let prepare = |new: &tempfile::NamedTempFile| {
+        let file = new.as_file();
         if let Some((user, group)) = access.owner {
-            fchown(file.as_file(), Some(user), Some(group))?;
+            fchown(file, Some(user), Some(group))?;
         }
-        (file.as_file()).set_permissions(fs::Permissions::from_mode(access.mode))?;
-        file.as_file().sync_all()?;
-        file.persist(path)?;
-        Ok(File::open(folder)?.sync_all()?)
+        file.set_permissions(fs::Permissions::from_mode(access.mode))
     };
-    write().with_context(|| format!("cannot write {}", path.display()))
+    file::replace(path, content, file::PRIVATE, prepare)
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Fails with all problems, if there are any.
@@ -92,14 +88,5 @@ fn remove_file(path: impl AsRef<Path>) -> anyhow::Result<()> {
             Err(error).with_context(|| format!("cannot remove {}", path.as_ref().display()))
         }
         _ => Ok(()),
-    }
-}
-
-/// Quotes a word of a printed command, if a shell would change it.
-pub fn shell_word(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
-    match word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
     }
 }

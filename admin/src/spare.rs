@@ -4,7 +4,7 @@
 use clap::ValueEnum;
 use codis_core::addr::host_of;
 use codis_core::api::{Finding, GroupStatus, HostStatus, Status};
-use codis_topom::judge::{NEWER_VERSION, NEWER_VERSION_CODE};
+use codis_topom::judge::NEWER_VERSION_CODE;
 
 /// The kinds of processes, in the order of their restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -58,10 +58,10 @@ impl Process<'_> {
     }
 
     /// Returns false for a harm that only another process of the host would cause.
-    fn causes(&self, code: Option<&str>, harm: &str) -> bool {
+    fn causes(&self, code: &str, harm: &str) -> bool {
         if self.is_alone {
             return true;
-        } else if code == Some("unfit-master") {
+        } else if code == "unfit-master" {
             return self.kind == Kind::Master;
         } else if let Some((kind, _)) = LACKS.iter().find(|it| harm.contains(it.1)) {
             return *kind == self.kind;
@@ -91,13 +91,10 @@ pub fn check_records(status: &Status) -> Result<(), String> {
 
 /// Iterates over the codes and the texts of what the loss of a host would break. A replica that is
 /// newer than its master is no harm, because the update of that master follows.
-fn harms(host: &HostStatus) -> impl Iterator<Item = (Option<&str>, &String)> {
-    let code = |place: usize| host.if_lost_codes.get(place).map(String::as_str);
-    let all = (host.if_lost.iter().enumerate()).map(move |(place, text)| (code(place), text));
-    all.filter(|(code, text)| match code {
-        Some(code) => *code != NEWER_VERSION_CODE,
-        None => !text.contains(NEWER_VERSION),
-    })
+fn harms(host: &HostStatus) -> impl Iterator<Item = (&str, &String)> {
+    let codes = host.if_lost_codes.iter().map(String::as_str);
+    let all = codes.chain(std::iter::repeat("")).zip(&host.if_lost);
+    all.filter(|(code, _)| *code != NEWER_VERSION_CODE)
 }
 
 /// Returns the kinds that are no servers, and of which some host has one that must not stop.

@@ -59,6 +59,11 @@ impl VerboseClient {
         self.log("GET", addr, path, self.client.get(addr, path).await)
     }
 
+    /// Reads a page that is not JSON.
+    pub async fn get_text(&self, addr: &str, path: &str) -> Result<String, ClientError> {
+        self.log("GET", addr, path, self.client.get_text(addr, path).await)
+    }
+
     /// Calls PUT without a body.
     ///
     /// # Errors

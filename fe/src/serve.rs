@@ -11,7 +11,7 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use codis_core::addr::Addr;
-use codis_core::api::FullStatus;
+use codis_core::api::Status;
 use codis_core::audit::USER_HEADER;
 use codis_core::json;
 use codis_runtime::http::change::{Code, Outcome};
@@ -253,11 +253,7 @@ async fn forward(State(fe): State<Fe>, request: Request) -> Response {
 
 impl Fe {
     /// Returns `None` for an unknown product.
-    async fn status(
-        &self,
-        name: &str,
-        auth: Option<&str>,
-    ) -> Option<Result<FullStatus, ClientError>> {
+    async fn status(&self, name: &str, auth: Option<&str>) -> Option<Result<Status, ClientError>> {
         let addr = self.directory.find(name).await?;
         let status = self.reader.read(name, &addr, auth).await;
         if status.as_ref().is_err_and(ClientError::is_unsent)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
-use codis_core::api::{Finding, FullStatus, MissingProtection, Overview, Status};
+use codis_core::api::{Finding, MissingProtection, Overview, Status};
 use codis_core::findings::{self, Judge};
 use codis_runtime::http::{Client, ClientError};
 use serde::Serialize;
@@ -24,9 +24,8 @@ pub struct Summary {
     missing_protections: Vec<MissingProtection>,
 }
 
-impl From<FullStatus> for Summary {
-    fn from(full: FullStatus) -> Self {
-        let status = full.status;
+impl From<Status> for Summary {
+    fn from(status: Status) -> Self {
         let masters = status.groups.iter().filter_map(|it| it.servers.first());
         Self {
             groups: status.groups.len(),
@@ -34,7 +33,7 @@ impl From<FullStatus> for Summary {
             memory: masters.map(|it| it.memory).sum(),
             product: status.product,
             findings: status.findings,
-            missing_protections: full.missing_protections.unwrap_or_default(),
+            missing_protections: status.missing_protections.unwrap_or_default(),
         }
     }
 }
@@ -88,7 +87,7 @@ impl Reader {
         product: &str,
         addr: &str,
         auth: Option<&str>,
-    ) -> Result<FullStatus, ClientError> {
+    ) -> Result<Status, ClientError> {
         if addr.is_empty() {
             return Err(ClientError::Withheld(
                 "no dashboard is registered".to_owned(),
@@ -96,14 +95,15 @@ impl Reader {
         }
         let with_auth = auth.map(|auth| self.client.with_header("authorization", auth));
         let client = with_auth.as_ref().unwrap_or(&self.client);
-        let mut full: FullStatus = match client.get(addr, "/topom/status").await {
+        let mut status: Status = match client.get(addr, "/topom/status").await {
             Err(ClientError::Status { code: 404, .. }) => {
                 let mut overview: Overview = client.get(addr, "/topom").await?;
                 let mut known = self.known();
                 let judge = &mut known.entry(product.to_owned()).or_default().judge;
-                let found = judge.judge_older(&overview.model.product_name, &overview.stats, now());
+                let found =
+                    judge.judge_codis32(&overview.model.product_name, &overview.stats, now());
                 overview.stats.findings = Some(found);
-                Status::of(overview, now()).into()
+                Status::of(overview, now())
             }
             status => status?,
         };
@@ -111,27 +111,28 @@ impl Reader {
             .entry(product.to_owned())
             .or_default()
             .silent_since = None;
-        product.clone_into(&mut full.status.product);
-        // For an older dashboard, all that its status shows.
-        let missing = &mut full.missing_protections;
-        missing.get_or_insert_with(|| MissingProtection::all_of(&full.status, &[], false));
-        Ok(full)
+        product.clone_into(&mut status.product);
+        // For Codis 3.2 or a standby, all that its status shows.
+        if status.missing_protections.is_none() {
+            status.missing_protections = Some(MissingProtection::all_of(&status, &[], false));
+        }
+        Ok(status)
     }
 
     /// Returns the status of a product that could not be read.
-    pub fn unreadable(&self, product: &str, error: &ClientError) -> FullStatus {
+    pub fn unreadable(&self, product: &str, error: &ClientError) -> Status {
         let mut known = self.known();
         let since = &mut known.entry(product.to_owned()).or_default().silent_since;
         let finding = match error {
             ClientError::Status { code: 401, .. } => findings::refused_password,
             _ => findings::no_dashboard,
         };
-        FullStatus::from(Status {
+        Status {
             product: product.to_owned(),
             time: now(),
             findings: vec![finding(*since.get_or_insert_with(now), &error.to_string())],
             ..Status::default()
-        })
+        }
     }
 }
 

@@ -8,9 +8,9 @@ export const FINDINGS = {
   "The dashboard is waiting for new polls after a change.": "配置刚有变更，dashboard 正在等待新的轮询结果。",
   "The state of some processes is not confirmed yet.": "部分进程的状态尚未确认。",
   "Wait a few seconds.": "请稍等几秒。",
-  "{addr} is too old to try new connections.": "{addr} 的版本过旧，不会试探新连接。",
-  "A wrong password, certificate or firewall rule may show only in a failover.":
-    "错误的密码、证书或防火墙规则可能到故障转移时才会暴露。",
+  "{addr} runs a version before 0.6.0.": "{addr} 运行的版本早于 0.6.0。",
+  "The other programs do not support it, so a failover may wait or lose writes.":
+    "其他程序不支持该版本，因此故障转移可能等待或丢失写入。",
   "Upgrade it.": "请升级它。",
   "{to} refuses new logins of {from}.": "{to} 拒绝 {from} 的新登录。",
   "Restore the password or the user there, or complete its change everywhere.":
@@ -157,12 +157,7 @@ export const FINDINGS = {
   "It is parked after a restart, and its replicas may have writes that it lacks.": "它在重启后处于停放状态，其 replica 可能有它缺少的写入。",
   "The sentinels open it or promote a replica. Make sure that a majority of them runs and reaches the servers of the group.": "Sentinel 会恢复它的 master 角色或提升一个 replica。请确保多数 sentinel 正在运行，并且能连接该 group 的实例。",
   "Failovers work, but a REPLICAOF that arrives seconds late can lose writes.": "故障转移仍然可用，但延迟数秒到达的 REPLICAOF 可能导致写入丢失。",
-  "Server {addr} was started by a codis-server-start that cannot park a master.": "启动实例 {addr} 的 codis-server-start 无法停放 master。",
-  "If that program starts it as a master before its network, writes can be lost.": "如果该程序在网络就绪之前将它作为 master 启动，可能会丢失写入。",
-  "Upgrade codis-server-start on its host. Its next start ends this finding.": "请升级其主机上的 codis-server-start。该实例下次启动后，此问题即消失。",
   "A denial is no consent, so failovers and changes of the in-sync set can wait for this right.": "拒绝不等于同意，因此故障转移和同步集合的变更可能会一直等待该权限。",
-  "Sentinel {addr} is too old for the order fence.": "Sentinel {addr} 版本过旧，不支持角色变更隔离（order fence）。",
-  "Upgrade all sentinels.": "请升级所有 sentinel。",
   "{addr} refuses the sentinels' commands of the order fence.": "{addr} 拒绝 sentinel 用于角色变更隔离（order fence）的命令。",
   "Grant the sentinels' user +client|setname +client|list +client|kill at servers, which need Redis 6.2 or newer, and +sentinel|promise at sentinels.": "请为 sentinel 的用户授权：在实例上（需要 Redis 6.2 或更新版本）授予 +client|setname +client|list +client|kill，在 sentinel 上授予 +sentinel|promise。",
   "{addr} refuses the dashboard's commands of the order fence.": "{addr} 拒绝 dashboard 用于角色变更隔离（order fence）的命令。",
@@ -447,7 +442,6 @@ export const FINDINGS = {
   "If another sentinel stops now, a master that dies may not be replaced.": "如果此时另一个 sentinel 停止，宕机的 master 可能无法被替换。",
   "A sentinel without earlier state votes after 10 s, once the others have answered it. Stop none of them, and start those that are down.":
     "没有历史状态的 sentinel 会在 10 秒后、且收到其他 sentinel 的响应后才投票。请勿停止任何 sentinel，并启动已宕机的 sentinel。",
-  "It may make writes wait for the standby, or promote a server there.": "它可能让写入等待灾备可用区，或提升其中的实例。",
   "Sentinel {addr} was removed, but still runs.": "Sentinel {addr} 已被移除，但仍在运行。",
   "A removed proxy can get leases from it, and accept writes that are then lost.": "已移除的 proxy 可能从它获得租约，并接受随后会丢失的写入。",
   "Stop it, and any proxy that was removed by force.": "请停止它，以及所有被强制移除的 proxy。",

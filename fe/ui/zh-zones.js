@@ -4,7 +4,6 @@
 export const ZONES = {
   "Its standby zone falls behind.": "其所在的灾备可用区会落后。",
   "No other placement would help. That takes more hosts or zones.": "调整部署位置也无济于事，需要更多主机或可用区。",
-  "Sentinel {addr} is too old for standby zones.": "Sentinel {addr} 版本过旧，不支持灾备可用区。",
   "Nothing proves that the standby replica {standby} is newer. Keep the data of the active site, or compare the copies and promote that replica. codis-admin zone continue does either for all such groups.":
     "没有证据表明灾备 replica {standby} 的数据更新。请保留主站点的数据，或者先比较各副本再提升该 replica。codis-admin zone continue 可对所有此类 group 执行其中任一操作。",
   "The servers of group {gid} in standby zone {zone} have priority 0.": "group {gid} 在灾备可用区 {zone} 中的实例优先级均为 0。",

@@ -73,7 +73,7 @@ fn start(options: &Options) -> anyhow::Result<()> {
     let tls = options.tls.options()?.for_urls(&options.dashboard)?;
     let listen = options.listen.as_deref();
     if let Some(server) = &flags.server {
-        return watchdog::start_with(flags, server, &options.base, listen, &tls);
+        return watchdog::start(flags, server, &options.base, listen, &tls);
     }
     let log = options.base.start_log()?;
     tls.install(role(listen))?;

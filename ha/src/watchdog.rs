@@ -52,17 +52,7 @@ pub struct Flags {
 ///
 /// # Errors
 /// The command line or the settings file is invalid.
-pub fn start(
-    flags: &Flags,
-    server: &Addr,
-    base: &Base,
-    listen: Option<&str>,
-) -> anyhow::Result<()> {
-    start_with(flags, server, base, listen, &tls::Options::default())
-}
-
-/// Like [`start`], with TLS.
-pub(crate) fn start_with(
+pub(crate) fn start(
     flags: &Flags,
     server: &Addr,
     base: &Base,

@@ -21,7 +21,7 @@ use crate::control::snapshot::Snapshot;
 use crate::data::files_for_clients;
 use crate::data::shared::users;
 use crate::run::{self, Inherited, Proxy, handover};
-use crate::settings::{Config, Settings};
+use crate::settings::Settings;
 
 /// The commented settings that `--default-config` prints.
 const DEFAULT_CONFIG: &str = include_str!("../../conf/proxy.toml");
@@ -116,10 +116,6 @@ pub fn main() -> ExitCode {
 /// # Errors
 /// The settings are invalid; the error lists all problems.
 pub fn settings(flags: &Flags) -> anyhow::Result<Settings> {
-    config(flags).map(|config| config.settings)
-}
-
-fn config(flags: &Flags) -> anyhow::Result<Config> {
     let mut document = flags.common.document()?;
     if let Some(name) = &flags.product_name {
         document.set("--product_name", "product_name", name);
@@ -141,22 +137,21 @@ fn config(flags: &Flags) -> anyhow::Result<Config> {
     let empty = Secret::SESSION.apply(flag, &mut document, "session_auth")?;
     let port_secret = Secret::of("CODIS_PROXY_SENTINEL_AUTH");
     let port_empty = port_secret.apply(None, &mut document, "proxy_sentinel_auth")?;
-    let config = Config::read(document)?;
-    if let Some(empty) = port_empty.filter(|_| !config.proxy_sentinel.addr.is_empty()) {
+    let settings = Settings::read(document)?;
+    if let Some(empty) = port_empty.filter(|_| !settings.proxy_sentinel.addr.is_empty()) {
         empty.open_port()?;
     }
-    let is_open = users::file::is_open(&config.settings).context("proxy_acl_file")?;
+    let is_open = users::file::is_open(&settings).context("proxy_acl_file")?;
     match empty {
         Some(empty) if is_open => empty.open_port()?,
         Some(empty) => empty.warn(),
         None => {}
     }
-    Ok(config)
+    Ok(settings)
 }
 
 fn start(flags: &Flags) -> anyhow::Result<()> {
-    let config = config(flags)?;
-    let settings = &config.settings;
+    let settings = settings(flags)?;
     let dashboard = dashboard(flags)?;
     check_ulimit(flags.ulimit)?;
     let slots = flags.fillslots.as_ref().map(read_slots).transpose()?;
@@ -164,7 +159,7 @@ fn start(flags: &Flags) -> anyhow::Result<()> {
     let log = base.start_log()?;
     settings.tls.install(Role::Server)?;
     run::abort_when_a_worker_panics(Some(log.clone()));
-    raise_file_limit(settings);
+    raise_file_limit(&settings);
     let cache = Some(&settings.ha_cache).filter(|it| !it.is_empty());
     codis_runtime::usage::watch(Vec::from_iter(cache.map(PathBuf::from)));
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
@@ -177,22 +172,21 @@ fn start(flags: &Flags) -> anyhow::Result<()> {
         log: Some(log.clone()),
         inherited: None,
     };
-    let run = serve(&config, options, flags, dashboard, slots);
+    let run = serve(&settings, options, flags, dashboard, slots);
     // The control plane needs only one thread, which never serves clients.
     base.run(Threads::One, &log, run)
 }
 
 async fn serve(
-    config: &Config,
+    settings: &Settings,
     options: run::Options,
     flags: &Flags,
     dashboard: Option<Dashboard>,
     slots: Option<Vec<Slot>>,
 ) -> anyhow::Result<()> {
     let shutdown = Shutdown::on_signals().context("install signal handlers")?;
-    let settings = &config.settings;
     let cached = read_cache(settings);
-    let proxy = launch(config, options, flags.takeover, &shutdown).await?;
+    let proxy = launch(settings, options, flags.takeover, &shutdown).await?;
     if let Some(cached) = &cached {
         proxy.control.remember(cached);
     }
@@ -239,15 +233,15 @@ async fn serve(
 
 /// Starts the proxy on its own sockets, on those of systemd, or on those of a predecessor.
 async fn launch(
-    config: &Config,
+    settings: &Settings,
     mut options: run::Options,
     takeover: bool,
     shutdown: &Shutdown,
 ) -> anyhow::Result<Proxy> {
-    options.inherited = Inherited::from_systemd_with(config)?;
+    options.inherited = Inherited::from_systemd(settings)?;
     let mut predecessor = None;
     if takeover && options.inherited.is_none() {
-        match handover::take_with(config).await? {
+        match handover::take(settings).await? {
             Some((inherited, found)) => {
                 options.inherited = Some(inherited);
                 predecessor = Some(found);
@@ -255,7 +249,7 @@ async fn launch(
             None => tracing::info!("--takeover: no proxy to replace at proxy_handover"),
         }
     }
-    let mut proxy = Proxy::prepare_with(config.clone(), options, shutdown.clone()).await?;
+    let mut proxy = Proxy::prepare(settings.clone(), options, shutdown.clone()).await?;
     if let Some(predecessor) = predecessor {
         let snapshot = &predecessor.snapshot;
         let restored = proxy.control.restore(snapshot).await;

@@ -168,7 +168,7 @@ impl Control {
         jodis: jodis::Registration,
     ) -> Arc<Self> {
         let settings = &shared.settings;
-        let previous = Some(&shared.config.product_auth_previous).filter(|it| !it.is_empty());
+        let previous = Some(&shared.settings.product_auth_previous).filter(|it| !it.is_empty());
         let passwords = previous.into_iter().chain([&settings.product_auth]);
         let xauths = passwords.map(|it| xauth::proxy(&settings.product_name, it, &model.token));
         let xauths = xauths.collect();
@@ -421,7 +421,7 @@ impl Control {
         ProxyOverview {
             version: build::version(),
             compile: build::compile(),
-            config: serde_json::to_value(&self.shared.config).unwrap_or_default(),
+            config: serde_json::to_value(&self.shared.settings.as_ref()).unwrap_or_default(),
             model: self.model.clone(),
             stats: self.stats(FLAG_ALL),
             slots: self.shared.table.load().wire(),

@@ -34,12 +34,5 @@ pub mod shared;
 pub mod stats;
 pub mod worker;
 
-#[doc(hidden)]
 pub(crate) use self::client::listen::files_for_clients;
 pub use self::request::raw;
-
-#[doc(hidden)]
-pub mod slots {
-    pub use super::routing::{migrate, parking};
-    pub use super::shared::{drained, fence};
-}

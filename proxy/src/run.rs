@@ -27,7 +27,7 @@ use crate::control::{Control, admin, peers, report};
 use crate::data::net::socket::{self, Bound, Listener, Purpose, Wanted};
 use crate::data::shared::tls_port::TlsPort;
 use crate::data::shared::{Shared, users};
-use crate::settings::{Config, Settings};
+use crate::settings::Settings;
 pub use inherit::Inherited;
 use workers::WorkerPool;
 pub use workers::abort_when_a_worker_panics;
@@ -125,22 +125,10 @@ impl Proxy {
     /// Those of [`Proxy::start`].
     pub async fn prepare(
         settings: Settings,
-        options: Options,
-        shutdown: Shutdown,
-    ) -> anyhow::Result<Self> {
-        Self::prepare_with(settings.into(), options, shutdown).await
-    }
-
-    /// As [`Proxy::prepare`], with all keys of a proxy's file.
-    ///
-    /// # Errors
-    /// Those of [`Proxy::start`].
-    pub async fn prepare_with(
-        config: Config,
         mut options: Options,
         shutdown: Shutdown,
     ) -> anyhow::Result<Self> {
-        let settings = &config.settings;
+        let settings = &settings;
         let workers = options.workers.max(1);
         let workers_max = options.workers_max.max(workers);
         let inherited = options.inherited.take().unwrap_or_default();
@@ -149,11 +137,11 @@ impl Proxy {
         let certificates = settings.client_port_tls()?;
         let mut listen = |purpose| {
             let counts = (workers, workers_max);
-            listen_for_clients(&config, &mut listeners, purpose, counts)
+            listen_for_clients(&settings, &mut listeners, purpose, counts)
         };
         let addr = listen(Purpose::Main)?;
         let mut listen_if_set = |purpose| {
-            let is_set = !address(&config, purpose).is_empty();
+            let is_set = !address(&settings, purpose).is_empty();
             is_set.then(|| listen(purpose)).transpose()
         };
         let pinned_addr = listen_if_set(Purpose::Pinned).context("proxy_pinned_addr")?;
@@ -175,7 +163,7 @@ impl Proxy {
         );
         let jodis = Registration::prepare(settings, &model).await?;
         let tls = tls_addr.as_ref().zip(certificates);
-        let shared = share(config, workers_max, tls, sentinel_addr.as_ref()).await?;
+        let shared = share(settings, workers_max, tls, sentinel_addr.as_ref()).await?;
         if had_clients {
             wait_with_accepting(shared.clone());
         }
@@ -277,20 +265,19 @@ impl Proxy {
 }
 
 /// Returns the address that the settings have for a purpose; empty for none.
-fn address(config: &Config, purpose: Purpose) -> &str {
-    let settings = &config.settings;
+fn address(settings: &Settings, purpose: Purpose) -> &str {
     match purpose {
         Purpose::Main => &settings.proxy_addr,
         Purpose::Pinned => &settings.proxy_pinned_addr,
         Purpose::Tls => &settings.proxy_tls.addr,
-        Purpose::Sentinel => &config.proxy_sentinel.addr,
+        Purpose::Sentinel => &settings.proxy_sentinel.addr,
         Purpose::Unused(_) => "",
     }
 }
 
 /// Opens the sockets for a purpose, unless `listeners` has inherited them. Returns their address.
 fn listen_for_clients(
-    config: &Config,
+    settings: &Settings,
     listeners: &mut Vec<Listener>,
     purpose: Purpose,
     (workers, workers_max): (usize, usize),
@@ -298,7 +285,6 @@ fn listen_for_clients(
     if let Some(inherited) = listeners.iter().find(|it| it.purpose == purpose) {
         return inherited.bound().context("address of the client listener");
     }
-    let settings = &config.settings;
     // One thread serves the Sentinel port.
     let is_shared = purpose != Purpose::Sentinel;
     let is_tcp_beside_unix = purpose == Purpose::Tls && settings.proto_type.starts_with("unix");
@@ -308,7 +294,7 @@ fn listen_for_clients(
         } else {
             &settings.proto_type
         },
-        address: address(config, purpose),
+        address: address(settings, purpose),
         mode: settings.unix_mode(),
         count: if is_shared { workers } else { 1 },
         may_grow: is_shared && workers_max > workers,
@@ -331,13 +317,12 @@ async fn listen_for_admin(
 
 /// Creates the state of the workers, with the users and the optional ports.
 async fn share(
-    config: Config,
+    settings: &Settings,
     workers_max: usize,
     tls: Option<(&Bound, Arc<Tls>)>,
     sentinel_addr: Option<&Bound>,
 ) -> anyhow::Result<Arc<Shared>> {
-    let mut shared = Shared::new(Arc::new(config.settings.clone()), workers_max);
-    shared.config = config;
+    let mut shared = Shared::new(Arc::new(settings.clone()), workers_max);
     shared.sentinel_port = sentinel_addr.map(Bound::port);
     if let Some((addr, tls)) = tls {
         let port = TlsPort::start(addr.port(), tls, workers_max);

@@ -30,7 +30,7 @@ const NO_BYTES: ByteSize = ByteSize::from_bytes(0);
 const DRAIN_MAX: TimeSpan = TimeSpan::from_secs(3600);
 
 codis_runtime::settings! {
-    /// The settings, valid once loaded. Callers list its fields, so new keys go into [`Config`].
+    /// The settings, valid once loaded.
     #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
     pub struct Settings {
         /// The namespace; part of every secret and every monitored name.
@@ -247,19 +247,7 @@ codis_runtime::settings! {
         metrics_report_statsd_period: TimeSpan = seconds(1) => span(ZERO..),
         /// statsd reports: the prefix of metric names.
         metrics_report_statsd_prefix: String => any_text(),
-    }
-}
-
-codis_runtime::settings! {
-    /// All keys of a proxy's file.
-    #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-    #[non_exhaustive]
-    pub struct Config {
-        /// The keys that have no field here.
-        #[serde(flatten)]
-        settings: Settings,
         /// A second input to the secret of the admin API, while `product_auth` is rotated.
-        #[doc(hidden)]
         #[serde(skip)]
         product_auth_previous: String => any_text(),
         /// Send a server only as much as keeps it busy, and let the waiting clients take turns.
@@ -270,15 +258,6 @@ codis_runtime::settings! {
         /// The `proxy_sentinel_*` keys: the port for clients in Sentinel mode.
         #[serde(flatten)]
         proxy_sentinel: ProxySentinel,
-    }
-}
-
-impl From<Settings> for Config {
-    fn from(settings: Settings) -> Self {
-        Self {
-            settings,
-            ..Self::default()
-        }
     }
 }
 

@@ -17,6 +17,8 @@ pub enum Invocation {
     Help,
     /// Run the sentinel.
     Run(Arguments),
+    /// Check the configuration, and exit.
+    Check(Arguments),
 }
 
 /// The arguments of a normal start.
@@ -30,14 +32,6 @@ pub struct Arguments {
     pub lines: String,
     /// The directory for the runtime state, if it is not kept in the config file.
     pub state_dir: Option<PathBuf>,
-}
-
-/// What the command line asks for, including the requests that [`Invocation`] lacks.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Request {
-    Invoke(Invocation),
-    /// Check the configuration, and exit.
-    Check(Arguments),
 }
 
 const CHECK: &str = "check-config";
@@ -62,18 +56,10 @@ and must be writable, as must its directory.
 
 /// Parses the arguments after the program name. An error is a message for the user.
 pub fn parse(words: &[String]) -> Result<Invocation, String> {
-    match request(words)? {
-        Request::Invoke(invocation) => Ok(invocation),
-        Request::Check(_) => Err(format!("--{CHECK} starts no sentinel")),
-    }
-}
-
-/// Like [`parse`], with `--check-config`.
-pub(crate) fn request(words: &[String]) -> Result<Request, String> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words.first() {
-        Some(&"-v" | &"--version") => return Ok(Request::Invoke(Invocation::Version)),
-        Some(&"-h" | &"--help") => return Ok(Request::Invoke(Invocation::Help)),
+        Some(&"-v" | &"--version") => return Ok(Invocation::Version),
+        Some(&"-h" | &"--help") => return Ok(Invocation::Help),
         _ => {}
     }
     let mut arguments = Arguments::default();
@@ -102,8 +88,8 @@ pub(crate) fn request(words: &[String]) -> Result<Request, String> {
         rest = tail;
     }
     Ok(match is_check {
-        true => Request::Check(arguments),
-        false => Request::Invoke(Invocation::Run(arguments)),
+        true => Invocation::Check(arguments),
+        false => Invocation::Run(arguments),
     })
 }
 

@@ -217,10 +217,7 @@ fn write(path: &Path, job: &Job, broken: &mut bool) -> io::Result<()> {
         }
         Job::Rewrite(records) => {
             let text: io::Result<String> = records.iter().map(line).collect();
-            let mut beside = path.as_os_str().to_owned();
-            beside.push(".new");
-            fs::write(&beside, text?)?;
-            fs::rename(&beside, path)
+            codis_runtime::file::replace(path, text?.as_bytes(), MODE, |_| Ok(()))
         }
     }
 }

@@ -223,22 +223,9 @@ impl Links {
     }
 
     /// Like [`Self::send`], for the promotion of a replica whose group has leases.
-    pub fn promote_after(
-        &mut self,
-        link: LinkId,
-        id: CommandId,
-        replaced: Tenure,
-    ) -> Option<Input> {
+    pub fn promote(&mut self, link: LinkId, id: CommandId, replaced: Tenure) -> Option<Input> {
         self.queue(link, Channel::Command, |renames| {
-            command::marked_promotion(id, renames, &replaced.to_string())
-        })
-    }
-
-    /// Like [`Self::promote_after`], with an empty marker.
-    #[doc(hidden)]
-    pub fn promote(&mut self, link: LinkId, id: CommandId) -> Option<Input> {
-        self.queue(link, Channel::Command, |renames| {
-            command::promotion(id, renames)
+            command::promotion(id, renames, &replaced.to_string())
         })
     }
 

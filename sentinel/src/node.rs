@@ -249,7 +249,7 @@ impl Node {
                     }
                 }
             }
-            self.run_due_timers();
+            self.round_timers();
         }
     }
 
@@ -271,7 +271,7 @@ impl Node {
         wakes.min().unwrap_or_else(|| Instant::now() + FAR)
     }
 
-    fn run_due_timers(&mut self) {
+    fn round_timers(&mut self) {
         let now = self.now();
         if self.machine.poll_timeout().is_some_and(|due| due <= now) {
             self.machine.handle_timeout(now);

@@ -11,7 +11,7 @@ pub(crate) fn fill(buffer: &mut [u8]) -> io::Result<()> {
 pub fn hex(bytes: usize) -> io::Result<String> {
     let mut buffer = vec![0; bytes];
     fill(&mut buffer)?;
-    Ok(buffer.iter().map(|b| format!("{b:02x}")).collect())
+    Ok(::hex::encode(buffer))
 }
 
 /// Returns a random seed for a generator.

@@ -18,7 +18,7 @@ use codis_sentinel_proto::settings::Settings;
 use tokio::sync::{mpsc, watch};
 
 use crate::acl::{self, DeclarationError, Users};
-use crate::args::{self, Arguments, HELP, Invocation, Request};
+use crate::args::{self, Arguments, HELP, Invocation};
 use crate::conf::load::Problems;
 use crate::conf::rewrite::{Line, Written};
 use crate::conf::{Config, Globals, Server};
@@ -115,11 +115,11 @@ fn system(what: &'static str) -> impl FnOnce(io::Error) -> Error {
 /// Runs the program; `words` are the arguments after its name.
 pub fn main(words: &[String]) -> ExitCode {
     scripts::keep_descriptors();
-    let arguments = match args::request(words) {
-        Ok(Request::Invoke(Invocation::Run(arguments))) => arguments,
-        Ok(Request::Invoke(Invocation::Version)) => return print(&(build::text() + "\n")),
-        Ok(Request::Invoke(Invocation::Help)) => return print(HELP),
-        Ok(Request::Check(arguments)) => return check::run(&arguments),
+    let arguments = match args::parse(words) {
+        Ok(Invocation::Run(arguments)) => arguments,
+        Ok(Invocation::Version) => return print(&(build::text() + "\n")),
+        Ok(Invocation::Help) => return print(HELP),
+        Ok(Invocation::Check(arguments)) => return check::run(&arguments),
         Err(text) => return fail(&Error::Usage(text)),
     };
     match run(&arguments, words) {
@@ -389,7 +389,7 @@ fn machine(
         seed: random::seed().map_err(system(NO_RANDOMNESS))?,
     };
     let (snapshot, names) = (config.snapshot(myid), config.globals.names());
-    let mut machine = Machine::with_script(now, settings, snapshot, names, known, script);
+    let mut machine = Machine::with_names(now, settings, snapshot, names, known, script);
     if !cfg!(debug_assertions) {
         machine.survive_breaches();
     }

@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use codis_runtime::config::Text;
+use codis_runtime::file;
 use codis_sentinel_proto::ids::PersistId;
 use tokio::sync::{mpsc, watch};
 
 use crate::conf::merge::merge;
 use crate::conf::rewrite::{Form, Line};
-use crate::random;
 
 pub mod lock;
 pub mod seal;
@@ -25,9 +25,6 @@ use lock::{Lock, Refused};
 
 /// The name of the state file in a state directory.
 pub const STATE_FILE: &str = "sentinel-state.conf";
-
-/// The permissions of new files and of all state files, which contain server passwords.
-const MODE_PRIVATE: u32 = 0o600;
 
 /// The locked file that holds the state.
 #[derive(Clone, Debug)]
@@ -74,17 +71,16 @@ impl Store {
         match self.form {
             Form::State => {
                 let text = seal::seal(&merge("", lines, Form::State));
-                let mode = Some(MODE_PRIVATE);
-                replace_with(&self.path, text.as_bytes(), mode, |_| {
+                file::replace(&self.path, text.as_bytes(), file::PRIVATE, |_| {
                     keep_previous(&self.path)
                 })
             }
             Form::Operator => {
                 let text = merge(&present(&self.path)?, lines, Form::Operator);
                 let locks = || self.locks.lock().unwrap_or_else(PoisonError::into_inner);
-                let mode = mode_of(&self.path);
-                let written = replace_with(&self.path, text.as_bytes(), mode, |new| {
-                    locks().push(Lock::of_new(new)?);
+                let written = file::replace(&self.path, text.as_bytes(), file::PRIVATE, |new| {
+                    copy_mode(&self.path, new.as_file())?;
+                    locks().push(Lock::of_new(new.path())?);
                     Ok(())
                 });
                 lock::keep_present(&mut locks(), &self.path);
@@ -96,7 +92,7 @@ impl Store {
     /// Checks that the file is writable, and makes it durable. The previous run may have ended
     /// between a rename and its sync, and this run relies on what it has read.
     pub fn check(&self) -> io::Result<()> {
-        File::open(dir_of(&self.path))?.sync_all()?;
+        File::open(file::folder_of(&self.path))?.sync_all()?;
         match self.form {
             Form::Operator => OpenOptions::new().append(true).open(&self.path).map(drop),
             Form::State => {
@@ -131,40 +127,21 @@ fn keep_previous(path: &Path) -> io::Result<()> {
     fs::rename(link, previous)
 }
 
-/// Replaces a file atomically and durably.
+/// Replaces a file atomically and durably, and keeps its mode.
 ///
 /// # Errors
 ///
 /// Returns any I/O error. The file is never left partly written.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    replace_with(path, content, mode_of(path), |_| Ok(()))
+    file::replace(path, content, file::PRIVATE, |new| {
+        copy_mode(path, new.as_file())
+    })
 }
 
-/// Like [`replace`], but calls `prepare` on the new file before it is renamed.
-fn replace_with(
-    path: &Path,
-    content: &[u8],
-    mode: Option<u32>,
-    prepare: impl FnOnce(&Path) -> io::Result<()>,
-) -> io::Result<()> {
-    let dir = dir_of(path);
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let temporary = dir.join(format!("{name}.{}", random::hex(3)?));
-    let written = write_new(&temporary, content, mode).and_then(|()| {
-        prepare(&temporary)?;
-        fs::rename(&temporary, path)?;
-        File::open(dir)?.sync_all()
-    });
-    if written.is_err() {
-        // The file may not exist; the first error is the one to report.
-        let _ = fs::remove_file(&temporary);
-    }
-    written
-}
-
-fn dir_of(path: &Path) -> &Path {
-    let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    parent.unwrap_or_else(|| Path::new("."))
+/// Sets the permissions of `new` to those of the file at `path`, if that exists.
+fn copy_mode(path: &Path, new: &File) -> io::Result<()> {
+    let permissions = mode_of(path).map(|mode| fs::Permissions::from_mode(mode & 0o7777));
+    permissions.map_or(Ok(()), |it| new.set_permissions(it))
 }
 
 /// Returns a file's permissions, if it exists.
@@ -178,20 +155,7 @@ fn make_private(path: &Path) -> io::Result<()> {
     if mode_of(path).is_none_or(|mode| mode & 0o077 == 0) {
         return Ok(());
     }
-    fs::set_permissions(path, fs::Permissions::from_mode(MODE_PRIVATE))
-}
-
-fn write_new(path: &Path, content: &[u8], mode: Option<u32>) -> io::Result<()> {
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(MODE_PRIVATE)
-        .open(path)?;
-    if let Some(mode) = mode {
-        file.set_permissions(fs::Permissions::from_mode(mode & 0o7777))?;
-    }
-    file.write_all(content)?;
-    file.sync_all()
+    fs::set_permissions(path, fs::Permissions::from_mode(file::PRIVATE))
 }
 
 /// The result of a write.

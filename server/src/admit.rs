@@ -100,7 +100,7 @@ pub(crate) fn awaits_member<'a>(facts: &Facts<'a>) -> Option<&'a str> {
 /// (`docs/design/0045-parked-masters.md`).
 ///
 /// `is_noted` is true if its disk has the dashboard's note, and no operator has overridden that.
-/// `all_can_open` is false if a sentinel has answered that opens only sealed masters.
+/// `all_can_open` is false if a stock sentinel has answered.
 pub fn starts_parked(facts: &Facts<'_>, is_noted: bool, all_can_open: bool) -> bool {
     // No leader would open it. A majority does not show that, since it may have lost its state.
     let is_unlisted = facts.answers.len() >= facts.sentinels

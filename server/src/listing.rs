@@ -6,7 +6,7 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::identity::Roster;
-use codis_core::topology::{COMPARES_MEMBERS, OPENS_PARKED, RESUMES_PREFIX, SET_UNKNOWN, Topology};
+use codis_core::topology::{COMPARES_MEMBERS, RESUMES_PREFIX, SET_UNKNOWN, Topology};
 use codis_runtime::peer::{Error, Fields, Login, Peer, diagnose};
 use codis_runtime::sentinels::connect;
 use tokio::task::JoinSet;
@@ -32,7 +32,7 @@ pub(crate) struct Listing {
     pub(crate) sets: Vec<SetKnowledge>,
     /// The offers of all sentinels.
     pub(crate) offers: Vec<Offer>,
-    /// No answer is from a sentinel that would leave an unsealed master parked.
+    /// No answer is from a stock sentinel, which would leave a master parked.
     pub(crate) all_can_open: bool,
 }
 
@@ -106,12 +106,12 @@ async fn list(sentinel: &str, login: &Login) -> Result<Listed, Error> {
                 compared: compared.map(|it| it.name.clone()).collect(),
                 sets: records.iter().filter_map(knowledge).collect(),
                 offers: records.iter().filter_map(offer).collect(),
-                can_open: !records.iter().any(is_of_older_sentinel),
+                can_open: true,
                 groups: records.into_iter().map(Group::from).collect(),
             })
         }
         Err(error) if error.is_refusal() => Ok(Listed {
-            // Missing rights say nothing about its version.
+            // Missing rights say nothing about its kind.
             can_open: error.to_string().contains("NOPERM"),
             groups: list_stock(&mut peer).await?,
             ..Listed::default()
@@ -122,11 +122,6 @@ async fn list(sentinel: &str, login: &Login) -> Result<Listed, Error> {
 
 fn has_flag(record: &Topology, flag: &str) -> bool {
     record.flags.iter().any(|it| it == flag)
-}
-
-/// A healthy master has no flag that shows the version, but one that starts is disconnected.
-fn is_of_older_sentinel(record: &Topology) -> bool {
-    has_flag(record, "disconnected") && !has_flag(record, OPENS_PARKED)
 }
 
 fn offer(record: &Topology) -> Option<Offer> {

@@ -115,7 +115,8 @@ impl Local {
     pub(crate) async fn refusal(&self) -> Option<String> {
         let (addr, login) = self.ways().next()?;
         let target = Target::server(&addr.to_string(), login, None);
-        timeout(ANSWER_MAX, target.probe()).await.ok()?.err()
+        let connected = timeout(ANSWER_MAX, target.connect()).await.ok()?;
+        connected.err().map(|fault| fault.text)
     }
 
     /// Iterates over its addresses, each with the logins that it may accept.

@@ -2,8 +2,6 @@
 //! options of the command line. They are read only to identify the server, which itself reads and
 //! validates them all.
 
-use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
@@ -97,11 +95,11 @@ impl Operator {
 
     /// Adds the lines of a file.
     fn include(&mut self, file: &Path, depth: usize) -> anyhow::Result<()> {
-        let text = Text::load(file, TEXT_MAX)?.lossy();
-        if self.marked.is_none() && is_marked(file) {
+        let text = Text::load(file, TEXT_MAX)?;
+        if self.marked.is_none() && text.is_marked() {
             self.marked = Some(file.to_owned());
         }
-        self.text(&file.display().to_string(), &text, depth)
+        self.text(&file.display().to_string(), &text.lossy(), depth)
     }
 
     fn text(&mut self, origin: &str, text: &str, depth: usize) -> anyhow::Result<()> {
@@ -328,17 +326,6 @@ impl Role {
         let port: u16 = port.parse().ok()?;
         (port > 0 && !host.is_empty()).then(|| Self::ReplicaOf(Addr::new(host, port)))
     }
-}
-
-/// Returns true if a file starts with bytes, such as a byte order mark, that Redis would read as
-/// part of the first directive.
-fn is_marked(file: &Path) -> bool {
-    let mut start = Vec::new();
-    let read = File::open(file).and_then(|file| file.take(3).read_to_end(&mut start));
-    let is_utf16 = start.starts_with(b"\xff\xfe")
-        || start.starts_with(b"\xfe\xff")
-        || start.iter().take(2).any(|byte| *byte == 0);
-    read.is_ok() && (is_utf16 || start.starts_with(b"\xef\xbb\xbf"))
 }
 
 #[cfg(test)]

@@ -157,7 +157,7 @@ async fn log_in(local: &Local, files: &ServerCertificates) -> Vec<Connection> {
     for (addr, login) in local.ways() {
         let addr = addr.to_string();
         if let Ok(stream) = files.local_dialer().redis(&addr).await {
-            sessions.extend(Target::server(&addr, login, None).greet(stream).await);
+            sessions.extend(Target::server(&addr, login, None).log_in(stream).await);
         }
     }
     sessions

@@ -5,8 +5,7 @@
 //! `KEPT` are carried over, and only if the operator has not changed them since. Anything else
 //! would mask later changes to the operator's file, as only the settings of the product may.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write as _};
+use std::fs::{self, DirBuilder};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -18,6 +17,7 @@ use codis_core::server_settings::{
 };
 use codis_core::topology::{PARKED_MASTER, parking};
 use codis_runtime::config::read_text;
+use codis_runtime::file::{PRIVATE, replace};
 use codis_runtime::peer::Login;
 
 use crate::decide::{Before, Role};
@@ -310,22 +310,7 @@ impl State {
     /// An I/O operation failed; the file is unchanged.
     pub fn write(&self, text: &str) -> anyhow::Result<()> {
         let file = self.file();
-        let fresh = file.with_extension("conf.new");
-        let write = || -> io::Result<()> {
-            // The file is either left over from a crash or absent.
-            let _ = fs::remove_file(&fresh);
-            let mut options = OpenOptions::new();
-            let mut written = options
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(&fresh)?;
-            written.write_all(text.as_bytes())?;
-            written.sync_all()?;
-            fs::rename(&fresh, &file)?;
-            File::open(&self.dir)?.sync_all()
-        };
-        write().with_context(|| {
+        replace(&file, text.as_bytes(), PRIVATE, |_| Ok(())).with_context(|| {
             let file = file.display();
             format!("write {file}: its directory needs free space and the server's user as owner")
         })

@@ -12,7 +12,6 @@ use codis_topom::server_settings::{MAXMEMORY, POLICY};
 use super::finish::Entrance;
 use super::values::{self, Change, Sources};
 use super::{CHECK_MIN, Run, drift, is_permanent, list, observe};
-use crate::dashboard::description::Stored;
 use crate::output::bytes;
 use crate::setup::{Content, Folder, Layout, Running, missed_change};
 
@@ -67,9 +66,14 @@ impl<'a> Described<'a> {
         Ok(this)
     }
 
-    fn compare(&mut self, run: &Run<'_>, stored: Stored, stats: &Stats) -> anyhow::Result<()> {
+    fn compare(
+        &mut self,
+        run: &Run<'_>,
+        stored: Option<Box<StoredDescription>>,
+        stats: &Stats,
+    ) -> anyhow::Result<()> {
         match (stored, &mut self.folder) {
-            (Stored::Present(stored), Some((folder, content))) => {
+            (Some(stored), Some((folder, content))) => {
                 content.follow(folder, &stored.revision)?;
                 let settings = &self.layout.cluster.settings;
                 let is_same = Layout::parse(&stored.text)
@@ -82,12 +86,12 @@ impl<'a> Described<'a> {
                 self.notes.extend(note.map(str::to_owned));
                 (self.expected, self.applied) = (Some(stored.revision.id), stored.server_values);
             }
-            (Stored::Present(stored), None) => {
+            (Some(stored), None) => {
                 let is_same = Layout::parse(&stored.text).is_ok_and(|it| it == self.layout);
                 ensure!(is_same, missed_change("FOLDER"));
                 self.applied = stored.server_values;
             }
-            (Stored::Absent, folder) => {
+            (None, folder) => {
                 let state = observe::state(stats);
                 let lacking = drift::of_hosts(&self.layout.cluster, stats.group.stats.keys());
                 if let Some(lacking) = lacking.as_ref().filter(|_| run.permits.prune) {
@@ -101,11 +105,6 @@ impl<'a> Described<'a> {
                 let is_current = run.permits.prune || (is_whole && lacking.is_none());
                 self.expected = (folder.is_some() && is_current).then(|| NO_REVISION.to_owned());
             }
-            (Stored::Unsupported, _) => self.notes.push(
-                "warning: this dashboard cannot store the description, so it refuses no outdated \
-                 folder: upgrade it"
-                    .to_owned(),
-            ),
         }
         Ok(())
     }
@@ -222,7 +221,7 @@ impl<'a> Described<'a> {
     }
 }
 
-async fn read(run: &mut Run<'_>) -> anyhow::Result<(Stored, Stats)> {
+async fn read(run: &mut Run<'_>) -> anyhow::Result<(Option<Box<StoredDescription>>, Stats)> {
     let deadline = run.waiting.deadline(CHECK_MIN);
     loop {
         let dashboard = run.dashboard;

@@ -71,13 +71,9 @@ pub fn of_users(
     reported: Option<&str>,
 ) -> Result<Option<String>, String> {
     match wanted {
-        Some(wanted) if file.is_empty() || reported.is_some_and(|it| it != wanted) => Err(format!(
+        Some(wanted) if file.is_empty() || reported != Some(wanted) => Err(format!(
             "the proxy {addr} does not have the users of users.acl: {JOIN}"
         )),
-        Some(_) if reported.is_none() => Ok(Some(format!(
-            "warning: the proxy {addr} is too old to report its users, so they may differ from \
-             users.acl. Upgrade and restart it"
-        ))),
         None if !file.is_empty() => Ok(Some(format!(
             "warning: the proxy {addr} has users, and the folder has none. Copy {file} of that \
              host into the folder as users.acl, and run `init`. If you have dropped them, {JOIN}"

@@ -16,7 +16,8 @@ use super::file::Description;
 use crate::cli::{DASHBOARD_VARIABLE, NO_DASHBOARD};
 use crate::command::Common;
 use crate::dashboard::{Dashboard, addresses};
-use crate::setup::{ANSWER_MAX, Folder, Secret, shell_word};
+use crate::setup::{ANSWER_MAX, Folder, Secret};
+use codis_core::escape::shell_word;
 
 /// How applications and browsers reach a cluster. It names the files of the passwords.
 #[derive(Debug, Serialize)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use codis_core::addr::host_of;
-use codis_core::api::{Finding, FullProxyStats, Severity, Status};
+use codis_core::api::{Finding, ProxyStats, Severity, Status};
 use codis_core::findings::Code;
 use codis_core::server_settings::Setting;
 use codis_core::xauth;
@@ -62,8 +62,8 @@ impl Run<'_> {
     }
 
     async fn faults(&self, of: &Described<'_>) -> anyhow::Result<Faults> {
-        let (cluster, full) = (&of.layout.cluster, self.dashboard.full_status().await?);
-        let mut faults = Faults::of(&of.layout, &full.status);
+        let (cluster, status) = (&of.layout.cluster, self.dashboard.status().await?);
+        let mut faults = Faults::of(&of.layout, &status);
         faults.add_ports(&of.layout).await;
         self.add_proxies(of, &mut faults).await?;
         self.add_dashboard(cluster, &mut faults).await?;
@@ -94,7 +94,7 @@ impl Run<'_> {
                 ));
             }
         }
-        let missing = standard::line(&full.missing_protections.unwrap_or_default());
+        let missing = standard::line(&status.missing_protections.unwrap_or_default());
         let infos = servers.iter().map(|(addr, it)| (addr, &it.stats));
         let notes = [
             missing.map(|it| it.trim_end().to_owned()),
@@ -157,7 +157,7 @@ impl Run<'_> {
         let token = overview["model"]["token"].as_str().unwrap_or_default();
         let xauth = xauth::proxy(name, &self.login.password, token);
         let path = format!("/api/proxy/stats/{xauth}");
-        let stats: FullProxyStats = client.get(addr, &path).await?;
+        let stats: ProxyStats = client.get(addr, &path).await?;
         Ok((overview["config"].take(), stats.users_digest))
     }
 

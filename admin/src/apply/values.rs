@@ -6,7 +6,7 @@ use codis_core::units::ByteSize;
 use codis_topom::server_settings::{MAXMEMORY, POLICY};
 
 use super::settings::shipped_directives;
-use crate::setup::shell_word;
+use codis_core::escape::shell_word;
 
 /// What decides about the values.
 #[derive(Clone, Copy)]

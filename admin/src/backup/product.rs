@@ -196,7 +196,7 @@ impl Product {
         self.trouble.replace(answer.error);
         let mut cuts = self.cuts.borrow_mut();
         self.revision.set(answer.revision);
-        for cut in answer.cuts.into_iter().map(with_sequence) {
+        for cut in answer.cuts {
             if cuts.back().is_some_and(|it| it.sequence >= cut.sequence) {
                 cuts.clear();
             }
@@ -214,11 +214,9 @@ impl Product {
             pause_ms,
             partial: true,
         };
-        let mut taken: TakenCut = within(&self.dashboard, CUT_MAX)
+        within(&self.dashboard, CUT_MAX)
             .query("backup/cut", &query)
-            .await?;
-        taken.cut = with_sequence(taken.cut);
-        Ok(taken)
+            .await
     }
 }
 
@@ -241,14 +239,6 @@ fn short(text: &str) -> String {
     text.chars().take(ERROR_CHARS_MAX).collect()
 }
 
-/// A dashboard of version 0.3 sends only times.
-fn with_sequence(mut cut: Cut) -> Cut {
-    if cut.sequence.term == 0 {
-        cut.sequence = Sequence::of_time(cut.time_ms);
-    }
-    cut
-}
-
 fn query(last: Option<&Cut>, follower: Option<Follower>) -> CutsQuery {
     let (after_ms, after) = last.map(|it| (it.time_ms, it.sequence)).unwrap_or_default();
     CutsQuery {
@@ -258,19 +248,19 @@ fn query(last: Option<&Cut>, follower: Option<Follower>) -> CutsQuery {
     }
 }
 
-/// Returns the id of the product; empty if its dashboard is too old for backups.
+/// Returns the id of the product; empty if its dashboard is that of Codis 3.2.
 pub async fn id(dashboard: &Dashboard) -> anyhow::Result<String> {
     let query = CutsQuery {
         after_ms: i64::MAX,
         ..CutsQuery::default()
     };
     match dashboard.query::<Cuts>("backup/cuts", &query).await {
-        Err(error) if is_old(&error) => Ok(String::new()),
+        Err(error) if is_codis32(&error) => Ok(String::new()),
         answer => Ok(answer?.product_id),
     }
 }
 
-fn is_old(error: &anyhow::Error) -> bool {
+fn is_codis32(error: &anyhow::Error) -> bool {
     matches!(
         error.downcast_ref(),
         Some(ClientError::Status { code: 404, .. })
@@ -296,7 +286,7 @@ async fn note_reach(dashboard: &Dashboard, target: &Target, reach_ms: (i64, i64)
     let mut status = BackupStatus::default();
     (status.target, (status.oldest_ms, status.newest_ms)) = (target.to_string(), reach_ms);
     if let Err(error) = put(dashboard, ("backup/saved", &[]), &status).await
-        && !is_old(&error)
+        && !is_codis32(&error)
     {
         report(format_args!(
             "warning: the status of {target} is not updated: {error:#}"
@@ -335,7 +325,7 @@ async fn first_answer(dashboard: &Dashboard, follower: Option<Follower>) -> anyh
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        ensure!(!is_old(&error) && began.elapsed() < CLAIM_MAX, error);
+        ensure!(!is_codis32(&error) && began.elapsed() < CLAIM_MAX, error);
         sleep(POLL_EVERY).await;
     }
 }

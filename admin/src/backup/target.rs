@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use bucket::Bucket;
+use codis_core::escape::shell_word;
 use codis_runtime::secret::check_address;
 use futures_util::FutureExt as _;
 
@@ -44,17 +45,6 @@ pub struct Listing {
     pub folders: BTreeSet<String>,
     /// With their sizes.
     pub files: BTreeMap<String, u64>,
-}
-
-/// Quotes a word for a shell, if it needs that.
-pub fn quoted(word: &str) -> String {
-    match word
-        .chars()
-        .all(|it| it.is_ascii_alphanumeric() || "/:._-".contains(it))
-    {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }
 
 /// Returns the name by which the dashboard knows a target.
@@ -120,7 +110,7 @@ impl Target {
 
     /// Returns the start of a command for this target.
     pub fn command(&self, verb: &str) -> String {
-        format!("codis-admin backup {verb} {}", quoted(&self.name))
+        format!("codis-admin backup {verb} {}", shell_word(&self.name))
     }
 
     /// Returns why requests are being retried, if they are.

@@ -1,13 +1,10 @@
 //! Reads a command line with a sub-command, and recognizes one.
 
-use clap::{Arg, ArgAction, Args as _, CommandFactory as _, FromArgMatches as _, Subcommand as _};
+use clap::{Arg, ArgAction, CommandFactory as _, FromArgMatches as _};
 
 use super::{NO_DASHBOARD, Refusal, grammar, sections};
 use crate::actions::ACTIONS;
-use crate::command::{
-    BackupRestore, Command, CommandLine, Common, DashboardCommand, DbCheck, Line, Request,
-    SetupCommand, ZoneCommand, ZoneRoot,
-};
+use crate::command::{Command, DashboardCommand, Request};
 
 /// Words that print a part of the overview when they stand alone.
 const PARTS: [&str; 3] = ["group", "proxy", "slots"];
@@ -56,71 +53,24 @@ fn command() -> clap::Command {
     verbs.dedup();
     let flags = verbs.iter().filter(|verb| !verb.is_empty());
     let flags: Vec<String> = flags.map(|verb| format!("--{verb}")).collect();
-    let released = Request::command();
-    let about = released.get_about().cloned().unwrap_or_default();
-    let all = ZoneRoot::augment_subcommands(SetupCommand::augment_subcommands(released));
-    let check = DbCheck::augment_args(clap::Command::new("check"));
-    let all = all.mut_subcommand("db", |db| db.subcommand(check));
-    all.about(about).after_help(format!(
+    Request::command().after_help(format!(
         "{EXAMPLES}\n\nThese flags work too, and `codis-admin flags` explains them: --version {}",
         flags.join(" ")
     ))
 }
 
 /// Parses the command line; `dashboard` is the default for `--dashboard`.
-pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<CommandLine, Refusal> {
+pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Refusal> {
     let matches = sections::grouped(command()).try_get_matches_from(words);
     let matches = matches.map_err(Refusal::Grammar)?;
     let refuse = |text: &str| Err(Refusal::Pattern(text.to_owned()));
-    if matches
-        .subcommand_name()
-        .is_some_and(SetupCommand::has_subcommand)
-    {
-        let command = SetupCommand::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
-        let common = Common::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
-        return match common.watch {
-            Some(_) => refuse(NOT_WATCHED),
-            None => Ok(CommandLine(Line::Setup(command, common))),
-        };
-    }
-    let dashboard = dashboard.filter(|it| !it.is_empty());
-    if matches
-        .subcommand_name()
-        .is_some_and(ZoneRoot::has_subcommand)
-    {
-        let ZoneRoot::Zone(command) =
-            ZoneRoot::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
-        let mut common = Common::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
-        common.dashboard = common.dashboard.or(dashboard);
-        return match (&common.dashboard, common.watch, &command) {
-            (None, ..) => refuse(NO_DASHBOARD),
-            (_, None, _) | (_, _, ZoneCommand::List) => {
-                Ok(CommandLine(Line::Zone(command, common)))
-            }
-            _ => refuse(NOT_WATCHED),
-        };
-    }
-    let part = |object, verb| matches.subcommand_matches(object)?.subcommand_matches(verb);
-    let unwatched = || {
-        let mut common = Common::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
-        common.dashboard = common.dashboard.or(dashboard.clone());
-        match (&common.dashboard, common.watch) {
-            (_, Some(_)) => Err(Refusal::Pattern(NOT_WATCHED.to_owned())),
-            (None, _) => Err(Refusal::Pattern(NO_DASHBOARD.to_owned())),
-            (Some(_), None) => Ok(common),
-        }
-    };
-    if let Some(restore) = part("backup", "restore") {
-        let wanted = BackupRestore::from_arg_matches(restore).map_err(Refusal::Grammar)?;
-        return Ok(CommandLine(Line::Restore(wanted, unwatched()?)));
-    }
-    if let Some(check) = part("db", "check") {
-        let check = DbCheck::from_arg_matches(check).map_err(Refusal::Grammar)?;
-        return Ok(CommandLine(Line::Check(check, unwatched()?)));
-    }
     let mut request = Request::from_arg_matches(&matches).map_err(Refusal::Grammar)?;
     let common = &mut request.common;
-    common.dashboard = common.dashboard.take().or(dashboard);
+    // The commands that install a cluster find its dashboards in their files.
+    if !matches!(request.command, Command::Setup(_)) {
+        let dashboard = dashboard.filter(|it| !it.is_empty());
+        common.dashboard = common.dashboard.take().or(dashboard);
+    }
     if common.watch.is_some() && !request.command.can_be_watched() {
         return refuse(NOT_WATCHED);
     }
@@ -133,7 +83,7 @@ pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<CommandLin
     if common.dashboard.is_none() && needs_dashboard {
         return refuse(NO_DASHBOARD);
     }
-    Ok(CommandLine(Line::Request(request)))
+    Ok(request)
 }
 
 /// Returns the script that completes sub-commands and flags in `shell`.
@@ -168,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn released_lines_are_not_taken_for_sub_commands() {
+    fn lines_of_codis32_are_not_taken_for_sub_commands() {
         for line in [
             "",
             "group",

@@ -9,7 +9,6 @@ use codis_core::units::ByteSize;
 use jiff::fmt::temporal::Pieces;
 use jiff::{Timestamp, Zoned};
 
-use super::Restoring;
 use super::values::seconds;
 
 pub const BACKUP_HELP: &str = "\
@@ -53,7 +52,7 @@ pub enum BackupCommand {
         id: Option<String>,
     },
     /// Copy the keys of a backup into the cluster; other keys stay
-    Restore(Restoring),
+    Restore(BackupRestore),
     /// Delete old backups
     Prune {
         /// A folder, or s3://BUCKET/PREFIX
@@ -71,7 +70,6 @@ pub enum BackupCommand {
         target: String,
     },
     /// Let prune delete a backup that it keeps beyond the retention
-    #[non_exhaustive]
     Release {
         /// A folder, or s3://BUCKET/PREFIX
         target: String,
@@ -99,7 +97,7 @@ pub struct Writing {
 
 /// The arguments of `backup restore`.
 #[derive(Args, Debug)]
-pub(crate) struct BackupRestore {
+pub struct BackupRestore {
     /// A folder, or s3://BUCKET/PREFIX
     pub target: String,
     /// The backup, as of its start [default: the newest time]

@@ -287,14 +287,16 @@ pub enum DbCommand {
         #[arg(long)]
         force: bool,
     },
+    /// Show the commands and clients that would fail if a database were sharded over more groups
+    ///
+    /// Each proxy counts them from its start. The exit code is 0 only if there are none, no script
+    /// has run in a sharded database, and every proxy has answered.
+    Check(DbCheck),
 }
 
-/// Show the commands and clients that would fail if a database were sharded over more groups
-///
-/// Each proxy counts them from its start. The exit code is 0 only if there are none, no script has
-/// run in a sharded database, and every proxy has answered.
+/// The arguments of `db check`.
 #[derive(Args, Debug)]
-pub(crate) struct DbCheck {
+pub struct DbCheck {
     /// Forget the counts first, after you have corrected an application
     #[arg(long)]
     pub reset: bool,

@@ -2,24 +2,16 @@
 
 use clap::Subcommand;
 
-const HELP: &str = "Examples:
+pub(super) const HELP: &str = "Examples:
   codis-admin zone standby east
   codis-admin zone switch east
   codis-admin zone takeover east
   codis-admin zone takeover east --confirm
   codis-admin zone continue west --confirm";
 
-/// The command `zone`, which [`super::Command`] lacks.
-#[derive(Debug, Subcommand)]
-pub(crate) enum ZoneRoot {
-    /// Keep a standby at another site, and switch to it
-    #[command(subcommand, after_help = HELP)]
-    Zone(ZoneCommand),
-}
-
 /// The sub-commands of `zone`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ZoneCommand {
+pub enum ZoneCommand {
     /// List the zones, their roles, and how far behind each standby is
     List,
     /// Make a zone a standby: writes do not wait for it, and no failover chooses it

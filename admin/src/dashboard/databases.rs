@@ -12,6 +12,7 @@ use crate::output::{Answer, table};
 /// Runs a command for databases.
 pub async fn run(dashboard: &Dashboard, command: &DbCommand) -> anyhow::Result<Answer> {
     match command {
+        DbCommand::Check(check) => super::sharding::run(dashboard, check).await,
         DbCommand::List => {
             let databases = DatabaseStatus::all(&dashboard.stats().await?);
             let rows = databases.iter().map(cells).collect();

@@ -4,29 +4,16 @@ use std::net::IpAddr;
 
 use anyhow::Context as _;
 use codis_core::description::{DescribedHost, StoredDescription};
-use codis_runtime::http::ClientError;
 
 use super::{Dashboard, can_retry_read};
 
-/// What a dashboard has of a description.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Stored {
-    /// The dashboard is too old to store one.
-    Unsupported,
-    Absent,
-    Present(Box<StoredDescription>),
-}
-
 impl Dashboard {
     /// Reads the stored description from the leader.
-    pub(crate) async fn description(&self) -> anyhow::Result<Stored> {
+    pub(crate) async fn description(&self) -> anyhow::Result<Option<Box<StoredDescription>>> {
         let (client, path) = (self.client.fresh_only(), self.path("description", &[]));
-        let get = async |addr: &str| client.get::<Option<_>>(addr, &path).await;
-        match self.call_with_retry(get, can_retry_read).await {
-            Ok(record) => Ok(record.map_or(Stored::Absent, Stored::Present)),
-            Err(ClientError::Status { code: 404, .. }) => Ok(Stored::Unsupported),
-            Err(error) => Err(error).context("cannot read the stored description"),
-        }
+        let get = async |addr: &str| client.get(addr, &path).await;
+        let record = self.call_with_retry(get, can_retry_read).await;
+        super::with_advice(record).context("cannot read the stored description")
     }
 
     /// Stores `record`, if the id of the stored revision is still `expected`.
@@ -48,8 +35,8 @@ impl Dashboard {
             return Ok(host.to_owned());
         }
         Ok(match self.description().await? {
-            Stored::Present(record) => address_of(&record.hosts, host).to_owned(),
-            Stored::Unsupported | Stored::Absent => host.to_owned(),
+            Some(record) => address_of(&record.hosts, host).to_owned(),
+            None => host.to_owned(),
         })
     }
 }

@@ -27,7 +27,7 @@ struct Host<'a> {
     down: usize,
     drained: Option<&'a Drain>,
     zone: &'a str,
-    /// What its loss would break; `None` with an older dashboard.
+    /// What its loss would break; `None` with Codis 3.2 or a standby.
     if_lost: Option<&'a [String]>,
 }
 

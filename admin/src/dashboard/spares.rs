@@ -9,7 +9,7 @@ use crate::output::{Answer, table};
 pub async fn run(dashboard: &Dashboard, command: &SpareCommand) -> anyhow::Result<Answer> {
     match command {
         SpareCommand::List => {
-            let spares = dashboard.leaders_status("spares").await?.status.spares;
+            let spares = dashboard.leaders_status("spares").await?.spares;
             Answer::lines(spare_table(&spares), &spares)
         }
         SpareCommand::Add { addr, force } => {

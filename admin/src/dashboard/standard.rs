@@ -16,7 +16,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 const CAUSES_SHOWN: usize = 5;
 const WAITS: &str = "\"sync\" starts by itself after this is resolved";
 
-/// The part of a proxy's `GET /proxy` that the status of an older dashboard lacks.
+/// The part of a proxy's `GET /proxy` that the status of Codis 3.2 or of a standby lacks.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Proxy {

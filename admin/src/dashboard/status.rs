@@ -4,9 +4,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::Context as _;
-use codis_core::api::{
-    Finding, FullStatus, MissingProtection, Overview, Severity, Status, ZoneRole,
-};
+use codis_core::api::{Finding, MissingProtection, Overview, Severity, Status, ZoneRole};
 use codis_core::failovers::Failover;
 use codis_core::findings::{self, Code, Judge};
 use codis_core::sites::Role;
@@ -20,7 +18,7 @@ use crate::verbose_client::is_locked;
 /// How long `status` waits for new polls after a change, and how often it asks meanwhile.
 const SETTLE_MAX: Duration = Duration::from_secs(10);
 const SETTLE_POLL: Duration = Duration::from_millis(250);
-/// The time between two reads of an older dashboard, in which it polls its proxies again.
+/// The time between two reads of a Codis 3.2 dashboard, in which it polls its proxies again.
 const NEXT_POLL: Duration = Duration::from_millis(1200);
 /// How long one read may take before the next dashboard is asked.
 const READ_MAX: Duration = Duration::from_secs(3);
@@ -44,29 +42,21 @@ fn now() -> i64 {
 }
 
 impl Dashboard {
-    pub(crate) async fn status(&self) -> anyhow::Result<Status> {
-        Ok(self.full_status().await?.status)
-    }
-
-    /// Like [`Self::full_status`], for the parts that only a leader knows.
-    pub(crate) async fn leaders_status(&self, part: &str) -> anyhow::Result<FullStatus> {
-        let full = self.full_status().await?;
-        let findings = full
-            .status
-            .findings
-            .iter()
-            .flat_map(Finding::with_consequences);
+    /// Like [`Self::status`], for the parts that only a leader knows.
+    pub(crate) async fn leaders_status(&self, part: &str) -> anyhow::Result<Status> {
+        let status = self.status().await?;
+        let findings = status.findings.iter().flat_map(Finding::with_consequences);
         let codes = Vec::from_iter(findings.map(|it| it.code.as_str()));
         anyhow::ensure!(
             !codes.contains(&Code::NoLeader.as_str()),
             "no leading dashboard answers, so the {part} are unknown: see codis-admin status"
         );
-        Ok(full)
+        Ok(status)
     }
 
-    /// Reads the status. That of an older dashboard is computed here, from two reads, so that it
+    /// Reads the status. That of Codis 3.2 is computed here, from two reads, so that it
     /// shows whether requests are failing.
-    pub(crate) async fn full_status(&self) -> anyhow::Result<FullStatus> {
+    pub(crate) async fn status(&self) -> anyhow::Result<Status> {
         let client = self.client.within(READ_MAX);
         if self.addrs.len() > 1 {
             // A standby that is cut off answers from its own records, although a leader runs.
@@ -88,9 +78,9 @@ impl Dashboard {
                 .get_path("/topom")
                 .await
                 .context("cannot read the status")?;
-            let found = judge.judge_older(&overview.model.product_name, &overview.stats, now());
+            let found = judge.judge_codis32(&overview.model.product_name, &overview.stats, now());
             overview.stats.findings = Some(found);
-            Ok(Status::of(overview, now()).into())
+            Ok(Status::of(overview, now()))
         };
         read().await?;
         tokio::time::sleep(NEXT_POLL).await;
@@ -99,30 +89,35 @@ impl Dashboard {
 }
 
 /// Returns the status once nothing but new polls is missing for a verdict.
-async fn settled(dashboard: &Dashboard) -> anyhow::Result<FullStatus> {
+async fn settled(dashboard: &Dashboard) -> anyhow::Result<Status> {
     let deadline = Instant::now() + SETTLE_MAX;
     let is_open =
         |it: &Status| !it.ok && it.findings.iter().all(|it| it.severity == Severity::Info);
-    let mut full = dashboard.full_status().await?;
-    if is_open(&full.status) {
+    let mut status = dashboard.status().await?;
+    if is_open(&status) {
         note("codis-admin: waiting for new polls after a change\n");
     }
-    while is_open(&full.status) && Instant::now() < deadline {
+    while is_open(&status) && Instant::now() < deadline {
         tokio::time::sleep(SETTLE_POLL).await;
-        full = dashboard.full_status().await?;
+        status = dashboard.status().await?;
     }
-    Ok(full)
+    Ok(status)
 }
 
 /// Reports the status. A dashboard that does not answer is a finding too.
 pub async fn run(dashboard: anyhow::Result<Dashboard>, waits: bool) -> anyhow::Result<Answer> {
     let read = async {
         let dashboard = dashboard?;
-        let full = match waits {
+        let mut status = match waits {
             true => settled(&dashboard).await?,
-            false => dashboard.full_status().await?,
+            false => dashboard.status().await?,
         };
-        let mut status = full.status;
+        // The report has these members in another order, or not at all.
+        let (missing, zone_roles) = (
+            status.missing_protections.take(),
+            std::mem::take(&mut status.zone_roles),
+        );
+        status.inventory = None;
         super::keys::name_hottest(&dashboard, &mut status.findings).await;
         // Codis 3.2 and standbys have no list of failovers, and the verdict does not need it.
         let failovers = dashboard.get_path::<Vec<Failover>>("/topom/failovers");
@@ -131,7 +126,7 @@ pub async fn run(dashboard: anyhow::Result<Dashboard>, waits: bool) -> anyhow::R
         // The sentinels record each attempt to replace the same master.
         failovers.dedup_by_key(|it| (it.start_unix_ms / 1000, it.from.clone(), it.to.clone()));
         failovers.truncate(FAILOVERS_SHOWN);
-        let missing_protections = match full.missing_protections {
+        let missing_protections = match missing {
             Some(missing) => missing,
             None => standard::compute(&dashboard.client, &status).await,
         };
@@ -139,7 +134,7 @@ pub async fn run(dashboard: anyhow::Result<Dashboard>, waits: bool) -> anyhow::R
             status,
             failovers,
             missing_protections,
-            zone_roles: full.zone_roles,
+            zone_roles,
         })
     };
     let report = read.await.unwrap_or_else(|error| Report {

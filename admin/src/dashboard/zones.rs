@@ -71,11 +71,11 @@ async fn assign(
 }
 
 async fn list(dashboard: &Dashboard) -> anyhow::Result<Answer> {
-    let full = dashboard.leaders_status("zones").await?;
-    if full.status.hosts.is_empty() && !full.status.groups.is_empty() {
-        bail!("the dashboard is too old to show zones: upgrade it");
+    let status = dashboard.leaders_status("zones").await?;
+    if status.hosts.is_empty() && !status.groups.is_empty() {
+        bail!("a dashboard of Codis 3.2 has no zones: upgrade it");
     }
-    Answer::lines(zone_table(&full.zone_roles), &full.zone_roles)
+    Answer::lines(zone_table(&status.zone_roles), &status.zone_roles)
 }
 
 pub fn zone_table(zones: &[ZoneRole]) -> String {

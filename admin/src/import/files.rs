@@ -131,14 +131,11 @@ pub async fn serve_with(
     let (folder, mut failures) = (Arc::new(folder), Vec::new());
     let extra = std::env::var_os(CONF)
         .filter(|it| !it.is_empty())
-        .map(std::fs::read_to_string);
+        .map(codis_runtime::config::read_text);
     let extra = extra
         .transpose()
         .with_context(|| format!("read the file that {CONF} names"))?;
-    let extra = extra
-        .unwrap_or_default()
-        .trim_start_matches('\u{feff}')
-        .replace('\r', "\n");
+    let extra = extra.unwrap_or_default().replace('\r', "\n");
     for program in PROGRAMS {
         let mut loaded = match start(program, folder.clone(), format, &extra) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,

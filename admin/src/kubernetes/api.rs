@@ -136,14 +136,6 @@ impl Api {
         answer.with_context(|| format!("cannot evict {}", id.name))
     }
 
-    /// Leaves the pods of a stateful set to the job. Server-side apply cannot do that, because it
-    /// keeps the default values of the old strategy.
-    pub async fn stop_rolling(&self, id: &Id) -> anyhow::Result<()> {
-        let strategy = json!({"type": "OnDelete", "rollingUpdate": null});
-        let patch = json!({"spec": {"updateStrategy": strategy}});
-        self.patch(Kind::StatefulSet, id, patch).await
-    }
-
     pub async fn annotate_set(&self, id: &Id, name: &str, value: &str) -> anyhow::Result<()> {
         let patch = json!({"metadata": {"annotations": {name: value}}});
         self.patch(Kind::StatefulSet, id, patch).await

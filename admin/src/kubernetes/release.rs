@@ -32,8 +32,6 @@ pub struct Set {
     pub kept_from: String,
     /// The controller has seen its template. Otherwise it is unknown which pods are outdated.
     pub is_observed: bool,
-    /// The controller replaces its pods, as in older charts.
-    pub is_rolling: bool,
     /// In the order of their ordinals.
     pub pods: Vec<Pod>,
 }
@@ -160,7 +158,6 @@ impl Set {
             job: annotation(JOB),
             kept_from: annotation(KEPT_FROM),
             is_observed: status["observedGeneration"] == metadata.generation,
-            is_rolling: spec["updateStrategy"]["type"] != "OnDelete",
             pods,
         }
     }

@@ -21,9 +21,6 @@ impl Job<'_> {
     /// product before their sets get fewer replicas.
     pub(super) async fn prepare(&self) -> anyhow::Result<()> {
         let release = self.release().await?;
-        for set in release.sets.values().filter(|it| it.is_rolling) {
-            self.api.stop_rolling(&set.id).await?;
-        }
         if let Some(set) = release.sets.get("proxy") {
             let first_ready = set.pods.iter().find(|it| it.is_ready());
             let remains = first_ready.is_none_or(|it| it.ordinal < self.command.proxies);
@@ -47,7 +44,7 @@ impl Job<'_> {
             if !is_present || job.revision == self.command.job {
                 continue;
             }
-            // No role names a manual job, or that of an older chart.
+            // No role names a manual job.
             let deleted = self.api.delete(Kind::Job, &job.id).await;
             if job.outcome.is_none() {
                 deleted.with_context(|| format!("wait for job {}, or delete it", job.id.name))?;

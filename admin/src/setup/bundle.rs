@@ -18,9 +18,8 @@ use crate::apply::cluster::Host;
 
 const MANIFEST: &str = "bundle.json";
 const DESCRIPTION: &str = "cluster.toml";
-/// A bundle has the first one while a `join` of version 0.5 would miss nothing in it, and the last
-/// one once a password has been rotated.
-const FORMATS: [u32; 3] = [1, 2, 3];
+/// The format that is written. All earlier ones are read.
+const FORMAT: u32 = 3;
 /// The description, and each of the operator's files at its limit.
 const BYTES_MAX: u64 = 20 << 20;
 
@@ -75,21 +74,6 @@ impl Bundle {
         self.layout.cluster.host(self.host.address).is_none()
     }
 
-    fn format(&self) -> u32 {
-        let cluster = &self.layout.cluster;
-        let mut settings = cluster
-            .hosts
-            .iter()
-            .map(|it| &it.settings)
-            .chain([&cluster.settings]);
-        let is_plain = self.issue.files.is_empty()
-            && settings.all(|it| it.0.is_empty())
-            && cluster.backup.is_none()
-            && cluster.removed.is_empty()
-            && cluster.proxy_names.is_empty();
-        FORMATS[usize::from(!is_plain) + usize::from(self.issue.has_rotated())]
-    }
-
     pub fn encode(&self) -> anyhow::Result<Vec<u8>> {
         let secrets = self.secrets.0.iter();
         let mut files =
@@ -99,7 +83,7 @@ impl Bundle {
             .iter()
             .map(|(name, it)| ((*name).to_owned(), digest(it.as_bytes())));
         let manifest = Manifest {
-            format: self.format(),
+            format: FORMAT,
             host: self.host.address,
             issue: self.issue.clone(),
             digests: digests.collect(),
@@ -136,7 +120,7 @@ impl Bundle {
         let manifest = files.get(MANIFEST).context("it has no bundle.json")?;
         let version: serde_json::Value = serde_json::from_str(manifest).context(MANIFEST)?;
         ensure!(
-            FORMATS.iter().any(|it| version["format"] == *it),
+            (1..=FORMAT).any(|it| version["format"] == it),
             "a newer codis-admin has written it: install the same version here"
         );
         let manifest: Manifest = serde_json::from_value(version).context(MANIFEST)?;

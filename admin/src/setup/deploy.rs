@@ -33,7 +33,7 @@ use crate::apply::step::Step;
 use crate::apply::{self, Waiting};
 use crate::command::{Common, Deploy, Format};
 use crate::dashboard::Dashboard;
-use crate::dashboard::description::Stored;
+use crate::dashboard::releases::TooOld;
 use crate::output::{self, Answer, note, printable};
 
 /// How long another run may take to end, or a dashboard to lead, before the first change.
@@ -202,13 +202,14 @@ impl<'a> Run<'a> {
         let running = loop {
             match Running::ask(&cluster, &self.password, self.common).await {
                 Ok((running, _)) => break running,
+Err(error) if error.is::<TooOld>() => return Err(error),
                 Err(error) => waiting.pause(deadline, &[format!("{error:#}")]).await.context(
                     "this machine must reach a leading dashboard. To repair the cluster without \
                      one, run `join` and `restart --force` on the hosts",
                 )?,
             }
         };
-        if let Stored::Present(stored) = &running.description {
+        if let Some(stored) = &running.description {
             self.content.follow(&self.folder, &stored.revision)?;
         }
         Ok(Some(running))

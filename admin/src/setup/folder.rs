@@ -117,7 +117,7 @@ impl Folder {
 
     /// Returns its path as a word of a command.
     pub(super) fn word(&self) -> String {
-        super::shell_word(&self.path.display().to_string())
+        codis_core::escape::shell_word(&self.path.display().to_string())
     }
 
     pub fn description(&self) -> PathBuf {

@@ -27,6 +27,7 @@ use crate::apply::cluster::{ETCD_PORT, Host, Role};
 use crate::apply::{Waiting, note_line};
 use crate::command::{Common, Restart};
 use crate::dashboard::Dashboard;
+use crate::dashboard::releases::TooOld;
 use crate::output::{Answer, note};
 use crate::spare::Kind;
 
@@ -63,6 +64,9 @@ pub async fn run(command: &Restart, common: &Common) -> anyhow::Result<Answer> {
     let mut step = Step::new(command, common).context(UNCHANGED)?;
     let mut report = Report::default();
     let mut due = step.due().context(UNCHANGED)?;
+    if !command.force && !due.is_empty() {
+        step.check_releases().await.context(UNCHANGED)?;
+    }
     while !command.dry_run && !due.is_empty() {
         let view = step.view().await.ok();
         let members = due
@@ -188,6 +192,15 @@ impl<'a> Step<'a> {
             self.common,
         )
         .await
+    }
+
+    /// Without a dashboard, each restart waits for one.
+    async fn check_releases(&self) -> anyhow::Result<()> {
+        let checked = async { self.dashboard().await?.check_releases().await };
+        match checked.await {
+            Err(error) if error.is::<TooOld>() => Err(error),
+            _ => Ok(()),
+        }
     }
 
     async fn view(&self) -> anyhow::Result<View> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use codis_coordinator::{Etcd, SESSION};
+use codis_core::description::StoredDescription;
 use codis_core::findings::Code;
 use codis_runtime::tls::{Mode, Options, Role};
 use futures_util::future::join_all;
@@ -19,7 +20,6 @@ use crate::apply::{check_name, dashboards, observe};
 use crate::changes::Changes;
 use crate::command::Common;
 use crate::dashboard::Dashboard;
-use crate::dashboard::description::Stored;
 
 /// How long a process may take to answer.
 pub const ANSWER_MAX: Duration = Duration::from_secs(3);
@@ -29,16 +29,15 @@ const READ_MAX: Duration = Duration::from_secs(15);
 
 /// What a leading dashboard knows.
 pub struct Running {
-    pub description: Stored,
+    pub description: Option<Box<StoredDescription>>,
     pub state: State,
     /// The servers, spares and sentinels of the records. `None` if those may be incomplete.
     pub in_use: Option<BTreeSet<String>>,
-    /// Their admin addresses.
-    pub answering_proxies: Vec<String>,
 }
 
 impl Running {
     pub async fn read(dashboard: &Dashboard) -> anyhow::Result<Self> {
+        dashboard.check_releases().await?;
         let description = dashboard.description().await?;
         let stats = dashboard.fresh_stats().await?;
         let (state, findings) = (observe::state(&stats), stats.findings.iter().flatten());
@@ -49,13 +48,8 @@ impl Running {
         let all = servers
             .chain(&state.placement.spares)
             .chain(&state.sentinels);
-        let proxies = stats.proxy.models.iter().filter(|proxy| {
-            let poll = stats.proxy.stats.get(&proxy.token);
-            poll.is_some_and(|it| it.stats.is_some())
-        });
         Ok(Self {
             description,
-            answering_proxies: proxies.map(|it| it.admin_addr.clone()).collect(),
             in_use: is_whole.then(|| all.cloned().collect()),
             state,
         })

@@ -191,7 +191,7 @@ impl Secrets {
     pub fn digest(&self, text: &str) -> anyhow::Result<String> {
         let key = self.require(Secret::Sentinel)?.as_bytes();
         let mac = hmac::Hmac::<sha2::Sha256>::new_from_slice(key)?.chain_update(text);
-        Ok(hex(&mac.finalize().into_bytes()))
+        Ok(hex::encode(mac.finalize().into_bytes()))
     }
 
     pub fn require(&self, secret: Secret) -> anyhow::Result<&str> {
@@ -220,17 +220,10 @@ pub fn normalized(text: &str) -> String {
 pub fn random(count: usize) -> anyhow::Result<String> {
     let mut bytes = vec![0; count];
     getrandom::fill(&mut bytes).map_err(|it| anyhow!("no random numbers: {it}"))?;
-    Ok(hex(&bytes))
-}
-
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _infallible = write!(text, "{byte:02x}");
-        text
-    })
+    Ok(hex::encode(bytes))
 }
 
 /// Returns the SHA-256 of `bytes` in hexadecimal.
 pub fn digest(bytes: &[u8]) -> String {
-    hex(&<sha2::Sha256 as sha2::Digest>::digest(bytes))
+    hex::encode(<sha2::Sha256 as sha2::Digest>::digest(bytes))
 }

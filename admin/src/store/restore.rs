@@ -280,11 +280,7 @@ impl<'a> Restore<'a> {
 }
 
 fn digest(dump: &Dump) -> String {
-    let sum = Sha256::digest(json::encode(dump));
-    sum.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    hex::encode(Sha256::digest(json::encode(dump)))
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ mod placement;
 mod proxies;
 mod refusals;
 mod relay;
+mod releases;
 mod resources;
 mod restore;
 mod sentinels;

@@ -130,12 +130,10 @@ fn fill(client: &mut Client, prefix: &str) {
 }
 
 /// Migrates a slot of group 1 by a scan, then slots of the larger group 2 by a snapshot.
-async fn migrate(board: &Dashboard, proxy: &str, source: &Server) {
+async fn migrate(board: &Dashboard, proxy: &str) {
     let used_snapshot = || board.process.log().contains("copied from a snapshot");
     let mut blocked = clients::blocked(proxy).await;
-    let mut older = clients::older_proxy(source).await;
     admin(board, "slots move 161 --to 2 --wait");
-    assert_eq!(older.read().text(), "(nil array)");
     assert!(!used_snapshot());
     let mut client = Client::connect(proxy);
     fill(&mut client, "k");
@@ -242,7 +240,7 @@ async fn operate(version: &str) -> BTreeSet<String> {
     } = proxy(&bed, &board).await;
     admin(&board, "db pin 1-2 --slot 700");
     clients::run_all(&proxy, version, [&first[0], &second[0]]).await;
-    migrate(&board, &proxy, &first[0]).await;
+    migrate(&board, &proxy).await;
     let source = import(&bed, &board, &proxy, version).await;
     back_up(&bed, &board, &proxy, version);
 

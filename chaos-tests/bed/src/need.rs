@@ -105,7 +105,6 @@ fn can_unshare(flags: &[&str]) -> bool {
 }
 
 /// Runs the body of a `#[codis_bed::test]`. Almost all of them need a server.
-#[doc(hidden)]
 pub fn run(body: fn()) {
     let ended = catch_unwind(|| {
         program("redis-server");
@@ -115,7 +114,6 @@ pub fn run(body: fn()) {
 }
 
 /// The async form of [`run`].
-#[doc(hidden)]
 pub async fn run_async(body: Pin<Box<dyn Future<Output = ()>>>) {
     let mut test = std::pin::pin!(async {
         program("redis-server");

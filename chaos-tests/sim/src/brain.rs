@@ -4,7 +4,7 @@
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::time::Time;
-use codis_sentinel_proto::fence::Output;
+use codis_sentinel_proto::Effect;
 use codis_sentinel_proto::{Input, Machine};
 
 use crate::stock::Stock;
@@ -44,11 +44,11 @@ impl Brain {
         }
     }
 
-    /// Returns the next effect or request.
-    pub fn poll_output(&mut self) -> Option<Output> {
+    /// Returns the next effect.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
         match self {
-            Self::Ours(machine) => machine.poll_output(),
-            Self::Stock(stock) => stock.poll_effect().map(Output::Effect),
+            Self::Ours(machine) => machine.poll_effect(),
+            Self::Stock(stock) => stock.poll_effect(),
         }
     }
 

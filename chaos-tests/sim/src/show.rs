@@ -117,6 +117,7 @@ impl fmt::Display for OpinionText<'_> {
 impl fmt::Display for EffectLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
+            Effect::Request { link, id, request } => write!(f, "{link:?} {id:?} {request:?}"),
             Effect::Connect {
                 link,
                 channel,

@@ -62,7 +62,7 @@ pub(super) fn options(given: Given) -> Result<Options, Failure> {
 }
 
 async fn status(call: Call) -> Reply {
-    Ok(json(&stats::full_status(&call.context)))
+    Ok(json(&stats::status(&call.context)))
 }
 
 async fn series(call: Call, given: Given) -> Reply {

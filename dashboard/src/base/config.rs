@@ -19,7 +19,7 @@ mod write_ack;
 
 pub use ha_lease::HaLease;
 pub use refused_after::RefusedAfter;
-pub use span_or_off::{BacklogSpan, ReplaceAfter, SpanOrOff, UncleanAfter, UnreachableAfter};
+pub use span_or_off::{BacklogSpan, ReplaceAfter, UncleanAfter, UnreachableAfter};
 
 use validate::{
     coordinator_name, credentials, host_names, listen_addr, not_empty, one_line, one_word,

@@ -134,7 +134,7 @@ async fn send_role(context: &Context, mut peer: Peer, master: Option<&str>) -> R
         .masterauth()
         .filter(|it| !(it.is_empty() && is_identified));
     may_order(context)?;
-    match peer.follow_with(master, masterauth).await {
+    match peer.follow(master, masterauth).await {
         Err(Error::Refused(why)) if is_discarded(&why) => {
             let server = peer.addr();
             tracing::info!(server, why, "changing the role without a transaction");

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_core::api::{ProxyStats, ProxyWitness, SentinelStats, Slot};
+use codis_core::api::{ProxyWitness, SentinelStats, Slot};
 use codis_core::epoch::Epoch;
 use codis_core::in_sync;
 use codis_core::paths::monitor_name;
@@ -37,25 +37,15 @@ const ADOPT_EVERY: Duration = Duration::from_secs(1);
 /// How often the version in the coordinator is compared with that in memory.
 const COMPARE_EVERY: Duration = Duration::from_secs(2);
 
-/// Reads what a proxy knows about the records. The flag is false for one of an earlier version,
-/// which shows at most a version.
+/// Reads what a proxy knows about the records. The flag is false for Codis 3.2, which knows nothing.
 pub async fn read_proxy(
     context: &Context,
     addr: &str,
 ) -> Result<(ProxyWitness, bool), ClientError> {
     match context.proxies.open(addr, "witness").await {
-        Err(error) if error.is_answer() => {}
-        read => return read.map(|it| (it, true)),
+        Err(error) if error.is_answer() => Ok((ProxyWitness::default(), false)),
+        read => read.map(|it| (it, true)),
     }
-    let stats: Option<ProxyStats> = match context.proxies.open(addr, "stats").await {
-        Err(error) if error.is_answer() => None,
-        read => Some(read?),
-    };
-    let mut known = ProxyWitness::default();
-    known.stamp.version = stats
-        .and_then(|it| it.table_revision)
-        .map_or(0, |it| it.version());
-    Ok((known, false))
 }
 
 /// Passes the stamp of a proxy that need not be on record to the machine.

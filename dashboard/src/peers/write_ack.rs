@@ -5,12 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::api::SentinelStats;
-use codis_core::epoch::Epoch;
-use codis_core::lease::Claim;
 use codis_core::model::Proxy;
+use codis_core::release::Release;
 use codis_core::write_ack::WriteAck;
 use codis_runtime::beat;
-use codis_runtime::peer::{Error, Peer};
 use codis_topom::dashboard::EditError;
 use codis_topom::write_ack::{Observed, awaits_default, unsupported};
 use codis_topom::{Change, Cluster, Refusal};
@@ -51,6 +49,7 @@ fn observe_with<T>(
         proxies: &context.polls.proxies(),
         servers: &servers,
         aliases: &context.polls.aliases(),
+        too_old: &context.polls.too_old(cluster),
     })
 }
 
@@ -133,28 +132,11 @@ async fn switch_sets(context: &Arc<Context>) {
     }
 }
 
-/// Returns why a sentinel cannot keep the sets of the product, if the product has sets.
-pub async fn check_sentinel(context: &Context, peer: &mut Peer) -> Result<Option<String>, Error> {
-    if !context.state.cluster().fence().sync {
-        return Ok(None);
-    }
-    // It may have no monitors yet. A report on a name without one changes nothing.
-    let claim = (
-        context.settings.product_name.clone(),
-        Claim::Late(Epoch(0), 0),
-    );
-    // Another refusal, such as that of an ACL, says nothing about its version.
-    let is_unknown = |text: &str| {
-        ["syntax error", "subcommand"]
-            .iter()
-            .any(|it| text.contains(it))
-    };
-    match peer.lease(("dashboard", 0), &[claim]).await {
-        Err(Error::Refused(text)) => {
-            let is_older = is_unknown(&text) && !text.contains("NOPERM");
-            Ok(is_older.then(|| refusal("sentinel", peer.addr())))
-        }
-        answered => answered.map(|_| None),
+/// Returns why a sentinel of this kind cannot keep the sets of the product, if it has sets.
+pub fn check_sentinel(context: &Context, addr: &str, release: Release) -> Result<(), String> {
+    match context.state.cluster().fence().sync && release != Release::Current {
+        true => Err(refusal("sentinel", addr)),
+        false => Ok(()),
     }
 }
 
@@ -164,10 +146,10 @@ pub async fn check_proxy(context: &Context, proxy: &Proxy) -> Result<(), String>
         return Ok(());
     }
     let stats = context.proxies.stats_line(proxy).ask().await;
-    let reported = stats.map_err(|error| error.to_string())?.write_ack;
-    reported
-        .map(drop)
-        .ok_or_else(|| refusal("proxy", &proxy.admin_addr))
+    match Release::of_proxy(&stats.map_err(|error| error.to_string())?) {
+        Release::Current => Ok(()),
+        Release::TooOld | Release::Foreign => Err(refusal("proxy", &proxy.admin_addr)),
+    }
 }
 
 fn refusal(kind: &str, addr: &str) -> String {

@@ -45,7 +45,6 @@ use crate::term::state::Audit;
 pub use codis_core::audit::Origin;
 pub use entry::{Changed, Entry, Kind, Ordered, Outcome};
 pub use keep::Persister;
-pub use order::Fault;
 pub use recent::{Of, RECENT_MAX};
 
 /// The name of its lines in the log, by which operators filter them.

@@ -24,14 +24,17 @@ use codis_core::sickness::Sickness;
 use codis_core::time::Time;
 use tokio::sync::Notify;
 
-pub use pace::{EVERY, Pace};
+pub use pace::Pace;
 
 use self::aged::{Answers, Outcome, PeerStats};
 use self::lacking::Lacking;
 use self::movers::Movers;
 use self::names::Names;
+use codis_core::api::ClientPorts;
 use codis_core::defaults::ReadSettings;
 use codis_core::in_sync::InSyncSet;
+use codis_core::model::Proxy;
+use codis_core::release::Release;
 use codis_runtime::peer::{Fields, Info};
 use codis_topom::Cluster;
 
@@ -82,6 +85,17 @@ pub struct Polls {
     notes: Mutex<Notes>,
 }
 
+/// What a proxy reports only to its dashboard.
+#[derive(Clone, Debug)]
+pub(crate) struct ProxyDetails {
+    pub(crate) release: Release,
+    pub(crate) version: Option<String>,
+    pub(crate) overloads: Option<Vec<Overload>>,
+    pub(crate) client_ports: ClientPorts,
+    pub(crate) users_digest: Option<String>,
+    pub(crate) reads: Option<ReadSettings>,
+}
+
 /// What the probes besides the regular polls have found.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Notes {
@@ -102,10 +116,8 @@ pub(crate) struct Notes {
     fsync: BTreeMap<String, fsync::Fsync>,
     /// The certificate that each server and sentinel has shown to its last probe.
     pub(crate) certificates: BTreeMap<String, CheckedCertificate>,
-    /// The settings for reads of each proxy that reports them, by its token.
-    reads: BTreeMap<String, ReadSettings>,
-    /// The version of each proxy, by its token.
-    pub proxy_versions: BTreeMap<String, Option<String>>,
+    /// By the token of the proxy.
+    pub(crate) proxies: BTreeMap<String, ProxyDetails>,
     /// Overloads and blocked servers.
     pub(crate) probes: codis_core::findings::Probes,
 }
@@ -132,12 +144,7 @@ impl Polls {
         self.names.retain(|addr| servers.contains(addr));
         held(&self.lacking).retain(|addr, _| servers.contains(addr.as_str()));
         held(&self.proxies).retain(|token| cluster.proxy(token).is_ok());
-        let is_registered = |token: &String, _: &mut _| cluster.proxy(token).is_ok();
-        self.notes().probes.overloads.retain(is_registered);
-        (self.notes().probes.client_ports).retain(|token, _| cluster.proxy(token).is_ok());
-        (self.notes().probes.users_digests).retain(|token, _| cluster.proxy(token).is_ok());
-        (self.notes().proxy_versions).retain(|token, _| cluster.proxy(token).is_ok());
-        (self.notes().reads).retain(|token, _| cluster.proxy(token).is_ok());
+        (self.notes().proxies).retain(|token, _| cluster.proxy(token).is_ok());
         let sentinels = &cluster.sentinel().servers;
         held(&self.sentinels).retain(|addr| sentinels.iter().any(|known| known == addr));
         held(&self.asked).retain(|addr, _| sentinels.contains(addr));
@@ -262,56 +269,41 @@ impl Polls {
         held(&self.proxies).insert(token, outcome, unixtime());
     }
 
-    /// Stores the overloads that a proxy reports; `None` if it does not detect them.
-    pub(crate) fn set_overloads(&self, token: &str, overloads: Option<Vec<Overload>>) {
-        let all = &mut self.notes().probes.overloads;
-        match overloads {
-            Some(overloads) => all.insert(token.to_owned(), overloads),
-            None => all.remove(token),
+    /// Moves the members that only a dashboard may see from a proxy's statistics into the notes.
+    pub(crate) fn take_details(&self, proxy: &Proxy, stats: &mut ProxyStats) {
+        self.set_failed_probes(&proxy.admin_addr, stats.failed_probes.take());
+        let unleased = (stats.leases_reads.take() == Some(false)).then_some(UNLEASED);
+        let details = ProxyDetails {
+            release: Release::of_proxy(stats),
+            version: stats.version.take(),
+            overloads: stats.overloads.take(),
+            client_ports: stats.client_ports.take().unwrap_or_default(),
+            users_digest: stats.users_digest.take(),
+            reads: stats.reads.take().or(unleased),
         };
+        self.notes().proxies.insert(proxy.token.clone(), details);
     }
 
-    /// Stores how clients reach a proxy.
-    pub(crate) fn set_client_ports(
-        &self,
-        token: &str,
-        ports: Option<codis_core::api::ClientPorts>,
-    ) {
-        let all = &mut self.notes().probes.client_ports;
-        all.insert(token.to_owned(), ports.unwrap_or_default());
-    }
-
-    /// Stores the digest of a proxy's users; `None` if it does not say.
-    pub(crate) fn set_users_digest(&self, token: &str, digest: Option<String>) {
-        let all = &mut self.notes().probes.users_digests;
-        match digest {
-            Some(digest) => all.insert(token.to_owned(), digest),
-            None => all.remove(token),
-        };
-    }
-
-    /// Stores the version of a proxy; `None` if it does not say.
-    pub(crate) fn set_proxy_version(&self, token: &str, version: Option<String>) {
-        (self.notes().proxy_versions).insert(token.to_owned(), version);
-    }
-
-    /// Stores what a proxy says about its reads. An older one reports only `leases_reads`.
-    pub(crate) fn set_reads(
-        &self,
-        token: &str,
-        reads: Option<ReadSettings>,
-        leases_reads: Option<bool>,
-    ) {
-        let all = &mut self.notes().reads;
-        match reads.or((leases_reads == Some(false)).then_some(UNLEASED)) {
-            Some(value) => all.insert(token.to_owned(), value),
-            None => all.remove(token),
-        };
+    /// Returns the addresses of the proxies and sentinels whose last answers are too old a release.
+    pub(crate) fn too_old(&self, cluster: &Cluster) -> BTreeSet<String> {
+        let release = |proxy: &Proxy| self.notes().proxies.get(&proxy.token).map(|it| it.release);
+        let proxies = cluster
+            .proxies()
+            .filter(|it| release(it) == Some(Release::TooOld));
+        let mut found = BTreeSet::from_iter(proxies.map(|it| it.admin_addr.clone()));
+        let sentinels = held(&self.sentinels);
+        let is_too_old =
+            |poll: &SentinelStats| Release::of_sentinel(&poll.stats) == Release::TooOld;
+        let sentinels = sentinels
+            .answering()
+            .filter(|(_, poll, _)| is_too_old(poll));
+        found.extend(sentinels.map(|(addr, ..)| addr.to_owned()));
+        found
     }
 
     /// Returns the protections of the proxies that answer and are online.
     pub(crate) fn proxy_protections(&self) -> Vec<ProxyProtections> {
-        let reported = self.notes().reads.clone();
+        let reported = self.notes().proxies.clone();
         let proxies = held(&self.proxies);
         let online = proxies.answering().filter(|(_, stats, _)| stats.online);
         let protections = online.map(|(token, stats, _)| {
@@ -319,7 +311,7 @@ impl Polls {
             let of_codis = stats.traffic.is_none().then_some(UNLEASED);
             ProxyProtections {
                 has_leases: !stats.sentinels.leases.is_empty(),
-                reads: reported.get(token).copied().or(of_codis),
+                reads: reported.get(token).and_then(|it| it.reads).or(of_codis),
             }
         });
         protections.collect()

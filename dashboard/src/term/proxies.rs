@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use codis_core::api::{Certificate, FullProxyStats, Membership, ProxyStats, Slot, SlowRequest};
+use codis_core::api::{Certificate, Membership, ProxyStats, Slot, SlowRequest};
 use codis_core::model::{Proxy, Sentinel};
 use codis_core::records::{DASHBOARD_HEADER, TERM_HEADER, Term};
 use codis_core::stamp::{PRODUCT_HEADER, ProductId};
@@ -54,11 +54,6 @@ impl StatsLine {
 
     /// Returns the statistics, without the expensive ones.
     pub async fn ask(&mut self) -> Result<ProxyStats, ClientError> {
-        self.ask_full().await.map(|full| full.stats)
-    }
-
-    /// Like [`Self::ask`], with the members that [`ProxyStats`] lacks.
-    pub(crate) async fn ask_full(&mut self) -> Result<FullProxyStats, ClientError> {
         self.connection.get(&self.path).await
     }
 }

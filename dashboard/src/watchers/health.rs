@@ -12,8 +12,6 @@ use crate::term::context::Context;
 use crate::term::polls::unixtime;
 use crate::watchers::stats;
 
-pub use crate::term::findings::Health;
-
 /// How often the product is judged without a reader, in seconds. It bounds the error of `since`.
 const JUDGE_EVERY: u64 = 15;
 

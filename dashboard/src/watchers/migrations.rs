@@ -11,7 +11,6 @@ use codis_transfer::OVERTAKEN;
 use crate::term::context::Context;
 
 pub use capabilities::{stranded, way};
-pub use codis_topom::tally::Tally;
 
 /// The section of the statistics, with the settings that are on record.
 pub fn section(context: &Context, cluster: &Cluster) -> SlotActionSection {

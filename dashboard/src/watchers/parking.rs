@@ -4,10 +4,9 @@
 use std::sync::Arc;
 
 use codis_core::server_settings::NOTE_SETTING;
-use codis_core::topology::OPENS_PARKED_FIELD;
 use codis_runtime::beat;
 use codis_runtime::peer::Error;
-use codis_topom::parking::{changes, should_park};
+use codis_topom::parking::changes;
 use futures_util::future::join_all;
 use redis::cmd;
 
@@ -22,9 +21,8 @@ pub(crate) async fn manage(context: Arc<Context>) {
     loop {
         beat::next(CHECK_EVERY).await;
         let cluster = context.state.cluster();
-        let sentinels = cluster.sentinel().servers.iter();
-        let can_open = sentinels.map(|addr| context.polls.sentinel_shows(addr, OPENS_PARKED_FIELD));
-        let parks = should_park(cluster.fence().sync, &Vec::from_iter(can_open));
+        // Only sentinels that keep in-sync sets open a parked master.
+        let parks = cluster.fence().sync && cluster.has_sentinels();
         let due = visits.due(&cluster, |addr| {
             // Only `codis-server-start` reads the note, and its servers have ids.
             let polled = context.polls.identity_of(addr).filter(|it| it.has_id)?;
@@ -45,12 +43,7 @@ pub(crate) async fn manage(context: Arc<Context>) {
 }
 
 /// After an attempt that `had_failed`, the note may be in force without being saved.
-async fn update(
-    context: &Context,
-    addr: &str,
-    parks: Option<bool>,
-    had_failed: bool,
-) -> Result<(), Error> {
+async fn update(context: &Context, addr: &str, parks: bool, had_failed: bool) -> Result<(), Error> {
     let mut peer = context.connect(addr, ANSWER_MAX).await?;
     let Some(note) = setting(&mut peer, NOTE_SETTING).await? else {
         return Ok(());

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use codis_core::api::{
-    Blocked, FullStatus, GroupSection, Inventory, MissingProtection, Overview, ProxyInventory,
-    ProxyReport, ProxySection, SentinelSection, SentinelStats, ServerStats, SlotRange, Stats,
-    Status, Usage, ZoneRole,
+    Blocked, GroupSection, Inventory, MissingProtection, Overview, ProxyInventory, ProxyReport,
+    ProxySection, SentinelSection, SentinelStats, ServerStats, SlotRange, Stats, Status, Usage,
+    ZoneRole,
 };
 use codis_core::findings::{Facts, Judge};
 use codis_core::model::SlotMapping;
@@ -30,13 +30,17 @@ pub fn overview(context: &Context) -> Overview {
 }
 
 /// `GET /topom/status`.
-pub(crate) fn full_status(context: &Context) -> FullStatus {
-    let (status, stats) = status_with_stats(context);
-    let mut full = FullStatus::from(status);
-    full.zone_roles = ZoneRole::all_of(&stats, &context.settings.product_name);
-    full.missing_protections = Some(missing_protections(context, &full.status));
-    full.inventory = Some(inventory(context, &full.status));
-    full
+pub(crate) fn status(context: &Context) -> Status {
+    let overview = overview(context);
+    let stats = overview.stats.clone();
+    let mut status = Status::of(overview, unixtime());
+    (status.hosts, status.zones) = placement::if_lost(context, &status, &stats);
+    status.backups = crate::watchers::backups::targets::status(context);
+    context.health.series().set_rates(&mut status);
+    status.zone_roles = ZoneRole::all_of(&stats, &context.settings.product_name);
+    status.missing_protections = Some(missing_protections(context, &status));
+    status.inventory = Some(inventory(context, &status));
+    status
 }
 
 fn inventory(context: &Context, status: &Status) -> Inventory {
@@ -44,14 +48,13 @@ fn inventory(context: &Context, status: &Status) -> Inventory {
     // Without a key, the digest would allow guessing the users' passwords.
     let is_keyed = !context.settings.product_auth.is_empty();
     let proxies = status.proxies.iter().map(|proxy| {
-        let (notes, token) = (context.polls.notes(), &proxy.token);
-        let digest = notes.probes.users_digests.get(token);
-        let reported = ProxyInventory {
-            version: notes.proxy_versions.get(token).cloned().flatten(),
-            url: (notes.probes.client_ports.get(token)).and_then(|it| it.url.clone()),
-            users_digest: digest.filter(|_| is_keyed).cloned(),
-        };
-        (proxy.admin_addr.clone(), reported)
+        let details = context.polls.notes().proxies.get(&proxy.token).cloned();
+        let reported = details.map(|it| ProxyInventory {
+            version: it.version,
+            url: it.client_ports.url,
+            users_digest: it.users_digest.filter(|_| is_keyed),
+        });
+        (proxy.admin_addr.clone(), reported.unwrap_or_default())
     });
     Inventory {
         hosts: described.iter().flat_map(|it| it.hosts.clone()).collect(),
@@ -69,21 +72,6 @@ pub(crate) fn missing_protections(context: &Context, status: &Status) -> Vec<Mis
     let has_unsynced_master = masters.any(|it| context.polls.is_unsynced(&it.addr));
     let proxies = context.polls.proxy_protections();
     MissingProtection::all_of(status, &proxies, has_unsynced_master)
-}
-
-/// The part of `GET /topom/status` that a [`Status`] has.
-pub fn status(context: &Context) -> Status {
-    status_with_stats(context).0
-}
-
-fn status_with_stats(context: &Context) -> (Status, Stats) {
-    let overview = overview(context);
-    let stats = overview.stats.clone();
-    let mut status = Status::of(overview, unixtime());
-    (status.hosts, status.zones) = placement::if_lost(context, &status, &stats);
-    status.backups = crate::watchers::backups::targets::status(context);
-    context.health.series().set_rates(&mut status);
-    (status, stats)
 }
 
 /// `GET /topom/stats`, from the newest snapshot and the last answers.
@@ -183,6 +171,16 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
         certificates: &context.polls.certificates(),
     };
     let mut probes = notes.probes;
+    for (token, details) in notes.proxies {
+        probes
+            .overloads
+            .extend(details.overloads.map(|it| (token.clone(), it)));
+        probes
+            .users_digests
+            .extend(details.users_digest.map(|it| (token.clone(), it)));
+        probes.client_ports.insert(token, details.client_ports);
+    }
+    probes.too_old = context.polls.too_old(cluster);
     if let Some(described) = &context.store.description().record {
         probes.rotation.clone_from(&described.rotation);
     }

@@ -161,7 +161,10 @@ async fn the_list_of_products_is_read_as_editors_save_it() {
         "[\r\n  {{\"name\": \"demo\", \"dashboard\": \":{peer}\"}},\r\n  \
          {{\"dashboard\": \"127.0.0.1:1\"}},\r\n]\r\n"
     );
-    let marked = text.encode_utf16().flat_map(u16::to_le_bytes);
+    let marked = [0xfeff]
+        .into_iter()
+        .chain(text.encode_utf16())
+        .flat_map(u16::to_le_bytes);
     let file = bed.path("codis.json");
     let flags = [
         format!("--listen=:{port}"),

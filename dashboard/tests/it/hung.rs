@@ -44,7 +44,7 @@ async fn a_resync_can_wait_for_a_slow_proxy() {
     let (dashboard, _servers, _good, slow) = with_a_hung_proxy(&bed).await;
     assert_ne!(dashboard.assign(0..=99, 1).await.status, 200);
     let recover = async {
-        tokio::time::sleep(2 * codis_dashboard::groups::WAIT_MAX).await;
+        tokio::time::sleep(2 * codis_dashboard::WAIT_MAX).await;
         slow.hang(false);
     };
     tokio::join!(dashboard.put("group/resync/X/1?wait=10"), recover);

@@ -269,7 +269,6 @@ impl Cluster {
     }
 
     /// Returns true if a proxy writes only with leases, so that the slot fence covers it.
-    #[doc(hidden)]
     pub fn is_covered(&self, token: &str) -> bool {
         self.fence().leases && self.fence().proxies.contains(token)
     }

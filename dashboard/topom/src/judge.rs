@@ -19,8 +19,6 @@ const CLIENTS_SPARE: u64 = 32;
 
 /// The code of the harm that a group's new master is too new for the old one to follow.
 pub const NEWER_VERSION_CODE: &str = "newer-version";
-/// Its words, by which it is recognised in the status of a dashboard that sends no codes.
-pub const NEWER_VERSION: &str = "has a newer version than";
 
 /// The code, the promise and the text of a [`Harm`].
 type Found = (&'static str, Promise, String);
@@ -162,7 +160,8 @@ impl GroupChange<'_> {
         after.server(from).filter(|_| from != to)?;
         old.abilities.defect(master.abilities)?;
         let text = format!(
-            "{to} {NEWER_VERSION} {from}, so group {id} would have no copy there until that is \
+            "{to} has a newer version than {from}, so group {id} would have no copy there until \
+             that is \
              upgraded"
         );
         Some((NEWER_VERSION_CODE, Promise::Keys, text))

@@ -47,7 +47,6 @@ pub mod sites;
 pub mod slowness;
 pub mod spares;
 mod stamp;
-#[doc(hidden)]
 pub mod succession;
 pub mod sync;
 pub mod tally;

@@ -16,7 +16,6 @@ use crate::Cluster;
 
 /// A change of a server's role, or of a setting that depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Order {
     /// It replicates the master on record.
     Follow,
@@ -128,7 +127,6 @@ impl<'a> Report<'a> {
 
 /// Why an order is not sent now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Objection {
     /// [`clear`] has found no majority.
     #[error("an election is open, or no majority of the sentinels answers and votes")]

@@ -5,29 +5,16 @@ use codis_core::server_settings::{
     NOTE_SETTING, PARKS_WORD, STALE_SETTING, STALE_WORD, has_word, replace_word,
 };
 
-/// Returns whether masters should start parked; `None` leaves the notes as they are. `can_open`
-/// has an entry for each sentinel on record, which is `None` if it has never answered.
-pub fn should_park(has_sets: bool, can_open: &[Option<bool>]) -> Option<bool> {
-    if !has_sets || can_open.is_empty() || can_open.contains(&Some(false)) {
-        return Some(false);
-    }
-    can_open.iter().all(Option::is_some).then_some(true)
-}
-
 /// Returns the settings to send to a server with this note, in order. It `is_serving` if it is a
 /// master, or has a link to one.
-pub fn changes(
-    note: &str,
-    should_park: Option<bool>,
-    is_serving: bool,
-) -> Vec<(&'static str, String)> {
+pub fn changes(note: &str, parks: bool, is_serving: bool) -> Vec<(&'static str, String)> {
     let (mut changes, mut next) = (Vec::new(), note.to_owned());
     if is_serving && has_word(note, STALE_WORD) {
         // The word goes last, so that an interrupted change is repeated.
         changes.push((STALE_SETTING, "yes".to_owned()));
         next = replace_word(&next, STALE_WORD, None);
     }
-    if let Some(parks) = should_park.filter(|parks| *parks != has_word(note, PARKS_WORD)) {
+    if parks != has_word(note, PARKS_WORD) {
         next = replace_word(&next, PARKS_WORD, parks.then_some(PARKS_WORD));
     }
     changes.extend((next != note).then_some((NOTE_SETTING, next)));
@@ -39,24 +26,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn masters_park_only_with_sets_and_sentinels_that_can_all_open_them() {
-        let (new, old) = (Some(true), Some(false));
-        assert_eq!(should_park(true, &[new, new]), Some(true));
-        assert_eq!(should_park(true, &[new, None]), None);
-        assert_eq!(should_park(true, &[new, None, old]), Some(false));
-        assert_eq!(should_park(true, &[]), Some(false));
-        assert_eq!(should_park(false, &[new, None]), Some(false));
-    }
-
-    #[test]
     fn the_note_keeps_its_other_words_and_reads_return_only_after_the_parking() {
         let note = |text: &str| (NOTE_SETTING, text.to_owned());
-        assert_eq!(changes("a", Some(true), true), [note("a codis-parks")]);
-        assert_eq!(changes("codis-parks a", Some(true), true), []);
+        assert_eq!(changes("a", true, true), [note("a codis-parks")]);
+        assert_eq!(changes("codis-parks a", true, true), []);
         let parked = "codis-parks codis-stale";
-        assert_eq!(changes(parked, None, false), []);
-        assert_eq!(changes(parked, Some(false), false), [note("codis-stale")]);
+        assert_eq!(changes(parked, true, false), []);
+        assert_eq!(changes(parked, false, false), [note("codis-stale")]);
         let reads = (STALE_SETTING, "yes".to_owned());
-        assert_eq!(changes(parked, None, true), [reads, note("codis-parks")]);
+        assert_eq!(changes(parked, true, true), [reads, note("codis-parks")]);
     }
 }

@@ -13,7 +13,6 @@ use codis_core::slot::SLOTS;
 
 use crate::{Cluster, Refusal};
 
-#[doc(hidden)]
 pub use memory::{GroupMemory, Memory, Sample};
 pub use weighted::{by_keys, by_memory};
 

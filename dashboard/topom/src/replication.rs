@@ -212,7 +212,6 @@ impl Replication {
     }
 
     /// Returns the value of `maxmemory-clients`, for each server that has such a limit.
-    #[doc(hidden)]
     pub fn clients_limits(&self) -> BTreeMap<String, String> {
         self.configured(Config::clients_limit)
     }

@@ -29,7 +29,6 @@ struct Probe {
 
 /// The recent probes of one process.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Slowness {
     probes: VecDeque<Probe>,
     /// Readings of the total time for which it has been busy.

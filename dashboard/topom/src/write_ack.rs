@@ -6,7 +6,7 @@
 
 mod default;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::api::{GroupSet, MasterFields, ProxyReport, SentinelStats, WriteAckSection};
 use codis_core::defaults;
@@ -43,6 +43,8 @@ pub struct Observed<'a> {
     pub servers: &'a BTreeMap<String, ServerKind>,
     /// The other addresses of the servers.
     pub aliases: &'a Aliases,
+    /// The addresses of the proxies and sentinels that are older than the last release.
+    pub too_old: &'a BTreeSet<String>,
 }
 
 /// Returns the mode that an operator has written, in the records or as `file` in `dashboard.toml`.
@@ -231,25 +233,25 @@ impl Observed<'_> {
     }
 
     fn unsupported(&self) -> Vec<String> {
-        let is_older = |addr: &&String| {
+        let lacks_sets = |addr: &&String| {
             let mut monitors = self
                 .answer_of(addr)
                 .into_iter()
                 .flat_map(|it| it.sentinel.values());
-            monitors.any(|it| !it.master.contains_key(WRITE_ACK_SYNC))
+            self.too_old.contains(*addr)
+                || monitors.any(|it| !it.master.contains_key(WRITE_ACK_SYNC))
         };
-        let sentinels = self.cluster.sentinel().servers.iter().filter(is_older);
-        let proxies = self
-            .cluster
-            .proxies()
-            .filter(|it| self.replicas_of(it) == Some(None));
+        let sentinels = self.cluster.sentinel().servers.iter().filter(lacks_sets);
+        let proxies = self.cluster.proxies().filter(|it| {
+            self.too_old.contains(&it.admin_addr) || self.replicas_of(it) == Some(None)
+        });
         let sentinels = sentinels.map(|addr| unsupported("sentinel", addr));
         sentinels
             .chain(proxies.map(|it| unsupported("proxy", &it.admin_addr)))
             .collect()
     }
 
-    /// Describes the sentinels that monitor no group. The dashboard sends none to older versions.
+    /// Describes the sentinels that monitor no group. The dashboard sends none to unsupported ones.
     fn idle_sentinels(&self) -> Vec<String> {
         let has_servers = self.cluster.groups().any(|it| !it.servers.is_empty());
         let is_idle = |addr: &&String| {

@@ -22,7 +22,6 @@ const NAME_CHARS_MAX: usize = 40;
 
 /// What the samples of one master have shown.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Writers {
     /// The time of the last sample, and the master's count of changes then.
     last: Option<(Time, u64)>,

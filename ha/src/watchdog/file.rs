@@ -134,7 +134,7 @@ impl Settings {
 
 /// Returns the key and value of a line; `None` for a blank line, a comment or a heading.
 fn entry(line: &str) -> Result<Option<(&str, String)>, String> {
-    let line = line.trim_matches(|c: char| c.is_whitespace() || c.is_control() || c == '\u{feff}');
+    let line = line.trim_matches(|c: char| c.is_whitespace() || c.is_control());
     if line.is_empty() || line.starts_with(['#', ';', '[']) || line.starts_with("//") {
         return Ok(None);
     }

@@ -19,7 +19,6 @@ use crate::{Catalog, Denied, KeyAccess, Needs, Selector, Table};
 pub use about::describe;
 use facts::{FACTS, Kind};
 pub use file::{FILE_BYTES_MAX, parse_file};
-#[doc(hidden)]
 pub use file::{digest_of, users_digest};
 
 /// The proxy's command table.

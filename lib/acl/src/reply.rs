@@ -36,7 +36,7 @@ pub fn genpass(bits: Option<&[u8]>, fill: impl FnOnce(&mut [u8]) -> bool) -> Val
     if !fill(&mut bytes) {
         return Value::error("ERR cannot read random numbers");
     }
-    let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let digits = hex::encode(bytes);
     bulk(&digits[..bits.div_ceil(4)])
 }
 

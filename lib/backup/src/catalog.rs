@@ -9,7 +9,6 @@ use crate::log::Segments;
 
 /// A backup whose manifest can be read.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Backup {
     /// The name of its folder.
     pub id: String,
@@ -81,7 +80,6 @@ impl Backup {
 
 /// A backup whose manifest cannot be read.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Unusable {
     /// The name of its folder.
     pub id: String,
@@ -117,7 +115,6 @@ impl Offer<'_> {
 
 /// All that a target has.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Catalog {
     /// Oldest first, by their ends.
     pub backups: Vec<Backup>,

@@ -8,7 +8,6 @@ use ring::digest::{Context, SHA256};
 pub type Digest = (u64, String);
 
 /// Computes the [`Digest`] of what it writes.
-#[non_exhaustive]
 pub struct Hashing<W> {
     inner: W,
     context: Context,
@@ -28,10 +27,7 @@ impl<W> Hashing<W> {
     /// Returns the digest.
     pub fn finish(self) -> Digest {
         let hash = self.context.finish();
-        (
-            self.bytes,
-            hash.as_ref().iter().map(|it| format!("{it:02x}")).collect(),
-        )
+        (self.bytes, hex::encode(hash))
     }
 }
 

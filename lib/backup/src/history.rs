@@ -8,7 +8,6 @@ const EARLIER_MAX: usize = 8;
 
 /// The stream of a group since its snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct History {
     /// The offset of the snapshot.
     pub start: u64,
@@ -22,7 +21,6 @@ pub struct History {
 
 /// Whether a stream has a position. Worse cases sort last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Reach {
     /// It has.
     Now,

@@ -37,7 +37,6 @@ const CHECKSUM: &str = "{\"checksum\":\"";
 /// What one segment adds to a backup, and the totals so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Index {
     checksum: String,
     /// 1 if version 0.3 can restore the backup.
@@ -91,7 +90,6 @@ pub struct Index {
 
 /// A run of cuts with rising times, the same pins and the same missing slots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Span {
     /// The time of the first cut.
     pub from_ms: i64,
@@ -109,7 +107,6 @@ pub struct Span {
 
 /// A file of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct File {
     /// Relative to the folder of the backup, or to its archive.
     pub name: String,
@@ -129,7 +126,6 @@ pub struct File {
 
 /// A snapshot of a group, or a part of the stream after it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Part {
     /// The group.
     pub group: u32,
@@ -145,7 +141,6 @@ pub struct Part {
 
 /// A cut that the backup has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Point {
     /// Its time.
     pub time_ms: i64,
@@ -159,7 +154,6 @@ pub struct Point {
 
 /// One group at a cut.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Place {
     /// The slots that it owned.
     pub slots: SlotSet,
@@ -171,7 +165,6 @@ pub struct Place {
 
 /// The end of a saved stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Tail {
     /// The name of its snapshot.
     pub base: String,
@@ -181,7 +174,6 @@ pub struct Tail {
 
 /// A group that may have lost keys: it was flushed, or has returned with another stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Loss {
     /// Its slots.
     pub slots: SlotSet,
@@ -208,7 +200,6 @@ pub(crate) struct Seen {
 
 /// Why an index cannot be read.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Invalid {
     /// A later version has written it.
     #[error("it has format {0}: use a newer codis-admin")]

@@ -15,7 +15,6 @@ pub const BLOCK_BYTES: u64 = 512;
 
 /// Consecutive segments in one object. In format 1 it is the index of one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Archive {
     /// Relative to the folder of the backup.
     pub name: String,
@@ -60,7 +59,6 @@ impl Archive {
 
 /// The folder `segments` of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Segments {
     /// The archives from the first segment up to any that is missing.
     pub usable: Vec<Archive>,
@@ -123,7 +121,6 @@ pub type Moment = (usize, i64);
 
 /// What a restore keeps of an index.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Chunk {
     /// `None` for the manifest.
     pub archive: Option<Archive>,
@@ -167,7 +164,6 @@ pub fn cut_at(cuts: &[Point], (span, time_ms): Moment) -> Option<&Point> {
 /// The indexes do not list all files of a group.
 #[derive(Debug, thiserror::Error)]
 #[error("the indexes lack a file of group {0}")]
-#[non_exhaustive]
 pub struct Unlisted(u32);
 
 /// Returns the files that lead to a place, each with the number of its plain bytes that are

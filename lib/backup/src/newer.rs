@@ -37,7 +37,6 @@ pub const fn begins_to_outlast_cuts(last: &Index, next: &Index) -> bool {
 
 /// The part of one group's stream that may be newer than the last cut.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Scan {
     /// The group, with its slots at the cut and the end of the stream.
     pub place: Place,
@@ -199,7 +198,6 @@ fn number(text: &[u8]) -> Option<u16> {
 
 /// What a backup has after its last cut.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Newer {
     /// The number of writes of each group that has any.
     pub writes: BTreeMap<u32, u64>,

@@ -19,7 +19,6 @@ const SEGMENT_MS: i64 = 4000;
 
 /// Some slots as of one moment.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Piece<'a> {
     /// The backup that has them.
     pub backup: &'a Backup,
@@ -33,7 +32,6 @@ pub struct Piece<'a> {
 
 /// What a restore reads.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Plan<'a> {
     /// Newest first. No slot is in two of them.
     pub pieces: Vec<Piece<'a>>,
@@ -47,7 +45,6 @@ pub struct Plan<'a> {
 
 /// A time that an operator can choose.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Choice<'a> {
     /// The backup that has it.
     pub backup: &'a Backup,
@@ -63,7 +60,6 @@ pub struct Choice<'a> {
 
 /// Why no restore is planned.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Reason {
     /// The target is empty.
     #[error("the target has no backup: check its name")]
@@ -108,7 +104,6 @@ pub enum Reason {
 
 /// A reason, and the times that can be restored instead.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Refusal<'a> {
     /// The reason.
     pub reason: Box<Reason>,

@@ -17,7 +17,6 @@ const MEMORY_MIN: u64 = 4 << 20;
 
 /// What must stay restorable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Retention {
     /// This many of the newest whole backups.
     Count(usize),
@@ -27,7 +26,6 @@ pub enum Retention {
 
 /// What an operator should know about a backup that stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Warning {
     /// It is within the retention, but damaged.
     #[error("is damaged, and does not count")]
@@ -61,7 +59,6 @@ impl Warning {
 
 /// The decision.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Verdict<'a> {
     /// The folders to delete.
     pub deleted: Vec<&'a str>,

@@ -11,7 +11,6 @@ const NEVER_MS: &[u8] = b"32503680000000";
 
 /// Why a replay cannot continue.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Stop {
     /// It continues after [`Replay::set_times`].
     #[error("the stream has a relative TTL, and no later cut")]
@@ -23,7 +22,6 @@ pub enum Stop {
 
 /// Rewrites a stream that arrives in pieces.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Replay {
     scanner: RequestScanner,
     pending: Vec<u8>,

@@ -12,7 +12,6 @@ const WORDS: usize = SLOTS / 64;
 /// A set of slots. As text it is `0-5,9`, and in JSON a list of inclusive ranges.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<(u16, u16)>", into = "Vec<(u16, u16)>")]
-#[non_exhaustive]
 pub struct SlotSet([u64; WORDS]);
 
 impl SlotSet {

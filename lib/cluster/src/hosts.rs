@@ -139,7 +139,6 @@ impl Hosts {
     ///
     /// # Errors
     /// `nft` fails.
-    #[doc(hidden)]
     pub fn limit_rate(&self, from: &[Host], to: &[Host], bytes: u32) -> anyhow::Result<()> {
         self.network.limit_rate(from, to, bytes)
     }

@@ -339,7 +339,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until the sentinels have granted every proxy a lease for every group. Older versions
+    /// Waits until the sentinels have granted every proxy a lease for every group. A cluster may
     /// have no leases, so reaching `limit` is not an error.
     pub async fn wait_for_leases(&self, limit: Duration) {
         let deadline = Instant::now() + limit;

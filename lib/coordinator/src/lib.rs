@@ -187,7 +187,6 @@ pub trait Coordinator: fmt::Debug + Send + Sync {
 
 /// One server of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Member {
     /// Its address for clients, with a port.
     pub addr: String,

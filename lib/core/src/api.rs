@@ -25,7 +25,6 @@ mod sync;
 mod traffic;
 mod usage;
 
-#[doc(hidden)]
 pub use applications::ClientPorts;
 pub use applications::{CrossSlotErrors, EVICTION_FIELD, WRITERS_FIELD};
 pub use backup::{
@@ -44,24 +43,21 @@ pub use dashboard::{
 pub use databases::DatabaseStatus;
 pub use digest::slots_digest;
 pub use finding::{Finding, Severity};
-#[doc(hidden)]
 pub use forecast::MemoryForecast;
-#[doc(hidden)]
 pub use inventory::{Inventory, ProxyInventory};
 pub use keys::{BigKeys, HotKeys, HotQuery, KeyInfo, KeyLoad, KeyQuery, ScanQuery};
 pub use monitor::{
     MonitorBatch, MonitorFilter, MonitorPoll, MonitorQuery, MonitorReport, MonitoredRequest,
 };
-pub use overload::{FullProxyStats, Overload};
+pub use overload::Overload;
 pub use placement::{HostStatus, ReplacementStatus, SpareState, SpareStatus, ZoneStatus};
 pub use problem::Problem;
-pub use protections::{FullStatus, MissingProtection, ProxyProtections};
+pub use protections::{MissingProtection, ProxyProtections};
 pub use proxy::{
     Backend, CommandStats, Ops, OpsRedis, ProxyOverview, ProxySentinels, ProxyStats, Runtime,
     RuntimeGc, RuntimeGeneral, RuntimeHeap, Rusage, RusageRaw, Sessions, Slot,
 };
 pub use recovery::{Overlap, ProxyWitness, Recovery, RecoveryRequest};
-#[doc(hidden)]
 pub use sharding::{Risk, RiskReport, RiskyRequests, ShardingCheck};
 pub(crate) use sites::seconds_behind;
 pub use sites::{GroupTakeover, Takeover, ZoneRole};
@@ -76,7 +72,7 @@ use serde::{Deserialize, Serialize};
 
 /// HTTP status of an application error.
 pub const STATUS_ERROR: u16 = 800;
-/// An older form of [`STATUS_ERROR`]; clients treat it alike.
+/// The form of [`STATUS_ERROR`] in early versions of Codis 3; clients treat it alike.
 pub const STATUS_ERROR_LEGACY: u16 = 1500;
 
 /// The body of an application error.

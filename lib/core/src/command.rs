@@ -26,7 +26,6 @@ pub use families::{
     Acl, Blocking, Channels, Cluster, Databases, Function, Keyspace, Masters, PubSub, Transaction,
 };
 pub use keys::{Args, Keys, Positions, block_option, group_option};
-#[doc(hidden)]
 pub use name::sentinel_subcommand;
 pub use name::{BadName, NAME_LEN_MAX, Name};
 pub use row::Parts;

@@ -127,26 +127,14 @@ pub struct Verdict {
     /// order was unknown then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub opened_in_doubt: Option<(u64, Vec<Addr>)>,
-    /// The sentinel is too old for verdicts, and finds the master down. It may have evidence.
-    #[serde(skip)]
-    pub is_rejected: bool,
 }
 
 impl Verdict {
-    /// Reads the fields of `SENTINEL MASTER`. Returns `None` for an older sentinel.
+    /// Reads the fields of `SENTINEL MASTER`. Returns `None` if they have no readable verdict.
     pub fn of(monitor: &MasterFields) -> Option<Self> {
         // Serde would also fill the fields from an array, in their order.
         let object = monitor.get(FIELD).filter(|it| it.starts_with('{'))?;
         serde_json::from_str(object).ok()
-    }
-
-    /// Like [`Self::of`], and derives what it can from the fields of an older sentinel.
-    pub fn of_any(monitor: &MasterFields) -> Self {
-        Self::of(monitor).unwrap_or_else(|| Self {
-            run_id: monitor.get("runid").cloned().unwrap_or_default(),
-            is_rejected: (monitor.get("flags")).is_none_or(|flags| flags.contains("s_down")),
-            ..Self::default()
-        })
     }
 }
 
@@ -250,14 +238,6 @@ mod tests {
     }
 
     #[test]
-    fn an_older_sentinel_objects_by_finding_the_master_down() {
-        for (flags, is_rejected) in [("master", false), ("s_down,master", true)] {
-            let verdict = Verdict::of_any(&monitor(&[("runid", "r"), ("flags", flags)]));
-            assert_eq!((&*verdict.run_id, verdict.is_rejected), ("r", is_rejected));
-        }
-    }
-
-    #[test]
     fn an_array_is_no_verdict() {
         for text in ["[]", r#"["r"]"#] {
             assert_eq!(Verdict::of(&monitor(&[(FIELD, text)])), None);
@@ -267,8 +247,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_field_that_cannot_be_read_is_no_permission(text in r#"[\[\]a-z",:0-9]{0,24}"#) {
-            let verdict = Verdict::of_any(&monitor(&[(FIELD, &text)]));
-            prop_assert!(verdict.is_rejected || verdict.run_id.is_empty());
+            prop_assert_eq!(Verdict::of(&monitor(&[(FIELD, &text)])), None);
         }
     }
 }

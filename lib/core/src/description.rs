@@ -48,7 +48,7 @@ impl Rotation {
     /// Returns the entry of [`Self::ended`] for a password.
     pub fn digest(product: &str, password: &str) -> String {
         let digest = Sha256::digest(format!("ended password of {product}\n{password}"));
-        String::from_iter(digest[..16].iter().map(|it| format!("{it:02x}")))
+        hex::encode(&digest[..16])
     }
 
     /// Returns true if a process that sends this password has missed a rotation.

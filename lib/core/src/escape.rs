@@ -71,6 +71,12 @@ fn push_hex(text: &mut String, bytes: &[u8]) {
     }
 }
 
+/// Returns `text` as one word of a shell command.
+pub fn shell_word(text: &str) -> String {
+    let quoted = shlex::Quoter::new().allow_nul(true).quote(text);
+    quoted.unwrap_or_default().into_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -29,6 +29,7 @@ mod partitions;
 mod placement;
 mod proxies;
 mod records;
+mod releases;
 mod replicas;
 mod requests;
 mod resources;
@@ -53,7 +54,6 @@ pub use certificates::{CheckedCertificate, NOT_RELOADED, ServerFiles};
 pub use clocks::CLOCK_SKEW_MAX;
 pub use code::Code;
 pub use identities::Unbound;
-#[doc(hidden)]
 pub use leaders::CoordinatorOutage;
 pub use leaders::{
     full_coordinator, no_coordinator, no_dashboard, no_leader, refused_password, silent_leader,
@@ -154,30 +154,25 @@ pub struct Facts<'a> {
 
 /// What a dashboard knows besides its [`Facts`].
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Probes {
     /// The last report of each proxy that detects overloads, by its token.
     pub overloads: BTreeMap<String, Vec<Overload>>,
     /// How clients reach each proxy, by its token.
-    #[doc(hidden)]
     pub client_ports: BTreeMap<String, crate::api::ClientPorts>,
     /// The digest of the users of each proxy that reports one, by its token.
-    #[doc(hidden)]
     pub users_digests: BTreeMap<String, String>,
     /// That of the stored description.
-    #[doc(hidden)]
     pub rotation: crate::description::Rotation,
     /// The servers that do not answer, although their kernel does.
     pub listening: BTreeSet<String>,
     /// The output buffer limit of normal clients, for each server that has one.
     pub reply_limits: BTreeMap<String, String>,
     /// The value of `maxmemory-clients`, for each server that has such a limit.
-    #[doc(hidden)]
     pub clients_limits: BTreeMap<String, String>,
     /// The failed probes of running servers and sentinels, by the address of their sender.
     pub failed_connections: BTreeMap<String, Vec<crate::probes::Failure>>,
-    /// The programs that send no probes.
-    pub unchecked: BTreeSet<String>,
+    /// The addresses of the proxies and sentinels that are older than the last release.
+    pub too_old: BTreeSet<String>,
     /// The files of each server that uses TLS.
     pub server_files: BTreeMap<String, ServerFiles>,
     /// The sentinels that were removed by force, and still monitor the product.
@@ -253,8 +248,8 @@ impl Judge {
         self.unfenced = addrs;
     }
 
-    /// Evaluates the statistics of a dashboard that does not compute findings itself.
-    pub fn judge_older(&mut self, product: &str, stats: &Stats, now: i64) -> Vec<Finding> {
+    /// Evaluates the statistics of a Codis 3.2 dashboard, which computes no findings.
+    pub fn judge_codis32(&mut self, product: &str, stats: &Stats, now: i64) -> Vec<Finding> {
         let now = observed::newest_poll(stats).unwrap_or(now);
         let facts = Facts {
             product,
@@ -326,6 +321,7 @@ impl Judge {
         let certificates = (seen.facts.certificates, &seen.probes.server_files);
         certificates::check(certificates, seen.facts.now, &mut symptoms);
         connections::check(seen, &mut symptoms);
+        symptoms.extend(seen.probes.too_old.iter().map(|it| releases::too_old(it)));
         symptoms.extend(self.requests.check(seen));
         resources::check(seen, &mut symptoms);
         sickness::check(seen, &mut symptoms);

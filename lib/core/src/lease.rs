@@ -18,7 +18,6 @@
 //! reports that writes below it have stopped. [`Leases::is_fenced`] is about the slot fence
 //! instead.
 
-mod aliases;
 mod messages;
 
 use std::collections::BTreeMap;
@@ -31,8 +30,6 @@ use crate::table::{Revision, Revisions};
 use crate::time::Time;
 
 pub use self::messages::{Answer, Claim, FenceVerdict, Verdict};
-#[doc(hidden)]
-pub use WritePermit as Leave;
 
 /// After releasing a lease, the proxy waits this long before requesting one at the same epoch. The
 /// election that caused the release is usually over by then.

@@ -11,18 +11,15 @@ pub mod backoff;
 pub mod belief;
 pub mod buffers;
 pub mod command;
-#[doc(hidden)]
 pub mod copies;
 pub mod copy;
 pub mod defaults;
-#[doc(hidden)]
 pub mod description;
 pub mod epoch;
 pub mod escape;
 pub mod failovers;
 pub mod findings;
 pub mod fsync;
-#[doc(hidden)]
 pub mod fuzzing;
 pub mod glob;
 pub mod guard;
@@ -41,7 +38,7 @@ pub mod pins;
 pub mod placement;
 pub mod probes;
 pub mod records;
-mod released;
+pub mod release;
 pub mod resp;
 pub mod rng;
 pub mod series;
@@ -54,7 +51,6 @@ pub mod table;
 pub mod time;
 pub mod topology;
 pub mod units;
-#[doc(hidden)]
 pub mod voters;
 pub mod write_ack;
 pub mod xauth;

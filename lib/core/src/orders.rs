@@ -9,7 +9,7 @@ use crate::epoch::Epoch;
 pub const MARK: &str = "+codis-order";
 
 /// The field of `SENTINEL MASTER` that lists the servers and sentinels that do not support the
-/// fence, separated by commas. It is absent without an in-sync set, and before version 0.5.
+/// fence, separated by commas. It is absent without an in-sync set.
 pub const UNFENCED_FIELD: &str = "unfenced";
 
 /// The field of `SENTINEL MASTER` that lists the servers and sentinels that deny a right of the

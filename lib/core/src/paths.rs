@@ -138,7 +138,6 @@ pub fn ha_placement(product: &str) -> String {
 }
 
 /// The description that `codis-admin apply` has stored.
-#[doc(hidden)]
 pub fn ha_description(product: &str) -> String {
     format!("{ROOT}/{product}/ha/description")
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::released;
 use crate::rng::SplitMix64;
 use crate::time::Time;
 
@@ -24,9 +23,8 @@ const FAILURES_MAX: usize = 32;
 const ERROR_CHARS_MAX: usize = 300;
 
 /// Why a new connection fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[doc(hidden)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum Cause {
     Login,
@@ -35,13 +33,13 @@ pub enum Cause {
     /// The peer has too many clients. With TLS, it closes the connection without a word.
     Closed,
     /// Also any cause that only a later version knows.
+    #[default]
     #[serde(other)]
     Network,
 }
 
 /// The failure of one probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Fault {
     /// What an operator must repair.
     pub cause: Cause,
@@ -52,7 +50,6 @@ pub struct Fault {
 /// A target at which the last two probes have failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Failure {
     /// Its address, or the id of a sentinel that another sentinel has probed.
     pub to: String,
@@ -60,9 +57,8 @@ pub struct Failure {
     pub error: String,
     /// The time since the earlier of the two began.
     pub age_ms: u64,
-    /// Absent in the report of an older program.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cause: Option<Cause>,
+    /// What an operator must repair.
+    pub cause: Cause,
 }
 
 impl Failure {
@@ -70,11 +66,6 @@ impl Failure {
     /// both probes. The report itself may be a poll old.
     pub fn was_running(&self, steady_for: Duration) -> bool {
         steady_for >= Duration::from_millis(self.age_ms) + Duration::from_secs(2)
-    }
-
-    pub(crate) fn cause(&self) -> Cause {
-        self.cause
-            .unwrap_or_else(|| released::cause_in(&self.error))
     }
 }
 
@@ -102,7 +93,6 @@ struct Target {
 
 /// The probes of one process.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Schedule {
     targets: BTreeMap<String, Target>,
     rng: SplitMix64,
@@ -141,8 +131,7 @@ impl Schedule {
     }
 
     /// Records the outcome of a probe that `began` then.
-    #[doc(hidden)]
-    pub fn record_outcome(&mut self, began: Time, name: &str, outcome: Result<(), Fault>) {
+    pub fn record(&mut self, began: Time, name: &str, outcome: Result<(), Fault>) {
         let period = period(self.targets.len());
         let Some(target) = self.targets.get_mut(name) else {
             return;
@@ -165,11 +154,11 @@ impl Schedule {
                 age_ms: now.since(target.failed_before?).as_millis() as u64,
                 to: name.clone(),
                 error: fault.text.chars().take(ERROR_CHARS_MAX).collect(),
-                cause: Some(fault.cause),
+                cause: fault.cause,
             })
         };
         let mut failures = Vec::from_iter(self.targets.iter().filter_map(failure));
-        failures.sort_by_cached_key(Failure::cause);
+        failures.sort_by_key(|it| it.cause);
         failures.truncate(FAILURES_MAX);
         failures
     }
@@ -193,7 +182,10 @@ mod tests {
             for (name, seconds) in &mut probed {
                 if schedule.is_due(now, name) {
                     seconds.push(second);
-                    let outcome = fails(second).then(|| "WRONGPASS".to_owned());
+                    let outcome = fails(second).then(|| Fault {
+                        cause: Cause::Login,
+                        text: "WRONGPASS".to_owned(),
+                    });
                     schedule.record(now, name, outcome.map_or(Ok(()), Err));
                 }
             }
@@ -228,25 +220,7 @@ mod tests {
         for (cause, expected) in [("login", Cause::Login), ("later", Cause::Network)] {
             let text = format!(r#"{{"error":"reset","cause":"{cause}"}}"#);
             let failure: Failure = serde_json::from_str(&text).unwrap();
-            assert_eq!(failure.cause(), expected);
-        }
-    }
-
-    #[test]
-    fn the_errors_of_older_programs_have_causes() {
-        for (error, cause) in [
-            ("WRONGPASS invalid username-password pair", Cause::Login),
-            ("TLS: the peer rejected our certificate", Cause::Tls),
-            ("ERR max number of clients reached", Cause::Closed),
-            ("Connection reset by peer (os error 104)", Cause::Closed),
-            ("Connection refused (os error 111)", Cause::Network),
-            ("no answer in time", Cause::Network),
-        ] {
-            let failure = Failure {
-                error: error.to_owned(),
-                ..Failure::default()
-            };
-            assert_eq!(failure.cause(), cause, "{error}");
+            assert_eq!(failure.cause, expected);
         }
     }
 }

@@ -39,7 +39,6 @@ pub const REPLICA_LIMIT: &str = "client-output-buffer-limit replica";
 /// The output buffer limit of normal clients, which include the proxies.
 pub const NORMAL_LIMIT: &str = "client-output-buffer-limit normal";
 /// The limit on the memory of all clients. A server closes those that use the most.
-#[doc(hidden)]
 pub const CLIENTS_LIMIT: &str = "maxmemory-clients";
 
 const INT_MAX: i64 = i32::MAX as i64;

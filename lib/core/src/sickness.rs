@@ -14,7 +14,6 @@ pub const REFUSING_REPLICAS: u32 = 7_379_000;
 
 /// What is wrong with a process that answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Sickness {
     /// Its disk refuses writes.
     DiskFails,

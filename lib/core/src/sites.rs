@@ -35,7 +35,6 @@ const SERVERS_MAX: usize = 4096;
 /// What a zone is for. Masters move to the first role that has a replica in sync.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Role {
     /// It gets the masters.
     Preferred,
@@ -65,7 +64,6 @@ impl Role {
 
 /// A time in which migrations do not wait for the standby zones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Skip {
     /// It lasts until no slot migrates.
     Open,

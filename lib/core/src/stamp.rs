@@ -77,7 +77,7 @@ impl TryFrom<String> for ProductId {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Stamp {
-    /// The product; `None` before it has an id, and at programs of earlier versions.
+    /// The product; `None` before it has an id, and at programs of Codis 3.2.
     pub id: Option<ProductId>,
     /// Increases with each commit that changes what the product serves; 0 if unknown.
     pub version: u64,

@@ -26,13 +26,13 @@ pub const SET_UNKNOWN: &str = "set_unknown";
 /// The start of the flag of a group without a running master or member. The master's last run id
 /// follows. A master that has the seal of this run follows [`parking`], and a leader opens it.
 pub const RESUMES_PREFIX: &str = "resumes:";
-/// The flag of a disconnected master, at a sentinel that can open a parked one without a seal.
+/// The flag of a disconnected master. Without it, `codis-server-start` 0.6 parks no master.
 pub const OPENS_PARKED: &str = "opens_parked";
-/// The field in the `INFO` of such a sentinel.
+/// A field in the `INFO` of a sentinel. Without it, a dashboard of 0.6 lets no master park.
 pub const OPENS_PARKED_FIELD: &str = "codis_opens_parked";
 /// The directory in the path of a server that has started as a parked master.
 pub const PARKED_MASTER: &str = "parked-master";
-/// The directory in the path of a server whose `codis-server-start` can park a master.
+/// A directory in the path of each server. Without it, a dashboard of 0.6 reports a finding.
 pub const CAN_PARK: &str = "can-park";
 
 /// Returns the master of a replica that must not sync yet. The address refuses connections.

@@ -40,11 +40,7 @@ fn bracketed(macs: &[String]) -> String {
 
 /// The first 16 bytes of a digest, as lower-case hex.
 fn digest<D: Digest>(text: &str) -> String {
-    D::digest(text.as_bytes())
-        .iter()
-        .take(16)
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(&D::digest(text.as_bytes())[..16])
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ pub mod config;
 pub mod daemon;
 #[cfg(debug_assertions)]
 pub mod fault;
+pub mod file;
 pub mod host;
 pub mod http;
 pub mod identity;
@@ -18,7 +19,6 @@ pub mod peer;
 pub mod pidfile;
 pub mod probes;
 pub mod process;
-mod released;
 pub mod resolver;
 pub mod secret;
 pub mod sentinels;

@@ -28,8 +28,6 @@ use crate::{identity, tls};
 pub use connection::{Connection, ConnectionOptions};
 pub use diagnose::diagnose;
 pub use first_login::first_login;
-#[doc(hidden)]
-pub use first_login::first_login as meet;
 pub use info::{Info, master_of};
 pub use rights::{explain_denial, is_denial};
 

@@ -22,7 +22,6 @@ const PARALLEL_MAX: usize = 32;
 
 /// The probes of one process.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Prober {
     schedule: Mutex<Schedule>,
     origin: Instant,
@@ -44,8 +43,7 @@ impl Prober {
     }
 
     /// Runs `probe` for the targets that are due, and for those that `is_urgent` selects.
-    #[doc(hidden)]
-    pub async fn run_due<T, F: Future<Output = Result<(), Fault>>>(
+    pub async fn round<T, F: Future<Output = Result<(), Fault>>>(
         &self,
         mut targets: BTreeMap<String, T>,
         is_urgent: impl Fn(&str) -> bool,
@@ -65,7 +63,7 @@ impl Prober {
         let began = self.now();
         let outcome = timeout(PROBE_MAX, probe).await;
         let outcome = outcome.unwrap_or_else(|_| Err(fault(Cause::Network, "no answer in time")));
-        self.schedule().record_outcome(began, &name, outcome);
+        self.schedule().record(began, &name, outcome);
     }
 
     /// Returns the targets whose last two probes have failed.
@@ -89,7 +87,6 @@ impl Prober {
 
 /// A server or a sentinel, and how this process logs in there.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Target {
     /// Its address.
     pub addr: String,
@@ -123,7 +120,6 @@ impl Target {
     }
 
     /// Connects by the TLS policy of the process, and runs [`Self::log_in`].
-    #[doc(hidden)]
     pub async fn connect(&self) -> Result<Connection, Fault> {
         let stream = tls::connect(&self.addr).await;
         self.log_in(stream.map_err(|error| dial_fault(&error))?)
@@ -132,7 +128,6 @@ impl Target {
 
     /// Logs in, and waits for the reply to a command. TLS 1.3 reports a rejected client
     /// certificate only then.
-    #[doc(hidden)]
     pub async fn log_in(&self, stream: tls::Stream) -> Result<Connection, Fault> {
         let mut connection = Connection::over(&self.addr, stream);
         let mut refusal = None;
@@ -192,7 +187,6 @@ fn fault(cause: Cause, text: impl std::fmt::Display) -> Fault {
 }
 
 /// Classifies an error before the first request.
-#[doc(hidden)]
 pub fn dial_fault(error: &io::Error) -> Fault {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     let cause = match error.kind() {

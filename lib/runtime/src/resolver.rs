@@ -19,7 +19,6 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 pub use cache::{prefetch, resolve};
 pub(crate) use connect::connect_to;
-#[doc(hidden)]
 pub use connect::{answering, connect};
 
 /// How long a lookup may take before it is reported as failed.

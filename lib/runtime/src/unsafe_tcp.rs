@@ -8,7 +8,6 @@ use std::time::Duration;
 
 /// A part of `TCP_INFO`.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct TcpInfo {
     /// The segments that the peer has not acknowledged.
     pub unacked: u32,

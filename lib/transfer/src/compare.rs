@@ -52,7 +52,6 @@ pub struct Comparison {
 
 /// A comparison with targets that may evict keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Tally {
     /// All keys.
     pub comparison: Comparison,

@@ -179,7 +179,7 @@ impl Copier {
     /// [`Request::Copy`] then waits for no replica: the caller does, with a [`Witness`].
     ///
     /// This makes the copy a migration, whose targets do not serve the slots yet. They get canary
-    /// keys that detect a flush, their blocked pops are recalled, and each completion is published.
+    /// keys that detect a flush, and each completion is published.
     pub fn confirm_by(&mut self, records: Arc<dyn Records>) {
         self.records = Some((records, Witness::new(self.route.target_login.clone())));
         self.machine.skip_replicas();

@@ -19,7 +19,6 @@
 //! refuses the source's `DUMP` format receives each value as the commands that rebuild it.
 
 mod ages;
-mod blocked;
 mod compare;
 mod copier;
 mod copy;
@@ -56,8 +55,6 @@ mod witness;
 
 pub use compare::{Comparison, Tally, compare, compare_filtered, compare_pinned};
 pub use copier::Copier;
-#[doc(hidden)]
-pub use copier::Copier as Carrier;
 pub use duplicates::{Duplicates, duplicates};
 pub use error::Error;
 pub use fence::{Name, Names};

@@ -18,19 +18,16 @@ pub async fn store(link: &mut Link, master: &Report) -> Result<(), Error> {
     else {
         return Ok(());
     };
-    // Another library may have the name by which earlier versions call it.
-    for suffix in ["", &format!("_{stream}")] {
-        let code = format!(
-            "#!lua name={RECEIPT_LIBRARY}\nredis.register_function{{\
-             function_name='{RECEIPT_LIBRARY}{suffix}', \
-             callback=function() return '{stream} {offset}' end, flags={{'no-writes'}}}}"
-        );
-        match link.call(&["FUNCTION", "LOAD", "REPLACE", &code]).await {
-            Err(Error::Refused { .. }) => {}
-            outcome => return outcome.map(drop),
-        }
+    // Another library may have a function with a fixed name.
+    let code = format!(
+        "#!lua name={RECEIPT_LIBRARY}\nredis.register_function{{\
+         function_name='{RECEIPT_LIBRARY}_{stream}', \
+         callback=function() return '{stream} {offset}' end, flags={{'no-writes'}}}}"
+    );
+    match link.call(&["FUNCTION", "LOAD", "REPLACE", &code]).await {
+        Err(Error::Refused { .. }) => Ok(()),
+        outcome => outcome.map(drop),
     }
-    Ok(())
 }
 
 /// Returns the receipt of a server, if it has one and permits the call. It runs no function, since

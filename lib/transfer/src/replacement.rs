@@ -26,7 +26,6 @@ static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
 /// Makes a copy replace each key in one step, and delete none.
 ///
 /// A key that needs several commands is written under a temporary name, and then renamed.
-#[non_exhaustive]
 pub struct Replacement {
     id: u64,
     pub(crate) filter: KeyFilter,

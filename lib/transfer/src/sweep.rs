@@ -7,7 +7,6 @@ use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
 
-use crate::blocked;
 use crate::error::{Error, PINS_CHANGED, Refusal};
 use crate::fence::Name;
 use crate::link::Link;
@@ -107,13 +106,6 @@ pub async fn sweep_pinned(
                 return Err(Error::Fenced(PINS_CHANGED.to_owned()));
             }
             let keys = page.keys;
-            if act == Act::Delete && found.is_empty() && !keys.is_empty() {
-                // Without the recall no data is lost, so a refusal must not keep the old keys.
-                match blocked::recall(&mut link).await {
-                    Ok(()) | Err(Error::Refused { .. }) => {}
-                    Err(error) => return Err(error),
-                }
-            }
             for key in &keys {
                 *found.entry(slots.slot_of(db, key)).or_insert(0) += 1;
             }

@@ -7,7 +7,6 @@ mod clients;
 mod keys;
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use bytes::Bytes;
 use codis_core::copy::Mark;
@@ -82,8 +81,6 @@ pub struct Target {
     canaries: Canaries,
     transactions: Transactions,
     staging: Option<keys::Staging>,
-    /// When the blocking reads of proxies were last recalled.
-    recalled: Option<Instant>,
     /// The libraries that the copy may replace or delete.
     libraries: Vec<Library>,
     /// The bytes that may be queued before the memory is checked again.
@@ -115,7 +112,6 @@ impl Target {
             canaries: Canaries::new(&mut link).await?,
             transactions: Transactions::new(&mut link, login, &info).await?,
             staging: None,
-            recalled: None,
             libraries: Vec::new(),
             unchecked: unchecked(&info),
             link,

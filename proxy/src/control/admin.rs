@@ -184,7 +184,7 @@ async fn xping(State(control): Api, Path(xauth): Path<String>) -> Answer {
 
 async fn basic_stats(State(control): Api, Path(xauth): Path<String>) -> Answer {
     control.check_xauth(&xauth)?;
-    Ok(json(&control.full_stats(0)))
+    Ok(json(&control.stats_for_dashboard(0)))
 }
 
 async fn flagged_stats(
@@ -193,7 +193,7 @@ async fn flagged_stats(
 ) -> Answer {
     control.check_xauth(&xauth)?;
     let flags: i64 = flags.parse()?;
-    Ok(json(&control.full_stats(flags)))
+    Ok(json(&control.stats_for_dashboard(flags)))
 }
 
 async fn checked_slots(State(control): Api, Path(xauth): Path<String>) -> Answer {

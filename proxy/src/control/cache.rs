@@ -7,7 +7,7 @@
 //! in the file has confirmed the master of each group.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -81,22 +81,12 @@ fn decode(bytes: &[u8]) -> anyhow::Result<Snapshot> {
 }
 
 fn checksum(body: &[u8]) -> String {
-    let sum = Sha256::digest(body);
-    sum.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(body))
 }
 
 /// Writes the file so that a crash leaves the old or the new one.
 fn store(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut fresh = path.as_os_str().to_owned();
-    // A predecessor that still drains may write at the same time.
-    fresh.push(format!(".{}.new", std::process::id()));
-    let fresh = PathBuf::from(fresh);
-    let mut file = File::create(&fresh)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&fresh, path)?;
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
+    codis_runtime::file::replace(path, bytes, codis_runtime::file::SHARED, |_| Ok(()))
 }
 
 /// Keeps the file up to date until the process stops.

@@ -1,6 +1,6 @@
 //! Reports overloads. They do not affect readiness: all proxies share the same servers.
 
-use codis_core::api::{ClientPorts, FullProxyStats, Overload};
+use codis_core::api::{ClientPorts, Overload, ProxyStats};
 use codis_core::guard::Reads;
 
 use super::Control;
@@ -33,19 +33,20 @@ impl Control {
     }
 
     /// Returns the statistics for a dashboard, which include addresses of clients.
-    pub(super) fn full_stats(&self, flags: i64) -> FullProxyStats {
-        let mut full = FullProxyStats::default();
-        full.stats = self.stats(flags);
-        full.overloads = self.shared.has_window().then(|| self.overloads());
-        full.failed_probes = Some(self.prober.failures());
-        let reads = full.reads.insert(self.settings().reads());
-        full.leases_reads = Some(reads.promise(true) != Reads::Unleased);
-        let ports = full.client_ports.insert(ClientPorts::default());
-        ports.url = self.discovery.url();
-        ports.sentinel_refusals = self.discovery.seats.recent_refusals();
-        let digest = self.shared.users.digest.load();
-        full.users_digest = Some(digest.as_deref().cloned().unwrap_or_default());
-        full.version = Some(codis_runtime::build::version());
-        full
+    pub(super) fn stats_for_dashboard(&self, flags: i64) -> ProxyStats {
+        let (reads, digest) = (self.settings().reads(), self.shared.users.digest.load());
+        ProxyStats {
+            overloads: self.shared.has_window().then(|| self.overloads()),
+            failed_probes: Some(self.prober.failures()),
+            leases_reads: Some(reads.promise(true) != Reads::Unleased),
+            reads: Some(reads),
+            client_ports: Some(ClientPorts {
+                url: self.discovery.url(),
+                sentinel_refusals: self.discovery.seats.recent_refusals(),
+            }),
+            users_digest: Some(digest.as_deref().cloned().unwrap_or_default()),
+            version: Some(codis_runtime::build::version()),
+            ..self.stats(flags)
+        }
     }
 }

@@ -14,7 +14,7 @@ impl Control {
         loop {
             Prober::tick().await;
             let probe = |target: Target| async move { target.connect().await.map(drop) };
-            self.prober.run_due(self.targets(), |_| false, probe).await;
+            self.prober.round(self.targets(), |_| false, probe).await;
         }
     }
 

@@ -20,7 +20,7 @@ const CALLERS_MAX: usize = 16;
 /// The product that a fill names.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Sender {
-    /// A tool, or a dashboard of an earlier version.
+    /// A tool, or a dashboard of Codis 3.2.
     Unknown,
     /// A dashboard whose records have this id, or none yet.
     Product(Option<ProductId>),

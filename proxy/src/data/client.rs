@@ -11,9 +11,3 @@ pub mod listen;
 mod monitored;
 mod paused;
 pub(crate) mod registry;
-
-#[doc(hidden)]
-pub use crate::data::{
-    net::{buffer, outgoing, socket, stream, unsafe_io},
-    session::{self, buffer_pool, ring},
-};

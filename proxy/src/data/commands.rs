@@ -36,8 +36,6 @@ use crate::data::jobs::keyspace::members::Scan;
 use crate::data::reply::{self, Outcome};
 use crate::data::routing::split::Kind;
 use crate::data::stats::counters::{COMMAND_BAD, COMMAND_UNKNOWN};
-#[doc(hidden)]
-pub use crate::data::{routing::split, shared::scripts};
 
 /// Returns the index of the command's counters, and what is to happen.
 #[inline]

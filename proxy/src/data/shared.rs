@@ -50,7 +50,7 @@ use crate::data::stats::own::OwnCounts;
 use crate::data::stats::slow::{SlowLog, Stalls};
 use crate::data::stats::totals::Totals;
 use crate::route::Table;
-use crate::settings::{Config, HoldNow, Settings};
+use crate::settings::{HoldNow, Settings};
 
 /// The lowest version that `HELLO` reports.
 const VERSION_MIN: (u32, u32) = (7, 0);
@@ -60,8 +60,6 @@ const VERSION_MIN: (u32, u32) = (7, 0);
 pub struct Shared {
     /// Settings of the process.
     pub settings: Arc<Settings>,
-    /// All keys of its file, of which `settings` is a part.
-    pub(crate) config: Config,
     /// The origin of the process's clocks.
     pub origin: Instant,
     /// The routes in force.
@@ -231,7 +229,6 @@ impl Shared {
             hold: HoldNow::new(settings.ha_hold),
             held: Arc::default(),
             product_write_ack: AtomicU16::new(0),
-            config: Config::from(Settings::clone(&settings)),
             settings,
             origin: Instant::now(),
             table: ArcSwap::from_pointee(Table::offline()),
@@ -280,8 +277,8 @@ impl Shared {
     }
 
     /// Returns true if links limit their work in flight, and clients take turns.
-    pub(crate) const fn has_window(&self) -> bool {
-        self.config.backend_window
+    pub(crate) fn has_window(&self) -> bool {
+        self.settings.backend_window
     }
 
     /// Returns true if a server has been found not to support RESP3.

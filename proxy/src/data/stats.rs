@@ -12,6 +12,3 @@ pub(crate) mod own;
 pub mod slow;
 pub mod tls;
 pub(crate) mod totals;
-
-#[doc(hidden)]
-pub use log_limit as seldom;

@@ -22,12 +22,6 @@ use crate::data::pubsub::Hub;
 use crate::data::routing::dispatch::Router;
 pub use crate::data::session::local::Local;
 pub use crate::data::shared::{Port, Shared};
-#[doc(hidden)]
-pub use crate::data::{
-    net::{poller, ready_set},
-    routing::dispatch::Target,
-    stats::{counters, latency, metrics, seldom, slow},
-};
 
 /// How often a stopping worker checks whether its sessions have ended.
 const DRAIN_POLL: Duration = Duration::from_millis(20);

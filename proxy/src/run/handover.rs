@@ -31,7 +31,7 @@ use super::{Inherited, Proxy};
 use crate::control::Control;
 use crate::control::snapshot::Snapshot;
 use crate::data::net::socket::{self, Wanted};
-use crate::settings::{Config, Settings};
+use crate::settings::Settings;
 
 /// How long one step of the other side may take.
 const STEP_MAX: Duration = Duration::from_secs(10);
@@ -59,28 +59,25 @@ pub struct Predecessor {
 /// # Errors
 /// The setting is empty, or the process at that path cannot be taken over.
 pub async fn take(settings: &Settings) -> anyhow::Result<Option<(Inherited, Predecessor)>> {
-    take_with(&settings.clone().into()).await
-}
-
-/// As [`take`], with all keys of a proxy's file.
-pub(crate) async fn take_with(config: &Config) -> anyhow::Result<Option<(Inherited, Predecessor)>> {
-    let path = PathBuf::from(&config.settings.proxy_handover);
+    let path = PathBuf::from(&settings.proxy_handover);
     ensure!(
         !path.as_os_str().is_empty(),
         "--takeover requires proxy_handover: set it to the same path as for the running proxy"
     );
-    let config = config.clone();
-    let taken = spawn_blocking(move || take_from(&path, &config)).await;
+    let settings = settings.clone();
+    let taken = spawn_blocking(move || take_from(&path, &settings)).await;
     taken.context("take over")?
 }
 
-fn take_from(path: &Path, config: &Config) -> anyhow::Result<Option<(Inherited, Predecessor)>> {
+fn take_from(path: &Path, settings: &Settings) -> anyhow::Result<Option<(Inherited, Predecessor)>> {
     let stream = match UnixStream::connect(path) {
         Err(error) if has_no_listener(&error) => return Ok(None),
         connected => connected,
     };
     let context = || format!("take over from the proxy at {}", path.display());
-    let taken = stream.map_err(Into::into).and_then(|s| receive(s, config));
+    let taken = stream
+        .map_err(Into::into)
+        .and_then(|s| receive(s, settings));
     taken.map(Some).with_context(context)
 }
 
@@ -89,8 +86,7 @@ fn has_no_listener(error: &io::Error) -> bool {
     matches!(error.kind(), NotFound | ConnectionRefused)
 }
 
-fn receive(stream: UnixStream, config: &Config) -> anyhow::Result<(Inherited, Predecessor)> {
-    let settings = &config.settings;
+fn receive(stream: UnixStream, settings: &Settings) -> anyhow::Result<(Inherited, Predecessor)> {
     limit(&stream)?;
     // Read byte by byte: a buffered read would consume the message that carries the sockets.
     let head = read_line(&stream)?;
@@ -102,7 +98,7 @@ fn receive(stream: UnixStream, config: &Config) -> anyhow::Result<(Inherited, Pr
         fds <= FDS_MAX && bytes <= STATE_BYTES_MAX,
         "too many sockets or too many bytes: {head}"
     );
-    let inherited = Inherited::from_predecessor(config, receive_fds(&stream, fds)?)?;
+    let inherited = Inherited::from_predecessor(settings, receive_fds(&stream, fds)?)?;
     let mut state = vec![0; bytes];
     (&stream).read_exact(&mut state)?;
     let snapshot: Snapshot = json::decode(&state)?;

@@ -8,7 +8,7 @@ use listenfd::ListenFd;
 
 use crate::data::net::socket::{Bound, Listener, Purpose};
 use crate::data::reply;
-use crate::settings::{Config, Settings};
+use crate::settings::Settings;
 
 /// The socket units that are switched on and off separately from their settings, with the setting
 /// and the error that their clients get without it.
@@ -36,11 +36,6 @@ impl Inherited {
     /// # Errors
     /// A socket does not match the settings.
     pub fn from_systemd(settings: &Settings) -> anyhow::Result<Option<Self>> {
-        Self::from_systemd_with(&settings.clone().into())
-    }
-
-    /// As [`Self::from_systemd`], with all keys of a proxy's file.
-    pub(crate) fn from_systemd_with(config: &Config) -> anyhow::Result<Option<Self>> {
         let names = std::env::var("LISTEN_FDNAMES").unwrap_or_default();
         let mut passed = ListenFd::from_env();
         let mut sockets = Vec::new();
@@ -60,13 +55,13 @@ impl Inherited {
         }
         let mut inherited = Self::default();
         for (fd, name) in sockets {
-            let Some(mut unused) = inherited.sort_in(config, fd).context("LISTEN_FDS")? else {
+            let Some(mut unused) = inherited.sort_in(settings, fd).context("LISTEN_FDS")? else {
                 continue;
             };
             let bound = unused.bound()?;
             let optional = OPTIONAL_UNITS.iter().find(|it| Some(it.0) == name);
             let Some((unit, key, refusal)) = optional else {
-                return Err(unexpected(&config.settings, &bound).context("LISTEN_FDS"));
+                return Err(unexpected(&settings, &bound).context("LISTEN_FDS"));
             };
             tracing::warn!(
                 %bound,
@@ -80,10 +75,10 @@ impl Inherited {
 
     /// The sockets of a predecessor. Its optional listeners are closed if the settings no longer
     /// have their addresses.
-    pub(super) fn from_predecessor(config: &Config, fds: Vec<OwnedFd>) -> anyhow::Result<Self> {
+    pub(super) fn from_predecessor(settings: &Settings, fds: Vec<OwnedFd>) -> anyhow::Result<Self> {
         let (mut inherited, mut unused) = (Self::default(), Vec::new());
         for fd in fds {
-            if let Some(listener) = inherited.sort_in(config, fd)?
+            if let Some(listener) = inherited.sort_in(settings, fd)?
                 && let bound = listener.bound()?
                 && !unused.contains(&bound)
             {
@@ -96,7 +91,7 @@ impl Inherited {
                 .iter()
                 .any(|it| it.purpose == Purpose::Main);
             if !has_clients || inherited.admin.is_none() {
-                return Err(unexpected(&config.settings, &bound));
+                return Err(unexpected(&settings, &bound));
             }
             tracing::warn!(%bound, "closing an address of the old proxy that no setting names");
         }
@@ -104,7 +99,7 @@ impl Inherited {
     }
 
     /// Classifies a socket by its address. Returns it if no setting has that address.
-    fn sort_in(&mut self, config: &Config, fd: OwnedFd) -> anyhow::Result<Option<Listener>> {
+    fn sort_in(&mut self, settings: &Settings, fd: OwnedFd) -> anyhow::Result<Option<Listener>> {
         let mut listener = Listener::adopt(fd)?;
         let bound = listener.bound()?;
         let is_for = |wanted: &str| match &bound {
@@ -112,10 +107,10 @@ impl Inherited {
             Bound::Tcp(addr) => is_at(*addr, wanted),
         };
         let mut purposes = Purpose::SERVED.into_iter();
-        if let Some(purpose) = purposes.find(|it| is_for(super::address(config, *it))) {
+        if let Some(purpose) = purposes.find(|it| is_for(super::address(settings, *it))) {
             listener.purpose = purpose;
             self.clients.push(listener);
-        } else if matches!(bound, Bound::Tcp(_)) && is_for(&config.settings.admin_addr) {
+        } else if matches!(bound, Bound::Tcp(_)) && is_for(&settings.admin_addr) {
             ensure!(self.admin.is_none(), "two sockets for admin_addr {bound}");
             self.admin = Some(listener.into());
         } else {
@@ -167,16 +162,16 @@ mod tests {
     #[test]
     fn a_socket_for_nothing_is_refused() {
         let held = TcpListener::bind("127.0.0.1:0").unwrap();
-        let config = Config::from(Settings {
+        let settings = Settings {
             proxy_addr: held.local_addr().unwrap().to_string(),
             ..Settings::default()
-        });
+        };
         let other = TcpListener::bind("127.0.0.1:0").unwrap();
         let own = vec![held.try_clone().unwrap().into()];
-        let inherited = Inherited::from_predecessor(&config, own).unwrap();
+        let inherited = Inherited::from_predecessor(&settings, own).unwrap();
         assert_eq!(inherited.clients.len(), 1);
         let both = vec![held.into(), other.into()];
-        let error = Inherited::from_predecessor(&config, both).unwrap_err();
+        let error = Inherited::from_predecessor(&settings, both).unwrap_err();
         assert!(error.to_string().contains("proxy_addr"), "{error}");
     }
 }

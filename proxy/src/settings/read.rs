@@ -4,7 +4,7 @@ use codis_core::guard::Reads;
 use codis_runtime::config::{Document, Problems};
 use codis_runtime::secret::check_address;
 
-use super::{Config, Settings};
+use super::Settings;
 use crate::control::report;
 
 /// The error for a `proxy_write_ack_timeout` that is too long.
@@ -21,31 +21,21 @@ const NO_JODIS_IN_DIRECTORY: &str = "the filesystem store does not remove record
                                      proxies: use zookeeper or etcd, or leave jodis_name and \
                                      jodis_addr empty";
 
-impl Config {
+impl Settings {
     /// Reads all keys of a document.
     ///
     /// # Errors
     /// Returns all problems that were found.
     pub fn read(mut doc: Document) -> Result<Self, Problems> {
-        let mut config = Self::default();
-        config.read_keys(&mut doc);
-        config.settings = Settings::read_rest(&mut doc);
-        config.proxy_sentinel.read(&mut doc, &config.settings);
+        let mut settings = Self::read_own(&mut doc);
+        let mut port = settings.proxy_sentinel.clone();
+        port.read(&mut doc, &settings);
+        settings.proxy_sentinel = port;
         doc.finish()?;
-        Ok(config)
-    }
-}
-
-impl Settings {
-    /// Reads a document as [`Config::read`] does, and returns this part of it.
-    ///
-    /// # Errors
-    /// Returns all problems that were found.
-    pub fn read(doc: Document) -> Result<Self, Problems> {
-        Config::read(doc).map(|config| config.settings)
+        Ok(settings)
     }
 
-    fn read_rest(d: &mut Document) -> Self {
+    fn read_own(d: &mut Document) -> Self {
         let mut s = Self::default();
         s.read_keys(d);
         if s.reads().promise(true) != Reads::Confirmed {

@@ -8,7 +8,6 @@ use super::Settings;
 codis_runtime::settings! {
     /// The `proxy_sentinel_*` keys.
     #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-    #[non_exhaustive]
     pub struct ProxySentinel {
         /// Where clients in Sentinel mode ask for a proxy; empty for none.
         addr as "proxy_sentinel_addr": String => any_text(),

@@ -5,13 +5,13 @@ use super::*;
 #[test]
 fn the_shipped_file_holds_the_defaults() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../conf/proxy.toml");
-    let config = Config::read(Document::load(file).unwrap()).unwrap();
+    let config = Settings::read(Document::load(file).unwrap()).unwrap();
     // Only new installations get this.
     let shipped = Settings {
         session_break_on_unready: true,
         ..Settings::default()
     };
-    assert_eq!(config, Config::from(shipped));
+    assert_eq!(config, shipped);
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn where_reports_go_is_no_reason_to_stay_down() {
 /// The value is invalid for every key. The error names the file, the key and what is expected.
 #[test]
 fn a_wrong_value_of_any_key_is_reported() {
-    let known = serde_json::to_value(Config::default()).unwrap();
+    let known = serde_json::to_value(Settings::default()).unwrap();
     let mut keys: Vec<String> = known.as_object().unwrap().keys().cloned().collect();
     let secret = [
         "product_auth",

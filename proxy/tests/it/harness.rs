@@ -12,7 +12,7 @@ use codis_core::slot::{SLOTS, SlotId};
 use codis_core::units::TimeSpan;
 use codis_core::xauth;
 use codis_proxy::run::{Options, Proxy};
-use codis_proxy::settings::{Config, Settings};
+use codis_proxy::settings::Settings;
 use codis_runtime::http;
 use codis_runtime::shutdown::Shutdown;
 
@@ -63,11 +63,10 @@ pub struct Fixture {
 
 impl Fixture {
     pub fn start(settings: Settings) -> Self {
-        Self::with_workers(settings.into(), 2)
+        Self::with_workers(settings, 2)
     }
 
-    pub fn with_workers(config: Config, workers: usize) -> Self {
-        let settings = config.settings.clone();
+    pub fn with_workers(settings: Settings, workers: usize) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -78,7 +77,7 @@ impl Fixture {
             workers,
             ..Options::default()
         };
-        let started = Proxy::prepare_with(config, options, shutdown.clone());
+        let started = Proxy::prepare(settings.clone(), options, shutdown.clone());
         let mut proxy = runtime.block_on(started).unwrap();
         runtime.block_on(async { proxy.serve_admin() });
         let http = http::Client::new(Duration::from_secs(1), Duration::from_secs(20));

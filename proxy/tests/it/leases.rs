@@ -1,10 +1,7 @@
 //! Writes need the leave of the sentinels.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use codis_bed::fake::Fake;
 use codis_bed::process::Signal;
 use codis_bed::product::LEASE;
 use codis_core::model;
@@ -146,52 +143,6 @@ fn a_planned_failover_costs_no_write_and_no_error() {
     });
     let syncs = replica.run(&["INFO", "stats"]).text();
     assert!(syncs.contains("sync_full:0"), "it copied everything again");
-}
-
-/// A sentinel of an earlier version, which grants leases and knows no reports. Counts what it
-/// refused.
-fn older_sentinel(refused: Arc<AtomicUsize>) -> Fake {
-    Fake::start(move |words, proxy| match words {
-        ["SENTINEL", "LEASE", _, _, "APPLIED", _, _] => {
-            proxy.send(format!(
-                "*1\r\n*5\r\n+{NAME}\r\n+granted\r\n:500\r\n:0\r\n:0\r\n"
-            ));
-        }
-        ["SENTINEL", "LEASE", ..] => {
-            refused.fetch_add(1, Ordering::Relaxed);
-            proxy.send("-ERR syntax error\r\n");
-        }
-        _ => proxy.send("*0\r\n"),
-    })
-}
-
-/// Otherwise the first report would end the fence for a moment.
-#[codis_bed::test]
-fn leases_last_where_reports_are_refused() {
-    let server = Server::start(&[]);
-    let refused = Arc::new(AtomicUsize::new(0));
-    let fixture = Fixture::online(settings(), &[&server]);
-    let sentinel = older_sentinel(refused.clone());
-    let body = model::Sentinel {
-        servers: vec![sentinel.addr.clone()],
-        out_of_sync: false,
-    };
-    fixture.put_body("sentinels", &body).unwrap();
-    wait_for("the proxy has its lease", || lease_is(&fixture, "held"));
-    let mut client = fixture.client();
-    for _ in 0..5 {
-        client.text(&["GET", "k"]);
-        let before = refused.load(Ordering::Relaxed);
-        cut_off(&server);
-        wait_for("the loss is reported", || {
-            assert!(lease_is(&fixture, "held"));
-            refused.load(Ordering::Relaxed) > before
-        });
-        let began = Instant::now();
-        while began.elapsed() < Duration::from_millis(100) {
-            assert!(lease_is(&fixture, "held"));
-        }
-    }
 }
 
 /// Closes the connections of a proxy to a server.

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use codis_bed::process::Process;
-use codis_proxy::settings::{Config, Settings};
+use codis_proxy::settings::Settings;
 
 use super::harness::{free_port, wait_for};
 
@@ -69,7 +69,7 @@ fn a_proxy_reads_over_keys_of_other_versions_and_leaves_the_pid_file_of_another(
 /// Every key with its default. Passwords are not serialized; the debug output has their names.
 fn defaults() -> BTreeMap<String, String> {
     let settings = Settings::default();
-    let serialized = serde_json::to_value(Config::default()).unwrap();
+    let serialized = serde_json::to_value(Settings::default()).unwrap();
     let fields = format!("{settings:#?}");
     let fields = fields.lines().filter_map(|line| {
         let (key, _) = line.strip_prefix("    ")?.split_once(": ")?;

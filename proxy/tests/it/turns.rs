@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use codis_bed::process::Signal;
 use codis_core::units::ByteSize;
 use codis_proxy::data::stats::metrics::LinkMetrics;
-use codis_proxy::settings::{Config, Settings};
+use codis_proxy::settings::Settings;
 use socket2::{SockFilter, SockRef};
 
 use crate::harness::{Client, Fixture, Server, Text, key_on, patient, slot, spread, wait_for};
@@ -25,7 +25,7 @@ const SLOW: [&str; 4] = [
 ];
 
 /// Starts a proxy with one worker, so that all clients share its links.
-fn start(config: impl Into<Config>, servers: &[&Server]) -> Fixture {
+fn start(config: Settings, servers: &[&Server]) -> Fixture {
     let fixture = Fixture::with_workers(config.into(), 1);
     fixture.fill(&spread(servers, 0)).unwrap();
     fixture.put("start").unwrap();
@@ -69,7 +69,7 @@ fn stall(fixture: &Fixture, server: &Server) -> Client {
 #[codis_bed::test]
 fn a_neighbour_overtakes_a_batch_unless_the_window_is_off() {
     for has_window in [true, false] {
-        let (server, mut config) = (Server::start(&[]), Config::from(patient()));
+        let (server, mut config) = (Server::start(&[]), patient());
         config.backend_window = has_window;
         let fixture = start(config, &[&server]);
         let _first = stall(&fixture, &server);

@@ -42,8 +42,6 @@ pub(crate) struct Core {
     pub(crate) survives_breaches: bool,
     /// The notification script of the masters that have none of their own.
     pub(crate) default_script: Option<String>,
-    /// False only for a shell that cannot execute the requests of [`crate::fence`].
-    pub(crate) has_fence: bool,
     /// The highest known config epoch of each name that was ever monitored.
     pub(crate) floors: BTreeMap<String, Epoch>,
     /// The last epoch and address of each name that an operator removed, or has on record.
@@ -80,7 +78,6 @@ impl Core {
             rejoining: false,
             survives_breaches: false,
             default_script: None,
-            has_fence: true,
             floors: BTreeMap::new(),
             holders: Holders::default(),
             removed: BTreeMap::new(),

@@ -17,7 +17,7 @@ use crate::persist::Snapshot;
 pub use crate::scripts::ScriptFacts;
 
 /// A request to the shell, which executes effects in the order in which
-/// [`Machine::poll_output`](crate::Machine::poll_output) returns them.
+/// [`Machine::poll_effect`](crate::Machine::poll_effect) returns them.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum Effect {
@@ -32,10 +32,17 @@ pub enum Effect {
         /// The credentials to use.
         auth: Auth,
     },
+    /// Send this on the link's command connection, in order with its other commands, and pass the
+    /// result to [`Machine::handle_response`](crate::Machine::handle_response).
+    Request {
+        link: LinkId,
+        id: CommandId,
+        request: crate::fence::Request,
+    },
     /// Close one connection of a link. No `Disconnected` follows.
     Disconnect { link: LinkId, channel: Channel },
     /// Send a command on the connection that [`Command::channel`] selects. Commands for one
-    /// connection from one `poll_output` drain are sent in a single write.
+    /// connection from one `poll_effect` drain are sent in a single write.
     Send {
         link: LinkId,
         /// Identifies the command in its reply; never reused.

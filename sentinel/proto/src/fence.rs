@@ -1,32 +1,10 @@
 //! The order fence as the shell sees it (`docs/design/0044-the-order-fence.md`).
-//!
-//! A shell drains [`crate::Machine::poll_output`], and executes its requests beside the effects.
 
 use codis_core::copies::Verdict;
 use codis_core::epoch::Epoch;
 
-use crate::effect::Effect;
-use crate::ids::{CommandId, LinkId};
-
-/// A request to the shell.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-#[allow(missing_docs, reason = "the names are self-explanatory")]
-#[allow(clippy::large_enum_variant, reason = "most outputs are effects")]
-pub enum Output {
-    Effect(Effect),
-    /// Send this on the link's command connection, in order with its other commands, and pass the
-    /// result to [`crate::Machine::handle_response`].
-    Request {
-        link: LinkId,
-        id: CommandId,
-        request: Request,
-    },
-}
-
 /// A command of the fence.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Request {
     /// `CLIENT SETNAME`, with [`codis_core::orders::MARK`] behind the connection's usual name.
     Mark,
@@ -45,7 +23,6 @@ pub enum Request {
     /// `SENTINEL RESIGN <name> <epoch>`.
     Resign(String, Epoch),
     /// `SENTINEL MASTER <name>`, for the verdict on a restart.
-    #[doc(hidden)]
     Verdict(String),
     /// `CONFIG GET` of `appendfsync` and of the server's note.
     ReadFsync,
@@ -60,7 +37,6 @@ pub enum Request {
 
 /// The result of a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Response {
     /// The command has succeeded.
     Done,
@@ -68,14 +44,13 @@ pub enum Response {
     Marked(Vec<u64>),
     /// The sentinel has no configuration and no binding vote above this epoch.
     Promised(Epoch),
-    /// The receiver lacks the command.
+    /// The receiver lacks the command, or has no readable verdict.
     Unsupported,
     /// The receiver denies the command to this user, which counts as a failure.
     Denied,
     /// Any other error. The request may be repeated.
     Failed,
     /// The answer to [`Request::Verdict`].
-    #[doc(hidden)]
     Judged(Verdict),
     /// The answer to [`Request::ReadFsync`] of a server that needs a restore.
     Relaxed,

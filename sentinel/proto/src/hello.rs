@@ -1,8 +1,7 @@
 //! The hello that sentinels exchange about a master: eight comma-separated fields on the channel
 //! `__sentinel__:hello` (Redis Sentinel documentation, "Sentinels and replicas auto discovery").
 //! A sentinel that uses an in-sync set adds two fields, each of which may be empty. The first
-//! begins with `+` if the sender has its state and checks the versions of members; 0.1 reads it as
-//! the same number.
+//! begins with `+` unless the sender abstains.
 
 use std::fmt;
 use std::str::FromStr;
@@ -33,9 +32,9 @@ pub struct Hello {
     pub config_epoch: Epoch,
     /// The sender's `in-sync-min`, if it is configured to use an in-sync set.
     pub wanted_min: Option<u8>,
-    /// Whether the sender admits only members that can apply all writes of their master. One that
-    /// abstains does not claim that, so its hello justifies no command to a server.
-    pub checks_versions: bool,
+    /// Whether the sender has its state. One that has lost it abstains, so its hello justifies no
+    /// command to a server.
+    pub has_state: bool,
     /// The in-sync set of the config epoch.
     pub set: Option<InSyncSet>,
 }
@@ -66,7 +65,7 @@ impl Hello {
             master_name: name.to_owned(),
             master: Addr::new(master_ip, master_port.parse().ok()?),
             config_epoch: Epoch(config_epoch.parse().ok()?),
-            checks_versions: wanted_min.starts_with('+'),
+            has_state: wanted_min.starts_with('+'),
             wanted_min: optional(wanted_min).ok()?,
             set: optional(set).ok()?,
         })
@@ -94,7 +93,7 @@ impl fmt::Display for Hello {
         if self.wanted_min.is_none() && self.set.is_none() {
             return Ok(());
         }
-        let sign = if self.checks_versions { "+" } else { "" };
+        let sign = if self.has_state { "+" } else { "" };
         let min = self.wanted_min.map(|it| format!("{sign}{it}"));
         let set = self.set.as_ref().map(InSyncSet::to_string);
         write!(

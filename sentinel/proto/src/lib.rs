@@ -62,11 +62,7 @@ pub mod machine;
 pub mod refresh;
 
 // Views.
-mod released;
 mod views;
-
-#[allow(deprecated, reason = "this path is the deprecated one")]
-pub use released::anew;
 
 pub use effect::{Auth, Command, Effect, ReconfigScript};
 pub use input::{

@@ -394,8 +394,7 @@ impl Core {
             master: self.hosts.announced(master.addr()),
             config_epoch: master.config.epoch(),
             wanted_min: master.settings.wanted_min(),
-            checks_versions: master.settings.wanted_min().is_some()
-                && !master.votes.is_abstaining(),
+            has_state: master.settings.wanted_min().is_some() && !master.votes.is_abstaining(),
             set: master.in_sync.set().cloned(),
         };
         let command = Command::Publish(hello);

@@ -3,10 +3,7 @@
 //! [`crate::Machine`] decides when to take a step, and asks these functions whether it may. The
 //! model checker in `chaos-tests/model` asks the same functions. Each function returns the
 //! conditions that the step would break, so the checker can also show what happens without one.
-//!
-//! The module is public only for that checker, and may change in any version.
 
-#[doc(hidden)]
 pub mod copies;
 pub mod epochs;
 pub mod fence;
@@ -14,12 +11,9 @@ pub mod policy;
 pub mod seals;
 pub mod sets;
 
-pub use crate::released::rules::{AnyRule, Rule};
-
 /// A condition that the invariants depend on. The model checker finds a run that loses a write, or
 /// has two writers, when any one of them is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Condition {
     /// A vote is cast only above the last vote and the config epoch.
     OneVote,
@@ -147,13 +141,11 @@ impl Objections {
     }
 
     /// Returns true if the step would break `condition`.
-    #[doc(hidden)]
     pub const fn has(self, condition: Condition) -> bool {
         self.0 & condition.bit() != 0
     }
 
     /// Returns the objections of the other conditions.
-    #[doc(hidden)]
     pub const fn except(self, condition: Condition) -> Self {
         Self(self.0 & !condition.bit())
     }

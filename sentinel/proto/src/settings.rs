@@ -9,7 +9,7 @@ use codis_core::stamp::ProductId;
 use codis_core::table::Floor;
 
 use crate::ids::SentinelId;
-use crate::recorded::ServerList;
+use crate::recorded::AddrList;
 
 /// The settings of one monitored master: the directives of `sentinel.conf` that carry its name.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -71,7 +71,11 @@ pub struct MasterSettings {
     /// Majorities are of at least this many.
     pub product_sentinels: u32,
     /// `product-servers`: the servers of the group that a dashboard has on record.
-    pub product_servers: ServerList,
+    pub product_servers: AddrList,
+    /// `product-sites`: the servers in standby zones.
+    pub product_sites: SiteList,
+    /// `removed-sentinels`: the sentinels whose hellos are ignored.
+    pub removed_sentinels: AddrList,
     /// `product-ids`: their ids, and the names under which they are monitored.
     pub product_ids: Roster,
     /// `product-id`: the product whose dashboard has configured this monitor.
@@ -152,33 +156,6 @@ impl WriteCheck {
     }
 }
 
-impl MasterSettings {
-    /// Replaces `product-servers`.
-    pub fn set_servers(&mut self, servers: ServerList) {
-        self.product_servers.addrs = servers.addrs;
-    }
-
-    /// Returns `product-sites`: the servers in standby zones.
-    pub const fn sites(&self) -> &SiteList {
-        &self.product_servers.sites
-    }
-
-    /// Replaces them.
-    pub fn set_sites(&mut self, sites: SiteList) {
-        self.product_servers.sites = sites;
-    }
-
-    /// Returns `removed-sentinels`: the sentinels whose hellos are ignored.
-    pub fn removed_sentinels(&self) -> ServerList {
-        ServerList::of(self.product_servers.removed_sentinels.clone())
-    }
-
-    /// Replaces them.
-    pub fn set_removed_sentinels(&mut self, sentinels: ServerList) {
-        self.product_servers.removed_sentinels = sentinels.addrs;
-    }
-}
-
 impl Default for MasterSettings {
     fn default() -> Self {
         Self {
@@ -205,7 +182,9 @@ impl Default for MasterSettings {
             fsync_always: false,
             paused_until: 0,
             product_sentinels: 0,
-            product_servers: ServerList::default(),
+            product_servers: AddrList::default(),
+            product_sites: SiteList::default(),
+            removed_sentinels: AddrList::default(),
             product_ids: Roster::default(),
             product_id: None,
             product_version: 0,

@@ -37,7 +37,6 @@ impl Machine {
     }
 
     /// Returns the notification script of the masters that have none of their own.
-    #[doc(hidden)]
     pub fn default_script(&self) -> Option<&str> {
         self.core.default_script.as_deref()
     }
@@ -185,7 +184,6 @@ impl Machine {
     }
 
     /// Returns how the replicas of a master compare with it after its last restart.
-    #[doc(hidden)]
     pub fn restart_verdict(&self, name: &str) -> Option<Verdict> {
         Some(self.find(name)?.restart_verdict(&self.core))
     }
@@ -204,6 +202,6 @@ impl Machine {
             Some((info.run_id.clone(), now.since(until)))
         };
         let reports = master.replicas.values().filter_map(Replica::info);
-        (!master.settings.sites().is_empty()).then(|| reports.filter_map(age).collect())
+        (!master.settings.product_sites.is_empty()).then(|| reports.filter_map(age).collect())
     }
 }

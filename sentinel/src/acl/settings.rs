@@ -82,7 +82,7 @@ impl Settings {
 /// Returns a digest of the users, for detecting changes.
 pub fn fingerprint(users: &Users) -> String {
     let digest = Sha256::digest(users.lines().join("\n"));
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest)
 }
 
 #[cfg(test)]

@@ -83,18 +83,18 @@ pub(super) const EXTENSIONS: &[Setting] = &[
     setting!("product-sentinels", product_sentinels, count::<0>),
     Setting {
         name: "product-servers",
-        set: |settings, text| text.parse().map(|list| settings.set_servers(list)),
+        set: |settings, text| text.parse().map(|list| settings.product_servers = list),
         get: |settings| settings.product_servers.to_string(),
     },
     Setting {
         name: SITES_OPTION,
-        set: |settings, text| text.parse().map(|list| settings.set_sites(list)),
-        get: |settings| settings.sites().to_string(),
+        set: |settings, text| text.parse().map(|list| settings.product_sites = list),
+        get: |settings| settings.product_sites.to_string(),
     },
     Setting {
         name: REMOVED_OPTION,
-        set: |settings, text| (text.parse()).map(|list| settings.set_removed_sentinels(list)),
-        get: |settings| settings.removed_sentinels().to_string(),
+        set: |settings, text| (text.parse()).map(|list| settings.removed_sentinels = list),
+        get: |settings| settings.removed_sentinels.to_string(),
     },
     setting!("product-ids", product_ids, str::parse),
     setting!("product-id", product_id, product_id, as_product_id),

@@ -186,11 +186,7 @@ pub(super) fn encode_info(
 
 /// Encodes a promotion that keeps the server's subscribers, and publishes a marker for them.
 /// Proxies subscribe before the promotion, and use the messages that follow the marker.
-pub fn marked_promotion(
-    id: CommandId,
-    renames: &BTreeMap<String, String>,
-    marker: &str,
-) -> Outgoing {
+pub fn promotion(id: CommandId, renames: &BTreeMap<String, String>, marker: &str) -> Outgoing {
     let word = |name: &str| renamed(renames, name);
     let [role, rewrite, kill_normal, _] = reconfiguration(None, renames);
     let marker = vec![word("PUBLISH"), PROMOTED_CHANNEL.into(), marker.into()];
@@ -200,12 +196,6 @@ pub fn marked_promotion(
         &[begin, role, marker, rewrite, kill_normal, end],
         Expect::Reconfigured,
     )
-}
-
-/// Like [`marked_promotion`], with an empty marker.
-#[doc(hidden)]
-pub fn promotion(id: CommandId, renames: &BTreeMap<String, String>) -> Outgoing {
-    marked_promotion(id, renames, "")
 }
 
 fn outgoing(id: CommandId, commands: &[Words], expect: Expect) -> Outgoing {

@@ -63,7 +63,6 @@ pub(super) fn encode(
             // It sets the limits of no class of clients.
             add("CONFIG", &["SET", LIMIT_SETTING, ""]);
         }
-        _ => unreachable!("{request:?} has no encoding"),
     }
     let decoder = Decoder::Fence { request, replies };
     Queued { id, bytes, decoder }
@@ -92,7 +91,9 @@ pub(super) fn decode(request: &Request, values: &[Value]) -> Response {
             marked_ids(&String::from_utf8_lossy(value.as_bytes()?)).map(Response::Marked)
         }
         Request::Promise(_) => Some(Response::Promised(Epoch(value.as_int()?.try_into().ok()?))),
-        Request::Verdict(_) => Some(Response::Judged(Verdict::of_any(&fields_in(value)?))),
+        Request::Verdict(_) => {
+            Some(Verdict::of(&fields_in(value)?).map_or(Response::Unsupported, Response::Judged))
+        }
         Request::ReadFsync => {
             let (own, note) = (fields_in(value)?, fields_in(values.get(1)?)?);
             let note = note.get(NOTE_SETTING).map_or("", String::as_str);

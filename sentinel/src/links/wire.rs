@@ -326,7 +326,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::links::command::{encode, marked_promotion};
+    use crate::links::command::{encode, promotion};
 
     const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -357,7 +357,7 @@ mod tests {
         let (_ping, mut pinged) = send_into_partition(encode(id, &Command::Ping, &names)).await;
         let follow = Some("127.0.0.1:1".parse().unwrap());
         let demotion = encode(id, &Command::Reconfigure { follow }, &names);
-        for order in [demotion, marked_promotion(id, &names, "")] {
+        for order in [demotion, promotion(id, &names, "")] {
             let (task, _server) = send_into_partition(order).await;
             let error = timeout(PATIENCE, task).await.unwrap().unwrap();
             assert_eq!(error.kind(), io::ErrorKind::TimedOut);

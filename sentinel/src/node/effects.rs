@@ -6,7 +6,6 @@ use std::time::SystemTime;
 use codis_core::addr::Addr;
 use codis_core::topology::{self, Topology};
 use codis_sentinel_proto::event::{Event, Level, Notification};
-use codis_sentinel_proto::fence::Output;
 use codis_sentinel_proto::ids::LinkId;
 use codis_sentinel_proto::{Auth, Command, Effect, Input, ReconfigScript};
 use jiff::Timestamp;
@@ -28,15 +27,9 @@ impl Node {
     /// Executes all pending effects, including those that they cause.
     pub(super) fn execute_effects(&mut self) {
         while self.end != Some(End::Simulated) {
-            match self.machine.poll_output() {
+            match self.machine.poll_effect() {
                 None => return,
-                Some(Output::Effect(effect)) => self.execute_effect(effect),
-                Some(Output::Request { link, id, request }) => {
-                    if let Some(lost) = self.links.request(link, id, request) {
-                        self.machine.handle_input(self.now(), lost);
-                    }
-                }
-                Some(other) => unreachable!("{other:?} is not executed"),
+                Some(effect) => self.execute_effect(effect),
             }
         }
     }
@@ -62,12 +55,17 @@ impl Node {
                 self.links.connect_to(link, channel, target, sentinel);
             }
             Effect::Resolve { host } => self.resolve(host),
+            Effect::Request { link, id, request } => {
+                if let Some(lost) = self.links.request(link, id, request) {
+                    self.machine.handle_input(self.now(), lost);
+                }
+            }
             Effect::Disconnect { link, channel } => self.links.disconnect(link, channel),
             Effect::ProbeHost { link, channel } => self.links.probe_host(link, channel),
             Effect::Send { link, id, command } => {
                 let promotes = matches!(command, Command::Reconfigure { follow: None });
                 let lost = match promotes.then(|| self.machine.marker_behind(link)).flatten() {
-                    Some(replaced) => self.links.promote_after(link, id, replaced),
+                    Some(replaced) => self.links.promote(link, id, replaced),
                     None => self.links.send(link, id, &command),
                 };
                 if let Some(lost) = lost {

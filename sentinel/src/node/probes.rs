@@ -39,7 +39,7 @@ pub(super) async fn run(node: mpsc::Sender<oneshot::Sender<Targets>>) -> Option<
         Prober::tick().await;
         let (answer, targets) = oneshot::channel();
         node.send(answer).await.ok()?;
-        PROBER.run_due(targets.await.ok()?, |_| false, probe).await;
+        PROBER.round(targets.await.ok()?, |_| false, probe).await;
     }
 }
 

@@ -178,14 +178,10 @@ fn settings_are_read_as_people_save_them() {
     let http = Receiver::http();
     let at = format!("{}:{}", sentinel.host, sentinel.port);
     let plain = format!("sentinel = {at}\nslack_url = http://{}/a#b\n", http.addr);
-    let wide = |text: &str| -> Vec<u8> { text.encode_utf16().flat_map(u16::to_le_bytes).collect() };
     let forms: Vec<Vec<u8>> = vec![
         plain.clone().into(),
         plain.replace('\n', "\r\n").into(),
         format!("\u{feff}{plain}").into(),
-        wide(&format!("\u{feff}{plain}")),
-        wide(&plain),
-        [b"# caf\xe9\n".as_slice(), plain.as_bytes()].concat(),
         plain
             .replace(" = ", "=")
             .replace("slack", "export SLACK")

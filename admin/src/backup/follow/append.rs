@@ -91,10 +91,7 @@ impl Current<'_> {
     async fn append(&self, chain: &mut Chain<'_>) -> anyhow::Result<()> {
         let (product, mut writer) = (self.product, self.writer.borrow().clone());
         if product.has_gone_back(writer.last.end()) {
-            self.abandon(
-                "the dashboard has older records or an older version now",
-                None,
-            );
+            self.abandon("the dashboard has older records now", None);
             return Ok(());
         }
         let prepared = self

@@ -5,10 +5,11 @@ use codis_backup::catalog::Backup;
 use codis_backup::index::Point;
 use codis_backup::plan::{Choice, Plan, Reason, Refusal, Request};
 use codis_backup::slots::SlotSet;
+use codis_core::escape::shell_word;
 use serde::Serialize;
 
 use super::super::report;
-use super::super::target::{Target, quoted};
+use super::super::target::Target;
 use crate::cli::DASHBOARD_VARIABLE;
 use crate::command::BackupRestore;
 use crate::import::evictions;
@@ -149,7 +150,7 @@ fn flags(wanted: &BackupRestore, slots: Option<SlotSet>) -> String {
         wanted
             .pattern
             .as_ref()
-            .map(|it| format!(" --match={}", quoted(it))),
+            .map(|it| format!(" --match={}", shell_word(it))),
         wanted.missing.then(|| " --missing".to_owned()),
     ];
     flags.into_iter().flatten().collect()
@@ -229,7 +230,7 @@ pub fn refusal(
         text.extend(occurrence.map(|it| format!(" --occurrence {it}")));
         text.extend(is_partial.then_some(" --mixed"));
         text += &flags(wanted, *lost);
-        text.extend((!is_default).then(|| format!(" --dashboard {}", quoted(dashboards))));
+        text.extend((!is_default).then(|| format!(" --dashboard {}", shell_word(dashboards))));
         text.extend(wanted.confirm.then_some(" --confirm"));
     }
     if matches!(*refusal.reason, Reason::Unusable(..) | Reason::Future(_)) {

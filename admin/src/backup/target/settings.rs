@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::{env, fs, io};
 
 use anyhow::{Context as _, anyhow, ensure};
+use codis_runtime::config::{TEXT_MAX, Text};
 use configparser::ini::Ini;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::{Certificate, ClientOptions, RetryConfig};
@@ -71,12 +72,10 @@ fn certificates(path: &str) -> anyhow::Result<Vec<Certificate>> {
 }
 
 fn text_of(bytes: &[u8]) -> anyhow::Result<String> {
-    ensure!(
-        !bytes.contains(&0),
-        "it is binary or UTF-16: save it as UTF-8"
-    );
-    let text = String::from_utf8_lossy(bytes).replace("\r\n", "\n");
-    Ok(text.trim_start_matches('\u{feff}').replace('\r', "\n"))
+    Ok(Text::read(bytes, TEXT_MAX)?.lossy().replace(
+        '\r', "
+",
+    ))
 }
 
 fn read() -> anyhow::Result<Settings> {

@@ -1,5 +1,5 @@
 use codis_core::api::{Finding, GroupStatus, HostStatus, SentinelStatus, ServerStatus};
-use codis_topom::judge::{NEWER_VERSION, NEWER_VERSION_CODE};
+use codis_topom::judge::NEWER_VERSION_CODE;
 
 use super::super::api::Id;
 use super::*;
@@ -131,8 +131,7 @@ fn a_master_goes_last_even_to_a_newer_replica() {
         .map(str::to_owned)
         .into();
     assert!(decided(&set("server-1", "new old"), Ok(&status)).contains("one replica"));
-    status.hosts[1].if_lost_codes.clear();
-    status.hosts[1].if_lost = vec![format!("p0 {NEWER_VERSION} p1")];
+    status.hosts[1].if_lost.pop();
     assert_eq!(
         decided(&set("server-1", "new old"), Ok(&status)),
         "evict p1"

@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
+use codis_core::release::Release;
 
 use crate::apply::cluster::{Host, Role};
 use crate::setup::join::JOINED;
@@ -44,6 +45,12 @@ pub struct Facts {
     /// Its `codis-admin` has the command `restart`.
     pub has_tool: bool,
     pub free_bytes: u64,
+}
+
+/// Reads the version in a name such as `codis-proxy_0.5.0_amd64.deb`.
+fn is_too_old(name: &str) -> bool {
+    let version = name.trim_start_matches(|it: char| !it.is_ascii_digit());
+    name.starts_with("codis-") && Release::of(version) == Release::TooOld
 }
 
 impl Facts {
@@ -116,6 +123,9 @@ impl Packages {
                 admins <= 1,
                 "{shown} has several versions of codis-admin: keep one set"
             );
+            if let Some(name) = names.iter().find(|it| is_too_old(it)) {
+                bail!("{shown} has {name}, but a running cluster goes back only to 0.6.0");
+            }
             if names.iter().any(|it| it.starts_with("etcd")) {
                 warn("only new hosts get etcd, because its package would restart a running member");
             }

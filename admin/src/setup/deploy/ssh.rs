@@ -11,7 +11,7 @@ use crate::apply::cluster::Host;
 use crate::command::Deploy;
 use crate::output::{note, printable};
 use crate::setup::join::host::has_address;
-use crate::setup::shell_word;
+use codis_core::escape::shell_word;
 
 /// No prompt can be answered, and a host that loses its power must end the connection.
 const OPTIONS: [&str; 4] = [

@@ -11,7 +11,7 @@ use crate::apply::observe;
 use crate::changes::Changes;
 use crate::command::{Common, Init};
 use crate::dashboard::Dashboard;
-use crate::dashboard::description::Stored;
+use crate::dashboard::releases::TooOld;
 use crate::dashboard::sharding::require_clean;
 use crate::setup::content::Content;
 use crate::setup::folder::Folder;
@@ -35,11 +35,14 @@ pub async fn run(
     // `check_trust` needs the folder's own certificate.
     let password = folder.log_in_with(folder.file(Secret::TlsIdentity))?;
     let cluster = &before.layout.cluster;
-    let asked = Running::ask(cluster, &password, common).await;
+    let asked = match Running::ask(cluster, &password, common).await {
+        Err(error) if error.is::<TooOld>() => return Err(error),
+        asked => asked,
+    };
     match &asked {
         Ok((
             Running {
-                description: Stored::Present(stored),
+                description: Some(stored),
                 ..
             },
             _,

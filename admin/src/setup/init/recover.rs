@@ -10,7 +10,6 @@ use jiff::civil::Date;
 
 use crate::apply::{drift, file};
 use crate::command::{Common, Init};
-use crate::dashboard::description::Stored;
 use crate::setup::content::{Content, absorb};
 use crate::setup::files::DESCRIPTION;
 use crate::setup::folder::{Folder, State, authorities};
@@ -45,7 +44,7 @@ pub async fn content(command: &Init, common: &Common, today: Date) -> anyhow::Re
     match Running::ask(&layout.cluster, secrets.require(Secret::Admin)?, common).await {
         Ok((
             Running {
-                description: Stored::Present(stored),
+                description: Some(stored),
                 ..
             },
             _,
@@ -155,7 +154,7 @@ pub async fn fetch(folder: &Folder, common: &Common) -> anyhow::Result<()> {
             "cannot ask the cluster. If the admin password has changed since this copy, see \"A \
              lost folder\" in docs/lost-folder.md",
         )?;
-        let Stored::Present(stored) = asked.0.description else {
+        let Some(stored) = asked.0.description else {
             bail!(
                 "the cluster has stored no description: see \"A lost folder\" in \
                  docs/lost-folder.md"

@@ -15,7 +15,7 @@ use crate::setup::folder::{Folder, authorities};
 use crate::setup::layout::Layout;
 use crate::setup::rotation::cluster::reminders;
 use crate::setup::secrets::Secret;
-use crate::setup::shell_word;
+use codis_core::escape::shell_word;
 
 const SHARDED: &str = "\
 Database 0 is sharded: a transaction or a script there needs a common {tag} in its keys.

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, bail, ensure};
 use codis_coordinator::Peer;
+use codis_core::description::StoredDescription;
 
 use super::record::Record;
 use crate::apply::cluster::Role;
 use crate::apply::plan::lost::last_copy;
-use crate::dashboard::description::Stored;
 use crate::setup::bundle::Bundle;
 use crate::setup::content::missed_change;
 use crate::setup::files::{File, Installation, etcd_peer_url, packaged};
@@ -178,8 +178,8 @@ pub fn check_joined(bundle: &Bundle, record: &Record) -> anyhow::Result<()> {
 }
 
 /// Refuses a bundle that lacks a change of the stored description.
-pub fn check_stored(bundle: &Bundle, stored: &Stored) -> anyhow::Result<()> {
-    let Stored::Present(stored) = stored else {
+pub fn check_stored(bundle: &Bundle, stored: Option<&StoredDescription>) -> anyhow::Result<()> {
+    let Some(stored) = stored else {
         return Ok(());
     };
     let follows = match &bundle.issue.revision {

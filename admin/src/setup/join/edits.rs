@@ -10,18 +10,8 @@ use codis_runtime::config::Text;
 use toml::de::DeTable;
 
 use super::record::Record;
-use crate::setup::files::{ALERT_SCRIPT, FOLLOWER_VARIABLES, File, HEADER, packaged};
-use crate::setup::secrets::{Secret, Secrets, digest, normalized};
-
-/// A file works without these. One of version 0.5 lacks them, which is no edit.
-const OPTIONAL: [&str; 6] = [
-    "replica-announce-ip",
-    "sentinel metrics-bind",
-    "sentinel metrics-port",
-    "sentinel default-notification-script",
-    "ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION",
-    "ETCDCTL_API",
-];
+use crate::setup::files::{FOLLOWER_VARIABLES, File, HEADER, packaged};
+use crate::setup::secrets::{Secret, digest, normalized};
 
 /// What happens to one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,24 +62,6 @@ impl Setting {
             "{:.16}",
             digest(format!("{}\n{}", self.key, self.value).as_bytes())
         )
-    }
-
-    /// Returns true if `join` achieves its purpose in another way.
-    fn is_superseded(&self, secrets: &Secrets) -> bool {
-        let has_alerts = secrets.get(Secret::Alerts).is_some();
-        match self.key.as_str() {
-            "sentinel sentinel-pass" => Some(&*self.value) == secrets.get(Secret::Sentinel),
-            "sentinel deny-scripts-reconfig" => has_alerts && self.value == "no",
-            "sentinel_notification_script" => has_alerts && self.value == ALERT_SCRIPT,
-            key => [
-                "CODIS_ADMIN_AUTH",
-                "CODIS_PRODUCT_AUTH",
-                "CODIS_DASHBOARD",
-                "CODIS_TLS_",
-            ]
-            .iter()
-            .any(|it| key.starts_with(it) && !key.ends_with("_USER") && !key.ends_with("_PASS")),
-        }
     }
 }
 
@@ -157,22 +129,16 @@ pub fn digests(path: &str, text: &str) -> BTreeSet<String> {
 }
 
 /// Returns the keys in which an operator's version differs from all that `join` would write.
-pub fn edited_keys(
-    file: &File,
-    present: &[u8],
-    record: &Record,
-    secrets: &Secrets,
-) -> BTreeSet<String> {
+pub fn edited_keys(file: &File, present: &[u8], record: &Record) -> BTreeSet<String> {
     let (own, new) = (
         settings(&file.path, present),
         settings(&file.path, file.text.as_bytes()),
     );
     let base = record.base(&file.path);
     let added = own.difference(&new);
-    let added = added.filter(|it| !base.contains(&it.digest()) && !it.is_superseded(secrets));
+    let added = added.filter(|it| !base.contains(&it.digest()));
     let deleted = new.difference(&own).filter(|it| {
         base.contains(&it.digest())
-            && !OPTIONAL.contains(&it.key.as_str())
             && own
                 .iter()
                 .all(|other| other.key != it.key || it.key.is_empty())
@@ -180,12 +146,7 @@ pub fn edited_keys(
     added.chain(deleted).map(|it| it.key.clone()).collect()
 }
 
-pub fn action(
-    file: &File,
-    present: Option<Present<'_>>,
-    record: &Record,
-    secrets: &Secrets,
-) -> Action {
+pub fn action(file: &File, present: Option<Present<'_>>, record: &Record) -> Action {
     let Some(Present { bytes, is_offered }) = present else {
         return Action::Write;
     };
@@ -210,9 +171,8 @@ pub fn action(
         return if is_equal { Action::Adopt } else { kept };
     }
     let (own, new) = (settings(path, bytes), settings(path, file.text.as_bytes()));
-    let has_superseded = own.difference(&new).any(|it| it.is_superseded(secrets));
-    let is_due = !is_current || is_offered || has_superseded;
-    if is_due && edited_keys(file, bytes, record, secrets).is_empty() {
+    let is_due = !is_current || is_offered;
+    if is_due && edited_keys(file, bytes, record).is_empty() {
         return Action::Adopt;
     }
     let base = record.base(path);

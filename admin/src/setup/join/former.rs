@@ -228,7 +228,7 @@ impl Leave {
             peers = Some(Peers::new(bundle)?);
             let asked = Running::ask(cluster, password, common).await;
             let (running, connected) = asked.context("a dashboard must confirm the removal")?;
-            super::decide::check_stored(bundle, &running.description)?;
+            super::decide::check_stored(bundle, running.description.as_deref())?;
             let is_unused =
                 |all: BTreeSet<String>| all.iter().all(|it| !bundle.host.is_named(host_of(it)));
             ensure!(

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use codis_core::description::Revision;
 use serde::{Deserialize, Serialize};
 
-use super::edits::{Action, digests};
+use super::edits::{Action, digests, settings};
 use super::host;
 use super::restarts::Reading;
 use crate::setup::bundle::Bundle;
@@ -19,6 +19,16 @@ use crate::setup::{Access, write_file};
 pub const FILE: &str = "/etc/codis/joined.json";
 /// The versions of a file that count as written by `join`. Each interrupted run can add one.
 const DIGESTS_MAX: usize = 32;
+
+/// The keys that `join` writes, and that it did not write in version 0.5.
+const LATER_KEYS: [&str; 6] = [
+    "replica-announce-ip",
+    "sentinel metrics-bind",
+    "sentinel metrics-port",
+    "sentinel default-notification-script",
+    "ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION",
+    "ETCDCTL_API",
+];
 
 /// The default is that of a host that has never joined.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +76,8 @@ impl Record {
         written.unwrap_or_else(|| digests(path, packaged(path).unwrap_or_default()))
     }
 
-    /// Adds the settings that a `join` of version 0.5 has not recorded, from its description.
+    /// Migrates a record of version 0.5, which lacks the settings. `earlier` has the files of its
+    /// description.
     pub fn learn(&mut self, earlier: &Installation) {
         for file in earlier
             .files
@@ -79,8 +90,11 @@ impl Record {
                 path if path.starts_with("/etc/codis/server/") => "appendfsync everysec",
                 _ => "",
             };
+            let text = format!("{}\n{line}", file.text);
+            let written = settings(&file.path, text.as_bytes()).into_iter();
+            let written = written.filter(|it| !LATER_KEYS.contains(&it.key.as_str()));
             (self.settings.entry(file.path.clone()))
-                .or_insert_with(|| &digests(&file.path, &file.text) | &digests(&file.path, line));
+                .or_insert_with(|| written.map(|it| it.digest()).collect());
         }
     }
 

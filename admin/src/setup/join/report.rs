@@ -91,7 +91,7 @@ impl Report {
         let Some(present) = survey.present.get(path).filter(|_| is_edited) else {
             return;
         };
-        let keys = edits::edited_keys(file, present, &survey.record, &survey.bundle.secrets);
+        let keys = edits::edited_keys(file, present, &survey.record);
         let advice = Some(edits::advice(path, &keys)).filter(|it| !it.is_empty());
         let is_offered = Path::new(&format!("{path}{OFFERED}")).exists();
         if action == Action::Offer && self.dry_run && !is_offered {

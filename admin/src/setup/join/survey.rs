@@ -65,10 +65,7 @@ impl Survey {
             let present = present
                 .get(&file.path)
                 .map(|bytes| Present { bytes, is_offered });
-            actions.insert(
-                file.path.clone(),
-                edits::action(file, present, record, &bundle.secrets),
-            );
+            actions.insert(file.path.clone(), edits::action(file, present, record));
         }
         Ok(survey)
     }

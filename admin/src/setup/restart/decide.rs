@@ -45,7 +45,7 @@ pub struct Redundancy {
 
 impl View {
     pub async fn read(dashboard: &Dashboard) -> anyhow::Result<Self> {
-        let status = dashboard.leaders_status("processes").await?.status;
+        let status = dashboard.leaders_status("processes").await?;
         let stats = dashboard.fresh_stats().await?;
         let version = |addr: &String| {
             let Abilities { version, .. } = judge::Server::polled(addr, &stats).abilities;

@@ -13,7 +13,6 @@ use super::{Password, Stage};
 use crate::apply::Waiting;
 use crate::apply::cluster::Host;
 use crate::command::Common;
-use crate::dashboard::description::Stored;
 use crate::setup::content::Content;
 use crate::setup::folder::Folder;
 use crate::setup::running::{ANSWER_MAX, Running, answering_port};
@@ -28,23 +27,10 @@ pub struct Confirmation<'a> {
 
 /// Refuses a cluster in which a process could not follow the passwords.
 pub async fn check(content: &Content, common: &Common) -> anyhow::Result<Running> {
-    const UPGRADE: &str = "upgrade the cluster with `deploy --packages` first";
     let Content { layout, state, .. } = content;
     let password = content.secrets.require(Secret::Admin)?;
     let asked = Running::ask(&layout.cluster, password, common).await;
-    let (running, dashboard) = asked.context("a change of passwords needs a leading dashboard")?;
-    let inventory = dashboard.full_status().await?.inventory;
-    let proxies = inventory.with_context(|| format!("the dashboard is too old: {UPGRADE}"))?;
-    let answering = running.answering_proxies.iter();
-    let is_old = |it: &&String| {
-        proxies
-            .proxies
-            .get(*it)
-            .is_some_and(|it| it.version.is_none())
-    };
-    if let Some(addr) = answering.into_iter().find(is_old) {
-        bail!("the proxy {addr} accepts no second password: {UPGRADE}");
-    }
+    let (running, _) = asked.context("a change of passwords needs a leading dashboard")?;
     let migrating = running.state.migrations().count();
     ensure!(
         migrating == 0,
@@ -129,7 +115,7 @@ async fn complete_round(
 ) -> anyhow::Result<Running> {
     let running = check(content, common).await?;
     // From then on, the cluster refuses other copies of the folder.
-    let is_stored = matches!(&running.description, Stored::Present(stored)
+    let is_stored = matches!(&running.description, Some(stored)
         if stored.revision.content == content.state.revision.content);
     ensure!(
         is_stored,

@@ -1,32 +1,10 @@
-//! Probes of new connections beside older programs and changes of passwords, and signals.
+//! Probes of new connections beside changes of passwords, and signals.
 
 use codis_bed::disk::Disk;
 use codis_bed::process::Signal;
-use codis_bed::product::{Bed, Product, Redis, call_with, free_port, neighbour, until};
+use codis_bed::product::{Bed, Product, Redis, free_port, neighbour, until};
 
 use super::operator::{admin, until_absent, until_writes};
-
-#[codis_bed::test(flavor = "multi_thread")]
-async fn a_standby_that_sends_no_probes_is_unchecked() {
-    let bed = Bed::new();
-    let board = bed.dashboard().await;
-    let call_as_standby = async {
-        loop {
-            let header = "X-Codis-Standby: older:18080\r\n";
-            call_with(&board.addr, "GET", "/topom/leader", header, "")
-                .await
-                .unwrap();
-            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-        }
-    };
-    tokio::select! {
-        () = call_as_standby => {}
-        finding = board.finding("connections-unchecked") => {
-            assert!(finding.summary.starts_with("older:18080 "), "{finding:?}");
-        }
-    }
-    until_absent(&board, "connections-unchecked").await;
-}
 
 #[codis_bed::test(flavor = "multi_thread")]
 async fn a_server_that_was_down_causes_no_finding_about_connections() {

@@ -394,7 +394,7 @@ async fn without_a_leader_nothing_is_well() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
-async fn the_status_of_an_older_dashboard_is_computed_by_the_tool() {
+async fn the_status_of_a_codis32_dashboard_is_computed_by_the_tool() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
     let mut servers = bed.replicated(1).await;

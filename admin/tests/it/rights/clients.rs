@@ -113,15 +113,3 @@ pub async fn blocked(proxy: &str) -> Client {
     until("the client blocks", async || blocks()).await;
     client
 }
-
-/// Returns a connection that waits at `master` like those of a proxy of version 0.1.
-pub async fn older_proxy(master: &Server) -> Client {
-    let mut client = Client::connect(&master.addr);
-    let login = "AUTH codis-proxy secret-codis-proxy";
-    for line in [login, "CLIENT SETNAME codis-proxy-exclusive", "CLIENT ID"] {
-        assert!(!run(&mut client, line).starts_with('-'), "{line}");
-    }
-    client.send(&["BLPOP", "{low}queue", "0"]);
-    until("it blocks", async || master.info("blocked_clients") != "0").await;
-    client
-}

@@ -311,6 +311,7 @@ impl Safety {
             }
             Effect::Topology(topology) => self.on_topology(at, who, topology),
             Effect::Send { .. }
+            | Effect::Request { .. }
             | Effect::Connect { .. }
             | Effect::Disconnect { .. }
             | Effect::ProbeHost { .. }

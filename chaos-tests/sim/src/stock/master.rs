@@ -277,7 +277,7 @@ impl Master {
         if told.is_none_or(|at| core.age(at) > PUBLISH_PERIOD) {
             let hello = Hello {
                 wanted_min: None,
-                checks_versions: false,
+                has_state: false,
                 set: None,
                 from: core.addr.clone(),
                 id: core.id.clone(),

@@ -27,6 +27,10 @@ impl World {
 
     /// Whether the process dies around this effect: before it (`false`) or after it (`true`).
     pub(super) fn crash_due(&mut self, who: usize, effect: &Effect) -> Option<bool> {
+        // A crash at a request is no different from one at the next effect.
+        if matches!(effect, Effect::Request { .. }) {
+            return None;
+        }
         let (point, _, _) = self.sentinels[who].crash.as_mut()?;
         match point {
             CrashPoint::Now => Some(false),

@@ -29,7 +29,6 @@ impl World {
             let text = format!("s{} sends {it:?} twice, or on the closed {link:?}", who + 1);
             return self.fail(Rule::Contract, text);
         };
-        log!(self, "s{} -> {link:?} {id:?} {it:?}", who + 1);
         self.transmit(conn, Dir::Up, Packet::Request(id, it));
     }
 
@@ -59,7 +58,6 @@ impl World {
         let (master, set) = (master.clone(), machine.in_sync_set(name).cloned());
         let promise = match self.sentinel_response(who, &Request::Promise(name.to_owned())) {
             Response::Promised(epoch) => Promise::Epoch(epoch),
-            _ if !self.has_fence() => Promise::Epoch(Epoch::ZERO),
             _ => Promise::Unknown,
         };
         self.after_step(who);
@@ -92,7 +90,10 @@ impl World {
 
     fn sentinel_response(&mut self, who: usize, request: &Request) -> Response {
         let local = self.sentinels[who].clock.local(self.now);
-        let is_granted = self.has_fence() && self.plan.supports_fence(who);
+        if !self.has_fence() && matches!(request, Request::Promise(_)) {
+            return Response::Promised(Epoch::ZERO);
+        }
+        let is_granted = self.plan.supports_fence(who);
         let is_known = is_granted || matches!(request, Request::Verdict(_));
         let Some(machine) = self.machine_mut(who).filter(|_| is_known) else {
             return Response::Denied;
@@ -118,10 +119,12 @@ impl World {
         if self.nodes[node].node.ping(self.now) == PingReply::Busy {
             return Response::Failed;
         }
-        let lists = self.plan.supports_fence(self.plan.node_host(node));
+        let lists = self.has_fence() && self.plan.supports_fence(self.plan.node_host(node));
         match it {
             Request::List | Request::ProbeServer if !lists => return Response::Unsupported,
-            _ if !lists && self.plan.lacks_client() => return Response::Unsupported,
+            _ if !lists && (self.plan.lacks_client() || !self.has_fence()) => {
+                return Response::Unsupported;
+            }
             Request::Mark => drop(self.marks.insert(conn, node)),
             Request::Unmark | Request::ProbeServer => drop(self.marks.remove(&conn)),
             Request::List => {

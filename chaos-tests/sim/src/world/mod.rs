@@ -56,7 +56,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_sentinel_proto::fence::{Output, Response};
+use codis_sentinel_proto::Effect;
+use codis_sentinel_proto::fence::Response;
 use codis_sentinel_proto::hello::Hello;
 use codis_sentinel_proto::ids::{CommandId, LinkId, PersistId, RequestId, SentinelId};
 use codis_sentinel_proto::{Channel, Command, DisconnectReason, Reply};
@@ -190,7 +191,7 @@ struct Process {
     /// It stalls for this long before or after (true) its next effect of this kind.
     stall_at: Option<(Mark, bool, Duration)>,
     /// The effect that it was about to execute when it stalled.
-    held: Option<Output>,
+    held: Option<Effect>,
     wake: Option<Moment>,
 }
 

@@ -126,6 +126,8 @@ fn set(settings: &mut MasterSettings, planned: &MasterSettings, option: &str, va
                 lease_floor: settings.lease_floor,
                 product_sentinels: settings.product_sentinels,
                 product_servers: settings.product_servers.clone(),
+                product_sites: settings.product_sites.clone(),
+                removed_sentinels: settings.removed_sentinels.clone(),
                 product_ids: settings.product_ids.clone(),
                 product_id: settings.product_id,
                 product_version: settings.product_version,
@@ -137,9 +139,9 @@ fn set(settings: &mut MasterSettings, planned: &MasterSettings, option: &str, va
             settings.lease_floor.raise(floor.unwrap_or_default());
         }
         "product-sentinels" => settings.product_sentinels = value.parse().expect("a number"),
-        "product-servers" => settings.set_servers(value.parse().expect("addresses")),
-        SITES_OPTION => settings.set_sites(value.parse().expect("sites")),
-        REMOVED_OPTION => settings.set_removed_sentinels(value.parse().expect("addresses")),
+        "product-servers" => settings.product_servers = value.parse().expect("addresses"),
+        SITES_OPTION => settings.product_sites = value.parse().expect("sites"),
+        REMOVED_OPTION => settings.removed_sentinels = value.parse().expect("addresses"),
         "product-ids" => settings.product_ids = value.parse().expect("a roster"),
         "product-id" => settings.product_id = value.parse().ok(),
         "product-version" => {
@@ -162,8 +164,8 @@ fn show(machine: &Machine, now: Time, name: &str) -> Option<SentinelMonitored> {
         ("product-sentinels", view.product_sentinels.to_string()),
         ("product-servers", view.product_servers),
         ("product-ids", view.product_ids),
-        (SITES_OPTION, settings.sites().to_string()),
-        (REMOVED_OPTION, settings.removed_sentinels().to_string()),
+        (SITES_OPTION, settings.product_sites.to_string()),
+        (REMOVED_OPTION, settings.removed_sentinels.to_string()),
     ];
     let spans = [
         ("down-after-milliseconds", settings.down_after),

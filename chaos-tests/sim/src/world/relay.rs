@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use codis_core::epoch::Epoch;
-use codis_sentinel_proto::fence::{Output, Request};
+use codis_sentinel_proto::fence::Request;
 use codis_sentinel_proto::ids::CommandId;
 use codis_sentinel_proto::{Command, Effect};
 
@@ -70,13 +70,11 @@ impl World {
         Some(trap)
     }
 
-    /// Applies the traps to a sentinel's output. Returns true if the sentinel stops before it.
-    pub(super) fn delays(&mut self, who: usize, output: &Output) -> bool {
-        let (link, id, is_order) = match output {
-            Output::Effect(Effect::Send { link, id, command }) if is_order(command) => {
-                (*link, *id, true)
-            }
-            Output::Request {
+    /// Applies the traps to a sentinel's effect. Returns true if the sentinel stops before it.
+    pub(super) fn delays(&mut self, who: usize, effect: &Effect) -> bool {
+        let (link, id, is_order) = match effect {
+            Effect::Send { link, id, command } if is_order(command) => (*link, *id, true),
+            Effect::Request {
                 link,
                 id,
                 request: Request::Mark | Request::List | Request::Kill(_),

@@ -3,7 +3,6 @@
 
 use codis_core::addr::Addr;
 use codis_sentinel_proto::event::Event;
-use codis_sentinel_proto::fence::Output;
 use codis_sentinel_proto::ids::{CommandId, LinkId, RequestId};
 use codis_sentinel_proto::info::Trouble;
 use codis_sentinel_proto::{
@@ -302,26 +301,18 @@ impl World {
                 return;
             };
             let held = process.held.take();
-            let Some(output) = held.or_else(|| brain.poll_output()) else {
+            let Some(effect) = held.or_else(|| brain.poll_effect()) else {
                 break;
             };
             if count > EFFECTS_MAX {
                 return self.fail(Rule::Contract, format!("s{} never stops", who + 1));
             }
-            if self.delays(who, &output) {
-                self.sentinels[who].held = Some(output);
+            if self.delays(who, &effect) {
+                self.sentinels[who].held = Some(effect);
                 return;
             }
-            let effect = match output {
-                Output::Effect(effect) => effect,
-                Output::Request { link, id, request } => {
-                    self.send_fence(who, link, id, request);
-                    continue;
-                }
-                _ => unreachable!("the shell lacks {output:?}"),
-            };
             if self.stops_before(who, &effect) {
-                self.sentinels[who].held = Some(Output::Effect(effect));
+                self.sentinels[who].held = Some(effect);
                 return;
             }
             let dies = self.crash_due(who, &effect);
@@ -371,6 +362,7 @@ impl World {
                 }
                 self.open(who, link, channel, &addr);
             }
+            Effect::Request { link, id, request } => self.send_fence(who, link, id, request),
             Effect::Disconnect { link, channel } => {
                 if let Some(socket) = self.sentinels[who].links.remove(&(link, channel)) {
                     self.client_closes(socket.conn);

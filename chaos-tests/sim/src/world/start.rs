@@ -195,12 +195,6 @@ impl World {
             Brain::Ours(Box::new(Machine::new(local, settings, snapshot)))
         });
         process.last_persist = PersistId(0);
-        // Without sets, a sentinel would only test its rights.
-        if !(self.has_fence() && self.plan.has_sets())
-            && let Some(machine) = self.machine_mut(who)
-        {
-            machine.disable_fence();
-        }
         log!(
             self,
             "s{} starts, life {}",

@@ -209,7 +209,7 @@ async fn the_password_in_a_command_that_a_server_lacks_is_not_repeated() {
     command.arg("SET").arg("masterauth").arg(MARK);
     let alone = peer.call::<String>(&command).await.unwrap_err();
     let login = Login::with_password(MARK);
-    let in_transaction = peer.follow_as(None, &login).await.unwrap_err();
+    let in_transaction = peer.follow(None, login.masterauth()).await.unwrap_err();
     assert!(alone.to_string().contains("unknown command"), "{alone}");
     let errors = format!("{alone:?} {in_transaction:?}");
     assert!(!reveals(&errors, MARK), "{errors}");

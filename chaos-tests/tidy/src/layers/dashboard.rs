@@ -17,7 +17,7 @@ const LAYERS: &[&str] = &[
     "daemon",
 ];
 /// The files above all layers.
-const ROOTS: &[&str] = &["lib.rs", "main.rs", "released.rs"];
+const ROOTS: &[&str] = &["lib.rs", "main.rs"];
 
 /// The modules of its own layer that each module imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;

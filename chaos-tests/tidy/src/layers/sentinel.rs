@@ -12,7 +12,7 @@ const FLOORS: [&str; 6] = [
     "link stall disk holders history core master",
     "detection membership election safety failover reports",
     "machine refresh",
-    "views released",
+    "views",
 ];
 
 /// Returns what the file at `path` below [`SOURCE`] uses but must not.
@@ -22,8 +22,7 @@ fn violations(path: &str, text: &str) -> Vec<String> {
     let Some(rank) = modules.iter().position(|name| *name == module) else {
         return vec![format!("{module} is on no floor")];
     };
-    // A released item keeps its public path.
-    let code = code_of(text).replace("pub use crate::released::", "");
+    let code = code_of(text);
     let root = [
         "crate::".to_owned(),
         "super::".repeat(path.split('/').count()),

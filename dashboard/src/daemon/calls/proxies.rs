@@ -136,17 +136,11 @@ async fn stats(context: &Context, kept: &Kept, proxy: &Proxy) -> Result<ProxyAns
     let known = held(&kept.lines).remove(&proxy.token);
     let known = known.filter(|line| line.leads_to(&proxy.admin_addr));
     let mut line = known.unwrap_or_else(|| context.proxies.stats_line(proxy));
-    let asked = line.ask_full().await;
+    let asked = line.ask().await;
     held(&kept.lines).insert(proxy.token.clone(), line);
     match asked {
-        Ok(full) => {
-            context.polls.set_overloads(&proxy.token, full.overloads);
-            (context.polls).set_reads(&proxy.token, full.reads, full.leases_reads);
-            (context.polls).set_client_ports(&proxy.token, full.client_ports);
-            (context.polls).set_users_digest(&proxy.token, full.users_digest);
-            (context.polls).set_proxy_version(&proxy.token, full.version);
-            (context.polls).set_failed_probes(&proxy.admin_addr, full.failed_probes);
-            let stats = full.stats;
+        Ok(mut stats) => {
+            context.polls.take_details(proxy, &mut stats);
             let figures = ProxyFigures {
                 is_idle: !stats.online && !stats.closed,
                 stall_fence: stats.stall_fence,

@@ -43,11 +43,6 @@ impl Polls {
         held(&self.unbound).clone()
     }
 
-    /// Returns whether the last `INFO` of a sentinel had a field; `None` if it has never answered.
-    pub(crate) fn sentinel_shows(&self, addr: &str, field: &str) -> Option<bool> {
-        Some(held(&self.sentinels).get(addr)?.stats.contains_key(field))
-    }
-
     /// Returns true if a sentinel is known to lack rosters, and so to refuse names.
     pub fn has_sentinel_without(&self, field: &str) -> bool {
         let sentinels = held(&self.sentinels);

@@ -50,7 +50,7 @@ impl Polls {
         both.is_some_and(|(one, other)| test(one.text(), other.text()))
     }
 
-    /// Returns the number of keys that the proxies listen to; `None` if one is too old to say.
+    /// Returns the number of keys that the proxies listen to; `None` beside one of Codis 3.2.
     pub(crate) fn tracked_keys(&self) -> Option<u64> {
         let proxies = held(&self.proxies);
         proxies.good().map(|(_, it)| it.tracked_keys).sum()

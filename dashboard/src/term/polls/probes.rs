@@ -45,7 +45,7 @@ impl Polls {
         };
     }
 
-    /// Adds the reports of the programs that answer, and the older programs that have none.
+    /// Adds the reports of the programs that answer.
     pub(crate) fn add_failed_probes(&self, stats: &Stats, dashboards: &[String], to: &mut Probes) {
         let answering = stats.proxy.models.iter().filter(|proxy| {
             let poll = stats.proxy.stats.get(&proxy.token);
@@ -73,7 +73,6 @@ impl Polls {
         }
         for (addr, failures) in reports {
             let Some(failures) = failures else {
-                to.unchecked.insert(addr.clone());
                 continue;
             };
             let failures = failures

@@ -62,7 +62,7 @@ impl Standby {
 
 /// Returns the address of a target that answers.
 async fn reach(target: Target) -> Option<String> {
-    timeout(PROBE_MAX, target.probe()).await.ok()?.ok()?;
+    timeout(PROBE_MAX, target.connect()).await.ok()?.ok()?;
     Some(target.addr)
 }
 

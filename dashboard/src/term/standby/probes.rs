@@ -15,7 +15,7 @@ impl Standby {
             let targets = cluster.map(|cluster| targets(&self.settings, &cluster));
             let probe = |target: Target| async move { target.connect().await.map(drop) };
             self.prober
-                .run_due(targets.unwrap_or_default(), |_| false, probe)
+                .round(targets.unwrap_or_default(), |_| false, probe)
                 .await;
         }
     }

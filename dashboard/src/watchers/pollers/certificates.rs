@@ -44,7 +44,7 @@ async fn of_proxy(context: &Context, addr: String) -> Vec<CheckedCertificate> {
     match tokio::time::timeout(CHECK_MAX, context.proxies.certificates(&addr)).await {
         Ok(Ok(certificates)) => files(&addr, certificates),
         Ok(Err(ClientError::Connect { reason, .. })) => Vec::from_iter(rejected(addr, reason)),
-        // An older proxy lacks the route.
+        // Codis 3.2 lacks the route.
         Ok(Err(_)) | Err(_) => Vec::new(),
     }
 }

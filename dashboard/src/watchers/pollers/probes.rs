@@ -31,7 +31,7 @@ pub async fn run(context: Arc<Context>) {
         // A finding should end soon after its repair.
         let is_urgent = |addr: &str| !before.contains(addr) || reported.contains(addr);
         prober
-            .run_due(targets, is_urgent, |target| probe(context, target))
+            .round(targets, is_urgent, |target| probe(context, target))
             .await;
     }
 }

@@ -50,9 +50,8 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
              (group/add, codis-admin group add-server)"
         )));
     }
-    if let Some(why) = crate::peers::write_ack::check_sentinel(context, &mut met).await? {
-        return Err(Failure::new(why));
-    }
+    let release = codis_core::release::Release::of_sentinel(&info);
+    crate::peers::write_ack::check_sentinel(context, &addr, release).map_err(Failure::new)?;
     let checked = check_identity(context, &mut met, &info).await?;
     checked
         .map_err(|why| Kind::Unfit.failure(format!("sentinel-[{addr}] can't be added: {why}")))?;

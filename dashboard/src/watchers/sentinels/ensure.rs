@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use codis_core::release::Release;
 use codis_core::time::Time;
 use codis_topom::dashboard::{Input, Task};
 use codis_topom::watchlist::{self, Leasing, Options, Order, Plan, Wanted, Watchlist, stamps};
@@ -90,7 +91,11 @@ impl SentinelSync {
         let mut wanted = wanted(context, cluster).await?;
         add_polled(context, cluster, &mut wanted);
         let mut peer = connect(&self.addr, settings).await?;
-        if let Some(why) = crate::peers::write_ack::check_sentinel(context, &mut peer).await? {
+        let release = Release::of_sentinel(&peer.info().await?);
+        // One that is too old has a finding. It still votes, so it must get the orders too.
+        if release == Release::Foreign
+            && let Err(why) = crate::peers::write_ack::check_sentinel(context, &self.addr, release)
+        {
             // It has replaced a codis-sentinel. With monitors it could promote any replica.
             forget(context, audit, &self.addr).await?;
             return Err(Error::Refused(why));
@@ -215,7 +220,7 @@ async fn record_masters(
     all: &[Order],
 ) -> Result<bool, Error> {
     for order in all {
-        // A stock sentinel, or one of an earlier version, gets only the floor.
+        // A stock sentinel gets only the floor.
         let outcome = give(context, audit, peer, order).await;
         optional(outcome.map(|_| Value::Nil))?;
     }

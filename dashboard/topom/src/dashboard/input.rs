@@ -387,7 +387,7 @@ pub struct ProxyFigures {
     pub table: Option<Revision>,
     /// It cannot write with an outdated slot table, also after a restart.
     pub is_fenced: bool,
-    /// The newest records that it has seen; `None` for a proxy of an earlier version.
+    /// The newest records that it has seen; `None` for a proxy of Codis 3.2.
     pub stamp: Option<Stamp>,
 }
 

@@ -235,7 +235,6 @@ impl Dashboard {
     }
 
     /// Handles the offer of the dashboard at `other` to lead. This one is at `own`.
-    #[doc(hidden)]
     pub fn handle_offer(&mut self, now: Time, own: &str, other: &str) {
         self.now = self.now.max(now);
         let is_free = |it: &&Leading| it.jobs.are_periodic() && it.promotions.are_idle();

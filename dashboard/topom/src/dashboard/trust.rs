@@ -92,7 +92,6 @@ impl Known {
 
 /// How far the records are confirmed since they were loaded or recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Confirmation {
     /// A silent sentinel may know newer records.
     AwaitsSentinels,

@@ -20,7 +20,6 @@ pub use actions::{
     cancel_action, cancel_range, create_action, create_range, create_some, queue_all,
     remove_action, set_disabled, set_interval,
 };
-#[doc(hidden)]
 pub use description::{DescriptionRefusal, replace_description};
 pub use groups::{create_group, group_id, mark_out_of_sync, mark_synced, remove_group};
 pub use lent::{Lent, give_back, lend, lent};

@@ -18,7 +18,6 @@ const LEVEL_MIN: f64 = 0.5;
 
 /// What a sample of one database has shown.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Sample {
     /// The slot that the database is pinned to.
     pub pin: Option<u16>,

@@ -39,7 +39,6 @@ pub struct Attempt<'a> {
 
 /// The result of an [`Attempt`].
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Decision {
     /// The description for the operator.
     pub report: Recovery,

@@ -18,7 +18,6 @@ const PREEMPT_EVERY: Duration = Duration::from_secs(10);
 
 impl Replication {
     /// Records which servers are in standby zones.
-    #[doc(hidden)]
     pub fn set_sites(&mut self, cluster: &Cluster) {
         let addrs = cluster
             .groups()
@@ -81,7 +80,6 @@ impl Replication {
 
     /// Returns true if a diskless transfer to another site keeps a replica at the site of `master`
     /// from its snapshot. The next attempt would not, because it gets a file.
-    #[doc(hidden)]
     pub fn is_obstructed(&self, master: &str) -> bool {
         let may_preempt = |it: &&Server| {
             it.reading.is_snapshotting
@@ -109,7 +107,6 @@ impl Replication {
     }
 
     /// Records that the syncs of an obstructed master are being restarted.
-    #[doc(hidden)]
     pub fn handle_preempted(&mut self, now: Time, master: &str) {
         if let Some(server) = self.servers.get_mut(master) {
             server.preempted_at = Some(now);
@@ -124,7 +121,6 @@ fn uses_file(server: &Server) -> bool {
 /// Returns the ids in a reply to `CLIENT LIST` of the replicas that have no snapshot yet. The
 /// others acknowledge their offset every second. An address would not do, because a replica may
 /// connect from another one than it listens on.
-#[doc(hidden)]
 pub fn syncing_clients(clients: &str) -> impl Iterator<Item = &str> {
     clients.lines().filter_map(|line| {
         let field = |name| line.split(' ').find_map(|it| it.strip_prefix(name));

@@ -26,7 +26,6 @@ pub const SETTINGS: [&str; 9] = [
 ];
 
 /// The further settings in a [`Config`].
-#[doc(hidden)]
 pub const FURTHER_SETTINGS: [&str; 4] = [CLIENTS_LIMIT, DISKLESS, DIR, SNAPSHOT_NAME];
 
 pub(super) const APPENDS: &str = "appendonly";
@@ -340,7 +339,6 @@ impl Case<'_> {
 }
 
 /// Returns true if a server with this note has a value of the dashboard's own choice for `name`.
-#[doc(hidden)]
 pub fn is_temporary(note: &str, name: &str) -> bool {
     read_pairs(note, PREVIOUS_PREFIX).contains_key(name)
 }

@@ -103,7 +103,7 @@ impl SlotState {
     /// Handles a look that returned `slot`.
     pub fn handle_seen(&mut self, wanted: &Arc<Slot>, mut slot: Slot, poll: Poll) {
         let Poll { first, epochs } = poll;
-        // An older proxy drops the fields for SCAN, and another fill would not change that.
+        // Codis 3.2 drops the fields for SCAN, and another fill would not change that.
         if let Some(sent) = &self.seen
             && (slot.arrival, slot.group_index) == (0, 0)
         {

@@ -12,6 +12,7 @@ struct Product {
     sentinels: BTreeMap<String, SentinelStats>,
     proxies: BTreeMap<String, ProxyReport>,
     registered: BTreeSet<String>,
+    too_old: BTreeSet<String>,
     servers: BTreeMap<String, ServerKind>,
 }
 
@@ -34,6 +35,7 @@ impl Product {
             sentinels: BTreeMap::new(),
             proxies: BTreeMap::new(),
             registered: BTreeSet::new(),
+            too_old: BTreeSet::new(),
             servers: ["a:1", "b:1"]
                 .map(|it| (it.to_owned(), ServerKind::Stock))
                 .into(),
@@ -112,6 +114,7 @@ impl Product {
             sentinels: &self.sentinels,
             proxies: &self.proxies,
             aliases: &Aliases::default(),
+            too_old: &self.too_old,
         })
     }
 
@@ -288,6 +291,19 @@ fn a_deleted_line_leaves_no_write_unprotected() {
     product.proxy(Some(1));
     product.servers.clear();
     assert!(product.with(None, |seen| seen.outdated_proxies().is_empty()));
+}
+
+#[test]
+fn sync_does_not_start_beside_a_sentinel_that_is_too_old() {
+    let mut product = Product::complete();
+    product.too_old.insert("s:2".to_owned());
+    let section = product.step(None);
+    assert!(
+        !product.fence.sync && section.waits_for[0].contains("s:2"),
+        "{section:?}"
+    );
+    product.too_old.clear();
+    assert_eq!(product.step(None).mode, WriteAck::Sync);
 }
 
 #[test]

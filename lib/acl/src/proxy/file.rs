@@ -23,7 +23,8 @@ pub fn parse_file(name: &str, bytes: &[u8]) -> Result<Users, FileErrors> {
             "{name}: larger than the limit of {limit} MiB; check that it is the right file. "
         ));
     }
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+    let (decoded, ..) = encoding_rs::UTF_8.decode(bytes);
+    let bytes = decoded.as_bytes();
     let mut text = String::with_capacity(bytes.len());
     for (line, number) in lines(bytes).zip(1..) {
         match rules_of(line) {
@@ -74,7 +75,10 @@ fn rules_of(line: &[u8]) -> Result<&str, &'static str> {
     if line.trim_ascii_start().starts_with(b"#") {
         return Ok("");
     }
-    let line = std::str::from_utf8(line).map_err(|_| NOT_UTF8)?;
+    let line = std::str::from_utf8(line).ok();
+    let line = line
+        .filter(|it| !it.contains(char::REPLACEMENT_CHARACTER))
+        .ok_or(NOT_UTF8)?;
     // These would silently become part of a name, password or pattern.
     let is_invisible = |c: char| {
         !c.is_ascii() && (c.is_whitespace() || matches!(c, '\u{200b}' | '\u{2060}' | '\u{feff}'))

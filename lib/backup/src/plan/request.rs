@@ -9,7 +9,6 @@ use crate::slots::SlotSet;
 
 /// What an operator has asked for. Without an id or a time, that is the newest time.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Request {
     /// The id of the product that receives the keys.
     pub product_id: String,

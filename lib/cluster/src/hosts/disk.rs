@@ -31,7 +31,6 @@ truncate --size 0 "$1" && losetup --set-capacity "$(findmnt -no SOURCE "$0")""#;
 
 /// A way in which a disk fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Defect {
     /// Writes wait until [`super::Hosts::set_disk_slow`] ends that.
     Hung,

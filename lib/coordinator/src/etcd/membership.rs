@@ -10,7 +10,6 @@ const MEMBERS: &str = "members";
 
 /// A member of an etcd cluster, as the other members know it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Peer {
     /// Its id.
     pub id: u64,

@@ -10,7 +10,6 @@ pub const EVICTION_FIELD: &str = "codis_allows_eviction";
 /// The recent requests of one kind that a proxy has refused with `CROSSSLOT`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct CrossSlotErrors {
     /// The command.
     pub command: String,
@@ -23,7 +22,6 @@ pub struct CrossSlotErrors {
 /// How clients reach a proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ClientPorts {
     /// The URL of its port for keys, without a password or a database; `None` without a TCP port.
     pub url: Option<String>,

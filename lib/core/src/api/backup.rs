@@ -9,9 +9,8 @@ use crate::pins::Pins;
 
 /// Orders the cuts of a product, whatever its clocks show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Sequence {
-    /// The term of the dashboard; 0 for one before version 0.4.
+    /// The term of the dashboard; 0 in a backup from before version 0.4.
     pub term: u64,
     /// The monotonic time since the start of that term.
     pub micros: u64,
@@ -37,7 +36,6 @@ impl Sequence {
 
 /// How much data a server has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct DataSize {
     /// The keys of all databases.
     pub keys: u64,
@@ -55,7 +53,6 @@ impl DataSize {
 /// The last cut of another product, which was restored into this one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Restored {
     /// The id of that product.
     pub owner: String,
@@ -66,7 +63,6 @@ pub struct Restored {
 /// The times that a target can restore. It is also the body of `backup/saved`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct BackupStatus {
     /// The folder or URL.
     pub target: String,
@@ -121,7 +117,6 @@ pub struct CutQuery {
 }
 
 /// The end of a [`TakenCut::doubt`] that another attempt is not expected to remove.
-#[doc(hidden)]
 pub const PROXY_IS_LOST: &str = "does not answer, and has not for some time";
 
 /// The answer to `backup/cut`.

@@ -42,7 +42,7 @@ pub struct Stats {
     pub proxy: ProxySection,
     pub slot_action: SlotActionSection,
     pub sentinels: SentinelSection,
-    /// Extension: what is wrong, one finding per cause. Older dashboards omit it.
+    /// Extension: what is wrong, one finding per cause. Codis 3.2 omits it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub findings: Option<Vec<super::Finding>>,
     /// Extension: why writes fail, and where data is at risk or was lost.

@@ -1,7 +1,6 @@
 //! A digest of the slots that a proxy holds.
 
 use std::borrow::Borrow;
-use std::fmt::Write as _;
 use std::io;
 
 use sha2::{Digest, Sha256};
@@ -18,13 +17,7 @@ pub fn slots_digest<S: Borrow<Slot>>(slots: impl IntoIterator<Item = S>) -> Stri
         let _ = serde_json::to_writer(&mut sink, slot.borrow());
         sink.0.update(b"\n");
     }
-    sink.0
-        .finalize()
-        .iter()
-        .fold(String::new(), |mut hex, byte| {
-            let _ = write!(hex, "{byte:02x}");
-            hex
-        })
+    hex::encode(sink.0.finalize())
 }
 
 /// Hashes what is written.

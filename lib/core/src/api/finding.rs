@@ -83,14 +83,12 @@ impl Finding {
     }
 
     /// Returns its code, unless that is of a newer version.
-    #[doc(hidden)]
     pub fn kind(&self) -> Option<Code> {
         let mut all = Code::ALL.iter().copied();
         all.find(|code| code.as_str() == self.code)
     }
 
     /// Returns true if it and all its consequences only report past events.
-    #[doc(hidden)]
     pub fn is_past(&self) -> bool {
         self.with_consequences()
             .all(|it| it.kind().is_some_and(Code::is_past))

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// The memory of one group's master, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct MemoryForecast {
     /// The group.
     pub group: u32,

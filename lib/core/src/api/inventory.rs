@@ -23,7 +23,7 @@ pub struct Inventory {
     pub proxies: BTreeMap<String, ProxyInventory>,
 }
 
-/// What a proxy has last reported about itself. Older proxies report less.
+/// What a proxy has last reported about itself. Codis 3.2 reports none of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProxyInventory {

@@ -12,7 +12,7 @@ pub struct HostStatus {
     pub zone: String,
     /// Empty if the product would survive.
     pub if_lost: Vec<String>,
-    /// The code of each of those, for programs. Older dashboards omit them.
+    /// The code of each of those, for programs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub if_lost_codes: Vec<String>,
 }

@@ -3,39 +3,17 @@
 //! A weaker product is a choice and not a fault, so a missing protection is no finding.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use super::{Status, ZoneRole};
+use super::Status;
 use crate::defaults::ReadSettings;
 use crate::findings::Code;
 use crate::guard::Reads;
 
 const LAST_WRITES: &str = "a failover can lose the last acknowledged writes";
 
-/// The whole status of a product. Callers list the fields of [`Status`], so new ones go here.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(try_from = "Value")]
-#[non_exhaustive]
-pub struct FullStatus {
-    /// The members that have no field here.
-    #[serde(flatten)]
-    pub status: Status,
-    /// `None` if the dashboard does not compute them.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub missing_protections: Option<Vec<MissingProtection>>,
-    /// The zones with their roles.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub zone_roles: Vec<ZoneRole>,
-    /// `None` from a standby, or from an older dashboard.
-    #[doc(hidden)]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub inventory: Option<super::Inventory>,
-}
-
 /// A part of the recommended configuration that a product lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct MissingProtection {
     /// One of [`Self::PROTECTIONS`].
     pub protection: String,
@@ -55,33 +33,6 @@ pub struct ProxyProtections {
     pub has_leases: bool,
     /// `None` if they are unknown.
     pub reads: Option<ReadSettings>,
-}
-
-impl From<Status> for FullStatus {
-    fn from(status: Status) -> Self {
-        Self {
-            status,
-            ..Self::default()
-        }
-    }
-}
-
-/// `flatten` cannot read the maps of a [`Status`] whose keys are numbers.
-impl TryFrom<Value> for FullStatus {
-    type Error = serde_json::Error;
-
-    fn try_from(mut value: Value) -> Result<Self, Self::Error> {
-        let missing = value.get_mut("missing_protections").map(Value::take);
-        let roles = value.get_mut("zone_roles").map(Value::take);
-        let roles: Option<_> = serde_json::from_value(roles.unwrap_or_default())?;
-        let inventory = value.get_mut("inventory").map(Value::take);
-        Ok(Self {
-            inventory: serde_json::from_value(inventory.unwrap_or_default())?,
-            zone_roles: roles.unwrap_or_default(),
-            missing_protections: serde_json::from_value(missing.unwrap_or_default())?,
-            status: serde_json::from_value(value)?,
-        })
-    }
 }
 
 impl MissingProtection {
@@ -174,7 +125,7 @@ fn weak_mode(status: &Status) -> Option<(&'static str, &'static str)> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -205,12 +156,12 @@ mod tests {
 
     #[test]
     fn a_status_with_the_settings_of_one_group_is_read_back() {
-        let mut full = FullStatus::default();
-        full.status.server_settings.groups.entry(7).or_default();
+        let mut status = Status::default();
+        status.server_settings.groups.entry(7).or_default();
         for missing in [None, Some(vec![MissingProtection::default()])] {
-            full.missing_protections = missing;
-            let text = serde_json::to_string(&full).unwrap();
-            assert_eq!(serde_json::from_str::<FullStatus>(&text).unwrap(), full);
+            status.missing_protections = missing;
+            let text = serde_json::to_string(&status).unwrap();
+            assert_eq!(serde_json::from_str::<Status>(&text).unwrap(), status);
         }
     }
 

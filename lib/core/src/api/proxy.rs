@@ -24,7 +24,7 @@ pub struct Slot {
     /// The proxy holds requests for this slot.
     #[serde(skip_serializing_if = "is_zero")]
     pub locked: bool,
-    /// If not empty, `locked` applies only to these databases. An older proxy holds all of them.
+    /// If not empty, `locked` applies only to these databases. Codis 3.2 holds all of them.
     #[serde(skip_serializing_if = "is_zero")]
     pub locked_databases: Vec<u16>,
     /// The owner, or the target of a migration; empty means offline.
@@ -128,7 +128,7 @@ pub struct ProxyStats {
     /// Extension: why writes through this proxy fail.
     #[serde(skip_serializing_if = "is_zero")]
     pub problems: Vec<super::Problem>,
-    /// Extension: why `proxy_acl_file` cannot be loaded, while older rules are in force.
+    /// Extension: why `proxy_acl_file` cannot be loaded, while the previous rules are in force.
     #[serde(skip_serializing_if = "is_zero")]
     pub users_error: String,
     /// Extension: the counters for the dashboard's charts and findings.
@@ -149,6 +149,28 @@ pub struct ProxyStats {
     /// Runtime statistics; only with flag 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runtime: Option<Runtime>,
+    // A proxy sends the following only to its dashboard, whose statistics omit them.
+    /// Extension: its overloaded servers; `None` if it does not detect them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub overloads: Option<Vec<super::Overload>>,
+    /// Extension: its failed probes of new connections.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_probes: Option<Vec<crate::probes::Failure>>,
+    /// Extension: whether its reads need a lease under `"sync"`. Version 0.6 has no `reads`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leases_reads: Option<bool>,
+    /// Extension: its settings for reads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reads: Option<crate::defaults::ReadSettings>,
+    /// Extension: how its clients reach it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_ports: Option<super::ClientPorts>,
+    /// Extension: the keyed digest of its users; empty without `proxy_acl_file`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub users_digest: Option<String>,
+    /// Extension: the version of its program.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 /// Runtime statistics in the format of Codis 3.2. There is no garbage collector and allocations are

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// Why a request may depend on one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Risk {
     /// It needs keys of several slots on one group.
     Fails,
@@ -18,7 +17,6 @@ pub enum Risk {
 
 /// The requests of one kind from one client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RiskyRequests {
     /// Why they are listed.
     pub risk: Risk,
@@ -47,7 +45,6 @@ impl RiskyRequests {
 
 /// What one proxy has counted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RiskReport {
     /// For how long it has counted.
     pub seconds: u64,
@@ -64,7 +61,6 @@ impl RiskReport {
 
 /// What all proxies have counted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ShardingCheck {
     /// True if there is a proxy, each has answered, and none has counted a request.
     pub is_clean: bool,

@@ -12,7 +12,6 @@ use crate::sites::{self, Role};
 /// A zone with its role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ZoneRole {
     /// Its name.
     pub zone: String,
@@ -32,7 +31,6 @@ pub struct ZoneRole {
 /// What a takeover does, or has done.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Takeover {
     /// The groups whose masters are in other zones.
     pub groups: Vec<GroupTakeover>,
@@ -43,7 +41,6 @@ pub struct Takeover {
 /// The part of a takeover that concerns one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct GroupTakeover {
     /// The group.
     pub group: u32,

@@ -65,6 +65,15 @@ pub struct Status {
     pub spares: Vec<super::SpareStatus>,
     /// The targets of backups. [`Status::of`] leaves them empty.
     pub backups: Vec<super::BackupStatus>,
+    /// `None` if the dashboard does not compute them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing_protections: Option<Vec<super::MissingProtection>>,
+    /// The zones with their roles.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub zone_roles: Vec<super::ZoneRole>,
+    /// Only a leader has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inventory: Option<super::Inventory>,
 }
 
 /// A planned change of a group's master.

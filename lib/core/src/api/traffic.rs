@@ -45,9 +45,9 @@ impl Traffic {
 }
 
 impl ProxyStats {
-    /// Returns the counters, or what an older proxy has of them, given the time of the poll.
+    /// Returns the counters, or what a proxy of Codis 3.2 has of them, given the time of the poll.
     pub fn traffic(&self, unixtime: i64) -> Cow<'_, Traffic> {
-        let older = || Traffic {
+        let derived = || Traffic {
             uptime_ms: unixtime.unsigned_abs().saturating_mul(1000),
             requests: self.ops.total,
             errors: self.ops.redis.errors.max(self.ops.fails),
@@ -55,7 +55,7 @@ impl ProxyStats {
             ..Traffic::default()
         };
         let own = self.traffic.as_ref();
-        own.map_or_else(|| Cow::Owned(older()), Cow::Borrowed)
+        own.map_or_else(|| Cow::Owned(derived()), Cow::Borrowed)
     }
 }
 

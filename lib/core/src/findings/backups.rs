@@ -1,9 +1,9 @@
 //! Targets of `backup follow` that are behind, or have a gap.
 
 use super::observed::Observed;
-use super::symptom::quoted;
 use super::{Code, LOSS_SHOWN_FOR, Symptom};
 use crate::api::Severity::Warning;
+use crate::escape::shell_word;
 
 /// A target is stale after this many seconds. A follower keeps it within 10.
 const STALE_AFTER: i64 = 15;
@@ -39,7 +39,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                     "Start `backup follow`, and read its log. If that target is no longer in use, \
                      forget it.",
                 )
-                .last_resort(format!("backup forget {}", quoted(target)));
+                .last_resort(format!("backup forget {}", shell_word(target)));
             out.push(match follower.failure.is_empty() {
                 true => stale.detail(&follower.error).began(newest + STALE_AFTER),
                 false => stale.detail(&follower.failure),
@@ -51,7 +51,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             let gap = Symptom::new(Warning, Code::BackupGap, target)
                 .summary(format!("The backup in {target} has a gap of {seconds} s."))
                 .effect("The times within it cannot be restored.")
-                .admin(format!("backup list {}", quoted(target)));
+                .admin(format!("backup list {}", shell_word(target)));
             let gap = match has_restarted(seen, from, to) {
                 true => gap.advice("A master has restarted. Its new snapshot has ended the gap."),
                 false => gap.advice(

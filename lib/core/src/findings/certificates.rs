@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::symptom::quoted;
 use super::{Code, Symptom};
 use crate::api::Severity::{Critical, Warning};
 use crate::api::Validity;
+use crate::escape::shell_word;
 
 const HOUR: i64 = 60 * 60;
 const DAY: i64 = 24 * HOUR;
@@ -23,7 +23,6 @@ pub const NOT_RELOADED: &str = "codis-server-start has no login that may run CON
 
 /// The paths in the TLS settings of a server. An unknown one is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ServerFiles {
     /// `tls-cert-file`.
     pub cert: String,
@@ -38,7 +37,7 @@ type Servers = BTreeMap<String, ServerFiles>;
 fn with_reload(symptom: Symptom, addr: &str, files: &ServerFiles) -> Symptom {
     let word = |path: &str, placeholder: &str| match path {
         "" => placeholder.to_owned(),
-        path => quoted(path),
+        path => shell_word(path),
     };
     let (cert, key) = (word(&files.cert, "CERT"), word(&files.key, "KEY"));
     let tls = format!("--tls --insecure --cert {cert} --key {key}");

@@ -4,7 +4,6 @@ macro_rules! codes {
     ($($variant:ident $name:literal,)+) => {
         /// The kind of a finding.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Code {
             $(#[doc = concat!("`", $name, "`")] $variant,)+
         }
@@ -114,7 +113,7 @@ codes! {
     OrdersUnfenced "orders-unfenced",
     ReplyLimit "reply-limit",
     ConnectionFails "connection-fails",
-    ConnectionsUnchecked "connections-unchecked",
+    TooOld "too-old",
     LinkDown "link-down",
     ZoneLost "zone-lost",
     ZoneSwitching "zone-switching",
@@ -135,7 +134,6 @@ impl Code {
     }
 
     /// Returns true if the finding reports a past event, and ends only by time.
-    #[doc(hidden)]
     pub const fn is_past(self) -> bool {
         matches!(
             self,
@@ -149,7 +147,6 @@ impl Code {
 
     /// Returns true if waiting does not end the finding. A process that does not answer may still
     /// be starting, so its finding is not among them.
-    #[doc(hidden)]
     pub const fn needs_operator(self) -> bool {
         matches!(
             self,
@@ -157,7 +154,7 @@ impl Code {
                 | Self::CertificateExpires
                 | Self::CertificateInvalid
                 | Self::CertificateNotLoaded
-                | Self::ConnectionsUnchecked
+                | Self::TooOld
                 | Self::GroupEmpty
                 | Self::HostDrained
                 | Self::NoGroup

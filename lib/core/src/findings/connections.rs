@@ -2,7 +2,7 @@
 
 use super::observed::Observed;
 use super::{Code, Symptom};
-use crate::api::Severity::{Info, Warning};
+use crate::api::Severity::Warning;
 use crate::probes::{Cause, Failure};
 
 /// The findings about a program that say more about its trouble with the network.
@@ -17,20 +17,13 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     for (from, failures) in &seen.probes.failed_connections {
         out.extend(failures.iter().map(|failure| failed(seen, from, failure)));
     }
-    out.extend(seen.probes.unchecked.iter().map(|addr| {
-        // It is no warning, because a rolling upgrade waits for a healthy status at each step.
-        Symptom::new(Info, Code::ConnectionsUnchecked, "")
-            .summary(format!("{addr} is too old to try new connections."))
-            .effect("A wrong password, certificate or firewall rule may show only in a failover.")
-            .advice("Upgrade it.")
-    }));
 }
 
 /// All failures with one cause share an id, so they become one finding.
 fn failed(seen: &Observed<'_>, from: &str, failure: &Failure) -> Symptom {
     let to = &failure.to;
     let of = |cause| Symptom::new(Warning, Code::ConnectionFails, cause);
-    let symptom = match failure.cause() {
+    let symptom = match failure.cause {
         Cause::Login => of("login")
             .summary(format!("{to} refuses new logins of {from}."))
             .advice("Restore the password or the user there, or complete its change everywhere."),

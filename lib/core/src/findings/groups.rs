@@ -1,11 +1,12 @@
 //! The records of each group, and whether its master could be replaced.
 
 use super::observed::{Observed, host};
-use super::symptom::{group_name, quoted};
+use super::symptom::group_name;
 use super::{Code, LOSS_SHOWN_FOR, Symptom, copies, masters, replicas, sites};
 use crate::api::Blocked;
 use crate::api::Problem;
 use crate::api::Severity::{self, Critical, Warning};
+use crate::escape::shell_word;
 use crate::findings::Info;
 use crate::identity::{CRASHED, INFO_FIELD};
 use crate::model::{ActionState, Group};
@@ -63,7 +64,7 @@ fn record(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
                 .summary(format!("A promotion in group {gid} has not finished."))
                 .effect(format!("Requests for {slots} of 1024 slots wait or fail."))
                 .advice("Repeat the promotion.")
-                .admin(format!("group promote {gid} {}", quoted(&server.addr))),
+                .admin(format!("group promote {gid} {}", shell_word(&server.addr))),
         );
     } else if group.out_of_sync {
         let symptom = unfinished()
@@ -91,7 +92,7 @@ fn record(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
                 ))
                 .effect("Writes fail, because the dashboard does not adopt that master.")
                 .advice("Add the server to the group.")
-                .admin(format!("group add-server {gid} {}", quoted(addr)))
+                .admin(format!("group add-server {gid} {}", shell_word(addr)))
                 .needs_new_poll(),
         );
     }

@@ -1,9 +1,9 @@
 //! Processes at the wrong address, and servers that are not protected from them.
 
 use super::observed::{Info, Observed};
-use super::symptom::quoted;
 use super::{Code, Symptom};
 use crate::api::Severity::{Info as Notice, Warning};
+use crate::escape::shell_word;
 use crate::identity::{MISMATCH, REPLICATION_RIGHTS};
 use crate::model::Group;
 
@@ -36,7 +36,10 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
                     )
                     .detail(down.error)
                     .began(down.since)
-                    .last_resort(format!("group add-server {gid} {} --force", quoted(addr))),
+                    .last_resort(format!(
+                        "group add-server {gid} {} --force",
+                        shell_word(addr)
+                    )),
             );
         }
         out.extend(poll.up().and_then(|info| hidden(seen, gid, addr, info)));

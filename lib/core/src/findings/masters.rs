@@ -4,10 +4,10 @@ use super::blockage::Blockage;
 use super::causes::TLS_ADVICE;
 use super::observed::{Down, Info, Observed, Poll, host};
 use super::partitions::{self, REACHED_MILLIS};
-use super::symptom::quoted;
 use super::{Code, Symptom, restarts, sentinels, sites};
 use crate::api::Problem;
 use crate::api::Severity::{self, Critical, Warning};
+use crate::escape::shell_word;
 use crate::model::Group;
 use crate::topology::parking;
 
@@ -125,7 +125,7 @@ fn may_force(seen: &Observed<'_>, group: &Group) -> bool {
 }
 
 pub(super) fn promotion(gid: u32, addr: &str) -> String {
-    format!("group promote {gid} {}", quoted(addr))
+    format!("group promote {gid} {}", shell_word(addr))
 }
 
 /// Returns a replica that answers, is no empty spare, and has no data of another master. It is the
@@ -214,7 +214,7 @@ fn awaits_member(symptom: Symptom, gid: u32, member: &str) -> Symptom {
         .redis_cli(member, "PING")
         .last_resort(format!(
             "group remove-server {gid} {} --force",
-            quoted(member)
+            shell_word(member)
         ))
 }
 
@@ -299,7 +299,7 @@ fn follows(seen: &Observed<'_>, gid: u32, addr: &str, info: Info<'_>) -> Symptom
         }
         None if !is_parked => symptom
             .advice("Make it a master again, or promote the server that it replicates.")
-            .admin(format!("group replicate {}", quoted(addr))),
+            .admin(format!("group replicate {}", shell_word(addr))),
         // It may lack writes that its replicas have, and they would copy it.
         Some(_) | None => {
             let symptom = symptom.advice(

@@ -1,10 +1,10 @@
 //! Drained hosts, and servers with a missing or harmful setting.
 
 use super::observed::{Observed, host};
-use super::symptom::quoted;
 use super::{Code, Symptom};
 use crate::api::Finding;
 use crate::api::Severity::{Info, Warning};
+use crate::escape::shell_word;
 use crate::server_settings::{CLIENTS_LIMIT, NORMAL_LIMIT};
 
 /// What a stop and a start of a host cause.
@@ -63,7 +63,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                 .summary(format!("Host {name} is drained by {by}."))
                 .effect(effect)
                 .advice("Resume it when the maintenance is over.")
-                .admin(format!("host resume {}", quoted(name)))
+                .admin(format!("host resume {}", shell_word(name)))
                 .detail(&drain.note)
                 .began(drain.at),
         );
@@ -130,8 +130,8 @@ fn differs(seen: &Observed<'_>, difference: &SettingDiffers) -> Symptom {
         .advice("Set the value that you want for the product.")
         .admin(format!(
             "server set{scope} {} {}",
-            quoted(name),
-            quoted(wanted)
+            shell_word(name),
+            shell_word(wanted)
         ))
         .detail(&difference.obstacle)
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use super::observed::{Observed, Poll};
 use super::sentinels::Quorum;
-use super::symptom::{group_name, quoted};
+use super::symptom::group_name;
 use super::{Code, Symptom, masters};
 use crate::api::Severity::{Critical, Warning};
 use crate::api::{Problem, ProxyStats};
+use crate::escape::shell_word;
 use crate::model::{Group, Proxy};
 use crate::stamp::UNWITNESSED;
 
@@ -101,7 +102,7 @@ fn shared(symptom: Symptom, first: &str) -> Symptom {
 fn reinit(symptom: Symptom, proxy: &Proxy) -> Symptom {
     symptom
         .advice("Send it the slots again.")
-        .admin(format!("proxy resync {}", quoted(&proxy.token)))
+        .admin(format!("proxy resync {}", shell_word(&proxy.token)))
 }
 
 /// Like [`reinit`], unless the dashboard withholds the slots.
@@ -176,7 +177,7 @@ fn fails(seen: &Observed<'_>, quorum: &Quorum<'_>, proxy: &Proxy, problem: Probl
         problem.text = format!(
             "no lease: {answering} of {all} sentinels answer. Start the others, or remove those \
              that are permanently gone (codis-admin sentinel remove {} --force)",
-            quoted(silent)
+            shell_word(silent)
         );
         symptom = symptom.caused_by(Code::NoQuorum, "");
     }

@@ -49,7 +49,7 @@ pub(super) fn unlisted(addr: &str) -> Symptom {
         ))
         .effect("It gets no new slot table, so its requests fail after the next migration.")
         .advice("Add it, and name this dashboard in its options for its next start.")
-        .admin(format!("proxy add {}", super::symptom::quoted(addr)))
+        .admin(format!("proxy add {}", crate::escape::shell_word(addr)))
 }
 
 /// Reports a recovery that no operator has confirmed.

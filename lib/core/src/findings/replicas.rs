@@ -2,10 +2,11 @@
 
 use super::blockage::Blockage;
 use super::observed::{Down, Info, Observed, Poll, host};
-use super::symptom::{group_name, quoted};
+use super::symptom::group_name;
 use super::{Code, Symptom, syncs};
 use crate::api::{Severity, SyncPhase, SyncProgress};
 use crate::applies::{Abilities, Capacity, Defect};
+use crate::escape::shell_word;
 use crate::model::{ActionState, Group, GroupServer};
 
 /// A field that the dashboard adds to a replica's `INFO`: the commands that it has skipped.
@@ -59,7 +60,7 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
                 let found = seen
                     .in_sync_set(gid)
                     .and_then(|_| incompatible(addr, info, master_info));
-                // A dashboard of version 0.2 reports no progress.
+                // A dashboard of Codis 3.2 reports no progress.
                 let syncing = syncing.or_else(|| {
                     let sync = SyncProgress {
                         phase: SyncPhase::Receiving,
@@ -160,7 +161,7 @@ fn link(
     let addr = replica.addr.as_str();
     let (master, master_info) = master;
     let warning = |code| Symptom::new(Severity::Warning, code, addr).effect(UNPROTECTED);
-    let sync = format!("group replicate {}", quoted(addr));
+    let sync = format!("group replicate {}", shell_word(addr));
     let lag = info.lag(master_info);
     let is_linked = info.text("master_link_status") == "up";
     let mebibytes = lag.unwrap_or(0) >> 20;

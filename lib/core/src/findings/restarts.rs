@@ -1,14 +1,14 @@
 //! A restarted master beside a standby: one that waits for an operator, and one that has opened in
 //! doubt. The advice follows the sentinels' [`Verdict`].
 
-use super::observed::{Info, Observed};
+use super::observed::Observed;
 use super::sentinels::Quorum;
-use super::sites::{is_standby, standbys};
-use super::symptom::quoted;
+use super::sites::is_standby;
 use super::{Code, LOSS_SHOWN_FOR, Symptom, masters};
 use crate::api::Blocked;
 use crate::api::Severity::Warning;
 use crate::copies::{Verdict, Waiting};
+use crate::escape::shell_word;
 use crate::model::Group;
 use crate::sites::MAY_BE_AHEAD;
 
@@ -20,10 +20,7 @@ pub(super) fn advise(seen: &Observed<'_>, (gid, master): (u32, &str), symptom: S
         return symptom;
     };
     let Some(waiting) = Waiting::of(seen.stats, seen.facts.product, group) else {
-        return match holder(seen, gid) {
-            Some(standby) => prefers_standby(seen, (gid, master), (standby, None), symptom),
-            None => symptom,
-        };
+        return symptom;
     };
     let (standby, successor) = (
         waiting.standby.addr.to_string(),
@@ -44,7 +41,7 @@ pub(super) fn advise(seen: &Observed<'_>, (gid, master): (u32, &str), symptom: S
         ))
         .admin(match successor {
             Some(replica) => masters::promotion(gid, replica) + " --force",
-            None => format!("group replicate {} --force", quoted(master)),
+            None => format!("group replicate {} --force", shell_word(master)),
         });
     match seen.stats.server_poll(&standby).up() {
         Some(_) => symptom.last_resort(masters::promotion(gid, &standby) + " --force"),
@@ -63,9 +60,9 @@ fn prefers_standby(
     let symptom = symptom.last_resort(match successor.or_else(|| runner_up(seen, gid)) {
         Some(replica) => masters::promotion(gid, replica) + " --force",
         None if is_silent && !seen.has_keys(master) => {
-            format!("group remove-server {gid} {} --force", quoted(standby))
+            format!("group remove-server {gid} {} --force", shell_word(standby))
         }
-        None => format!("group replicate {} --force", quoted(master)),
+        None => format!("group replicate {} --force", shell_word(master)),
     });
     if is_silent {
         return symptom
@@ -83,21 +80,6 @@ fn prefers_standby(
              up."
         ))
         .admin(masters::promotion(gid, standby) + " --force")
-}
-
-/// Returns the standby replica with the latest writes, if an older sentinel rejects the master.
-/// One that does not answer sorts last.
-fn holder<'a>(seen: &Observed<'a>, gid: u32) -> Option<&'a str> {
-    let groups = &seen.stats.group.models;
-    let mut monitors = seen.monitors(gid).into_iter().filter_map(|it| it.1);
-    let is_rejected =
-        monitors.any(|it| Info(it).text("flags").contains("o_down") && Verdict::of(it).is_none());
-    let group = groups.iter().find(|it| it.id == gid)?;
-    let addr = standbys(seen, group).max_by_key(|addr| {
-        let info = seen.stats.server_poll(addr).up();
-        info.map(|it| (it.number("slave_repl_offset"), it.keys()))
-    })?;
-    is_rejected.then_some(addr)
 }
 
 fn refusal<'a>(seen: &'a Observed<'_>, gid: u32) -> Option<&'a Blocked> {

@@ -2,11 +2,12 @@
 
 use super::causes::TLS_ADVICE;
 use super::observed::{Down, Info, Observed};
-use super::symptom::{group_name, quoted};
+use super::symptom::group_name;
 use super::{Code, Symptom};
 use crate::addr::Addr;
 use crate::api::Severity::{Critical, Warning};
 use crate::api::{Blocked, MasterFields};
+use crate::escape::shell_word;
 use crate::model::Group;
 use crate::paths::{monitor_name, monitored_group};
 
@@ -247,7 +248,7 @@ fn number(seen: &Observed<'_>, quorum: &Quorum<'_>) -> Option<Symptom> {
         Some(addr) => symptom
             .advice("Start the others. Remove one only if it is permanently gone.")
             .redis_cli(addr, "PING")
-            .last_resort(format!("sentinel remove {} --force", quoted(addr))),
+            .last_resort(format!("sentinel remove {} --force", shell_word(addr))),
         None => add(symptom).needs_new_poll(),
     })
 }
@@ -286,7 +287,7 @@ fn monitors(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
                     .caused_by(Code::MasterElsewhere, &group_name(gid)),
             );
         } else if monitor.text("flags").contains("down") {
-            let name = quoted(&monitor_name(seen.facts.product, gid));
+            let name = shell_word(&monitor_name(seen.facts.product, gid));
             out.push(
                 Symptom::new(Warning, Code::MasterDownThere, addr)
                     .group(gid)

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::observed::{Observed, host};
-use super::symptom::quoted;
 use super::{Code, Symptom, sites};
 use crate::api::Severity::Warning;
+use crate::escape::shell_word;
 use crate::model::Group;
 use crate::sickness::{AMBIGUOUS_FIELD, Sickness};
 
@@ -23,7 +23,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
         describe(addr, found)
             .effect("The dashboard and the other processes of its host are slow.")
             .advice("Drain its host, and then stop and repair that.")
-            .admin(format!("host drain {}", quoted(host(addr))))
+            .admin(format!("host drain {}", shell_word(host(addr))))
     }));
     let sickness = |addr: &str| {
         let probed = seen
@@ -76,7 +76,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             None => symptom
                 .effect("Its clients are slow.")
                 .advice("Drain its host, and then stop and repair that.")
-                .admin(format!("host drain {}", quoted(host(addr)))),
+                .admin(format!("host drain {}", shell_word(host(addr)))),
         };
         if found == Sickness::NoInodes {
             symptom.replace_advice("Delete files on that disk. `df -i` shows its free inodes.");
@@ -192,7 +192,7 @@ fn of_server(
             .advice(
                 "Promote a replica, which loses nothing. Then remove this server from its group.",
             )
-            .admin(format!("group promote {gid} {}", quoted(successor))),
+            .admin(format!("group promote {gid} {}", shell_word(successor))),
         (true, None) => symptom.advice(
             "Keep it running until a healthy replica is in sync, and then promote that one.",
         ),
@@ -201,6 +201,6 @@ fn of_server(
         ),
         (false, _) => symptom
             .advice("Remove it from its group, which then has one copy fewer. Add another replica.")
-            .admin(format!("group remove-server {gid} {}", quoted(addr))),
+            .admin(format!("group remove-server {gid} {}", shell_word(addr))),
     }
 }

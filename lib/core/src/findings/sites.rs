@@ -1,12 +1,12 @@
 //! Standby zones: one that is behind, one that still has masters, and one that could take over.
 
 use super::observed::{Info, Observed, host};
-use super::symptom::quoted;
 use super::{Code, Symptom, partitions};
 use crate::api::Severity::{Critical, Warning};
 use crate::api::{ZoneRole, seconds_behind};
+use crate::escape::shell_word;
 use crate::model::Group;
-use crate::sites::{Role, SITES_OPTION};
+use crate::sites::Role;
 
 /// A standby zone may be so many seconds behind. `CodisStandbyBehind` has it too.
 const BEHIND_SECONDS_MAX: u64 = 30;
@@ -34,7 +34,6 @@ pub(super) fn check(seen: &Observed<'_>, symptoms: &mut Vec<Symptom>) {
     symptoms.extend(standby().filter_map(|row| barred(seen, row)));
     symptoms.extend(standby().filter_map(switching));
     symptoms.extend(unzoned(seen));
-    symptoms.extend(old_sentinels(seen));
     let Some(lost) = lost(seen, &zones) else {
         return;
     };
@@ -147,30 +146,13 @@ fn unzoned(seen: &Observed<'_>) -> Option<Symptom> {
         .summary(format!("Host {host} has a server, but is in no zone."))
         .effect("Writes wait for that server, and a switch or a takeover is refused.")
         .advice("Put the host into the zone of its site.")
-        .admin(format!("host zone {} ZONE", quoted(host)));
+        .admin(format!("host zone {} ZONE", shell_word(host)));
     Some(symptom)
 }
 
 /// Returns true if a failover from `master` may have been a takeover after `zone skip`.
 pub(super) fn may_lack_slots(seen: &Observed<'_>, master: &str) -> bool {
     seen.stats.placement.skip().is_some() && is_standby(seen, master)
-}
-
-/// Reports the sentinels that treat standby replicas like any others.
-fn old_sentinels(seen: &Observed<'_>) -> Vec<Symptom> {
-    let is_old = |addr: &&String| {
-        let poll = seen.stats.sentinel_poll(addr).up();
-        let mut monitors = poll.iter().flat_map(|it| it.sentinel.values());
-        monitors.any(|it| !it.master.contains_key(SITES_OPTION))
-    };
-    let symptom = |addr: &String| {
-        Symptom::new(Warning, Code::SentinelDiffers, addr)
-            .summary(format!("Sentinel {addr} is too old for standby zones."))
-            .effect("It may make writes wait for the standby, or promote a server there.")
-            .advice("Upgrade all sentinels.")
-    };
-    let sentinels = seen.stats.sentinels.model.servers.iter();
-    sentinels.filter(is_old).map(symptom).collect()
 }
 
 fn behind(row: &ZoneRole) -> Option<Symptom> {
@@ -260,6 +242,6 @@ fn lost(seen: &Observed<'_>, zones: &[ZoneRole]) -> Option<Symptom> {
             "Restore the lost zone if you can. Otherwise this command shows what a takeover would \
              lose.",
         )
-        .admin(format!("zone takeover {}", quoted(zone)));
+        .admin(format!("zone takeover {}", shell_word(zone)));
     Some(symptom)
 }

@@ -1,10 +1,10 @@
 //! Spare servers, and the replacement of lost replicas.
 
 use super::observed::{Observed, host};
-use super::symptom::quoted;
 use super::{Code, Symptom};
 use crate::api::Severity::{Info, Warning};
 use crate::api::{ReplacementStatus, SpareState, SpareStatus};
+use crate::escape::shell_word;
 
 const UNREPLACED: &str = "The group has one copy fewer until then.";
 const ADD_SPARE: &str = "spare add HOST:PORT";
@@ -92,7 +92,7 @@ fn replacement(status: &ReplacementStatus) -> Symptom {
 
 fn spare(seen: &Observed<'_>, status: &SpareStatus, is_troubled: bool) -> Option<Symptom> {
     let (addr, gid) = (&status.addr, status.group);
-    let forget = format!("spare remove {}", quoted(addr));
+    let forget = format!("spare remove {}", shell_word(addr));
     let retired = seen.stats.placement.retired.get(addr);
     let replaced = |summary: String| {
         let symptom = Symptom::new(Info, Code::ServerReplaced, addr)
@@ -120,7 +120,7 @@ fn spare(seen: &Observed<'_>, status: &SpareStatus, is_troubled: bool) -> Option
             "Server {addr} was replaced in group {gid}, and has returned."
         ))
         .advice("If you do not need its data, make it a spare. That deletes its keys.")
-        .last_resort(format!("spare add {} --force", quoted(addr))),
+        .last_resort(format!("spare add {} --force", shell_word(addr))),
         SpareState::Ready | SpareState::Joining | SpareState::Withdrawn | SpareState::Unknown => {
             return None;
         }

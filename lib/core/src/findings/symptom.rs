@@ -4,6 +4,7 @@ use super::Code;
 use super::observed::{Down, host};
 use crate::addr::Addr;
 use crate::api::{Finding, Problem, Severity};
+use crate::escape::shell_word;
 use crate::identity::MISMATCH;
 
 #[derive(Debug)]
@@ -167,19 +168,10 @@ pub(super) fn problems<'a>(symptoms: impl Iterator<Item = &'a Symptom> + Clone) 
 /// Returns the line that sends `command` to the process at `addr`.
 pub(super) fn redis_cli(addr: &str, command: &str) -> Option<String> {
     let addr = addr.parse::<Addr>().ok()?;
-    let (host, port) = (quoted(addr.host()), addr.port());
+    let (host, port) = (shell_word(addr.host()), addr.port());
     Some(format!("redis-cli -h {host} -p {port} {command}"))
 }
 
 pub(super) fn group_name(group: u32) -> String {
     format!("group-{group}")
-}
-
-/// Returns `text` as one word of a shell.
-pub(super) fn quoted(text: &str) -> String {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-:/@".contains(it);
-    match text.chars().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', "'\\''")),
-    }
 }

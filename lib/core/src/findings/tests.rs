@@ -431,7 +431,7 @@ fn an_older_proxy_is_judged_by_its_leases() {
 
 #[test]
 fn an_address_cannot_add_words_to_a_command() {
-    assert_eq!(symptom::quoted("a';reboot:1"), r"'a'\'';reboot:1'");
+    assert_eq!(crate::escape::shell_word("a';reboot:1"), r#""a';reboot:1""#);
 }
 
 #[test]

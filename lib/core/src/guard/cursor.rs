@@ -20,8 +20,8 @@ impl Process {
 
     /// Returns the cursor for this server. That of another process restarts the scan.
     ///
-    /// A cursor that names no process comes from an older proxy, and is passed on. Otherwise a scan
-    /// that alternates between both kinds of proxies would never end.
+    /// A cursor that names no process comes from a proxy of Codis 3.2, and is passed on. Otherwise
+    /// a scan that alternates between both kinds of proxies would never end.
     pub const fn server_cursor(self, of_client: u64) -> u64 {
         if of_client >> SERVER_BITS == self.0 || fits(of_client) {
             of_client as u32 as u64

@@ -41,7 +41,7 @@ pub struct Tenure {
 }
 
 impl Tenure {
-    /// Parses a marker. Returns `None` for that of an older sentinel, which is empty.
+    /// Parses a marker.
     pub fn parse(marker: &[u8]) -> Option<Self> {
         let mut words = std::str::from_utf8(marker).ok()?.split(' ');
         Some(Self {

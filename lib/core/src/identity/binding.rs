@@ -63,9 +63,7 @@ impl Binding {
 
     /// Returns the ACL rule that allows a password, as `ACL LIST` shows it.
     pub fn password_rule(password: &str) -> String {
-        let hash = Sha256::digest(password);
-        let hex: Vec<String> = hash.iter().map(|it| format!("{it:02x}")).collect();
-        format!("#{}", hex.concat())
+        format!("#{}", hex::encode(Sha256::digest(password)))
     }
 }
 

@@ -8,7 +8,6 @@ use crate::topology::parking;
 /// States that a server's files have all the data of a run that confirms nothing more. It displays
 /// as the name of a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Seal {
     /// The id of that run.
     pub run_id: String,

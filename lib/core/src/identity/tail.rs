@@ -15,7 +15,6 @@ const ANCHORS_MAX: usize = 9 * PER_NAME;
 
 /// A sample of the last commands in a server's files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Tail {
     anchors: Vec<Anchor>,
 }

@@ -22,7 +22,6 @@ const ACCEPTED_MAX: usize = 1024;
 
 /// The command of a mark. An ACL may allow only one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Form {
     /// `PUBLISH`.
     Plain,
@@ -39,7 +38,6 @@ struct Sent {
 
 /// The marks of one connection.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Marks {
     /// The last position of the earlier links.
     base: u64,
@@ -165,7 +163,6 @@ impl Marks {
 
 /// The replication state of a member at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Sample {
     /// It has been promoted.
     pub is_master: bool,
@@ -228,7 +225,6 @@ impl Sample {
 
 /// What the subscription at one member has delivered.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Witness {
     pub(super) seen: u64,
     /// It has missed no mark after this position, up to its sample.

@@ -22,7 +22,6 @@ use super::marks::{Marks, Witness};
 
 /// What a client gets for such a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Outcome {
     /// The reply of the new master, to which it is sent again.
     Resend,
@@ -34,7 +33,6 @@ pub enum Outcome {
 
 /// What a write could do to a master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Risk {
     /// Nothing: its time depends only on its arguments.
     Cheap,
@@ -46,7 +44,6 @@ pub enum Risk {
 
 /// How far a write has got at the old master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Reach {
     /// The kernel of the master's host has not acknowledged its bytes.
     Unreceived,
@@ -60,7 +57,6 @@ pub enum Reach {
 
 /// Decides about the requests of one link, newest first. Without a proof, all writes are unknown.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Resolver {
     /// The new master has the requests that end within these positions.
     present: Range<u64>,

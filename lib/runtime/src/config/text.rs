@@ -1,13 +1,14 @@
 //! Reads text files as editors, Windows and spreadsheets save them.
 //!
-//! Every file that an operator edits is read here: a byte order mark is skipped, UTF-16 is decoded,
-//! and line endings become `\n`. Errors omit the file name, like those of `std::fs`.
+//! Every file that an operator edits is read here. It is UTF-8, or has a byte order mark for its
+//! encoding. Line endings become `\n`. Errors omit the file name, like those of `std::fs`.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
 use codis_core::units::ByteSize;
+use encoding_rs::{Encoding, UTF_8};
 
 /// The maximum file size. A larger file most likely means that the path is wrong.
 pub const TEXT_MAX: ByteSize = ByteSize::from_mib(64);
@@ -30,6 +31,9 @@ pub enum TextError {
     /// This line, counted from 1, is in an unsupported encoding.
     #[error("line {0}: not UTF-8 text: save the file as UTF-8")]
     Encoding(usize),
+    /// The file begins with a zero byte.
+    #[error("it is UTF-16 without a byte order mark, or no text: save the file as UTF-8")]
+    Zeros,
 }
 
 /// The text of a file.
@@ -38,6 +42,8 @@ pub struct Text {
     text: String,
     /// The first line with invalid bytes.
     damaged: Option<usize>,
+    /// The file begins with a byte order mark.
+    is_marked: bool,
 }
 
 /// Reads the file at `path`, rejecting invalid bytes.
@@ -60,7 +66,7 @@ impl Text {
     /// Reads `from`, such as the standard input, to its end.
     ///
     /// # Errors
-    /// It cannot be read, or is larger than `max`.
+    /// It cannot be read, is larger than `max`, or is no text.
     pub fn read(from: impl Read, max: ByteSize) -> Result<Self, TextError> {
         let limit = max.as_usize();
         let mut bytes = Vec::new();
@@ -70,23 +76,35 @@ impl Text {
         if bytes.len() > limit {
             return Err(TextError::TooLarge(max));
         }
-        Ok(Self::decode(&bytes))
+        let text = Self::decode(&bytes);
+        text.check_start()?;
+        Ok(text)
     }
 
     /// Decodes the bytes of a file.
     pub fn decode(bytes: &[u8]) -> Self {
-        let (text, damage) = match bytes {
-            [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-            [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-            _ => unmarked_utf16(bytes).unwrap_or_else(|| utf8(bytes)),
-        };
-        let line = |at: usize| 1 + text[..at].matches('\n').count();
-        let damaged = damage.map(line);
-        let text = match text.contains("\r\n") {
-            true => text.replace("\r\n", "\n"),
-            false => text,
-        };
-        Self { text, damaged }
+        let (text, _, is_damaged) = UTF_8.decode(bytes);
+        let damage = text
+            .find(char::REPLACEMENT_CHARACTER)
+            .filter(|_| is_damaged);
+        Self {
+            damaged: damage.map(|at| 1 + text[..at].matches('\n').count()),
+            text: text.replace("\r\n", "\n"),
+            is_marked: Encoding::for_bom(bytes).is_some(),
+        }
+    }
+
+    /// Zeros are valid UTF-8. A power failure can leave some at the end of a usable file.
+    fn check_start(&self) -> Result<(), TextError> {
+        match self.text.chars().take(2).any(|it| it == '\0') {
+            true => Err(TextError::Zeros),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns true if the file begins with a byte order mark, which Redis cannot read.
+    pub const fn is_marked(&self) -> bool {
+        self.is_marked
     }
 
     /// Returns the text if the whole file is valid.
@@ -94,6 +112,7 @@ impl Text {
     /// # Errors
     /// A line is in an unsupported encoding.
     pub fn strict(self) -> Result<String, TextError> {
+        self.check_start()?;
         match self.damaged {
             None => Ok(self.text),
             Some(line) => Err(TextError::Encoding(line)),
@@ -122,45 +141,6 @@ impl TextError {
     }
 }
 
-/// The text, and the offset of the first invalid bytes.
-type Decoded = (String, Option<usize>);
-
-fn utf8(bytes: &[u8]) -> Decoded {
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    let damage = str::from_utf8(bytes).err();
-    let text = String::from_utf8_lossy(bytes).into_owned();
-    (text, damage.map(|error| error.valid_up_to()))
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Decoded {
-    let (pairs, odd) = bytes.as_chunks::<2>();
-    let mut text = String::with_capacity(pairs.len());
-    let mut damage = None;
-    for decoded in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        if decoded.is_err() {
-            damage.get_or_insert(text.len());
-        }
-        text.push(decoded.unwrap_or(char::REPLACEMENT_CHARACTER));
-    }
-    if !odd.is_empty() {
-        damage.get_or_insert(text.len());
-        text.push(char::REPLACEMENT_CHARACTER);
-    }
-    (text, damage)
-}
-
-/// Detects UTF-16 without a byte order mark. This is unambiguous: each of our formats starts with
-/// an ASCII character, and none contains a zero byte in UTF-8.
-fn unmarked_utf16(bytes: &[u8]) -> Option<Decoded> {
-    let unit = match bytes {
-        [1..=0x7f, 0, ..] => u16::from_le_bytes,
-        [0, 1..=0x7f, ..] => u16::from_be_bytes,
-        _ => return None,
-    };
-    let (text, damage) = utf16(bytes, unit);
-    (damage.is_none() && !text.contains('\0')).then_some((text, damage))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -173,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn every_encoding_with_a_mark_or_without_gives_the_same_text() {
+    fn utf8_and_each_encoding_with_a_mark_have_the_same_text() {
         let windows = TEXT.replace('\n', "\r\n");
         for (name, bytes) in [
             ("utf-8", TEXT.as_bytes().to_vec()),
@@ -183,8 +163,6 @@ mod tests {
             ),
             ("utf-16le", encode(TEXT, b"\xff\xfe", u16::to_le_bytes)),
             ("utf-16be", encode(TEXT, b"\xfe\xff", u16::to_be_bytes)),
-            ("utf-16le, no mark", encode(TEXT, b"", u16::to_le_bytes)),
-            ("utf-16be, no mark", encode(TEXT, b"", u16::to_be_bytes)),
             ("notepad", encode(&windows, b"\xff\xfe", u16::to_le_bytes)),
         ] {
             assert_eq!(Text::decode(&bytes).strict().unwrap(), TEXT, "{name}");
@@ -214,13 +192,21 @@ mod tests {
         ));
     }
 
-    /// A power failure can leave zeros at the end of a file, which must not be mistaken for UTF-16.
     #[test]
-    fn zeros_alone_do_not_make_a_file_utf_16() {
-        for bytes in [&b"a\0\0\0"[..], b"a\0b", b"\0\0\0\0"] {
-            let text = Text::decode(bytes).lossy();
-            assert_eq!(text.as_bytes(), bytes);
+    fn utf16_without_a_mark_is_refused_with_its_cause() {
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            let bytes = encode(TEXT, b"", unit);
+            let error = Text::read(&bytes[..], TEXT_MAX).unwrap_err().to_string();
+            assert!(
+                error.contains("UTF-16 without a byte order mark"),
+                "{error}"
+            );
+            assert!(matches!(
+                Text::decode(&bytes).strict(),
+                Err(TextError::Zeros)
+            ));
         }
+        assert_eq!(Text::decode(b"ab\0\0").strict().unwrap(), "ab\0\0");
     }
 
     #[test]

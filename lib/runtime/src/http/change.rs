@@ -1,7 +1,7 @@
 //! How a change at a dashboard has ended, and the wait for the proxies
 //! (`docs/design/0048-outcomes-of-changes.md`).
 
-mod older;
+mod codis32;
 
 use std::fmt;
 use std::time::Duration;
@@ -23,7 +23,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// What has become of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Outcome {
     /// Nothing has changed.
     Refused,
@@ -38,7 +37,6 @@ pub enum Outcome {
 /// Why a change is not confirmed, where that decides what its caller does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Code {
     /// No leader has received it, so another dashboard may be asked.
     NoLeader,
@@ -72,7 +70,6 @@ fn read<T: DeserializeOwned>(headers: &HeaderMap, name: &str) -> Option<T> {
 
 /// A proxy that has not confirmed the records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ProxyBehind {
     /// Its token.
     pub token: String,
@@ -81,7 +78,6 @@ pub struct ProxyBehind {
     /// It may serve clients meanwhile. One that is stalled or down first waits for the routes.
     pub may_serve: bool,
     /// It is behind, but its leases keep it from writing to a former master.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_fenced: bool,
 }
@@ -99,7 +95,6 @@ impl fmt::Display for ProxyBehind {
 
 /// The answer of the route that waits for the proxies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Confirmation {
     /// Empty if all have confirmed.
     pub behind: Vec<ProxyBehind>,
@@ -107,7 +102,6 @@ pub struct Confirmation {
 
 /// A change that has ended.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Change {
     /// What has become of it.
     pub outcome: Outcome,
@@ -125,7 +119,7 @@ impl Change {
             (Some(outcome), _) => (outcome, read(headers, CODE_HEADER)),
             (None, Ok(_)) => (Outcome::Stored, None),
             (None, Err(error)) if has_no_leader(error) => (Outcome::Refused, Some(Code::NoLeader)),
-            (None, Err(ClientError::Remote(text))) => older::classify(text),
+            (None, Err(ClientError::Remote(text))) => codis32::classify(text),
             (None, Err(ClientError::Status { code: 400..500, .. })) => (Outcome::Refused, None),
             (None, Err(_)) => (Outcome::Unknown, None),
         };
@@ -150,7 +144,7 @@ impl Change {
 
 /// Returns true if a call has reached no leading dashboard.
 pub fn has_no_leader(error: &ClientError) -> bool {
-    error.is_unsent() || matches!(error, ClientError::Remote(text) if older::is_offline(text))
+    error.is_unsent() || matches!(error, ClientError::Remote(text) if codis32::is_offline(text))
 }
 
 impl Client {
@@ -194,7 +188,7 @@ impl Client {
         let is_waiting = change.code == Some(Code::ProxiesBehind);
         // Without an answer of the waiting route, the change stays stored and unconfirmed.
         if is_waiting && !headers.contains_key(OUTCOME_HEADER) {
-            older::confirm(self, addr, xauth, (path, body), &mut change).await;
+            codis32::confirm(self, addr, xauth, (path, body), &mut change).await;
         } else if is_waiting {
             if let Ok(confirmation) = self.await_proxies(addr, xauth, path).await {
                 change.confirm(confirmation);

@@ -152,6 +152,23 @@ impl Client {
         self.call(Method::GET, addr, path, Bytes::new()).await
     }
 
+    /// `GET http://{addr}{path}`, for a page that is not JSON.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn get_text(&self, addr: &str, path: &str) -> Result<String, ClientError> {
+        let addr = &*to_dial(addr);
+        let (shown, headers) = (dial::shown(addr, path), &mut HeaderMap::new());
+        let request = Request::get(format!("http://{addr}{path}"));
+        match self
+            .exchange(request, Bytes::new(), addr, &shown, headers)
+            .await?
+        {
+            (StatusCode::OK, _, body) => Ok(String::from_utf8_lossy(&body).into_owned()),
+            (status, reason, body) => decode(status, reason, &body, || shown.clone()),
+        }
+    }
+
     /// `PUT http://{addr}{path}` without a body.
     ///
     /// # Errors

@@ -76,11 +76,6 @@ impl Guard {
         }
     }
 
-    #[doc(hidden)]
-    pub fn of_figures(password: &str) -> Self {
-        Self::read_only(password)
-    }
-
     /// Declares that the routes have their own login, which suppresses the warning about a missing
     /// password.
     #[must_use]

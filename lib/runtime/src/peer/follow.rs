@@ -3,11 +3,13 @@
 use codis_core::addr::Addr;
 use redis::RedisError;
 
-use super::{Error, Login, Peer};
+use super::{Error, Peer};
 
 impl Peer {
     /// Makes the server a replica of `master`, or a master for `None`, and rewrites its config
     /// file.
+    ///
+    /// Without `masterauth`, the server keeps its own.
     ///
     /// The commands run as one transaction. Each reply is checked, because a Redis transaction
     /// continues after a failed command.
@@ -15,24 +17,7 @@ impl Peer {
     /// # Errors
     /// The server rejected one of the commands. Running without a config file is not an error: the
     /// change applies, but is not persisted.
-    pub async fn follow(&mut self, master: Option<&str>, masterauth: &str) -> Result<(), Error> {
-        self.follow_as(master, &Login::with_password(masterauth))
-            .await
-    }
-
-    /// Like [`Self::follow`], for a caller with this login; see [`Login::masterauth`].
-    ///
-    /// # Errors
-    /// See [`Self::follow`].
-    pub async fn follow_as(&mut self, master: Option<&str>, login: &Login) -> Result<(), Error> {
-        self.follow_with(master, login.masterauth()).await
-    }
-
-    /// Like [`Self::follow`]. Without `masterauth`, the server keeps its own.
-    ///
-    /// # Errors
-    /// See [`Self::follow`].
-    pub async fn follow_with(
+    pub async fn follow(
         &mut self,
         master: Option<&str>,
         masterauth: Option<&str>,

@@ -10,55 +10,19 @@ use codis_core::table::Revision;
 use super::{Error, Peer};
 
 impl Peer {
-    /// `SENTINEL LEASE`: returns one answer per claim, in order. A holder numbers its requests in
-    /// increasing order.
+    /// `SENTINEL LEASE ... CHANGES`, which also repeats this connection's claims for other names.
+    /// Returns the name, the answer and the in-sync set for each of `claims`, and then for each
+    /// name whose answer has changed. A holder numbers its requests in increasing order.
     ///
     /// # Errors
     /// See [`Error`]; a stock sentinel refuses.
     pub async fn lease(
         &mut self,
-        request: (&str, u64),
-        claims: &[(String, Claim)],
-    ) -> Result<Vec<Answer>, Error> {
-        let answers = self.lease_with_sets(request, claims).await?;
-        Ok(answers.into_iter().map(|(answer, _)| answer).collect())
-    }
-
-    /// Like [`Self::lease`], with the in-sync set of each answer's epoch.
-    ///
-    /// # Errors
-    /// See [`Error`]; a stock sentinel refuses.
-    pub async fn lease_with_sets(
-        &mut self,
-        request: (&str, u64),
-        claims: &[(String, Claim)],
-    ) -> Result<Vec<(Answer, Option<InSyncSet>)>, Error> {
-        let rows = self.send_claims(request, false, claims).await?;
-        Ok(rows.into_iter().map(|it| (it.1, it.2)).collect())
-    }
-
-    /// `SENTINEL LEASE ... CHANGES`: also repeats this connection's requests and releases for other
-    /// names. Returns the names and answers of `claims`, and then those whose answer has changed.
-    ///
-    /// # Errors
-    /// See [`Error`]; a sentinel of 0.1 refuses.
-    pub async fn lease_changes(
-        &mut self,
-        request: (&str, u64),
-        claims: &[(String, Claim)],
-    ) -> Result<Vec<(String, Answer, Option<InSyncSet>)>, Error> {
-        self.send_claims(request, true, claims).await
-    }
-
-    async fn send_claims(
-        &mut self,
         (holder, number): (&str, u64),
-        only_changes: bool,
         claims: &[(String, Claim)],
     ) -> Result<Vec<(String, Answer, Option<InSyncSet>)>, Error> {
         let mut command = redis::cmd("SENTINEL");
-        command.arg("LEASE").arg(holder).arg(number);
-        command.arg(only_changes.then_some("CHANGES"));
+        command.arg("LEASE").arg(holder).arg(number).arg("CHANGES");
         for (name, claim) in claims {
             let (kind, epoch) = match claim {
                 Claim::Applied(epoch) => ("APPLIED", epoch),
@@ -87,8 +51,7 @@ impl Peer {
         }
         let rows: Vec<Vec<String>> = self.call(&command).await?;
         let answers: Option<Vec<_>> = rows.iter().map(|row| answer(row)).collect();
-        let extra = |answers: &Vec<_>| answers.len().checked_sub(claims.len());
-        let answers = answers.filter(|it| extra(it).is_some_and(|n| n == 0 || only_changes));
+        let answers = answers.filter(|it| it.len() >= claims.len());
         answers.ok_or_else(|| Error::Broken {
             addr: self.addr.clone(),
             reason: "an invalid reply to SENTINEL LEASE".to_owned(),

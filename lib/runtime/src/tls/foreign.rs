@@ -9,7 +9,6 @@ pub const REPORT_PREFIX: &str = "codis-tls:";
 
 /// The content of a server's files at one time.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ServerCertificates {
     settings: Settings,
     tls: Arc<Tls>,

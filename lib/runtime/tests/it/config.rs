@@ -224,7 +224,11 @@ fn files_are_read_in_every_encoding_and_comments_may_hold_anything() {
     let files = [
         [b"\xef\xbb\xbf", text.as_bytes()].concat(),
         utf16(0xfeff),
-        units().flat_map(u16::to_be_bytes).collect(),
+        [0xfeff]
+            .into_iter()
+            .chain(units())
+            .flat_map(u16::to_be_bytes)
+            .collect(),
         b"# \xbc\xaf\xc8\xba \x0c\nproduct_name = \"p\" # \xc3\xfb\n".to_vec(),
         b"# one\rproduct_name = \"p\"\r".to_vec(),
     ];

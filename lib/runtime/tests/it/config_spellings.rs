@@ -29,8 +29,8 @@ impl Saved {
         match self {
             Self::Utf8 => text.into(),
             Self::Marked => marked.into(),
-            Self::Utf16Little => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            Self::Utf16Big => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            Self::Utf16Little => marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            Self::Utf16Big => marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
             Self::Windows => {
                 let lines = marked.replace('\n', "\r\n");
                 lines.encode_utf16().flat_map(u16::to_le_bytes).collect()

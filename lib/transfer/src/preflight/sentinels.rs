@@ -18,7 +18,6 @@ const HELLOS_MAX: Duration = Duration::from_secs(5);
 
 /// A sentinel that watches a server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Watcher {
     /// How a message names it.
     pub description: String,

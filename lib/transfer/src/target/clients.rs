@@ -1,34 +1,14 @@
 //! What a copy does at a target for the clients of the slots, besides writing keys.
 
-use std::time::{Duration, Instant};
-
 use codis_core::slot::SlotId;
 
 use super::Target;
-use crate::blocked;
 use crate::error::Error;
 use crate::functions::{self, Library};
 use crate::markers;
 use crate::request::Failure;
 
-/// Slots that are requested within this time share one recall. A slot that the target owned at the
-/// recall cannot return this soon, because its old keys are kept for longer.
-const RECALL_COVERS: Duration = Duration::from_secs(1);
-
 impl Target {
-    /// Recalls the blocking reads of all proxies, so that none pops a copied element.
-    pub async fn recall_pops(&mut self) {
-        if self.recalled.is_some_and(|at| at.elapsed() < RECALL_COVERS) {
-            return;
-        }
-        self.recalled = Some(Instant::now());
-        self.settle().await;
-        if self.failure.is_none() {
-            let outcome = blocked::recall(&mut self.link).await;
-            self.note(outcome);
-        }
-    }
-
     /// Makes the server have the libraries of the source. Libraries that this connection has loaded
     /// are replaced or deleted for that. With `is_unused` all are: proxies do not update a group
     /// without slots.

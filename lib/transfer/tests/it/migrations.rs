@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use codis_bed::plain::{Server, Text as _, wait_for};
+use codis_bed::plain::{Server, Text as _};
 use codis_core::copy::{Mark, Unconfirmed};
 use codis_core::pins::Pins;
 use codis_core::resp::Value;
@@ -131,25 +131,6 @@ async fn the_libraries_of_a_group_with_slots_are_never_replaced_or_deleted() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
-async fn a_pop_that_a_proxy_left_at_the_target_gets_no_copied_element() {
-    let (source, target) = (Server::start(&[]), Server::start(&[]));
-    run(&source, "RPUSH {a}queue job");
-    let (mut proxy, mut other) = (target.client(), target.client());
-    proxy.run(&["CLIENT", "SETNAME", "codis-proxy-exclusive"]);
-    proxy.send(&["BLPOP", "{a}queue", "0"]);
-    other.send(&["BLPOP", "{b}queue", "0"]);
-    let blocked =
-        |count| run(&target, "INFO clients").contains(&format!("blocked_clients:{count}"));
-    wait_for("both are blocked", || blocked(2));
-    let running = migrate(&source).await;
-    running.copy(&target, vec![slot("a")]).await;
-    running.complete(vec![slot("a")]).await;
-    assert_eq!(proxy.read(), Value::Array(None));
-    assert_eq!(run(&target, "LRANGE {a}queue 0 -1"), "job");
-    assert!(blocked(1));
-}
-
-#[codis_bed::test(flavor = "multi_thread")]
 async fn a_migration_publishes_its_slots_after_its_last_write_and_an_import_does_not() {
     let source = Server::start(&[]);
     let target = Server::start(&["--notify-keyspace-events", "EA"]);
@@ -183,26 +164,6 @@ async fn a_migration_publishes_its_slots_after_its_last_write_and_an_import_does
         events.iter().any(|it| it.ends_with("restore {a}list")),
         "{events:?}"
     );
-}
-
-#[codis_bed::test(flavor = "multi_thread")]
-async fn a_sweep_recalls_a_read_that_a_proxy_left_instead_of_failing_it() {
-    let server = Server::start(&[]);
-    run(&server, "XGROUP CREATE {a}s g $ MKSTREAM");
-    let mut proxy = server.client();
-    proxy.run(&["CLIENT", "SETNAME", "codis-proxy-exclusive"]);
-    let read = "XREADGROUP GROUP g c BLOCK 0 STREAMS {a}s >";
-    proxy.send(&read.split(' ').collect::<Vec<_>>());
-    wait_for("it is blocked", || {
-        run(&server, "INFO clients").contains("blocked_clients:1")
-    });
-    let (addr, login) = (server.addr(), Login::default());
-    let (name, slots) = (Names::new("test", "1").hold(), [slot("a")].into());
-    sweep((&addr, &login), &name, &slots, Act::Delete)
-        .await
-        .unwrap();
-    assert_eq!(proxy.read(), Value::Array(None));
-    assert_eq!(keys(&server, 0), "");
 }
 
 #[codis_bed::test(flavor = "multi_thread")]

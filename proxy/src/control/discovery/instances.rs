@@ -7,9 +7,7 @@ use sha2::{Digest, Sha256};
 
 /// Returns the run id of a port. It depends only on the address, so all proxies agree on it.
 pub fn run_id(addr: &Addr) -> String {
-    let digest = Sha256::digest(addr.to_string());
-    let bytes = digest.iter().take(20);
-    bytes.map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&Sha256::digest(addr.to_string())[..20])
 }
 
 /// Returns an entry of `SENTINEL MASTERS`.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_core::api::{ProxyOverview, ProxyStats};
+use codis_core::model::Proxy;
 use codis_runtime::beat;
 use codis_runtime::http::{Client, ClientError};
 use tokio::sync::{mpsc, watch};
@@ -13,9 +13,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::HOLD;
 use super::roster::{Roster, View};
-use super::standing::{Announcement, Health, Ports, Presence, Standing, Transport};
+use super::standing::{Announcement, Ports, Standing, Transport};
 use crate::control::Control;
-use crate::control::readiness::judge::FULL;
 
 /// How long a peer may take to answer, in addition to [`HOLD`].
 const ANSWER_MAX: Duration = Duration::from_millis(1500);
@@ -23,8 +22,6 @@ const ANSWER_MAX: Duration = Duration::from_millis(1500);
 const RETRY_MAX: Duration = Duration::from_millis(600);
 /// How often the roster decides, and the shortest time between two questions to a peer.
 const TICK: Duration = Duration::from_millis(250);
-/// How often a proxy of an earlier release is checked for an upgrade.
-const UPGRADE_CHECK: Duration = Duration::from_secs(5);
 
 /// The admin address of a peer and its answer; `None` if it is lost.
 type Report = (String, Option<Announcement>);
@@ -53,7 +50,6 @@ impl Control {
                         client: client.clone(),
                         addr: addr.clone(),
                         heard_at: heard_at.clone(),
-                        older: None,
                     };
                     tasks.spawn(poll.run(sender.clone()))
                 });
@@ -95,20 +91,11 @@ struct Poll {
     addr: String,
     /// When any peer has last answered.
     heard_at: watch::Sender<Instant>,
-    /// Set while the peer is of a release without announcements.
-    older: Option<Older>,
-}
-
-struct Older {
-    product: String,
-    ports: Ports,
-    presence: Presence,
-    checked_at: Instant,
 }
 
 impl Poll {
     /// Reports the first answer, and each change.
-    async fn run(mut self, reports: mpsc::Sender<Report>) {
+    async fn run(self, reports: mpsc::Sender<Report>) {
         let mut last: Option<Option<Announcement>> = None;
         loop {
             let (began, known) = (Instant::now(), last.clone().flatten());
@@ -121,12 +108,9 @@ impl Poll {
                 Err(error) => Err(error.to_string()),
             };
             let is_news = last.as_ref().map(Option::as_ref) != Some(answer.as_ref().ok());
-            if let Err(error) = &answer {
-                self.older = None;
-                if is_news {
-                    let proxy = &self.addr;
-                    tracing::warn!(proxy, error, "cannot ask a proxy: it gets no clients");
-                }
+            if is_news && let Err(error) = &answer {
+                let proxy = &self.addr;
+                tracing::warn!(proxy, error, "cannot ask a proxy: it gets no clients");
             }
             if is_news {
                 let answer = last.insert(answer.ok()).clone();
@@ -139,10 +123,7 @@ impl Poll {
     }
 
     /// Asks again for as long as a failure proves nothing about the peer.
-    async fn ask_until_certain(
-        &mut self,
-        seen: Option<Standing>,
-    ) -> Result<Announcement, ClientError> {
+    async fn ask_until_certain(&self, seen: Option<Standing>) -> Result<Announcement, ClientError> {
         let limit = seen.map_or(ANSWER_MAX, |_| HOLD + ANSWER_MAX);
         let deadline = Instant::now() + limit;
         let mut answer = self.ask(seen, limit).await;
@@ -173,66 +154,27 @@ impl Poll {
     }
 
     async fn ask(
-        &mut self,
+        &self,
         seen: Option<Standing>,
         limit: Duration,
     ) -> Result<Announcement, ClientError> {
         let client = self.client.with_total_timeout(limit);
-        let is_older = |it: &Older| it.checked_at.elapsed() < UPGRADE_CHECK;
-        if !self.older.as_ref().is_some_and(is_older) {
-            let query = seen.map(|it| format!("?seen={}", it.name()));
-            let path = format!("/proxy/announcement{}", query.unwrap_or_default());
-            match client.get(&self.addr, &path).await {
-                Err(ClientError::Status { code: 404, .. }) => {}
-                answer => return answer.inspect(|_| self.older = None),
+        let query = seen.map(|it| format!("?seen={}", it.name()));
+        let path = format!("/proxy/announcement{}", query.unwrap_or_default());
+        match client.get(&self.addr, &path).await {
+            Err(ClientError::Status { code: 404, .. }) => {
+                Ok(of_codis32(client.get(&self.addr, "/proxy/model").await?))
             }
-            self.older
-                .iter_mut()
-                .for_each(|it| it.checked_at = Instant::now());
-        }
-        let older = match &mut self.older {
-            Some(older) => older,
-            none => none.insert(Older::new(&client.get(&self.addr, "/proxy").await?)),
-        };
-        let stats = client.get(&self.addr, "/proxy/stats").await?;
-        Ok(Announcement {
-            product: older.product.clone(),
-            standing: older
-                .presence
-                .observe(self.control.uptime(), health(&stats)),
-            ports: older.ports.clone(),
-        })
-    }
-}
-
-impl Older {
-    fn new(overview: &ProxyOverview) -> Self {
-        let config = &overview.config;
-        let tls = config["proxy_tls_addr"].as_str();
-        let tls = tls.and_then(|addr| addr.rsplit_once(':')?.1.parse().ok());
-        let is_tls_only = config["proxy_tls_only"] == true;
-        let ports = match overview.stats.ready {
-            Some(_) => Ports::new(&overview.model, tls.filter(|it| *it > 0), is_tls_only, None),
-            // A proxy of Codis 3.2 lacks `ROLE`, with which libraries check a master.
-            None => Ports::default(),
-        };
-        Self {
-            product: overview.model.product_name.clone(),
-            ports,
-            // If it was lost, the roster makes it wait.
-            presence: Presence::settled(),
-            checked_at: Instant::now(),
+            answer => answer,
         }
     }
 }
 
-/// Infers the health of an older proxy. One that is unready without a problem is drained or stops.
-fn health(stats: &ProxyStats) -> Health {
-    let is_full = stats.problems.iter().any(|it| it.reason == FULL);
-    match stats.ready {
-        Some(true) => Health::Ready,
-        _ if is_full => Health::Ready,
-        _ if stats.problems.is_empty() => Health::Leaving,
-        _ => Health::Unready,
+/// A proxy of Codis 3.2 gets no clients. It lacks `ROLE`, with which libraries check a master.
+fn of_codis32(model: Proxy) -> Announcement {
+    Announcement {
+        product: model.product_name,
+        standing: Standing::Leaving,
+        ports: Ports::default(),
     }
 }

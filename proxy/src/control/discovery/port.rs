@@ -163,7 +163,7 @@ impl Server {
         mut seat: Seat,
     ) -> io::Result<()> {
         let (shared, began) = (&self.control.shared, Instant::now());
-        let settings = &shared.config.proxy_sentinel;
+        let settings = &shared.settings.proxy_sentinel;
         let mut session = Session::new(id, ClientKey::of(peer.ip()), Transport::Plain, settings);
         let opening = self.open(accepted, peer);
         let mut stream = within(self.patience(&session, began), opening).await?;
@@ -227,7 +227,7 @@ impl Server {
 
     fn context<'a>(&'a self, view: &'a View, session: &Session) -> Option<Context<'a>> {
         Some(Context {
-            settings: &self.control.shared.config.proxy_sentinel,
+            settings: &self.control.shared.settings.proxy_sentinel,
             own: &self.own,
             view,
             master: view.master(session.key, session.transport)?,

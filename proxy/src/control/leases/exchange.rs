@@ -17,8 +17,8 @@ pub(super) struct Exchange<'a> {
     sentinel: &'a str,
     product: &'a str,
     holder: &'a str,
-    /// The last request or release of each group; `None` if the sentinel is too old to repeat them.
-    standing: Option<BTreeMap<u32, (Claim, Answered)>>,
+    /// The last request or release of each group.
+    standing: BTreeMap<u32, (Claim, Answered)>,
 }
 
 impl<'a> Exchange<'a> {
@@ -33,7 +33,7 @@ impl<'a> Exchange<'a> {
             sentinel,
             product,
             holder,
-            standing: Some(BTreeMap::new()),
+            standing: BTreeMap::new(),
         }
     }
 
@@ -45,28 +45,21 @@ impl<'a> Exchange<'a> {
     ) -> Result<Vec<Answered>, Error> {
         let (request, product) = ((self.holder, number), self.product);
         let named = |(group, claim): &(u32, Claim)| (monitor_name(product, *group), *claim);
-        if let Some(standing) = &mut self.standing {
-            let is_new = |(group, claim): &&(u32, Claim)| {
-                standing.get(group).is_none_or(|it| it.0 != *claim)
-            };
-            let given = Vec::from_iter(claims.iter().filter(is_new).copied());
-            let sent = Vec::from_iter(given.iter().map(named));
-            match self.peer.lease_changes(request, &sent).await {
-                Err(error) if error.is_refusal() => self.standing = None,
-                rows => {
-                    let rows = rows?.into_iter().map(|(name, answer, set)| {
-                        (monitored_group(product, &name), (answer, set.map(Arc::new)))
-                    });
-                    return complete(standing, claims, &given, rows).ok_or_else(|| Error::Broken {
-                        addr: self.sentinel.to_owned(),
-                        reason: "a reply to SENTINEL LEASE lacks an answer".to_owned(),
-                    });
-                }
-            }
-        }
-        let sent = Vec::from_iter(claims.iter().map(named));
-        let answers = self.peer.lease_with_sets(request, &sent).await?.into_iter();
-        Ok(answers.map(|it| (it.0, it.1.map(Arc::new))).collect())
+        let standing = &mut self.standing;
+        let is_new =
+            |(group, claim): &&(u32, Claim)| standing.get(group).is_none_or(|it| it.0 != *claim);
+        let given = Vec::from_iter(claims.iter().filter(is_new).copied());
+        let sent = Vec::from_iter(given.iter().map(named));
+        // After a refusal, it is unknown which claims the sentinel has.
+        let rows = self.peer.lease(request, &sent).await;
+        let rows = rows.inspect_err(|_| standing.clear())?.into_iter();
+        let rows = rows.map(|(name, answer, set)| {
+            (monitored_group(product, &name), (answer, set.map(Arc::new)))
+        });
+        complete(standing, claims, &given, rows).ok_or_else(|| Error::Broken {
+            addr: self.sentinel.to_owned(),
+            reason: "a reply to SENTINEL LEASE lacks an answer".to_owned(),
+        })
     }
 }
 

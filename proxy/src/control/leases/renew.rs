@@ -72,15 +72,7 @@ impl Control {
             let claims = self.leases.claims(sentinel);
             let number = sent.since_origin().as_nanos() as u64;
             let answers = match exchange.send(number, &claims).await {
-                Err(error) if error.is_refusal() => {
-                    let reports = unknown_reports(&claims);
-                    if !reports.is_empty() {
-                        let unread = vec![(Answer::OFF, None); reports.len()];
-                        self.leases.answered(sentinel, sent, &reports, &unread);
-                        continue;
-                    }
-                    vec![(Answer::OFF, None); claims.len()]
-                }
+                Err(error) if error.is_refusal() => vec![(Answer::OFF, None); claims.len()],
                 answers => answers?,
             };
             self.count_once(process.as_deref(), sentinel, &answers)?;
@@ -162,21 +154,4 @@ fn warn_of_distance(sentinel: &str, round_trip: Duration) {
         "this sentinel's leases may end before they are renewed; if that applies to most \
          sentinels, set ha_lease in dashboard.toml to at least four round trips"
     );
-}
-
-/// Returns the claims to omit after a sentinel has refused a whole request, as an older one does if
-/// it does not know a report. The newest kind goes first.
-fn unknown_reports(claims: &[(u32, Claim)]) -> Vec<(u32, Claim)> {
-    let is_vouch = |claim: Claim| matches!(claim, Claim::Vouch(..));
-    let has_vouch = claims.iter().any(|it| is_vouch(it.1));
-    let is_unknown = if has_vouch {
-        is_vouch
-    } else {
-        Claim::is_report
-    };
-    claims
-        .iter()
-        .copied()
-        .filter(|it| is_unknown(it.1))
-        .collect()
 }

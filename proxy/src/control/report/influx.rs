@@ -17,7 +17,7 @@ const MEASUREMENT: &str = "codis_usage";
 /// Returns the write endpoint. A user in the settings takes precedence over one in the address.
 pub fn target(settings: &Settings) -> Result<Target, String> {
     let server: Target = settings.metrics_report_influxdb_server.parse()?;
-    let database = in_query(&settings.metrics_report_influxdb_database);
+    let database = codis_runtime::http::percent_encoded(&settings.metrics_report_influxdb_database);
     let target = server.below(&format!(
         "/write?consistency=&db={database}&precision=ns&rp="
     ))?;
@@ -79,20 +79,6 @@ fn escaped(value: &str) -> String {
     out
 }
 
-/// Percent-encodes a value for the query of a URL.
-fn in_query(value: &str) -> String {
-    let mut out = String::with_capacity(value.len());
-    for byte in value.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                out.push(char::from(byte));
-            }
-            other => out.push_str(&format!("%{other:02X}")),
-        }
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use codis_core::api::{Ops, Runtime, Rusage};
@@ -128,6 +114,6 @@ mod tests {
              runtime_gc_num=0i,runtime_gc_total_pausems=\"0\",runtime_num_procs=0i,\
              runtime_num_goroutines=0i,runtime_num_cgo_call=0i,runtime_num_mem_offheap=0i 12\n"
         );
-        assert_eq!(in_query("a b&c"), "a%20b%26c");
+        assert_eq!(codis_runtime::http::percent_encoded("a b&c"), "a%20b%26c");
     }
 }

@@ -67,7 +67,7 @@ impl Call<'_> {
             }
             _ => return reply::not_allowed("CLUSTER"),
         };
-        let announced = &self.env.shared().config.proxy_cluster_announce;
+        let announced = &self.env.shared().settings.proxy_cluster_announce;
         match Node::new(announced, self.env.connection().laddr.parse().ok()) {
             Some(node) => self.encode(&describe(&node)),
             None => reply::error(NO_ADDRESS),
@@ -89,8 +89,7 @@ impl Node {
         // The id depends only on the address. So it survives a restart, and all proxies behind a
         // load balancer are one node.
         let digest = Sha256::digest(format!("{ip}:{port}"));
-        let id = digest.iter().take(20).map(|byte| format!("{byte:02x}"));
-        let id = id.collect();
+        let id = hex::encode(&digest[..20]);
         Some(Self { id, ip, port })
     }
 

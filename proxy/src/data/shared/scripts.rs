@@ -11,7 +11,6 @@
 //! servers nor displace loaded scripts.
 
 use std::collections::{HashMap, VecDeque};
-use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -100,11 +99,7 @@ pub(crate) fn loaded_name(reply: &[u8]) -> Option<Name> {
 }
 
 fn name_of(text: &[u8]) -> Option<Name> {
-    let mut name = String::new();
-    for byte in digest(&SHA1_FOR_LEGACY_USE_ONLY, text).as_ref() {
-        write!(name, "{byte:02x}").ok()?;
-    }
-    parse_name(name.as_bytes())
+    parse_name(hex::encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, text)).as_bytes())
 }
 
 impl Kept {

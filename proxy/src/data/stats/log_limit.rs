@@ -9,9 +9,6 @@ const PAUSE: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub struct LogLimit(Mutex<Option<Instant>>);
 
-#[doc(hidden)]
-pub type Seldom = LogLimit;
-
 impl LogLimit {
     /// Returns true if a line may be logged, at most once per minute.
     pub fn is_due(&self) -> bool {

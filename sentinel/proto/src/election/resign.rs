@@ -21,7 +21,7 @@ impl Master {
 
     /// Notifies the voters of `epoch` that no result follows.
     pub(crate) fn release_voters(&self, core: &mut Core, epoch: Epoch) {
-        if self.uses_fence(core) {
+        if self.uses_fence() {
             self.peers.send_resignation(core, &self.name, epoch);
         }
     }
@@ -29,7 +29,7 @@ impl Master {
     /// Stops waiting for the leader of `epoch`.
     pub(crate) fn note_resignation(&mut self, core: &mut Core, epoch: Epoch) {
         let is_awaited = self.votes.epoch() == epoch && epoch > self.config.epoch();
-        if is_awaited && self.uses_fence(core) && self.failover().is_none() {
+        if is_awaited && self.uses_fence() && self.failover().is_none() {
             self.votes.note_resignation();
             self.candidacy.stop_deferring();
             self.leases.cancel_confirmation();

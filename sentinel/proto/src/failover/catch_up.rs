@@ -56,10 +56,8 @@ impl Master {
             .failover()
             .filter(|it| it.forced && it.awaits_votes())?;
         let until = self.leased_until(core)?.min(failover.started + DRAIN_MAX);
-        let can_drain = self.in_sync.set().is_some()
-            && self.server.node.s_down.is_none()
-            && self.leases.can_all_drain(core.now);
-        (can_drain && until > core.now).then_some(until)
+        let is_useful = self.in_sync.set().is_some() && self.server.node.s_down.is_none();
+        (is_useful && until > core.now).then_some(until)
     }
 
     /// Stops the expiries and evictions of a master that an operator replaces. If one followed the

@@ -245,7 +245,7 @@ impl Master {
     fn agreeing_since(&self, core: &Core, since: Time) -> usize {
         self.peers.count_hellos(|hello| {
             let is_recent = hello.at > since && core.age(hello.at) <= HELLO_FRESH;
-            let may_abstain = self.policy().uses_set() && !hello.checks_versions;
+            let may_abstain = self.policy().uses_set() && !hello.has_state;
             let counts = epochs::may_testify(may_abstain).is_empty();
             is_recent && counts && hello.config_epoch <= self.config.epoch()
         })

@@ -15,7 +15,7 @@ use crate::master::orders::Redirect;
 use crate::schedule::{Key, Who};
 
 /// The minimum time between two `SLAVEOF` commands to one replica. An order that the fence has not
-/// cleared by then must be decided again, because older sentinels rely on timely orders.
+/// cleared by then must be decided again, since a server without the fence relies on timely orders.
 const ORDER_PAUSE: Duration = Duration::from_secs(1);
 /// How long the connection stays marked for that, so that a slow majority can still clear it.
 const MARKED_MAX: Duration = Duration::from_secs(5);

@@ -149,7 +149,7 @@ impl Master {
                 }
                 // The fence requests its own reports.
                 let needs_reports = self.compares_acks() || self.in_sync.set().is_some();
-                if needs_reports && !self.uses_fence(core) {
+                if needs_reports && !self.uses_fence() {
                     for addr in self.replicas.addrs() {
                         self.ask_info_now(core, &Who::Replica(addr));
                     }
@@ -260,7 +260,7 @@ impl Master {
                 .replicas
                 .get(to)
                 .is_some_and(|it| self.is_fenced(core, &it.server));
-            if first && has_answered && self.uses_fence(core) {
+            if first && has_answered && self.uses_fence() {
                 // The other sentinels have not cleared the order, or the replica is still syncing.
                 // Neither is a reason to bar it.
                 return self.resign(core);

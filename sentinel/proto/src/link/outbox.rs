@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 
 use crate::effect::Effect;
-use crate::fence::{Output, Request};
+use crate::fence::Request;
 use crate::ids::{CommandId, LinkId};
 
 /// The queue of effects that the shell drains.
 #[derive(Default, Debug)]
 pub(crate) struct Outbox {
-    outputs: VecDeque<Output>,
+    effects: VecDeque<Effect>,
     pub(super) commands: u64,
 }
 
@@ -20,18 +20,18 @@ impl Outbox {
     }
 
     pub(crate) fn push(&mut self, effect: Effect) {
-        self.outputs.push_back(Output::Effect(effect));
+        self.effects.push_back(effect);
     }
 
     pub(super) fn push_request(&mut self, link: LinkId, request: Request) -> CommandId {
         self.commands += 1;
         let id = self.last_command();
-        self.outputs
-            .push_back(Output::Request { link, id, request });
+        self.effects
+            .push_back(Effect::Request { link, id, request });
         id
     }
 
-    pub(crate) fn pop_output(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+    pub(crate) fn pop(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
     }
 }

@@ -1,7 +1,6 @@
 //! Unit tests of a link's connections and PING.
 
 use super::*;
-use crate::fence::Output;
 use crate::input::PingReply;
 use crate::timing::Timing;
 
@@ -22,12 +21,12 @@ fn data_link(down_after: u64) -> (Link, Outbox) {
 }
 
 fn drain(out: &mut Outbox) -> Vec<String> {
-    let name = |output| match output {
-        Output::Effect(effect) => format!("{effect:?}"),
-        Output::Request { request, .. } => format!("{request:?}"),
+    let name = |effect| match effect {
+        Effect::Request { request, .. } => format!("{request:?}"),
+        effect => format!("{effect:?}"),
     };
     let short = |text: String| text.split([' ', '{']).next().unwrap_or_default().to_owned();
-    std::iter::from_fn(|| out.pop_output())
+    std::iter::from_fn(|| out.pop())
         .map(name)
         .map(short)
         .collect()

@@ -5,7 +5,8 @@ use codis_core::epoch::Epoch;
 use codis_core::orders::Promise;
 use codis_core::time::Time;
 
-use crate::fence::{Output, Response};
+use crate::effect::Effect;
+use crate::fence::Response;
 use crate::ids::{CommandId, LinkId};
 use crate::link::{Purpose, Step};
 use crate::machine::{Machine, OrderError};
@@ -13,12 +14,12 @@ use crate::rules::fence;
 use crate::schedule::Key;
 
 impl Machine {
-    /// Returns the next effect or request for the shell to execute.
-    pub fn poll_output(&mut self) -> Option<Output> {
-        self.core.out.pop_output()
+    /// Returns the next effect for the shell to execute.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        self.core.out.pop()
     }
 
-    /// Handles the result of an [`Output::Request`].
+    /// Handles the result of an [`Effect::Request`].
     pub fn handle_response(&mut self, now: Time, link: LinkId, id: CommandId, response: Response) {
         self.enter(now);
         self.note_response(link, id, &response);
@@ -101,7 +102,7 @@ impl Machine {
             .nodes()
             .filter(|node| node.supports_fence(core) == Some(false));
         master
-            .uses_fence(core)
+            .uses_fence()
             .then(|| refusing.map(|node| node.shown.clone()).collect())
     }
 
@@ -114,7 +115,7 @@ impl Machine {
     /// Returns the servers and sentinels of a master that deny a right of the fence.
     pub fn denying_fence(&self, name: &str) -> Vec<Addr> {
         let master = self.names.get(name).and_then(|id| self.masters.get(id));
-        let master = master.filter(|it| it.tests_fence(&self.core));
+        let master = master.filter(|it| it.tests_fence());
         let nodes = master.into_iter().flat_map(|it| it.nodes());
         let denying = nodes.filter(|node| node.denies_fence(&self.core));
         denying.map(|node| node.shown.clone()).collect()

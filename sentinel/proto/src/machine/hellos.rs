@@ -53,7 +53,7 @@ impl Machine {
             at: self.core.now,
             config_epoch: hello.config_epoch,
             wanted_min: hello.wanted_min,
-            checks_versions: hello.checks_versions,
+            has_state: hello.has_state,
         };
         master.peers.note_hello(&hello.id, last);
         master.judge_all_returned(&mut self.core);

@@ -17,20 +17,9 @@ use crate::schedule::{Key, Who};
 use crate::settings::{MasterSettings, Settings};
 
 impl Machine {
-    /// Creates a sentinel with host names that are already resolved.
+    /// Creates a sentinel with host names that are already resolved. `default_script` is the
+    /// notification script of the masters that have none.
     pub fn with_names(
-        now: Time,
-        settings: Settings,
-        snapshot: Snapshot,
-        names: Names,
-        known: &[(String, IpAddr)],
-    ) -> Self {
-        Self::with_script(now, settings, snapshot, names, known, None)
-    }
-
-    /// Like [`Self::with_names`], with a notification script for the masters that have none.
-    #[doc(hidden)]
-    pub fn with_script(
         now: Time,
         settings: Settings,
         snapshot: Snapshot,
@@ -64,7 +53,6 @@ impl Machine {
 
     /// Returns the IP address to dial for an `Effect::Connect` of this link. It differs from
     /// [`Self::reachable`] while the link tries the other addresses of a name.
-    #[doc(hidden)]
     pub fn dialed(&self, link: LinkId) -> Option<IpAddr> {
         self.core.link(link)?.dial.ip
     }

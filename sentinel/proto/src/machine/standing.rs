@@ -15,7 +15,6 @@ const NAMES_MAX: usize = 10_000;
 
 /// The last request or release for each name, and the answer that was sent for it.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Standing {
     entries: Vec<Entry>,
 }

@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use codis_core::epoch::Epoch;
-use codis_core::in_sync::DRAINING_SUFFIX;
 use codis_core::lease::FenceVerdict;
 use codis_core::table::Revision;
 use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::epochs::is_plausible;
-use crate::holders::{Holder, HolderId};
+use crate::holders::HolderId;
 use crate::ids::{PersistId, RequestId};
 use crate::input::Opinion;
 use crate::master::candidacy::PASSIVE_AFTER_VOTE;
@@ -52,13 +51,6 @@ pub(crate) struct Leases {
     confirmations: u32,
 }
 
-impl Holder<'_> {
-    /// Returns true if it understands the verdict `drain`.
-    pub(crate) fn can_drain(self) -> bool {
-        self.name.ends_with(DRAINING_SUFFIX)
-    }
-}
-
 /// One proxy's permit to write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lease {
@@ -66,7 +58,6 @@ pub(crate) struct Lease {
     /// The revision of the holder's slot table, if it sent one.
     revision: Option<Revision>,
     until: Time,
-    can_drain: bool,
 }
 
 /// A value, and the snapshot that makes it durable.
@@ -79,7 +70,6 @@ struct Stored<T> {
 impl Lease {
     pub(crate) fn new(
         now: Time,
-        holder: Holder<'_>,
         lasts: Duration,
         epoch: Epoch,
         revision: Option<Revision>,
@@ -88,7 +78,6 @@ impl Lease {
             epoch,
             revision,
             until: now + with_drift(lasts),
-            can_drain: holder.can_drain(),
         }
     }
 }
@@ -137,12 +126,6 @@ impl Leases {
             self.held.insert(holder, lease);
         }
         is_durable
-    }
-
-    /// Returns true if all proxies with a lease understand the verdict `drain`.
-    pub(crate) fn can_all_drain(&self, now: Time) -> bool {
-        let mut held = self.held.values();
-        held.all(|lease| lease.until <= now || lease.can_drain)
     }
 
     /// Replaces a lease of the same epoch that has not ended. Returns false if there is none.

@@ -51,7 +51,7 @@ pub(crate) struct LastHello {
     pub(crate) at: Time,
     pub(crate) config_epoch: Epoch,
     pub(crate) wanted_min: Option<u8>,
-    pub(crate) checks_versions: bool,
+    pub(crate) has_state: bool,
 }
 
 impl Peers {

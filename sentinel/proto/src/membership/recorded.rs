@@ -47,7 +47,7 @@ impl Master {
 
     /// Returns true if an operator has removed the sender of a hello, and then notes its id.
     pub(crate) fn ignores(&mut self, core: &Core, hello: &Hello) -> bool {
-        let removed = &self.settings.product_servers.removed_sentinels;
+        let removed = &self.settings.removed_sentinels.addrs;
         self.removed_ids.retain(|addr, _| removed.contains(addr));
         let found = removed.iter().find(|it| core.hosts.same(it, &hello.from));
         self.removed_ids
@@ -57,7 +57,7 @@ impl Master {
 
     /// Returns true if a removed sentinel has announced this id. It gets no vote.
     pub(crate) fn is_removed(&self, id: &SentinelId) -> bool {
-        let mut removed = self.settings.product_servers.removed_sentinels.iter();
+        let mut removed = self.settings.removed_sentinels.addrs.iter();
         removed.any(|addr| self.removed_ids.get(addr) == Some(id))
     }
 

@@ -334,7 +334,7 @@ pub fn hold(master: &Restarted, standby: Order) -> Hold {
 pub struct Answers {
     /// Those that have judged it, and have no evidence against it.
     pub without_evidence: usize,
-    /// One has evidence, or is too old to say why it rejects the master.
+    /// One has evidence, or a verdict that cannot be read.
     pub has_objection: bool,
     /// One that may be running has not answered, and it is too early to give up on it.
     pub awaits_more: bool,

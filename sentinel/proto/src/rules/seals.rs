@@ -11,7 +11,6 @@ use super::{Condition, Objections};
 
 /// The run whose data a server's files had at its start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub struct Sealed<Id> {
     /// The id of that run.
     pub run_id: Id,

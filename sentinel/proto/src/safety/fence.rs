@@ -18,19 +18,19 @@ use crate::rules::fence;
 use crate::schedule::Who;
 
 impl Master {
-    pub(crate) const fn uses_fence(&self, core: &Core) -> bool {
-        core.has_fence && self.policy().uses_set()
+    pub(crate) const fn uses_fence(&self) -> bool {
+        self.policy().uses_set()
     }
 
     /// Returns true if it tests the rights of the fence. A group with leases may get a set next.
-    pub(crate) const fn tests_fence(&self, core: &Core) -> bool {
-        self.uses_fence(core) || (core.has_fence && !self.settings.lease.is_zero())
+    pub(crate) const fn tests_fence(&self) -> bool {
+        self.uses_fence() || !self.settings.lease.is_zero()
     }
 
     /// Returns true if it knows all sentinels, and has tested each process that it reaches.
     pub(crate) fn has_tested_fence(&self, core: &Core) -> bool {
         let mut reached = self.nodes().filter(|node| core.link_is_up(node.link));
-        self.tests_fence(core)
+        self.tests_fence()
             && self.peers.voters() >= self.settings.product_sentinels as usize
             && reached.all(|node| node.supports_fence(core).is_some())
     }
@@ -43,7 +43,7 @@ impl Master {
     /// Returns true if the present connection to a server may carry an order of `epoch`. Otherwise
     /// takes the next step towards that; its reply causes another sweep.
     pub(crate) fn clear_order(&mut self, core: &mut Core, who: &Who, epoch: Epoch) -> bool {
-        if !self.uses_fence(core) {
+        if !self.uses_fence() {
             return true;
         }
         let own = fence::promise(self.voter(core));
@@ -104,12 +104,12 @@ impl Master {
         let closed = both.and_then(|(link, epoch)| link.fence.closed_after(epoch));
         let report = closed.and_then(|after| server.info_after(after));
         let is_final = report.is_some_and(|info| info.hand_over != HandOver::UnderWay);
-        !self.uses_fence(core) || fence::may_name(closed.is_some(), is_final).is_empty()
+        !self.uses_fence() || fence::may_name(closed.is_some(), is_final).is_empty()
     }
 
     /// Takes the steps of the fence that are due at each server. Returns when to repeat them.
     pub(crate) fn sweep_fence(&mut self, core: &mut Core) -> Option<Time> {
-        if !self.uses_fence(core) {
+        if !self.uses_fence() {
             return None;
         }
         let is_complete = self
@@ -175,7 +175,7 @@ impl Master {
 
     /// Tests whether an instance supports the fence, if that is due.
     pub(crate) fn probe_fence(&self, core: &mut Core, who: &Who) {
-        if self.tests_fence(core)
+        if self.tests_fence()
             && let Some(link) = self
                 .node(who)
                 .and_then(|node| core.links.get_mut(&node.link))

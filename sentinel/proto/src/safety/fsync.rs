@@ -21,9 +21,9 @@ impl Master {
     }
 
     /// Returns true if the dashboard may have relaxed a server.
-    fn may_be_relaxed(&self, core: &Core, server: &Server) -> bool {
+    fn may_be_relaxed(&self, server: &Server) -> bool {
         let shown = server.info.as_ref().map(|(_, info)| info.fsync);
-        self.uses_fence(core) && shown.is_some_and(|it| it.is_supplied && it.syncs_at_once)
+        self.uses_fence() && shown.is_some_and(|it| it.is_supplied && it.syncs_at_once)
     }
 
     /// Returns true if a fenced server has its data on disk, and syncs each further write, as far
@@ -34,7 +34,7 @@ impl Master {
         let restored = reading.filter(|(_, is_relaxed)| !is_relaxed);
         let report = restored.and_then(|(after, _)| server.info_after(after));
         let has_synced = report.is_some_and(|info| !info.fsync.is_pending);
-        !self.may_be_relaxed(core, server) || fence::may_serve(has_synced).is_empty()
+        !self.may_be_relaxed(server) || fence::may_serve(has_synced).is_empty()
     }
 
     /// Like [`Self::is_restored`], and takes the next step towards that. Each reply causes another
@@ -71,7 +71,7 @@ impl Master {
 
     /// Tests whether this sentinel could restore the setting at a server, if that is due.
     pub(crate) fn probe_fsync(&mut self, core: &mut Core, who: &Who) {
-        let is_due = (self.server_of(who)).is_some_and(|it| self.may_be_relaxed(core, it));
+        let is_due = (self.server_of(who)).is_some_and(|it| self.may_be_relaxed(it));
         let id = self.id;
         if let Some(server) = self.server_mut(who).filter(|_| is_due) {
             let to = (id, server.node.link);
@@ -83,7 +83,7 @@ impl Master {
     pub(crate) fn restorable(&self, core: &Core) -> Vec<&str> {
         let servers = self.replicas.values().map(|it| &it.server);
         let is_restorable = |it: &&Server| {
-            self.may_be_relaxed(core, it)
+            self.may_be_relaxed(it)
                 && it.fsync.is_restorable(&it.run_id)
                 && it.node.supports_fence(core) == Some(true)
         };

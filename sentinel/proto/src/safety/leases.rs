@@ -56,7 +56,7 @@ impl Master {
                 }
                 // Other proxies still finish their requests. This one should hold its new ones
                 // meanwhile, rather than ask again or fail them.
-                if self.drains(core, holder) {
+                if self.drains_until(core).is_some() {
                     Verdict::Drain
                 } else {
                     Verdict::Refused
@@ -111,8 +111,8 @@ impl Master {
     /// The *floor* is the oldest slot table that may still write to this group. A proxy with an
     /// older one would write to a slot that has migrated away, and the new owner would lack that
     /// write. A table's *revision* has the term of the dashboard that sent it, and the *version* of
-    /// the records, which counts their changes across terms. Version 0 is that of an older
-    /// dashboard, which has none.
+    /// the records, which counts their changes across terms. A stored floor from before version
+    /// 0.4 has the version 0.
     fn grant(
         &mut self,
         core: &mut Core,
@@ -121,13 +121,13 @@ impl Master {
         revision: Option<Revision>,
     ) -> Verdict {
         let lasts = self.settings.lease;
-        let lease = Lease::new(core.now, holder, lasts, epoch, revision);
+        let lease = Lease::new(core.now, lasts, epoch, revision);
         // A lease for another epoch must not be renewed: it is for a master that has been replaced.
-        let drains = self.drains(core, holder) && epoch == self.config.epoch();
+        let drains = self.drains_until(core).is_some() && epoch == self.config.epoch();
         // Terms are comparable only within one set of records, which the id of the product names. A
         // floor without that id may be from restored records, whose terms have gone back. A table
-        // with a higher term may then be the older one. An older dashboard never restores records
-        // with versions, so its floor is exempt.
+        // with a higher term may then be the older one. A floor without a version is older than
+        // any restore, so it is exempt.
         let has_id = self.settings.product_id.is_some();
         let is_unordered = |table: Revision, floor: Revision| {
             !has_id && floor.version() > 0 && table.term > floor.term
@@ -148,12 +148,6 @@ impl Master {
             _ if self.try_grant(core, holder, epoch, lease) => Verdict::Granted,
             _ => Verdict::Refused,
         }
-    }
-
-    /// Returns true if a switchover waits for this proxy. An older proxy does not know that
-    /// verdict, and would take it for a failure.
-    fn drains(&self, core: &Core, holder: Holder<'_>) -> bool {
-        holder.can_drain() && self.drains_until(core).is_some()
     }
 
     /// Returns true if a majority of `sentinels` intersects every majority of those on record. A
@@ -179,7 +173,7 @@ impl Master {
         lease: Lease,
     ) -> bool {
         let config_epoch = self.config.epoch();
-        self.note_applied(core, epoch);
+        self.note_applied(epoch);
         self.leases
             .note_request(core, epoch, self.votes.epoch() > config_epoch);
         self.plan_confirmation(core);

@@ -179,7 +179,7 @@ impl Master {
                 .open()
                 .is_none_or(|it| it.seen() > failover.started)
             && self.restarts.lost_data().is_none();
-        self.uses_fence(core) && is_waived_loss && (is_late || self.server.node.s_down.is_none())
+        self.uses_fence() && is_waived_loss && (is_late || self.server.node.s_down.is_none())
     }
 
     fn measured_loss(&self, core: &Core, replica: &Replica) -> Option<Loss> {

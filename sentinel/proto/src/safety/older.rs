@@ -31,9 +31,9 @@ impl Master {
 
     /// Notes a proxy's epoch, before the leases do. If our open vote explains it, this sentinel has
     /// forgotten nothing: the leader may have stopped between its topology and its hellos.
-    pub(crate) fn note_applied(&mut self, core: &Core, epoch: Epoch) {
+    pub(crate) fn note_applied(&mut self, epoch: Epoch) {
         let has_voted = self.votes.epoch() == epoch && self.votes.leader().is_some();
-        if epoch > self.leases.applied() && has_voted && self.uses_fence(core) {
+        if epoch > self.leases.applied() && has_voted && self.uses_fence() {
             self.witness.attended = epoch;
         }
     }

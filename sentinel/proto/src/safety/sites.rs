@@ -10,7 +10,7 @@ use crate::master::instance::Replica;
 
 impl Master {
     fn site(&self, core: &Core, addr: &Addr) -> &str {
-        let mut listed = self.settings.sites().iter();
+        let mut listed = self.settings.product_sites.iter();
         let found = listed.find(|(listed, _)| core.hosts.same(listed, addr));
         found.map_or("", |(_, site)| site)
     }
@@ -22,7 +22,7 @@ impl Master {
 
     /// Adds the master's reply to the command `id` to the timeline.
     pub(crate) fn note_position(&mut self, id: CommandId, info: &Info) {
-        if self.settings.sites().is_empty() {
+        if self.settings.product_sites.is_empty() {
             return self.timeline.clear();
         }
         // A master that has restarted with less data may lack acknowledged writes.

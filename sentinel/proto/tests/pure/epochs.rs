@@ -71,7 +71,7 @@ fn a_hello_moves_the_master_only_with_a_higher_epoch() {
             master: server(n),
             config_epoch: Epoch(epoch),
             wanted_min: None,
-            checks_versions: false,
+            has_state: false,
             set: None,
         })
     };
@@ -107,7 +107,7 @@ fn a_replaced_master_gets_no_hello_right_after_the_switch() {
         master: server(2),
         config_epoch: Epoch(3),
         wanted_min: None,
-        checks_versions: false,
+        has_state: false,
         set: None,
     };
     world.inject(0, Input::Hello(hello));
@@ -129,7 +129,7 @@ fn a_sentinel_that_moved_is_followed_and_one_that_was_displaced_is_forgotten() {
             master: server(1),
             config_epoch: Epoch::ZERO,
             wanted_min: None,
-            checks_versions: false,
+            has_state: false,
             set: None,
         })
     };
@@ -178,7 +178,7 @@ fn an_epoch_that_no_elections_can_have_led_to_is_not_believed() {
                 master: server(2),
                 config_epoch: Epoch(epoch),
                 wanted_min: None,
-                checks_versions: false,
+                has_state: false,
                 set: None,
             }),
         );

@@ -362,18 +362,6 @@ fn a_member_that_is_flushed_during_an_open_election_replaces_no_master() {
 }
 
 #[test]
-fn a_shell_that_polls_only_effects_gets_no_request_and_has_no_fence() {
-    let mut world = crate::power_cut::group(false, 1);
-    let (now, machine) = (world.now, &mut world.sentinels[0].machine);
-    assert_eq!(machine.unfenced(NAME), Some(vec![]));
-    // An election begins with requests of the fence.
-    machine.force_failover(now, NAME, &server(2)).unwrap();
-    assert!(std::iter::from_fn(|| machine.poll_effect()).count() > 0);
-    assert!(machine.poll_output().is_none());
-    assert_eq!(machine.unfenced(NAME), None);
-}
-
-#[test]
 fn a_denial_is_known_before_a_group_with_leases_has_a_set() {
     let mut world = World::with(3, 2, 1, |settings| settings.lease = ms(500));
     world.clients.refusing.insert(server(2), Response::Denied);

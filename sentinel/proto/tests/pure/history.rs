@@ -132,7 +132,7 @@ fn a_switch_that_a_hello_brings_is_recorded_and_an_order_has_its_cause() {
         master: server(2),
         config_epoch: Epoch(7),
         wanted_min: None,
-        checks_versions: false,
+        has_state: false,
         set: None,
     };
     world.inject(0, Input::Hello(hello));

@@ -110,22 +110,6 @@ fn an_older_replica_leaves_and_its_refusal_names_the_versions() {
 }
 
 #[test]
-fn an_older_member_stays_until_all_sentinels_check_versions() {
-    let mut world = in_sync(2);
-    world.sentinels[1].sends_old_hellos = true;
-    world.sentinels[2].sends_old_hellos = true;
-    world.run(ms(5000));
-    edit(&mut world, 1).trouble = "redis_version:8.8.0\r\n".into();
-    edit(&mut world, 2).trouble = "redis_version:7.0.15\r\n".into();
-    world.run(ms(20_000));
-    assert_eq!(members(&world), [2]);
-    world.sentinels[1].sends_old_hellos = false;
-    world.sentinels[2].sends_old_hellos = false;
-    world.run(ms(5000));
-    assert!(members(&world).is_empty());
-}
-
-#[test]
 fn a_switchover_waits_for_the_proxy_and_pauses_the_master_which_then_joins() {
     let mut world = in_sync(2);
     let epoch = world.config_epoch(0);

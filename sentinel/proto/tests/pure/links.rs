@@ -37,7 +37,7 @@ fn hello(name: &str) -> Input {
         master: Addr::new(name, 1),
         config_epoch: Epoch::ZERO,
         wanted_min: None,
-        checks_versions: false,
+        has_state: false,
         set: None,
     })
 }

@@ -43,7 +43,7 @@ impl Fed {
             .map(|(host, text)| ((*host).to_owned(), ip(text)))
             .collect();
         let snapshot = Snapshot::fresh(sentinel_id(0));
-        let machine = Machine::with_names(Time::ZERO, settings, snapshot, names, &known);
+        let machine = Machine::with_names(Time::ZERO, settings, snapshot, names, &known, None);
         let now = Time::from_millis(1);
         let mut fed = Self {
             machine,
@@ -130,7 +130,7 @@ impl Fed {
             master,
             config_epoch: Epoch(config_epoch),
             wanted_min: None,
-            checks_versions: false,
+            has_state: false,
             set: None,
         }));
     }

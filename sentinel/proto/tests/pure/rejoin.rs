@@ -147,7 +147,7 @@ fn a_later_monitor_abstains_if_its_group_has_had_an_election() {
 fn lost_group(has_set: bool, sentinels_on_record: u32) -> World {
     let mut world = World::with(3, 2, 1, |settings| {
         let servers = format!("{},{},{}", server(1), server(2), server(3));
-        settings.set_servers(servers.parse().unwrap());
+        settings.product_servers = servers.parse().unwrap();
         (settings.write_ack_sync, settings.lease) = (has_set, ms(500));
         settings.product_sentinels = sentinels_on_record;
     });

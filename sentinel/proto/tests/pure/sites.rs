@@ -18,7 +18,7 @@ fn with_standby() -> World {
     let mut world = World::with(3, 3, 1, |settings| {
         (settings.write_ack_sync, settings.lease) = (true, ms(500));
         (settings.master_wait, settings.unclean_after) = (ms(1000), ms(2000));
-        settings.set_sites(format!("{}=east", server(3)).parse().unwrap());
+        settings.product_sites = format!("{}=east", server(3)).parse().unwrap();
     });
     (1..=3).for_each(|n| edit(&mut world, n).trouble = WHOLE_FILE.into());
     world.settle();

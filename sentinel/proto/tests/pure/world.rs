@@ -12,7 +12,7 @@ use codis_core::history::Record;
 use codis_core::time::Time;
 use codis_core::topology::Topology;
 use codis_sentinel_proto::effect::Command;
-use codis_sentinel_proto::fence::{Output, Request, Response};
+use codis_sentinel_proto::fence::{Request, Response};
 use codis_sentinel_proto::ids::{CommandId, LinkId, PersistId, RequestId, SentinelId};
 use codis_sentinel_proto::persist::{PersistedMaster, Snapshot};
 use codis_sentinel_proto::settings::{MasterSettings, Settings};
@@ -69,8 +69,6 @@ pub struct Sentinel {
     pub disk_works: bool,
     /// True if snapshot writes start but do not complete.
     pub disk_hangs: bool,
-    /// True if its hellos are those of 0.1.
-    pub sends_old_hellos: bool,
     hung: Vec<(PersistId, Box<Snapshot>)>,
     /// True while the process is paused; its inputs are queued.
     stalled: bool,
@@ -198,7 +196,6 @@ impl World {
             running: true,
             disk_works: true,
             disk_hangs: false,
-            sends_old_hellos: false,
             hung: Vec::new(),
             stalled: false,
             backlog: Vec::new(),

@@ -22,7 +22,7 @@ fn a_reconfiguration_is_six_commands() {
 
 #[test]
 fn a_promotion_with_leases_marks_the_stream_and_keeps_subscribers() {
-    let out = marked_promotion(CommandId(1), &BTreeMap::new(), "7");
+    let out = promotion(CommandId(1), &BTreeMap::new(), "7");
     let text = String::from_utf8(out.bytes).unwrap();
     let is_word = |word: &&str| !word.is_empty() && !word.starts_with(['*', '$']);
     let words: Vec<&str> = text.split("\r\n").filter(is_word).collect();

@@ -34,8 +34,8 @@ fn entry(context: &Context<'_>, name: &str) -> Option<Value> {
         fields.text(DENYING_FIELD, addrs.join(","));
     }
     let (settings, _) = context.machine.settings_of(name)?;
-    fields.text(SITES_OPTION, settings.sites().to_string());
-    fields.text(REMOVED_OPTION, settings.removed_sentinels().to_string());
+    fields.text(SITES_OPTION, settings.product_sites.to_string());
+    fields.text(REMOVED_OPTION, settings.removed_sentinels.to_string());
     if let Some(ages) = context.machine.replica_ages(context.now, name) {
         fields.text(AGES_FIELD, format_ages(&ages));
     }

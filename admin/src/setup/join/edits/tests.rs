@@ -6,7 +6,6 @@ use crate::setup::layout::tests::{bundle, ip, layout, machine};
 
 const DASHBOARD: &str = "/etc/codis/dashboard.toml";
 const PROXY: &str = "/etc/codis/proxy.toml";
-const SENTINEL: &str = "/etc/codis/sentinel.conf";
 
 fn installation(bundle: &Bundle) -> Installation {
     render(&bundle.layout, &bundle.host, &bundle.secrets).unwrap()
@@ -28,7 +27,7 @@ fn act(bundle: &Bundle, path: &str, present: &str, record: &Record) -> Action {
         bytes: present.as_bytes(),
         is_offered: false,
     };
-    action(&file(bundle, path), Some(present), record, &bundle.secrets)
+    action(&file(bundle, path), Some(present), record)
 }
 
 fn replaced() -> Bundle {
@@ -52,7 +51,7 @@ fn no_edited_file_is_overwritten() {
     let edited = format!("{old}ha_min_sync = 1\n");
     let shortened = old.replace("sentinel_unreachable_after = \"1s\"\n", "");
     assert_eq!(
-        action(&file(&first, DASHBOARD), None, &never, &first.secrets),
+        action(&file(&first, DASHBOARD), None, &never),
         Action::Write
     );
     for (bundle, present, record, expected) in [
@@ -84,12 +83,7 @@ fn a_file_is_adopted_once_the_folder_has_its_edits() {
     let first = bundle(&layout(3), 1);
     let record = joined(&Record::default(), &first, Action::Write);
     let edited = format!("{}ha_min_sync=1 # more\r\n", file(&first, DASHBOARD).text);
-    let keys = edited_keys(
-        &file(&replaced(), DASHBOARD),
-        edited.as_bytes(),
-        &record,
-        &first.secrets,
-    );
+    let keys = edited_keys(&file(&replaced(), DASHBOARD), edited.as_bytes(), &record);
     assert_eq!(
         advice(DASHBOARD, &keys),
         "move ha_min_sync into [dashboard] of cluster.toml"
@@ -132,26 +126,12 @@ fn the_defaults_that_an_older_host_has_as_lines_are_no_edits() {
         ("/etc/codis/server/6379.conf", "appendfsync everysec"),
     ] {
         let file = file(&bundle, path);
-        let older = format!("{}{line}\n", file.text);
-        let keys = edited_keys(&file, older.as_bytes(), &record, &bundle.secrets);
+        let lines = file
+            .text
+            .lines()
+            .filter(|it| !it.starts_with("replica-announce-ip"));
+        let older = Vec::from_iter(lines.chain([line])).join("\n");
+        let keys = edited_keys(&file, older.as_bytes(), &record);
         assert_eq!(keys, BTreeSet::new());
     }
-}
-
-#[test]
-fn the_alerts_of_an_older_host_stay_until_the_folder_has_them() {
-    let mut first = bundle(&layout(3), 1);
-    let mut record = joined(&Record::default(), &first, Action::Write);
-    record
-        .files
-        .insert(SENTINEL.to_owned(), vec!["of an older version".to_owned()]);
-    let text = file(&first, SENTINEL).text;
-    let lines = text.lines().filter(|it| !it.contains("metrics"));
-    let edited = Vec::from_iter(lines)
-        .join("\n")
-        .replace("reconfig yes", "reconfig no")
-        + "\nsentinel sentinel-pass \"<sentinel-password>\"\n";
-    assert_eq!(act(&first, SENTINEL, &edited, &record), Action::Keep);
-    first.secrets.insert(Secret::Alerts, "mail_to = a").unwrap();
-    assert_eq!(act(&first, SENTINEL, &edited, &record), Action::Adopt);
 }

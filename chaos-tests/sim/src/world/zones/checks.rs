@@ -51,7 +51,11 @@ impl World {
         let has_settled = |who: usize| {
             let stored = &self.sentinels[who].disk.confirmed.masters;
             let has_sites = stored.get(&self.plan.groups[group].name).is_some_and(|it| {
-                let distant = it.settings.sites().iter().filter(|it| !it.1.is_empty());
+                let distant = it
+                    .settings
+                    .product_sites
+                    .iter()
+                    .filter(|it| !it.1.is_empty());
                 it.addr == *master && distant.map(|(addr, _)| addr).eq(standby.clone())
             });
             has_sites && (self.view_at(who, group)).is_some_and(|it| it.failover.is_none())

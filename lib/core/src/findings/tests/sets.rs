@@ -232,7 +232,6 @@ fn a_denied_command_of_the_order_fence_is_a_warning_that_names_the_right() {
 fn each_gap_in_the_order_fence_is_named_once_and_is_no_warning() {
     let mut product = Product::with_set();
     assert_eq!(product.codes(), "");
-    product.monitor("c").remove("unfenced");
     for host in ["a", "b"] {
         product
             .monitor(host)
@@ -245,9 +244,10 @@ fn each_gap_in_the_order_fence_is_named_once_and_is_no_warning() {
     assert_eq!(
         Vec::from_iter(findings[0].with_consequences().map(|it| &*it.summary)),
         [
-            "Sentinel c:26379 is too old for the order fence.",
             "b:6379 refuses the sentinels' commands of the order fence.",
+            "c:26379 refuses the sentinels' commands of the order fence.",
             "a:6379 refuses the dashboard's commands of the order fence.",
+            "c:26379 refuses the dashboard's commands of the order fence.",
         ]
     );
     for host in ["a", "b", "c"] {

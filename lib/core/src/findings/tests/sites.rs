@@ -3,26 +3,9 @@
 use super::*;
 use crate::api::GroupSet;
 use crate::copies::{self, Compared, Doubt, Hint, Hold, Order, Proof, Reason, Verdict};
-use crate::sites::{AGES_FIELD, Role, SITES_OPTION, Skip};
+use crate::sites::{AGES_FIELD, Role, Skip};
 
 const STANDBY: &str = "e:6379";
-
-#[test]
-fn a_sentinel_that_does_not_know_standby_zones_is_named() {
-    let mut product = Product::healthy();
-    for addr in ["a:26379", "b:26379"] {
-        let monitor = product.sentinel(addr).sentinel.get_mut("demo-1").unwrap();
-        monitor.master.insert(SITES_OPTION.into(), String::new());
-    }
-    assert_eq!(product.codes(), "");
-    let placement = &mut product.stats.placement;
-    placement.zones.insert("b".into(), "east".into());
-    placement.set_role("east", Role::Standby);
-    let findings = product.verdict().findings;
-    let summaries = Vec::from_iter(findings.iter().map(|it| it.summary.as_str()));
-    let old = Vec::from_iter(summaries.into_iter().filter(|it| it.contains("too old")));
-    assert_eq!(old, ["Sentinel c:26379 is too old for standby zones."]);
-}
 
 /// Returns a product whose standby has had all writes until so long ago.
 fn with_standby(age_millis: u32) -> Product {

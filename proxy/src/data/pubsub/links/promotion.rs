@@ -12,20 +12,17 @@ const BYTES_MAX: usize = 32 * 1024 * 1024;
 pub(super) struct Kept {
     pub messages: Vec<Message>,
     bytes: usize,
-    /// The master that the promotion has replaced. An older sentinel does not name it.
+    /// The master that the promotion has replaced; `None` if the marker is unreadable.
     replaced: Option<Tenure>,
-    /// Messages after an earlier marker were dropped.
-    has_dropped: bool,
 }
 
 impl Kept {
-    /// Starts at a marker, which may follow an `earlier` one.
-    pub fn new(marker: &[u8], earlier: Option<Self>) -> Self {
+    /// Starts at a marker.
+    pub fn new(marker: &[u8]) -> Self {
         Self {
             messages: Vec::new(),
             bytes: 0,
             replaced: Tenure::parse(marker),
-            has_dropped: earlier.is_some_and(|it| it.has_dropped || !it.messages.is_empty()),
         }
     }
 
@@ -38,7 +35,6 @@ impl Kept {
 
     /// Returns true if these messages directly follow those of the `followed` master.
     pub fn follows(&self, followed: Tenure) -> bool {
-        let replaced = self.replaced;
-        replaced.map_or(!self.has_dropped, |it| it.is_same_as(followed))
+        self.replaced.is_some_and(|it| it.is_same_as(followed))
     }
 }

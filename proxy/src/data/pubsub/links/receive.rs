@@ -207,7 +207,7 @@ impl Links {
         }
         if kind == Channels::Plain && channel == PROMOTED_CHANNEL {
             // At an old master, the marker arrives by replication, and duplicates follow it.
-            link.kept = Some(Kept::new(&message.payload, link.kept.take()));
+            link.kept = Some(Kept::new(&message.payload));
             return !is_current;
         }
         if kind == Channels::Plain && channel == names::SLOTS {

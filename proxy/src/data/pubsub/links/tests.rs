@@ -208,9 +208,9 @@ fn only_a_window_of_commands_is_in_flight() {
 #[test]
 fn the_messages_of_a_master_that_the_proxy_has_missed_are_a_gap() {
     let mut world = World::with_candidate();
-    world.publish("b", PROMOTED_CHANNEL, "");
+    world.publish("b", PROMOTED_CHANNEL, "1");
     world.publish("b", "c", "1");
-    world.publish("b", PROMOTED_CHANNEL, "");
+    world.publish("b", PROMOTED_CHANNEL, "2");
     world.fill(slot(0, 1, "b", 3));
     world.pong("a");
     assert_eq!(world.seen(), "gap");
@@ -221,6 +221,7 @@ fn a_promotion_must_replace_the_epoch_and_process_that_the_proxy_has_followed() 
     for (marker, seen) in [
         ("4 000000000000000a", "1"),
         ("4", "1"),
+        ("", "gap 1"),
         ("5 000000000000000a", "gap 1"),
         ("4 000000000000000b", "gap 1"),
     ] {
@@ -265,7 +266,7 @@ fn a_switchover_delivers_each_message_once_and_in_order() {
     world.publish("a", "c", "1");
     world.publish("b", "c", "1");
     world.publish("b", "c", "2");
-    world.publish("b", PROMOTED_CHANNEL, "");
+    world.publish("b", PROMOTED_CHANNEL, "1");
     world.publish("b", "c", "3");
     world.fill(slot(0, 1, "b", 2));
     world.publish("b", "c", "4");
@@ -280,7 +281,7 @@ fn a_switchover_delivers_each_message_once_and_in_order() {
 #[test]
 fn an_old_master_is_not_read_beyond_the_replicated_marker() {
     let mut world = World::with_candidate();
-    let marker = crate::data::request::raw::encode(&["message", PROMOTED_CHANNEL, ""]);
+    let marker = crate::data::request::raw::encode(&["message", PROMOTED_CHANNEL, "1"]);
     let copy = crate::data::request::raw::encode(&["message", "c", "1"]);
     for server in ["b", "a"] {
         let frames = [&marker, &copy].map(|it| Frame::parse(it.clone()));
@@ -297,7 +298,7 @@ fn an_old_master_is_not_read_beyond_the_replicated_marker() {
 #[test]
 fn a_master_that_is_replaced_while_silent_is_a_gap() {
     let mut world = World::with_candidate();
-    world.publish("b", PROMOTED_CHANNEL, "");
+    world.publish("b", PROMOTED_CHANNEL, "1");
     world.fill(slot(0, 1, "b", 2));
     world.publish("b", "c", "1");
     assert_eq!(world.seen(), "");
@@ -311,7 +312,7 @@ fn a_failover_is_a_gap_unless_the_server_has_closed_the_link() {
         let mut world = World::with_candidate();
         world.links.lost(0, world.id("a"), ending);
         world.links.lost(0, world.id("a"), Ending::Broken);
-        world.publish("b", PROMOTED_CHANNEL, "");
+        world.publish("b", PROMOTED_CHANNEL, "1");
         world.publish("b", "c", "1");
         world.fill(slot(0, 1, "b", 2));
         assert_eq!(world.seen(), seen);

@@ -24,6 +24,8 @@ pub(super) struct Questions {
     asked: Option<CommandId>,
     repeat_at: Time,
     answered: Option<(Time, Verdict)>,
+    /// When it has last answered without a readable verdict. It may have evidence.
+    unreadable_at: Option<Time>,
 }
 
 impl Questions {
@@ -53,10 +55,13 @@ impl Peers {
     /// Records a peer's response. An error counts as silence, since it shows nothing.
     pub(crate) fn note_verdict(&mut self, now: Time, link: LinkId, response: &Response) {
         let mut peers = self.known.values_mut();
-        if let Some(peer) = peers.find(|peer| peer.node.link == link)
-            && let Response::Judged(verdict) = response
-        {
-            peer.verdicts.answered = Some((now, verdict.clone()));
+        let Some(peer) = peers.find(|peer| peer.node.link == link) else {
+            return;
+        };
+        match response {
+            Response::Judged(verdict) => peer.verdicts.answered = Some((now, verdict.clone())),
+            Response::Unsupported => peer.verdicts.unreadable_at = Some(now),
+            _ => {}
         }
     }
 
@@ -69,17 +74,20 @@ impl Peers {
     /// Counts those verdicts. With `is_patient`, a peer that may be running is still awaited.
     pub(crate) fn count_verdicts(&self, core: &Core, run_id: &str, is_patient: bool) -> Answers {
         let hold = |verdict: &Verdict| verdict.copies.iter().map(|copy| copy.hold).max();
-        let objects =
-            |verdict: &Verdict| verdict.is_rejected || hold(verdict) == Some(Hold::Evidence);
+        let objects = |verdict: &Verdict| hold(verdict) == Some(Hold::Evidence);
         // A suspicion binds no other sentinel, but it is no permission either.
-        let permits =
-            |verdict: &&Verdict| !verdict.is_rejected && hold(verdict) <= Some(Hold::Doubt);
+        let permits = |verdict: &&Verdict| hold(verdict) <= Some(Hold::Doubt);
         let verdicts = || self.verdicts(core, run_id);
+        let mut unreadable = self
+            .known
+            .values()
+            .filter_map(|it| it.verdicts.unreadable_at);
+        let is_one_unreadable = unreadable.any(|at| core.age(at) < ANSWER_LASTS);
         let mut running = self.known.values().filter(|peer| !peer.node.is_lost(core));
         let is_one_silent = running.any(|peer| peer.verdicts.verdict(core, run_id).is_none());
         Answers {
             without_evidence: verdicts().filter(permits).count(),
-            has_objection: verdicts().any(objects),
+            has_objection: is_one_unreadable || verdicts().any(objects),
             awaits_more: is_patient && is_one_silent,
         }
     }

@@ -18,7 +18,6 @@ use crate::master::candidacy::YIELD_TIME;
 use crate::master::course::{Failover, LEAD_TIME_MAX, Next, Stage};
 use crate::master::instance::{Replica, Server};
 use crate::master::lag::SAMPLE_PERIOD;
-use crate::master::peers::LastHello;
 use crate::master::probe::Probe;
 use crate::rules::{fence, sets};
 use crate::schedule::Who;
@@ -61,13 +60,6 @@ impl Master {
         }
     }
 
-    /// Returns false while a sentinel of 0.1 maintains the set. It would readmit a member that was
-    /// removed for its version, and each of these changes pauses writes.
-    fn all_check_versions(&self) -> bool {
-        let is_old = |it: &LastHello| it.wanted_min.is_some() && !it.checks_versions;
-        self.peers.count_hellos(is_old) == 0
-    }
-
     /// Returns true if a member should leave. Being unreachable from this sentinel is not enough.
     fn is_leaving(&self, core: &Core, member: &Member) -> bool {
         let Some(replica) = self.replica_of(core, member) else {
@@ -76,7 +68,6 @@ impl Master {
         let is_excused = !replica.server.node.is_lost(core)
             && core.now < self.excused_until(core, replica, Time::ZERO) + SAMPLE_PERIOD;
         let master = self.in_sync.report(&self.server);
-        let master = master.filter(|_| self.all_check_versions());
         let abilities = master.map(|it| it.abilities).unwrap_or_default();
         let is_unfit =
             |info: &Info| info.priority == 0 || info.abilities.defect(abilities).is_some();
@@ -145,7 +136,7 @@ impl Master {
         let is_cut_off = self
             .staying(core)
             .any(|(_, it)| it.server.node.is_lost(core));
-        match self.uses_fence(core) && (is_cut_off || self.demoted_master().is_some()) {
+        match self.uses_fence() && (is_cut_off || self.demoted_master().is_some()) {
             true => YIELD_TIME,
             false => Duration::ZERO,
         }
@@ -166,7 +157,7 @@ impl Master {
         }
         let probe = Probe::begin(core);
         // The fence requests its own reports.
-        if !self.uses_fence(core) {
+        if !self.uses_fence() {
             self.ask_info_now(core, &Who::Master);
         }
         self.enter(core, Stage::CheckSet(probe))
@@ -188,7 +179,7 @@ impl Master {
     /// Returns true if no earlier order can replace a replica's data: it is fenced, and follows no
     /// other server than `master`.
     fn is_in_place(&self, core: &Core, master: &Server, replica: &Replica) -> bool {
-        if !self.uses_fence(core) {
+        if !self.uses_fence() {
             return true;
         }
         let Some(info) = replica
@@ -216,7 +207,7 @@ impl Master {
         failover: &Failover,
         mut probe: Probe,
     ) -> Next {
-        if self.uses_fence(core) && self.has_lost_master(core) {
+        if self.uses_fence() && self.has_lost_master(core) {
             return self.resign(core);
         }
         self.restore_fsync(core, &Who::Master);
@@ -228,7 +219,7 @@ impl Master {
             Err(missing) => {
                 return match self.wait_for(core, probe, missing) {
                     Some(again) => Next::At(Some(again)),
-                    None if self.uses_fence(core) => self.resign(core),
+                    None if self.uses_fence() => self.resign(core),
                     None => self.confirm(core, failover, self.in_sync.set().cloned()),
                 };
             }
@@ -277,7 +268,7 @@ impl Master {
 
     /// Returns when to look for missing evidence again; `None` if the time for that is over.
     fn wait_for(&self, core: &Core, probe: Probe, missing: Missing) -> Option<Time> {
-        let limit = if self.uses_fence(core) {
+        let limit = if self.uses_fence() {
             LEAD_TIME_MAX
         } else {
             MASTER_MAX

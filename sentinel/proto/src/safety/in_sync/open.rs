@@ -33,7 +33,7 @@ impl Master {
 
     /// Returns true if a leader may reopen a master that follows another server.
     fn may_reopen(&self, core: &Core) -> bool {
-        let Some(info) = self.demoted_master().filter(|_| self.uses_fence(core)) else {
+        let Some(info) = self.demoted_master().filter(|_| self.uses_fence()) else {
             return false;
         };
         // A proxy may know of a failover that these sentinels have lost with their disks.
@@ -69,7 +69,7 @@ impl Master {
 
     /// Returns true if the master has reported since `probe` began, and may be given its role.
     pub(super) fn is_ready_to_open(&self, core: &Core, probe: Probe) -> bool {
-        match self.demoted_master().filter(|_| self.uses_fence(core)) {
+        match self.demoted_master().filter(|_| self.uses_fence()) {
             Some(_) => probe.is_answered(&self.server) && self.may_reopen(core),
             None => self.may_open(core, probe),
         }

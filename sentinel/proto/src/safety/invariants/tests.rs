@@ -8,8 +8,7 @@ use codis_core::time::Time;
 use super::*;
 use crate::effect::Effect;
 use crate::event::Event;
-use crate::fence::Output;
-use crate::holders::{Holder, HolderId};
+use crate::holders::HolderId;
 use crate::ids::SentinelId;
 use crate::info::Info;
 use crate::master::course::{Course, Order, Stage};
@@ -78,21 +77,17 @@ fn a_confirmation_is_refused_if_its_set_could_lose_a_write() {
 #[test]
 fn a_leader_whose_lease_lasts_is_stopped_and_reported() {
     let (mut core, mut master) = leader();
-    let holder = Holder {
-        id: HolderId(1),
-        name: "p",
-    };
-    let lease = Lease::new(NOW, holder, Duration::from_secs(1), Epoch::ZERO, None);
+    let lease = Lease::new(NOW, Duration::from_secs(1), Epoch::ZERO, None);
     assert!(
         master
             .leases
-            .try_grant(&core, &master.votes, holder.id, lease)
+            .try_grant(&core, &master.votes, HolderId(1), lease)
     );
     assert!(confirm(&mut core, &mut master, "0/m/h").is_some());
 
-    let mut effects = std::iter::from_fn(|| core.out.pop_output());
+    let mut effects = std::iter::from_fn(|| core.out.pop());
     let is_breach = |event: &Event| event.name == "+broken-invariant";
-    assert!(effects.any(|it| matches!(it, Output::Effect(Effect::Event(it)) if is_breach(&it))));
+    assert!(effects.any(|it| matches!(it, Effect::Event(it) if is_breach(&it))));
     for seconds in [0, 10] {
         core.now = NOW + Duration::from_secs(seconds);
         master.check_obstacles(&mut core);

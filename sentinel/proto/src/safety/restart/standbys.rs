@@ -183,7 +183,6 @@ impl Master {
             },
             copies,
             opened_in_doubt: doubt.map(|(at, standbys)| (millis(at), standbys)),
-            is_rejected: false,
         }
     }
 

@@ -128,17 +128,8 @@ impl World {
     }
 
     pub fn drain(&mut self, n: usize) {
-        while let Some(output) = self.sentinels[n].machine.poll_output() {
-            match output {
-                Output::Effect(effect) => self.obey(n, effect),
-                Output::Request { link, id, request } => {
-                    let socket = (n, link, Channel::Command);
-                    if let Some((client, _)) = self.sockets.get(&socket) {
-                        self.arrive(LATENCY, Arrival::Request(socket, *client, id, request));
-                    }
-                }
-                other => panic!("{other:?}"),
-            }
+        while let Some(effect) = self.sentinels[n].machine.poll_effect() {
+            self.obey(n, effect);
         }
         let seen = self.config_epoch(n);
         assert!(seen >= self.sentinels[n].epoch_seen, "a config epoch fell");
@@ -161,17 +152,16 @@ impl World {
                 let input = Input::Resolved { host, answers };
                 self.arrive(LATENCY, Arrival::Input(n, self.sentinels[n].life, input));
             }
+            Effect::Request { link, id, request } => {
+                let socket = (n, link, Channel::Command);
+                if let Some((client, _)) = self.sockets.get(&socket) {
+                    self.arrive(LATENCY, Arrival::Request(socket, *client, id, request));
+                }
+            }
             Effect::Disconnect { link, channel } => {
                 self.sockets.remove(&(n, link, channel));
             }
-            Effect::Send {
-                link,
-                id,
-                mut command,
-            } => {
-                if let Command::Publish(hello) = &mut command {
-                    hello.checks_versions &= !self.sentinels[n].sends_old_hellos;
-                }
+            Effect::Send { link, id, command } => {
                 let socket = (n, link, command.channel());
                 if let Some((generation, to)) = self.sockets.get(&socket).cloned() {
                     *self.sent.entry((n, to, kind(&command))).or_default() += 1;

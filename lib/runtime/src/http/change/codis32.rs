@@ -1,4 +1,4 @@
-//! Dashboards before 0.5, and that of Codis 3.2, whose errors have only texts.
+//! The dashboard of Codis 3.2, whose errors have only texts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
