@@ -235,11 +235,28 @@ def older_cluster(chart: Chart) -> None:
     kubectl("annotate", "statefulset", f"{RELEASE}-proxy", origin)
 
 
-def hook_of_each_upgrade(chart: Chart) -> None:
-    """It has nothing to remove, but asks the dashboard for the versions."""
-    documents = _succeeded(chart.dry_run({})).split("\n---\n")
-    [hook] = [it for it in documents if "- --prepare" in it]
-    expect_in(hook, "helm.sh/hook: pre-upgrade,pre-rollback")
+def hook(chart: Chart) -> None:
+    """An upgrade runs it only for a shrink, or to ask the dashboard for the versions."""
+
+    def runs(changes: Json) -> bool:
+        documents = _succeeded(chart.dry_run(changes)).split("\n---\n")
+        [job] = [it for it in documents if "- --prepare" in it]
+        expect_in(job, "pre-rollback")
+        return "helm.sh/hook: pre-upgrade," in job
+
+    wait_for(lambda: _missing_pods(chart))
+    expect("the hook for a missing image", runs({"image.tag": "missing"}), False)
+    expect("the hook for more proxies", runs({"proxy.replicas": "3"}), False)
+    expect("the hook for fewer proxies", runs({"proxy.replicas": "1"}), True)
+    images = {
+        ":latest": True, ":2027.10.08": True, f"@sha256:{'0' * 64}": True, ":0.6.0-own": False,
+    }
+    for ending, wanted in images.items():
+        chart.cluster.kubectl("set", "image", f"pod/{RELEASE}-proxy-0", f"main=codis-ha{ending}")
+        expect(f"the hook beside codis-ha{ending}", runs({}), wanted)
+    kinds = [(it["kind"], it["metadata"].get("annotations", {})) for it in chart.render({})]
+    events = [notes.get("helm.sh/hook") for kind, notes in kinds if kind == "Job"]
+    expect("the hook of `helm template`", "pre-upgrade,pre-rollback" in events, True)
 
 
 def upgrade_in_place(chart: Chart) -> None:
@@ -340,8 +357,7 @@ def check(name: str, chart: Chart, released: str) -> None:
 
     steps: list[Callable[[Chart], None]] = [
         unknown_values, texts, settings, mistakes, resources, usual_values, aliases, older_images,
-        install_released, older_cluster, upgrade_in_place, hook_of_each_upgrade, rights, storage,
-        clean_up,
+        install_released, older_cluster, upgrade_in_place, hook, rights, storage, clean_up,
     ]
     for step in steps:
         step(chart)

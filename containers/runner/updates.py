@@ -98,10 +98,11 @@ def broken_revisions(story: Story[Chart]) -> None:
     # The first wait is longer than the job's, after which a pod counts as stuck.
     _break(story, {"image.tag": "broken"}, sets - servers, 70)
     _break(story, {"server.settings": "no-such-setting 1"}, servers, 15)
-    if story.stack.is_rendered:
-        _break(story, {"image.tag": "missing"}, set(), 10)
-    else:
+    # The tag `next` is no version, so Helm first runs the hook, which needs the new image.
+    if story.stack.values.get("image.tag") == "next" and not story.stack.is_rendered:
         _fail_in_hook(story, {"image.tag": "missing"})
+    else:
+        _break(story, {"image.tag": "missing"}, set(), 10)
 
 
 def _fail_in_hook(story: Story[Chart], changes: dict[str, str]) -> None:

@@ -3,17 +3,22 @@
 0.6.0
 {{- end }}
 
-{{/* Not empty if a tag starts with a version before the last release. Other tags show nothing. */}}
+{{/* The version with which a tag starts, if any. A year is no major version. */}}
+{{- define "codis.versionOf" -}}
+{{ regexFind "^v?(0|[1-9][0-9]?)\\.(0|[1-9][0-9]{0,3})(\\.(0|[1-9][0-9]{0,3}))?" . }}
+{{- end }}
+
+{{/* Not empty if a tag starts with a version before the last release. */}}
 {{- define "codis.isTooOld" -}}
-{{- with regexFind "^v?(0|[1-9][0-9]{0,3})\\.(0|[1-9][0-9]{0,3})(\\.(0|[1-9][0-9]{0,3}))?" . }}
+{{- with include "codis.versionOf" . }}
 {{- if semverCompare (print "<" (include "codis.lastRelease" .)) . }}true{{ end }}
 {{- end }}
 {{- end }}
 
-{{/* One line for each dashboard, proxy or sentinel of this release that is too old. */}}
-{{- define "codis.tooOld" -}}
+{{/* A JSON object with the image tag of each dashboard, proxy and sentinel, by the name of its pod. */}}
+{{- define "codis.runningTags" -}}
 {{- $name := include "codis.name" . }}
-{{- $daemons := list "dashboard" "proxy" "sentinel" }}
+{{- $tags := dict }}
 {{- /* The pods, since those of an interrupted update are older than their set. */}}
 {{- range (lookup "v1" "Pod" .Release.Namespace "").items }}
 {{- $labels := .metadata.labels | default dict }}
@@ -21,19 +26,35 @@
 {{- if and
   (eq (get $labels "app.kubernetes.io/name") "codis-ha")
   (eq (get $labels "app.kubernetes.io/instance") $name)
-  (has (get $labels "app.kubernetes.io/component") $daemons)
+  (has (get $labels "app.kubernetes.io/component") (list "dashboard" "proxy" "sentinel"))
   (not (has (.status).phase (list "Succeeded" "Failed"))) }}
 {{- range .spec.containers }}
-{{- $tag := .image | splitList "@" | first | regexFind ":[^:/]+$" | trimPrefix ":" }}
-{{- if and (eq .name "main") (include "codis.isTooOld" $tag) }}
+{{- if eq .name "main" }}
+{{- $_ := set $tags $pod (.image | splitList "@" | first | regexFind ":[^:/]+$" | trimPrefix ":") }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- toJson $tags }}
+{{- end }}
+
+{{/* Not empty if one of those tags is no version. Only the dashboard knows what such a pod runs. */}}
+{{- define "codis.hasUnknownVersion" -}}
+{{- range include "codis.runningTags" . | fromJson }}
+{{- if not (include "codis.versionOf" .) }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* One line for each dashboard, proxy or sentinel of this release that is too old. */}}
+{{- define "codis.tooOld" -}}
+{{- range $pod, $tag := include "codis.runningTags" . | fromJson }}
+{{- if include "codis.isTooOld" $tag }}
 the pod {{ $pod }} runs {{ $tag }}
 {{- end }}
 {{- end }}
-{{- end }}
-{{- end }}
 {{- /* A chart that writes no origin names its sets after the Helm release, whatever the values. */}}
-{{- range $instance := list $name .Release.Name | uniq }}
-{{- range $daemons }}
+{{- range $instance := list (include "codis.name" .) .Release.Name | uniq }}
+{{- range list "dashboard" "proxy" "sentinel" }}
 {{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace (print $instance "-" .) }}
 {{- $isOurs := eq (dig "spec" "selector" "matchLabels" "app.kubernetes.io/name" "" $set) "codis-ha" }}
 {{- if and $isOurs (not (dig "metadata" "annotations" "codis-ha/origin" "" $set)) }}

@@ -1,8 +1,20 @@
 {{- /* What the jobs and the toolbox may do. Each verb that changes something names its objects. */}}
 
-{{- /* Before every upgrade, since only the dashboard knows the versions behind the tags. */}}
+{{- /* Helm 3 cannot roll back after a failed hook, so an upgrade has none if it needs none. */}}
 {{- define "codis.hook" -}}
-helm.sh/hook: pre-upgrade,pre-rollback
+{{- $isNeeded := include "codis.hasUnknownVersion" . | empty | not }}
+{{- $counts := dict
+  "sentinel" .Values.sentinel.replicas
+  "server-1" .Values.server.replicas
+  "proxy" (include "codis.proxies" .) }}
+{{- range $name, $count := $counts }}
+{{- /* `helm template` sees no set. */}}
+{{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace (print (include "codis.name" $) "-" $name) }}
+{{- if or (not $set) (gt (int $set.spec.replicas) (int $count)) }}
+{{- $isNeeded = true }}
+{{- end }}
+{{- end -}}
+helm.sh/hook: {{ if $isNeeded }}pre-upgrade,{{ end }}pre-rollback
 helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}
 
