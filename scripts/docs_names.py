@@ -1,24 +1,16 @@
 """Finds the pages and sections of the manual that messages, settings files, the web page and alerts name.
 
-A name is a page, with an anchor or a section's title if the text has one. The names of the releases
-are in a committed list, because a shallow clone lacks their commits.
+A name is a page, with an anchor or a section's title if the text has one.
 """
 
 import os
 import re
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 from docs_check import Site
 
-RELEASED = "scripts/site/released-names.txt"
-HEADER = """\
-# The pages and sections that releases name, and that the manual must therefore keep.
-# `scripts/docs --record COMMIT` adds a release. `*` stands for any page.
-"""
 ANY_PAGE = "*"
 # Users see nothing of these.
 UNSEEN = re.compile(
@@ -35,9 +27,6 @@ NEXT_SECTION = re.compile(rf'[;,][^".\n]* {QUOTED}')
 class Name(NamedTuple):
     page: str
     title: str = ""
-
-    def __str__(self) -> str:
-        return f"{self.page} {self.title}".rstrip()
 
 
 def visible_text(path: str, text: str) -> str:
@@ -76,34 +65,6 @@ def names_of_tree(root: Path) -> Iterator[tuple[str, Name]]:
                 yield from ((path, name) for name in sorted(names_in(path, (root / path).read_bytes())))
 
 
-def names_of_commit(root: Path, commit: str) -> Iterator[Name]:
-    def git(*words: str) -> bytes:
-        run = subprocess.run(["git", *words], cwd=root, stdout=subprocess.PIPE, check=False)
-        if run.returncode != 0:
-            sys.exit(f"docs: cannot read the commit {commit}")
-        return run.stdout
-
-    for blob in git("grep", "-lIE", "docs/|runbook|manual", commit).decode().splitlines():
-        path = blob.removeprefix(f"{commit}:")
-        if not UNSEEN.search(path):
-            yield from names_in(path, git("show", blob))
-
-
-def read_released(root: Path) -> tuple[list[str], set[Name]]:
-    """Returns the recorded commits, and their names."""
-    lines = [line.partition(" ") for line in (root / RELEASED).read_text().splitlines() if line and line[0] != "#"]
-    commits = [rest for first, _, rest in lines if first == "release"]
-    return commits, {Name(first, rest) for first, _, rest in lines if first != "release"}
-
-
-def record(root: Path, commits: list[str]) -> None:
-    known, names = read_released(root)
-    for commit in commits:
-        names.update(names_of_commit(root, commit))
-    lines = [f"release {commit}" for commit in dict.fromkeys(known + commits)] + [str(it) for it in sorted(names)]
-    (root / RELEASED).write_text(HEADER + "\n".join(lines) + "\n")
-
-
 def exists(name: Name, site: Site) -> bool:
     if name.page == ANY_PAGE:
         developers = ("design/", "internals/", "repository/")
@@ -115,11 +76,7 @@ def exists(name: Name, site: Site) -> bool:
 
 
 def problems(root: Path, site: Site) -> Iterator[str]:
-    commits, released = read_released(root)
-    last = re.findall(r"^RELEASED = (\S+)", (root / "Makefile").read_text(), re.MULTILINE)[0]
-    if last not in commits:
-        yield f"{RELEASED} lacks the last release: run `scripts/docs --record {last}`"
-    for source, name in [*names_of_tree(root), *(("a release", name) for name in sorted(released))]:
+    for source, name in names_of_tree(root):
         if not exists(name, site):
             page = "the manual" if name.page == ANY_PAGE else name.page
             what = f'the section "{name.title}" of {page}' if name.title else page

@@ -14,8 +14,6 @@ from urllib.parse import quote, unquote, urlsplit
 
 OUTSIDE = Path("repository")
 IMAGES = (".png", ".svg", ".jpg", ".gif")
-# Marks a page that only keeps a released path alive. The site redirects to the page's first link.
-POINTER = "<!-- pointer -->"
 # Code comes first, so that nothing in it is taken for a link.
 CODE_OR_LINK = re.compile(
     r"^[ ]*(?P<fence>`{3,}).*?^[ ]*(?P=fence)"
@@ -27,10 +25,6 @@ CODE_OR_LINK = re.compile(
 
 def replace_links(text: str, replace: Callable[[str], str]) -> str:
     return CODE_OR_LINK.sub(lambda it: it["before"] + replace(it["link"]) if it["link"] else it[0], text)
-
-
-def links(text: str) -> list[str]:
-    return [found["link"] for found in CODE_OR_LINK.finditer(text) if found["link"]]
 
 
 class Book:
@@ -100,13 +94,8 @@ class Book:
     def html(self, source: Path) -> str:
         return str(self.place(source).with_suffix(".html"))
 
-    def stage_settings(self, pointers: list[Path], unsearched: list[Path]) -> None:
-        lines = ["", "[output.html.redirect]"]
-        for page in pointers:
-            target = self.follow(page, links(page.read_text())[0])
-            target = re.sub(r"\.md(?=#|$)", ".html", target)
-            lines.append(f"{json.dumps('/' + self.html(page))} = {json.dumps(target)}")
-        lines.append("[output.html.search.chapter]")
+    def stage_settings(self, unsearched: list[Path]) -> None:
+        lines = ["", "[output.html.search.chapter]"]
         lines += [f"{json.dumps(str(self.place(page)))} = {{ enable = false }}" for page in unsearched]
         settings = self.root / "scripts/site"
         (self.folder / "book.toml").write_text((settings / "book.toml").read_text() + "\n".join(lines) + "\n")
@@ -117,9 +106,7 @@ class Book:
         contents = replace_links(summary.read_text(), lambda link: self.follow(summary, link))
         listed = list(self.sources)
         others = [page for page in sorted(self.docs.rglob("*.md")) if page not in (summary, *listed)]
-        pointers = [page for page in others if POINTER in page.read_text()]
-        self.problems += [f"docs/SUMMARY.md lacks {page.relative_to(self.docs)}" for page in others
-                          if page not in pointers]
+        self.problems += [f"docs/SUMMARY.md lacks {page.relative_to(self.docs)}" for page in others]
         for source in self.sources:
             if source not in (summary, *others):
                 self.stage_file(source)
@@ -127,5 +114,5 @@ class Book:
         contents += "- [Files of the repository]()\n"
         contents += "".join(f"  - [{it.relative_to(self.root)}](<{self.place(it)}>)\n" for it in added)
         self.write(Path("SUMMARY.md"), contents.encode())
-        self.stage_settings(pointers, unsearched=added)
+        self.stage_settings(unsearched=added)
         self.searched = [self.html(page) for page in listed]
